@@ -15,6 +15,12 @@ metrics:
   # GET /metrics needs this bearer token; probes do not. Empty: no token. Only this user may read a file that sets it.
   token: ""
 
+# The TCP connections of this process.
+network:
+  # Congestion control, for example cubic, which takes less CPU than bbr between near machines. Unless the server runs as root, it
+  # must be in net.ipv4.tcp_allowed_congestion_control. Empty: the kernel's default. Commands read DBFS_CONGESTION_CONTROL.
+  congestion_control: ""
+
 # A supernode: dbfs supernode --config FILE
 supernode:
   # Display name of this supernode.
@@ -97,6 +103,11 @@ supernode:
     uploads_failed_per_user_max: 10000
     # Files and directories per user, including those in the trash. Each KiB of their metadata counts as another one.
     entries_per_user_max: 10000000
+    # The supernodes keep the content of files up to this size themselves: such a file takes one commit. At most 32 KiB; 0 for none.
+    # With fewer than three voters they keep none.
+    inline_file_bytes_max: 16 KiB
+    # Total size of these files; further ones are stored in the clusters.
+    inline_total_bytes_max: 4 GiB
     # Free space to keep under data_dir, so that deletions can be persisted when the disk is full. If any voting
     # supernode has less, the group refuses all commands that add data.
     disk_reserve_bytes: 256 MiB
@@ -192,6 +203,8 @@ chunkserver:
     finish_timeout: 15s
     # Requests in progress on one connection.
     requests_per_connection_max: 512
+    # How long a connection takes new requests. Then its peer opens another one with the certificates of that time.
+    connection_age_max: 1h
     # Memory for bytes that are being received: half for clients, half for other nodes, so that two nodes that forward
     # to each other cannot deadlock.
     write_in_flight_bytes_max: 128 MiB

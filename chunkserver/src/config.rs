@@ -164,6 +164,11 @@ common::settings! {
 }
 
 impl Config {
+    /// Where the node records which directories have held its disks.
+    pub fn mounts_dir(&self) -> PathBuf {
+        self.data_dir.join("mounts")
+    }
+
     /// Checks what the types cannot.
     /// Errors: the first unusable key, and the reason.
     pub fn validate(&self) -> Result<(), Invalid> {

@@ -16,6 +16,7 @@ use crate::metrics::{ClusterMetrics, NodeMetrics};
 pub(crate) fn register_cluster(registry: &Registry, cluster: &Arc<Cluster>) -> Result<(), PrometheusError> {
     let lanes = [
         ("client_requests", &cluster.requests),
+        ("client_lookups", &cluster.lookups),
         ("node_requests", &cluster.node_requests),
         ("seals_waiting", &cluster.waiting),
     ];

@@ -18,6 +18,8 @@ use proto::CONTROL_MESSAGE_BYTES_MAX;
 use proto::control::Routes;
 use proto::files::v1::files_server::FilesServer;
 use proto::nodes::v1::nodes_server::NodesServer;
+use proto::server::v1::server_server::ServerServer;
+use service::inspect::InspectService;
 use service::metrics::MetricTable;
 use service::process::{Error, Process, bind, member_record};
 use service::seams::Seams;
@@ -75,7 +77,7 @@ async fn run_on_control(
         return Ok(());
     };
     let credentials = Credentials::of(&process.group.identity())?;
-    let cluster = cluster(config, &seams, process.group.clone(), &credentials, metrics);
+    let cluster = cluster(config, &seams, process.group.clone(), metrics);
     metric_sources::register_cluster(&seams.metrics, &cluster)?;
     process.serve(listener, credentials.control_server.clone(), routes(&cluster))?;
     let leading = lead::run(Arc::clone(&cluster), process.ending.clone());
@@ -131,15 +133,9 @@ fn settings(
     })
 }
 
-fn cluster(
-    config: Arc<Config>,
-    seams: &Seams,
-    group: Group<ClusterMachine>,
-    credentials: &Credentials,
-    metrics: Metrics,
-) -> Arc<Cluster> {
+fn cluster(config: Arc<Config>, seams: &Seams, group: Group<ClusterMachine>, metrics: Metrics) -> Arc<Cluster> {
     let (status, clock) = (group.status(), &seams.clock);
-    let tls = Arc::clone(&credentials.control_client);
+    let tls = group.client_tls();
     Cluster::new(Parts {
         context: NodeContext::new(status.node_id, status.cluster_id, clock.clone()),
         names: NamesView::new(clock.clone()),
@@ -165,5 +161,10 @@ fn routes(cluster: &Arc<Cluster>) -> Routes {
     let nodes = NodesServer::new(NodesService(Arc::clone(cluster)))
         .max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(CONTROL_MESSAGE_BYTES_MAX);
-    Routes::new().with(files).with_internal(nodes)
+    let inspect = InspectService {
+        group: cluster.group.clone(),
+        dispatcher: cluster.dispatcher.clone(),
+        lane: cluster.requests.clone(),
+    };
+    Routes::new().with(files).with(ServerServer::new(inspect)).with_internal(nodes)
 }

@@ -183,7 +183,7 @@ impl StoreState {
             if content.has_tombstone(replica) {
                 return Err(Error::Dropped { attempt });
             }
-            if content.writing.contains_key(&replica) || content.records.contains_key(&replica) {
+            if content.writing.contains_key(&replica) || content.records.contains(replica) {
                 return Err(Error::Conflict { attempt, state: "being written by another" });
             }
             content.writing.insert(replica, handle.disk.number);
@@ -202,7 +202,7 @@ impl StoreState {
             if content.writing.contains_key(&replica) {
                 return conflict("being written by another");
             }
-            match content.records.get(&replica) {
+            match content.records.get(replica) {
                 None => Ok(Presence::Absent),
                 Some(entry) => match entry.state {
                     State::Stored if is_same(entry, meta) => Ok(Presence::Same(replica)),

@@ -9,7 +9,7 @@ use std::path::Path;
 use common::checksum::crc64;
 use common::disk::buffer::AlignedBuf;
 use common::disk::directory::{self, Settings};
-use common::disk::{Disk, OpenMode};
+use common::disk::{Disk, DiskFile, OpenMode};
 use common::ids::{ClusterId, DiskId, NodeId};
 use common::random::Random;
 
@@ -39,7 +39,7 @@ pub(super) async fn claim(disk: &Disk, who: Identity, random: &Random) -> Result
         if stranger.is_none() {
             // Only the identity exists, so the first start did not complete. If the sync of this entry failed then,
             // no later sync persists it: write it again.
-            replace(disk, NAME, vec![print(owner)]).await?;
+            replace(disk, NAME, print(owner)).await?;
         }
         return Ok((owner, false));
     }
@@ -47,7 +47,7 @@ pub(super) async fn claim(disk: &Disk, who: Identity, random: &Random) -> Result
         return Err(refuse(disk, unknown(stranger)));
     }
     let owner = Owner { cluster: who.cluster, node: who.node, disk: DiskId::new(random.bytes()) };
-    replace(disk, NAME, vec![print(owner)]).await?;
+    replace(disk, NAME, print(owner)).await?;
     Ok((owner, true))
 }
 
@@ -154,29 +154,42 @@ pub(super) fn aside(name: &str) -> String {
 
 /// Atomically and durably replaces the file `name` by `content`: after a power cut the file has the old or the new
 /// content.
-pub(super) async fn replace(disk: &Disk, name: &str, content: Vec<AlignedBuf>) -> Result<(), Error> {
+pub(super) async fn replace(disk: &Disk, name: &str, content: AlignedBuf) -> Result<(), Error> {
+    let file = create_aside(disk, name).await?;
+    let written = file.write(0, vec![content.freeze()]).await;
+    put_in_place(disk, name, &file, written.map_err(Error::from)).await
+}
+
+/// Creates the file that is to replace `name` under its temporary name.
+pub(super) async fn create_aside(disk: &Disk, name: &str) -> Result<DiskFile, Error> {
     let aside = aside(name);
     match disk.remove(&aside).await {
         Ok(()) | Err(common::disk::Error::NotFound { .. }) => {}
         Err(error) => return Err(error.into()),
     }
-    let file = disk.open(&aside, OpenMode::Create).await?;
+    Ok(disk.open(&aside, OpenMode::Create).await?)
+}
+
+/// Atomically and durably replaces `name` by `file` if it was written whole, otherwise removes `file`. Returns `written`.
+pub(super) async fn put_in_place<T>(
+    disk: &Disk,
+    name: &str,
+    file: &DiskFile,
+    written: Result<T, Error>,
+) -> Result<T, Error> {
+    let aside = aside(name);
     let outcome = async {
-        let mut offset = 0;
-        for part in content {
-            let length = part.len() as u64;
-            file.write(offset, vec![part.freeze()]).await?;
-            offset += length;
-        }
+        let written = written?;
         file.sync().await?;
-        disk.rename(&aside, name).await
+        disk.rename(&aside, name).await?;
+        Ok(written)
     }
     .await;
     if outcome.is_err() {
         // Releases the space now instead of at the next start. The first error is the one to report.
         let _ = disk.remove(&aside).await;
     }
-    outcome.map_err(Error::from)
+    outcome
 }
 
 #[cfg(test)]

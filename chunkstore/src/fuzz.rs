@@ -11,7 +11,7 @@ use crate::record::tests::{header, place, trailer};
 use crate::record::{Header, Trailer};
 use crate::schema::{close_head, place_checksum};
 use crate::segment::{Owner, SegmentName, decode_head, encode_head};
-use crate::{checkpoint, disk_identity, journal};
+use crate::{checkpoint_file, disk_identity, journal};
 
 const DISK: DiskId = DiskId::new([3; 16]);
 const SEGMENT: SegmentName = SegmentName { id: SegmentId(7), seed: 0xfeed };
@@ -30,7 +30,7 @@ fn file_name(bytes: &[u8]) -> Option<String> {
     let name = std::str::from_utf8(bytes).ok()?;
     let known = SegmentName::parse(name).map(SegmentName::file_name);
     let known = known.or_else(|| journal::parse_name(name).map(journal::file_name));
-    let known = known.or_else(|| checkpoint::parse_name(name).map(checkpoint::file_name))?;
+    let known = known.or_else(|| checkpoint_file::parse_name(name).map(checkpoint_file::file_name))?;
     assert_eq!(known, name);
     Some(known)
 }
@@ -57,7 +57,7 @@ fn reseal_identity(bytes: &[u8]) -> Vec<u8> {
 
 #[test]
 fn what_a_disk_returns_is_what_was_written_or_refused() {
-    let names = [SEGMENT.file_name(), journal::file_name(0xa), checkpoint::file_name(0xb)];
+    let names = [SEGMENT.file_name(), journal::file_name(0xa), checkpoint_file::file_name(0xb)];
     run(&[
         Target::new("file name", names, |name| name.clone().into_bytes(), file_name),
         Target::protected(
@@ -97,10 +97,10 @@ fn what_a_disk_returns_is_what_was_written_or_refused() {
         ),
         Target::protected(
             "checkpoint",
-            [checkpoint::tests::snapshot()],
-            checkpoint::tests::encode,
-            checkpoint::tests::decode,
-            checkpoint::tests::reseal,
+            [checkpoint_file::tests::snapshot()],
+            checkpoint_file::tests::encode,
+            checkpoint_file::tests::decode,
+            checkpoint_file::tests::reseal,
         ),
     ]);
 }

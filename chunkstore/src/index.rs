@@ -16,6 +16,7 @@ use parking_lot::RwLock;
 
 use super::error::Error;
 use super::record::{Layout, RecordMeta};
+use super::records::Records;
 use super::schema::{Extent, PAGE};
 use super::tombstone::Tombstones;
 
@@ -42,7 +43,7 @@ pub(super) struct Entry {
     pub(super) index: u32,
 }
 
-/// A node holds millions of small records: each costs this much memory, and what the map adds.
+/// A node holds millions of small records: each costs this much memory.
 const _: () = assert!(size_of::<(ReplicaId, Entry)>() == 64);
 
 impl Entry {
@@ -99,7 +100,7 @@ pub(super) struct Index {
 
 #[derive(Default)]
 pub(super) struct Content {
-    pub(super) records: BTreeMap<ReplicaId, Entry>,
+    pub(super) records: Records<Entry>,
     /// Records in state [`State::Suspect`].
     pub(super) suspects: BTreeSet<ReplicaId>,
     /// Replicas that are being written, and the disk of each.
@@ -141,7 +142,7 @@ impl Index {
     pub(super) fn find_stored(&self, replica: ReplicaId) -> Result<Entry, Error> {
         let content = self.content.read();
         let attempt = replica.attempt();
-        match content.records.get(&replica) {
+        match content.records.get(replica) {
             Some(entry) => match entry.state {
                 State::Stored => Ok(*entry),
                 State::Suspect => Err(damaged_before(attempt)),
@@ -155,10 +156,11 @@ impl Index {
     /// Returns the readable replicas of an attempt, the newest first: at least one.
     pub(super) fn find_readable(&self, attempt: AttemptId) -> Result<Vec<ReplicaId>, Error> {
         let content = self.content.read();
-        let all = || content.records.range(ReplicaId::all_of(attempt)).rev();
+        let all = || content.records.of(attempt);
         let readable = all().filter(|(_, entry)| entry.state == State::Stored);
-        let readable: Vec<_> = readable.map(|(replica, _)| *replica).collect();
+        let mut readable: Vec<_> = readable.map(|(replica, _)| *replica).collect();
         if !readable.is_empty() {
+            readable.reverse();
             return Ok(readable);
         }
         if all().any(|(_, entry)| entry.state == State::Suspect) {
@@ -195,7 +197,7 @@ impl Content {
 
     /// Whether a record of `replica` is in the index or being written, on whichever disk.
     pub(super) fn knows(&self, replica: ReplicaId) -> bool {
-        self.records.contains_key(&replica) || self.writing.contains_key(&replica)
+        self.records.contains(replica) || self.writing.contains_key(&replica)
     }
 
     pub(super) fn disk(&mut self, disk: DiskNumber) -> &mut DiskContent {
@@ -208,7 +210,7 @@ impl Content {
         records.retain(|replica, entry| {
             let stays = entry.disk != disk;
             if !stays {
-                suspects.remove(replica);
+                suspects.remove(&replica);
             }
             stays
         });
@@ -240,12 +242,12 @@ impl Content {
     pub(super) fn apply(&mut self, disk: DiskNumber, note: JournalEntry) {
         match note {
             JournalEntry::Tombstone(replica) => {
-                let is_awaited = self.held().is_some() && !self.records.contains_key(&replica);
+                let is_awaited = self.held().is_some() && !self.records.contains(replica);
                 let home = self.disk(disk);
                 home.changes += 1;
                 home.tombstones.insert(replica, is_awaited);
                 self.suspects.remove(&replica);
-                if let Some(entry) = self.records.get_mut(&replica) {
+                if let Some(entry) = self.records.get_mut(replica) {
                     entry.state = State::Dropped;
                     let disk = entry.disk;
                     self.disk(disk).unpunched.insert(replica);
@@ -265,7 +267,7 @@ impl Content {
 
     /// Marks a record as damaged. Returns whether it was readable before.
     pub(super) fn suspect(&mut self, replica: ReplicaId) -> bool {
-        match self.records.get_mut(&replica) {
+        match self.records.get_mut(replica) {
             Some(entry) if entry.state == State::Stored => {
                 entry.state = State::Suspect;
                 self.suspects.insert(replica);
@@ -277,13 +279,13 @@ impl Content {
 
     /// Removes a dropped record whose bytes are reclaimed, and returns its size on disk. The tombstone stays.
     pub(super) fn forget(&mut self, replica: ReplicaId) -> u64 {
-        let Some(entry) = self.records.get(&replica).copied() else {
+        let Some(entry) = self.records.get(replica).copied() else {
             return 0;
         };
         if entry.state != State::Dropped {
             return 0;
         }
-        self.records.remove(&replica);
+        self.records.remove(replica);
         let disk = self.disk(entry.disk);
         disk.changes += 1;
         disk.unpunched.remove(&replica);

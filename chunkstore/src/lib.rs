@@ -45,6 +45,7 @@ pub mod writer;
 
 mod admission;
 mod checkpoint;
+mod checkpoint_file;
 mod directories;
 mod disk;
 mod disk_handle;
@@ -56,6 +57,7 @@ mod mounts;
 mod open;
 mod reclaim;
 mod reconfigure;
+mod records;
 mod replay;
 mod retry;
 mod scan;
@@ -82,6 +84,7 @@ use common::units::ByteCount;
 use futures::future::join_all;
 
 pub use disk_handle::{DiskUsage, SegmentUsage};
+pub use mounts::Mounts;
 pub use slot::OfflineDisk;
 pub use unindexed::Gap;
 
@@ -232,7 +235,7 @@ impl Store {
     pub fn holds(&self, replica: ReplicaId, disk: DiskId) -> Option<bool> {
         let number = self.0.disks().find(|handle| handle.disk.owner.disk == disk)?.disk.number;
         self.0.index.read(|content| {
-            let holds = content.records.contains_key(&replica) || content.writing.contains_key(&replica);
+            let holds = content.records.contains(replica) || content.writing.contains_key(&replica);
             let is_held = content.disks.get(&number).is_some_and(|disk| disk.held.is_some());
             (holds || !is_held).then_some(holds)
         })

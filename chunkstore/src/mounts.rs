@@ -1,10 +1,11 @@
-//! Remembers the mount point of each data directory. Without it, the store would take the empty directory under a
-//! missing mount for a new disk, fill the wrong file system, and lose sight of those records when the mount comes
-//! back.
+//! Remembers which data directories have held a disk, and their mount points. Without it, the store would take the empty
+//! directory of a lost disk or a missing mount for a new disk, hide the loss, and perhaps fill the wrong file system.
 //!
-//! One file per data directory, named after the checksum of its path, contains the path of the mount point.
+//! One file per data directory, named after the checksum of its path, contains the path of the mount point. An empty file
+//! beside it tells a running store that the operator has replaced the disk.
 
 use std::ffi::OsString;
+use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -12,11 +13,45 @@ use std::path::{Path, PathBuf};
 use common::checksum::crc64;
 use common::disk::{create_directories, write_durably};
 
+/// The extension of the file that marks a disk as replaced.
+const REPLACED: &str = "replaced";
+
 /// The directory of these files, if there is one.
-#[derive(Clone, Default)]
-pub(super) struct Mounts(pub(super) Option<PathBuf>);
+#[derive(Clone, Debug, Default)]
+pub struct Mounts(pub(super) Option<PathBuf>);
 
 impl Mounts {
+    /// The records in `folder`: see [`crate::config::StoreConfig::mounts_dir`].
+    pub const fn new(folder: PathBuf) -> Self {
+        Self(Some(folder))
+    }
+
+    /// Whether the store has used `directory` as a disk, and has not released it since.
+    pub fn has_disk(&self, directory: &Path) -> bool {
+        self.known(directory).is_some()
+    }
+
+    /// Allows a new disk in `directory`. A running store gives up the old one at its next [`crate::Store::follow`].
+    pub fn replace(&self, directory: &Path) -> io::Result<()> {
+        if let Some(file) = self.file(directory).filter(|file| file.exists()) {
+            write_durably(&file.with_extension(REPLACED), &[], 0o600)?;
+        }
+        self.forget(directory)
+    }
+
+    /// Forgets that `directory` has held a disk.
+    pub fn forget(&self, directory: &Path) -> io::Result<()> {
+        match self.file(directory).map(std::fs::remove_file) {
+            Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns true once after each [`Mounts::replace`].
+    pub(super) fn take_replaced(&self, directory: &Path) -> bool {
+        self.file(directory).is_some_and(|file| std::fs::remove_file(file.with_extension(REPLACED)).is_ok())
+    }
+
     fn file(&self, directory: &Path) -> Option<PathBuf> {
         let name = format!("{:016x}", crc64(directory.as_os_str().as_bytes()));
         self.0.as_ref().map(|folder| folder.join(name))
@@ -27,27 +62,30 @@ impl Mounts {
         Some(PathBuf::from(OsString::from_vec(bytes)))
     }
 
-    /// Checks whether a new disk may be created in `directory`. Fails, with the remedy, if the file system on which it
-    /// used to lie is not mounted, or another one is mounted over the directory.
+    /// Checks whether a new disk may be created in `directory`. Fails, with the remedy, if it has held one.
     pub(super) fn check(&self, directory: &Path) -> Result<(), String> {
         match (self.known(directory), mount_point(directory)) {
             (Some(known), Some(now)) if known != now && now.starts_with(&known) => Err(format!(
-                "the file system at {} hides the directory that was used so far; unmount it, or name another directory",
+                "the file system at {} hides the directory that was used so far; unmount it, or run `dbfs node disk replace`",
                 now.display()
             )),
             (Some(known), Some(now)) if known != now => Err(format!(
-                "the file system at {} is not mounted; mount it, or name another directory",
+                "the file system at {} is not mounted; mount it, or run `dbfs node disk replace`",
                 known.display()
             )),
-            _ => Ok(()),
+            (Some(_), _) => {
+                Err("the disk that it held is missing; mount it, or run `dbfs node disk replace`".to_owned())
+            }
+            (None, _) => Ok(()),
         }
     }
 
-    /// Records the current mount point of `directory`. If this fails, only the detection of a missing mount is lost.
+    /// Records the current mount point of `directory`. If this fails, only the detection of a missing disk is lost.
     pub(super) fn remember(&self, directory: &Path) {
         let (Some(file), Some(now)) = (self.file(directory), mount_point(directory)) else {
             return;
         };
+        self.take_replaced(directory);
         if self.known(directory).as_ref() == Some(&now) {
             return;
         }
@@ -79,17 +117,18 @@ mod tests {
     }
 
     #[test]
-    fn only_a_missing_mount_keeps_a_directory_from_becoming_a_disk() {
+    fn a_directory_that_held_a_disk_gets_no_other_until_it_is_replaced() {
         let folder = tempfile::tempdir().unwrap();
         let mounts = Mounts(Some(folder.path().join("mounts")));
         let directory = folder.path().join("disk");
         assert_eq!(mounts.check(&directory), Ok(()));
         mounts.remember(&directory);
-        assert_eq!(mounts.check(&directory), Ok(()));
+        assert!(mounts.check(&directory).unwrap_err().contains("is missing"));
         std::fs::write(mounts.file(&directory).unwrap(), "/disks/1").unwrap();
         let refused = mounts.check(&directory).unwrap_err();
         assert!(refused.contains("/disks/1 is not mounted"), "{refused}");
-        mounts.remember(&directory);
+        mounts.replace(&directory).unwrap();
+        assert!(mounts.take_replaced(&directory) && !mounts.take_replaced(&directory));
         assert_eq!(mounts.check(&directory), Ok(()));
         let covered = Path::new("/proc/no/such");
         std::fs::write(mounts.file(covered).unwrap(), "/").unwrap();

@@ -154,9 +154,11 @@ pub(super) fn merge(content: &mut Content, mut all: Vec<(DiskNumber, &mut Loaded
     for (number, loaded) in &mut all {
         let number = *number;
         content.disks.insert(number, std::mem::take(&mut loaded.content));
-        for (replica, entry) in std::mem::take(&mut loaded.records) {
-            let is_twice = content.records.contains_key(&replica);
-            if let Some(segment) = content.disk(number).segments.get_mut(&entry.segment) {
+        let records = std::mem::take(&mut loaded.records);
+        let Content { records: merged, disks, suspects, .. } = &mut *content;
+        let segments = &mut disks.entry(number).or_default().segments;
+        merged.merge(records, |replica, entry, is_twice| {
+            if let Some(segment) = segments.get_mut(&entry.segment) {
                 if is_twice {
                     // The next start scans the record again; until then the segment is not deleted.
                     segment.sealed = false;
@@ -168,13 +170,10 @@ pub(super) fn merge(content: &mut Content, mut all: Vec<(DiskNumber, &mut Loaded
             }
             if is_twice {
                 loaded.problem(format!("replica {replica} is stored on two disks; the copy here is left alone"));
-            } else {
-                if entry.state == State::Suspect {
-                    content.suspects.insert(replica);
-                }
-                content.records.insert(replica, entry);
+            } else if entry.state == State::Suspect {
+                suspects.insert(replica);
             }
-        }
+        });
     }
     for (number, loaded) in &mut all {
         for note in std::mem::take(&mut loaded.notes) {
@@ -184,18 +183,18 @@ pub(super) fn merge(content: &mut Content, mut all: Vec<(DiskNumber, &mut Loaded
     let dropped: Vec<_> = content
         .records
         .iter()
-        .filter(|(replica, entry)| entry.state == State::Dropped || content.has_tombstone(**replica))
+        .filter(|(replica, entry)| entry.state == State::Dropped || content.has_tombstone(*replica))
         .map(|(replica, entry)| (*replica, entry.disk))
         .collect();
     for (replica, disk) in dropped {
-        if let Some(entry) = content.records.get_mut(&replica) {
+        if let Some(entry) = content.records.get_mut(replica) {
             entry.state = State::Dropped;
         }
         content.suspects.remove(&replica);
         content.disk(disk).unpunched.insert(replica);
     }
     for (number, loaded) in all {
-        let own = || content.records.values().filter(|entry| entry.disk == number);
+        let own = || content.records.iter().map(|(_, entry)| entry).filter(|entry| entry.disk == number);
         loaded.report.records = own().filter(|entry| entry.state == State::Stored).count() as u64;
         loaded.report.suspects = own().filter(|entry| entry.state == State::Suspect).count() as u64;
         let missing = std::mem::take(&mut loaded.missing);
@@ -300,7 +299,7 @@ impl StoreState {
         let (disk, beside) = slot.open().await.map_err(|error| (None, error))?;
         match claim(&disk, self.identity, &self.random).await {
             Ok((owner, is_new)) => {
-                slot.remember_mount().await;
+                slot.with_mounts(Mounts::remember).await;
                 Ok(OwnDisk { disk, beside, owner, is_new })
             }
             Err(error) => Err((Some(disk), error)),

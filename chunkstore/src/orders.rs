@@ -145,7 +145,7 @@ impl StoreState {
                     drops.done.push(*replica);
                     continue;
                 }
-                let record = content.records.get(replica).map(|entry| entry.disk);
+                let record = content.records.get(*replica).map(|entry| entry.disk);
                 let number = record.or_else(|| content.writing.get(replica).copied());
                 if let Ok(handle) = self.handle(number.unwrap_or(fallback)) {
                     let of_disk = drops.by_disk.entry(handle.disk.owner.disk);

@@ -22,7 +22,7 @@ pub(super) async fn punch_dropped(disk: &StoreDisk) {
         let mut work: BTreeMap<SegmentId, Vec<(ReplicaId, Entry)>> = BTreeMap::new();
         let dropped = content.disks.get(&disk.number).map(|own| &own.unpunched);
         for replica in dropped.into_iter().flatten() {
-            if let Some(entry) = content.records.get(replica) {
+            if let Some(entry) = content.records.get(*replica) {
                 work.entry(entry.segment).or_default().push((*replica, *entry));
             }
         }

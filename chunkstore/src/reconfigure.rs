@@ -1,13 +1,14 @@
 //! Changes the data directories of an open store: new ones are attached, and those that the configuration does not name any
 //! more are released, so that their disks can be unmounted.
 //!
-//! Invariant: a directory that holds chunks and works is not released.
+//! Invariant: a directory that holds chunks and works is not released, unless the operator has replaced its disk.
 
 use super::config::{DirectoryConfig, StoreConfig};
 use super::disk::ANSWER_MAX;
 use super::disk_handle::DiskHandle;
 use super::error::Error;
 use super::index::State;
+use super::mounts::Mounts;
 use super::open::slot_of;
 use super::slot::{DataDirectory, SILENT};
 use super::store_state::StoreState;
@@ -23,6 +24,13 @@ impl StoreState {
         for slot in unnamed {
             if !self.release(&slot).await {
                 in_use.push(slot.path());
+            }
+        }
+        let named: Vec<_> = self.slots.iter().filter(|slot| is_named(slot)).cloned().collect();
+        for slot in named {
+            if slot.with_mounts(Mounts::take_replaced).await == Some(true) {
+                // It is added again below.
+                self.detach(&slot);
             }
         }
         let is_new = |entry: &&DirectoryConfig| !self.slots.iter().any(|slot| slot.is_at(&entry.path));
@@ -61,13 +69,21 @@ impl StoreState {
                 return false;
             }
         }
+        self.detach(slot);
+        if let Some(Err(error)) = slot.with_mounts(Mounts::forget).await {
+            tracing::warn!(path, %error, "failed to delete the record of a released data directory");
+        }
+        true
+    }
+
+    /// Closes the disk and removes its records from the index.
+    fn detach(&self, slot: &DataDirectory) {
         slot.release();
         self.index.write(|content| {
             content.disk(slot.number).held = None;
             content.remove_records_of(slot.number);
         });
-        tracing::info!(path, "a data directory was released: it is not in use any more");
-        true
+        tracing::info!(path = slot.path(), "a data directory was released: it is not in use any more");
     }
 
     /// Whether chunks are on the disk, may be there, or are being written there.

@@ -12,7 +12,7 @@
 //!   disk is held instead. A held disk serves only the records that are certain, and nothing on it changes until the
 //!   whole recovery succeeds ([`super::disk_retry`]). Damage (bytes that are readable but wrong) does not hold the disk.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use common::disk::buffer::AlignedBuf;
@@ -20,12 +20,14 @@ use common::disk::{Disk, OpenMode, PAGE_BYTES};
 use common::error::chain;
 use common::ids::{DiskId, ReplicaId};
 
-use super::checkpoint::{self, RECORD_BYTES, Snapshot};
+use super::checkpoint::remove_if_there;
+use super::checkpoint_file::{self, CheckpointFile, Snapshot};
 use super::disk_handle::CheckpointList;
 use super::disk_identity::aside;
 use super::error::Error;
 use super::index::{DiskContent, DiskNumber, Entry, JournalEntry};
 use super::journal::{self, JOURNAL_BYTES};
+use super::records::Records;
 use super::schema::{PAGE, Unreadable, refuse_version};
 use super::segment::{Owner, SegmentName};
 use super::sync_recovered::sync_found;
@@ -55,7 +57,7 @@ pub struct Recovered {
 /// The result of a disk's recovery, before it is merged into the index.
 pub(super) struct Loaded {
     pub(super) content: DiskContent,
-    pub(super) records: BTreeMap<ReplicaId, Entry>,
+    pub(super) records: Records<Entry>,
     /// Records whose segment is missing.
     pub(super) missing: Vec<ReplicaId>,
     /// Journal entries, oldest first.
@@ -74,7 +76,7 @@ pub(super) async fn load(disk: &Disk, owner: Owner, number: DiskNumber, is_new: 
     if let Err(error) = loaded.load_all(disk, owner, number).await {
         // Without all journal entries, any record may have been dropped; without all segments, none can be called
         // missing.
-        loaded.records.clear();
+        loaded.records = Records::default();
         loaded.content.segments.clear();
         loaded.hold(chain(&error));
     }
@@ -85,7 +87,7 @@ impl Loaded {
     fn new(disk: &Disk, owner: Owner, is_new: bool) -> Self {
         Self {
             content: DiskContent::default(),
-            records: BTreeMap::new(),
+            records: Records::default(),
             missing: Vec::new(),
             notes: Vec::new(),
             checkpoints: CheckpointList { next_number: 1, ..CheckpointList::default() },
@@ -120,7 +122,7 @@ impl Loaded {
     async fn load_all(&mut self, disk: &Disk, owner: Owner, number: DiskNumber) -> Result<(), Error> {
         let names = disk.list().await?;
         for name in names.iter().filter(|name| name.ends_with(&aside(""))) {
-            if let Err(error) = checkpoint::remove_if_there(disk, name).await {
+            if let Err(error) = remove_if_there(disk, name).await {
                 self.problem(format!("{name} is not removed yet: {error}"));
             }
         }
@@ -152,15 +154,28 @@ impl Loaded {
         number: DiskNumber,
         names: &[String],
     ) -> Result<(), Error> {
-        let mut numbers: Vec<u64> = names.iter().filter_map(|name| checkpoint::parse_name(name)).collect();
+        let mut numbers: Vec<u64> = names.iter().filter_map(|name| checkpoint_file::parse_name(name)).collect();
         numbers.sort_unstable();
         self.checkpoints.next_number = numbers.last().map_or(1, |last| last + 1);
-        let mut chosen = None;
+        let mut is_found = false;
         for at in numbers.into_iter().rev() {
-            match checkpoint::read(disk, owner, number, at).await {
-                Ok(Ok(snapshot)) => {
-                    self.checkpoints.files.insert(0, (at, snapshot.journal));
-                    chosen = chosen.or(Some(snapshot));
+            let opened = match CheckpointFile::open(disk, owner, at).await {
+                // The journals that an older one needs are kept, and that is all that is used of it.
+                Ok(Ok(file)) if !is_found => match file.read(number).await {
+                    Ok(Some(snapshot)) => {
+                        self.take_snapshot(file.journal(), snapshot);
+                        is_found = true;
+                        Ok(Ok(file))
+                    }
+                    Ok(None) => Ok(Err(Unreadable::Damaged)),
+                    Err(error) => Err(error),
+                },
+                opened => opened,
+            };
+            match opened {
+                Ok(Ok(file)) => {
+                    self.other_bytes += file.bytes();
+                    self.checkpoints.files.insert(0, (at, file.journal()));
                 }
                 Ok(Err(Unreadable::OtherVersion(version))) => {
                     let reason = format!("it has a checkpoint {}", refuse_version(version));
@@ -176,24 +191,20 @@ impl Loaded {
                 Err(error) => return Err(error),
             }
         }
-        if let Some(snapshot) = chosen {
-            self.take_snapshot(snapshot);
-        }
         Ok(())
     }
 
-    fn take_snapshot(&mut self, snapshot: Snapshot) {
-        let Snapshot { journal, highest_segment, epoch, segments, records, tombstones } = snapshot;
+    fn take_snapshot(&mut self, journal: u64, snapshot: Snapshot) {
+        let Snapshot { highest_segment, epoch, segments, records, tombstones } = snapshot;
         self.next_journal = journal;
         self.content.highest_segment = highest_segment;
         self.content.epoch = epoch;
         self.content.segments = segments.into_iter().collect();
-        self.records = records.into_iter().collect();
+        self.records = records;
         for replica in tombstones {
             // The checkpoint does not say which of them are awaited.
             self.content.tombstones.insert(replica, true);
         }
-        self.other_bytes += (self.records.len() * RECORD_BYTES) as u64;
     }
 
     async fn load_journals(&mut self, disk: &Disk, owner: Owner, names: &[String]) -> Result<(), Error> {
@@ -232,8 +243,14 @@ impl Loaded {
     fn note_missing_segments(&mut self, there: &BTreeSet<SegmentName>) {
         let there: BTreeSet<_> = there.iter().map(|name| name.id).collect();
         self.content.segments.retain(|id, _| there.contains(id));
-        let missing = self.records.extract_if(.., |_, entry| !there.contains(&entry.segment));
-        self.missing = missing.map(|(replica, _)| replica).collect();
+        let missing = &mut self.missing;
+        self.records.retain(|replica, entry| {
+            let is_there = there.contains(&entry.segment);
+            if !is_there {
+                missing.push(replica);
+            }
+            is_there
+        });
     }
 }
 

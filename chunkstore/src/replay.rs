@@ -136,7 +136,7 @@ impl Loaded {
         let mut entered = BTreeSet::new();
         for (at, found) in scan.found.iter().enumerate() {
             let is_noted = suspects.contains(&found.replica);
-            let known = self.records.get_mut(&found.replica);
+            let known = self.records.get_mut(found.replica);
             if let Some(known) = known
                 && known.segment == name.id
                 && known.extent.offset() == found.start
@@ -166,7 +166,7 @@ impl Loaded {
             let Some(extent) = Extent::between(found.start, end) else {
                 continue;
             };
-            if self.records.contains_key(&found.replica) || !entered.insert(found.replica) {
+            if self.records.contains(found.replica) || !entered.insert(found.replica) {
                 classified.mark_unclassified_from(found.start);
                 self.problem(format!("replica {} is stored twice; the second copy is left alone", found.replica));
                 continue;

@@ -5,7 +5,7 @@
 //! ([`super::disk_retry`]). While a disk is offline, the index counts it as held: an unknown attempt may lie on it and is
 //! therefore never reported as absent. A directory that does not answer is offline until it does.
 //!
-//! Invariant: after a failed fsync in a directory, this process does not open it again.
+//! Invariant: after a failed fsync in a directory, this process does not open it again, unless the operator has replaced its disk.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -117,13 +117,13 @@ impl DataDirectory {
         self.handle.get_or_init(|| handle)
     }
 
-    /// Records on which file system the directory lies, once it is known to be a disk of this node.
-    pub(super) async fn remember_mount(&self) {
-        if let DiskOrigin::Directory { path, mounts, .. } = &self.place {
-            let (path, mounts) = (path.clone(), mounts.clone());
-            // A panic there costs only the detection of a missing mount.
-            let _ = tokio::task::spawn_blocking(move || mounts.remember(&path)).await;
-        }
+    /// Reads or changes the record of this directory, on a thread that may block. `None` for a simulated disk.
+    pub(super) async fn with_mounts<T: Send + 'static>(&self, work: fn(&Mounts, &Path) -> T) -> Option<T> {
+        let DiskOrigin::Directory { path, mounts, .. } = &self.place else {
+            return None;
+        };
+        let (path, mounts) = (path.clone(), mounts.clone());
+        tokio::task::spawn_blocking(move || work(&mounts, &path)).await.ok()
     }
 
     /// Opens the directory; creates it if it is missing. Returns also how many bytes other parts of this node keep free

@@ -72,13 +72,11 @@ impl StoreState {
         limit: usize,
         wanted: impl Fn(&Entry) -> bool,
     ) -> Vec<InventoryItem> {
-        use std::ops::Bound::{Excluded, Unbounded};
         let mut items = Vec::new();
         loop {
-            let from = after.map_or(Unbounded, Excluded);
             let mut seen = 0;
             self.index.read(|content| {
-                for (replica, entry) in content.records.range((from, Unbounded)).take(SLICE_RECORDS) {
+                for (replica, entry) in content.records.after(after).take(SLICE_RECORDS) {
                     if items.len() == limit {
                         break;
                     }
@@ -96,7 +94,7 @@ impl StoreState {
     pub(super) fn suspects(&self, limit: usize) -> Vec<InventoryItem> {
         self.index.read(|content| {
             let found = content.suspects.iter().filter_map(|replica| {
-                let entry = content.records.get(replica)?;
+                let entry = content.records.get(*replica)?;
                 self.item(*replica, entry)
             });
             found.take(limit).collect()

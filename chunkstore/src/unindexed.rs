@@ -7,7 +7,6 @@
 //! tombstone applies to whatever is entered here.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound::{Excluded, Unbounded};
 use std::ops::Range;
 
 use common::disk::OpenMode;
@@ -47,11 +46,11 @@ impl StoreState {
         let mut gaps = Vec::new();
         for segment in sealed {
             let mut end = PAGE;
-            for range in covered.get(&segment).into_iter().flatten() {
-                if range.start > end {
-                    gaps.push(Gap { disk: number, segment, range: end..range.start });
+            for extent in covered.get(&segment).into_iter().flatten() {
+                if extent.offset() > end {
+                    gaps.push(Gap { disk: number, segment, range: end..extent.offset() });
                 }
-                end = end.max(range.end);
+                end = end.max(extent.end());
             }
             gaps.push(Gap { disk: number, segment, range: end..u64::MAX });
         }
@@ -59,23 +58,21 @@ impl StoreState {
     }
 
     /// Returns where the records of these segments lie, in order.
-    fn covered(&self, disk: DiskNumber, segments: &BTreeSet<SegmentId>) -> BTreeMap<SegmentId, Vec<Range<u64>>> {
-        let mut covered: BTreeMap<SegmentId, Vec<Range<u64>>> = BTreeMap::new();
+    fn covered(&self, disk: DiskNumber, segments: &BTreeSet<SegmentId>) -> BTreeMap<SegmentId, Vec<Extent>> {
+        let mut covered: BTreeMap<SegmentId, Vec<Extent>> = BTreeMap::new();
         let mut after: Option<ReplicaId> = None;
         loop {
             let mut seen = 0;
             self.index.read(|content| {
-                let from = after.map_or(Unbounded, Excluded);
-                for (replica, entry) in content.records.range((from, Unbounded)).take(SLICE_RECORDS) {
+                for (replica, entry) in content.records.after(after).take(SLICE_RECORDS) {
                     (after, seen) = (Some(*replica), seen + 1);
                     if entry.disk == disk && segments.contains(&entry.segment) {
-                        let range = entry.extent.offset()..entry.extent.end();
-                        covered.entry(entry.segment).or_default().push(range);
+                        covered.entry(entry.segment).or_default().push(entry.extent);
                     }
                 }
             });
             if seen < SLICE_RECORDS {
-                covered.values_mut().for_each(|ranges| ranges.sort_unstable_by_key(|range| range.start));
+                covered.values_mut().for_each(|extents| extents.sort_unstable());
                 return covered;
             }
         }

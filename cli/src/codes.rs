@@ -53,6 +53,8 @@ codes! {
         still there";
     E_CHUNK_NOT_STORED, Unavailable, "No planned node stored a chunk, in several attempts.", "check with `dbfs \
         status` that at least two live nodes of the cluster have free space";
+    E_CLIENT_VERSION, Usage, "The supernodes keep this small file themselves, and the client is too old to read it from \
+        them.", "install the version of the servers";
     E_CLUSTER_ALIVE, Conflict, "The cluster still reports to the supernodes, so it is not lost.", "stop its \
         nodes first if you want to retire it";
     E_CLUSTER_EPOCH, Unavailable, "A deposed leader of a cluster reported to the supernodes. It notices this \
@@ -115,6 +117,8 @@ codes! {
         copies are used.", "`dbfs status` shows the disk; replace it";
     E_DISK_FULL, Full, "A disk is full. The client tries another node.", "delete files or add nodes";
     E_DISK_NOT_FOUND, NotFound, "The node has no disk in this directory.", "`dbfs node info` shows the disks of a node";
+    E_DISK_PENDING, Unavailable, "A node has not confirmed a change of its disks in time. It may be stopped, or unable \
+        to use the directory.", "`dbfs status` and the log of the node say why; then run the command again";
     E_DURABILITY, Usage, "With fewer than three nodes per cluster or fewer than three supernodes, DBFS cannot \
         keep two copies and a majority while one machine is down.", "use --durability reduced if you accept \
         that; receipts and `dbfs status` will show it";
@@ -209,6 +213,8 @@ codes! {
         copies.", "`dbfs status` shows the nodes; start those that are down, or add some";
     E_NOT_FOUND, NotFound, "Nothing exists at this path, or you may not know that it exists. Paths have the form \
         /bucket/dir/name; the bucket of a user has the user's name.", "`dbfs list` shows what you can access";
+    E_NOT_INLINE, Full, "The supernodes do not keep this file themselves: it is too large for that, its bucket wants more \
+        copies, or they keep as much as they may. The client stores it in a cluster.", "";
     E_NOT_LOGGED_IN, Denied, "The command needs a login.", "run `dbfs login HOST:PORT`, or set DBFS_USER and \
         DBFS_PASSWORD";
     E_NOT_RESUMABLE, Usage, "The interrupted upload cannot be resumed: it was aborted, is too old, or the local \
@@ -235,6 +241,7 @@ codes! {
     E_NO_SPACE, Full, "The disks of the cluster, or of the nodes that could store a copy, are full.", "delete \
         files and wait until their space is reclaimed, or add nodes";
     E_NUMBER, Usage, "A number in the request is out of range.", "";
+    E_OLD_CONNECTION, Unavailable, "A connection was closed because of its age. The client opens a new one.", "";
     E_ORDER_REPLACED, Conflict, "Another administrator gave the cluster another order at the same time.",
         "`dbfs heal status` shows what holds now";
     E_OTHER_BUCKET, Usage, "Files move only within their bucket, because each bucket has its own owner and \
@@ -283,6 +290,8 @@ codes! {
         Its space is reclaimed.", "";
     E_REQUESTS_BUSY, Unavailable, "The connection has reached the node's limit of open requests.", "run the \
         command again later";
+    E_ROTATION, Conflict, "The CA of an installation is replaced in three steps, and one of them is missing. Nothing was \
+        changed.", "run the step that the message names; `dbfs cert rotate --help` shows them";
     E_SEAL, Other, "A cluster could not finish an upload, because its log contradicts the request.", "report it \
         with the log of the cluster's leader";
     E_SECOND_INCARNATION, Conflict, "Two processes run with one identity: a data directory was copied, or a \
@@ -391,6 +400,23 @@ impl Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const HEADER: &str = "\
+# Error codes
+
+A command that fails names the code of its error (`error[E_BUSY]: ...`) and ends with an [exit code](using.md#exit-codes). `dbfs
+explain CODE` prints what is here. This page is written from the code.
+
+| code | exit code | meaning | what to do |
+|---|---|---|---|
+";
+
+    #[test]
+    fn the_page_says_what_each_code_means() {
+        let row =
+            |code: &Code| format!("| `{}` | {} | {} | {} |\n", code.name, code.exit.number(), code.text, code.hint);
+        dbfs_tests::check_page("errors.md", &(HEADER.to_owned() + &CODES.iter().map(row).collect::<String>()));
+    }
 
     #[test]
     fn codes_are_in_order_and_found() {

@@ -10,13 +10,17 @@ use common::time::WallTime;
 
 use super::context::Context;
 use super::failure::{Exit, Failure};
-use super::profile::{Profile, Store};
+use super::profile::{Profile, Profiles, Store};
 use client::chunks_at_once;
 use client::names::Login;
 use client::{Client, Limits, Settings};
+use proto::trace::TraceParent;
 
 /// The number of files that usually share a bandwidth limit.
 const FILES_AT_ONCE: usize = 16;
+
+/// Addresses in a profile: those of the present supernodes, then earlier ones.
+const SUPERNODES_MAX: usize = 16;
 
 /// A token with less remaining lifetime is renewed before the command begins.
 const TOKEN_RENEW_BEFORE: Duration = Duration::from_secs(300);
@@ -102,6 +106,7 @@ impl Context {
             limits,
             token,
             agent: concat!("dbfs/", env!("CARGO_PKG_VERSION")).to_owned(),
+            trace: self.environment.get("TRACEPARENT").and_then(TraceParent::parse),
             seams: self.seams.clone(),
             ..Settings::new(target.supernodes.clone(), target.ca_pem.clone())
         };
@@ -131,8 +136,7 @@ impl Context {
             let client = self.connect(&target, Some(token.to_owned())).await?;
             return Ok(connection(client, self.environment.get("DBFS_USER").unwrap_or_default()));
         }
-        if let (Some(user), Some(password)) = (self.environment.get("DBFS_USER"), self.environment.get("DBFS_PASSWORD"))
-        {
+        if let (Some(user), Some(password)) = (self.environment.get("DBFS_USER"), self.environment.password()) {
             let client = self.connect(&target, None).await?;
             client.login(user, password).await?;
             return Ok(connection(client, user));
@@ -144,6 +148,7 @@ impl Context {
         // A command uses only one profile, so the first value is the right one.
         let _ = self.login_again.set(login_hint(profile));
         let client = self.connect(&target, profile.token.clone()).await?;
+        self.remember_supernodes(&client, name, profile);
         match self.renewed(&client, name, profile).await {
             Ok(()) => {}
             Err(failure) if without_quorum && failure.retryable && profile.token.is_some() => {
@@ -154,10 +159,28 @@ impl Context {
         Ok(connection(client, &profile.user))
     }
 
+    /// Adds supernodes that have joined since the login to the profile, so that it outlives those that it was made with.
+    /// `dbfs up` maintains its profile itself.
+    fn remember_supernodes(&self, client: &Client, name: &str, profile: &Profile) {
+        let mut known = client.supernodes();
+        known.truncate(SUPERNODES_MAX);
+        let has_news = known.iter().any(|address| !profile.supernodes.contains(address));
+        if !has_news || profile.data_dir.is_some() || !self.options.endpoints.is_empty() {
+            return;
+        }
+        let change = |profiles: &mut Profiles| {
+            if let Some(stored) = profiles.profiles.get_mut(name).filter(|stored| *stored == profile) {
+                stored.supernodes = known;
+            }
+        };
+        // A profile that cannot be written works as before.
+        let _ = Store::of(&self.environment).and_then(|store| store.update(change));
+    }
+
     /// Logs in again if the profile's token is no longer valid and its password is known.
     async fn renewed(&self, client: &Client, name: &str, profile: &Profile) -> Result<(), Failure> {
         let password = profile.password.as_deref();
-        let password = password.or_else(|| self.environment.get("DBFS_PASSWORD"));
+        let password = password.or_else(|| self.environment.password());
         if let Some(password) = password {
             if self.needs_login(client, profile).await? {
                 let login = client.login(&profile.user, password).await?;

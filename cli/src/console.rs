@@ -335,6 +335,11 @@ impl Console {
         Ok(answer)
     }
 
+    /// Whether stdout has colours.
+    pub const fn has_colour(&self) -> bool {
+        self.out_colour
+    }
+
     /// Colours text for stderr, if colours are enabled.
     pub fn paint(&self, colour: Colour, text: &str) -> String {
         painted(self.err_colour, colour, text)

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use common::net::Network;
 use common::reload::Reload;
 use common::shutdown::Shutdown;
 
@@ -31,8 +32,8 @@ impl Context {
         Self {
             console: Console::of_process(&options, &environment),
             options,
+            seams: Seams { network: Network::tcp(environment.congestion_control()), ..Seams::real() },
             environment,
-            seams: Seams::real(),
             shutdown,
             reload: Reload::default(),
             login_again: Arc::default(),

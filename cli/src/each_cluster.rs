@@ -1,4 +1,4 @@
-//! Starts or pauses something that every cluster does by itself.
+//! Starts, pauses or stops something that every cluster does by itself.
 
 use client::names::ClusterState;
 use client::{Client, Error};
@@ -8,7 +8,14 @@ use super::batch::BatchResult;
 use super::context::Context;
 use super::failure::Failure;
 
-/// What is started or paused.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Action {
+    Start,
+    Pause,
+    Stop,
+}
+
+/// What is started, paused or stopped.
 #[derive(Clone, Copy)]
 pub(super) enum Work {
     Repair { force: bool, accept_unplanned: bool },
@@ -26,8 +33,12 @@ impl Work {
         }
     }
 
-    async fn set(self, client: &Client, cluster: &str, paused: bool) -> Result<(), Error> {
+    async fn set(self, client: &Client, cluster: &str, action: Action) -> Result<(), Error> {
+        let paused = action == Action::Pause;
         match self {
+            Self::Repair { .. } if action == Action::Stop => client.stop_repair(cluster).await,
+            Self::Rebalancing if action == Action::Stop => client.stop_rebalance(cluster).await,
+            Self::Verification if action == Action::Stop => client.stop_scrub(cluster).await,
             Self::Repair { force, accept_unplanned } => {
                 client.set_repair(cluster, paused, force).await?;
                 if accept_unplanned { client.accept_unplanned(cluster).await } else { Ok(()) }
@@ -38,14 +49,14 @@ impl Work {
     }
 }
 
-/// Starts or pauses `work` in the cluster `only`, or in each of `clusters`, and prints what was done.
+/// Applies `action` to `work` in the cluster `only`, or in each of `clusters`, and prints what was done.
 pub(super) async fn order(
     context: &Context,
     client: &Client,
     clusters: Vec<ClusterState>,
     only: Option<String>,
     work: Work,
-    paused: bool,
+    action: Action,
 ) -> Result<(), Failure> {
     let console = &context.console;
     let names = match only {
@@ -53,10 +64,15 @@ pub(super) async fn order(
         None => clusters.into_iter().map(|cluster| cluster.name).collect(),
     };
     let (key, what) = work.names();
-    let done = if paused { "paused" } else { "started" };
+    let what = if matches!((work, action), (Work::Verification, Action::Stop)) { "ordered verification" } else { what };
+    let done = match action {
+        Action::Start => "started",
+        Action::Pause => "paused",
+        Action::Stop => "stopped",
+    };
     let mut parts = BatchResult::new(context, done);
     for name in names {
-        let set = work.set(client, &name, paused).await;
+        let set = work.set(client, &name, action).await;
         parts.add(&name, set, |()| {
             console.item(&json!({ "cluster": name, key: done }), || {
                 format!("cluster {}  {what} {done}", console.name_out(&name))

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use common::tls::{ALPN_CONTROL, Role, expected_name};
+use common::tls::{ALPN_CONTROL, Role, expected_name, to_pem};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -49,7 +49,7 @@ pub(super) async fn presented_ca(seams: &Seams, address: &str) -> Result<String,
         })?;
     let chain = tls.get_ref().1.peer_certificates().unwrap_or_default();
     match chain {
-        [_, .., authority] => Ok(pem(authority)),
+        [_, .., authority] => Ok(to_pem(authority)),
         _ => Err(Failure::new(Exit::Denied, "E_NO_CA", format!("{address} does not show its CA certificate"))
             .hint("copy the installation's ca.pem here and name it with --ca")),
     }
@@ -59,18 +59,6 @@ pub(super) async fn presented_ca(seams: &Seams, address: &str) -> Result<String,
 fn is_greeting(error: &std::io::Error) -> bool {
     let error = error.get_ref().and_then(|error| error.downcast_ref::<rustls::Error>());
     matches!(error, Some(rustls::Error::InvalidMessage(_)))
-}
-
-fn pem(certificate: &CertificateDer<'_>) -> String {
-    use base64::Engine;
-    let text = base64::engine::general_purpose::STANDARD.encode(certificate);
-    let mut out = String::from("-----BEGIN CERTIFICATE-----\n");
-    for line in text.as_bytes().chunks(64) {
-        out.push_str(&String::from_utf8_lossy(line));
-        out.push('\n');
-    }
-    out.push_str("-----END CERTIFICATE-----\n");
-    out
 }
 
 /// Accepts any certificate chain, for display only. The server must still prove that it owns the key of its

@@ -9,10 +9,10 @@ use serde_json::json;
 use super::connection::Connection;
 use super::console::Console;
 use super::context::Context;
-use super::each_cluster::{self, Work};
+use super::each_cluster::{self, Action, Work};
 use super::failure::Failure;
 use super::{health, human};
-use client::names::{ClusterState, ListOptions};
+use client::names::{ClusterState, ListOptions, RepairStep};
 
 /// Shows and directs the repair of missing copies.
 #[derive(Clone, Debug, clap::Args)]
@@ -23,6 +23,8 @@ pub struct Args {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Verb {
+    /// Shows what is copied in which order, or would be if repair did not wait (admin)
+    Plan,
     /// Shows how many chunks lack copies, and how long it takes to make them
     Status {
         /// Names the files that cannot be read whole at present (admin)
@@ -40,8 +42,13 @@ enum Verb {
         #[arg(long)]
         accept_unplanned: bool,
     },
-    /// Pauses repair (admin): nothing is copied, and no surplus copy is dropped
+    /// Pauses repair (admin): no further copy begins, and no surplus copy is dropped
     Pause {
+        /// Only of this cluster
+        cluster: Option<String>,
+    },
+    /// Pauses repair and cancels the copies that are being made (admin)
+    Stop {
         /// Only of this cluster
         cluster: Option<String>,
     },
@@ -51,7 +58,8 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let connection = context.connection(None).await?;
     let console = &context.console;
     let clusters = connection.client.status().await?.clusters;
-    let (only, paused, force, accept_unplanned) = match args.verb {
+    let (only, action, force, accept_unplanned) = match args.verb {
+        Verb::Plan => return clusters.iter().try_for_each(|cluster| plan(console, cluster)),
         Verb::Status { files: true } => return damaged_files(&connection, console, &clusters).await,
         Verb::Status { files: false } => {
             return clusters.iter().try_for_each(|cluster| {
@@ -60,11 +68,31 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
                 console.item(&found, || line(&console.name_out(&cluster.name), cluster))
             });
         }
-        Verb::Start { cluster, force, accept_unplanned } => (cluster, false, force, accept_unplanned),
-        Verb::Pause { cluster } => (cluster, true, false, false),
+        Verb::Start { cluster, force, accept_unplanned } => (cluster, Action::Start, force, accept_unplanned),
+        Verb::Pause { cluster } => (cluster, Action::Pause, false, false),
+        Verb::Stop { cluster } => (cluster, Action::Stop, false, false),
     };
     let work = Work::Repair { force, accept_unplanned };
-    each_cluster::order(context, &connection.client, clusters, only, work, paused).await
+    each_cluster::order(context, &connection.client, clusters, only, work, action).await
+}
+
+fn plan(console: &Console, cluster: &ClusterState) -> Result<(), Failure> {
+    let repair = &cluster.repair;
+    let found = json!({ "cluster": cluster.name, "held_because": repair.held_because, "steps": repair.plan });
+    console.item(&found, || {
+        let first = line(&console.name_out(&cluster.name), cluster);
+        std::iter::once(first).chain(repair.plan.iter().map(step_line)).collect::<Vec<_>>().join("\n")
+    })
+}
+
+fn step_line(step: &RepairStep) -> String {
+    let action = match step {
+        RepairStep { blocked: true, copies: 0, .. } => "wait until a copy can be read".to_owned(),
+        RepairStep { blocked: true, .. } => "wait for another node".to_owned(),
+        _ if step.copies >= step.wanted => format!("move {} off draining or failing disks", step.size),
+        _ => format!("copy {}", step.size),
+    };
+    format!("  {} with {} of {} copies: {action}", human::count(step.chunks, "chunk"), step.copies, step.wanted)
 }
 
 /// Prints the path of each damaged file. The names layer knows no way from a version to its path, because every upload would

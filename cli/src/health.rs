@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use common::tls::Role;
 use serde::Serialize;
 
 use super::human;
@@ -25,34 +26,80 @@ pub enum Health {
     Unavailable,
 }
 
+/// Something that an operator has to know.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Problem {
+    /// The health of an installation with this problem alone.
+    pub health: Health,
+    pub text: String,
+    /// What to do about it.
+    pub fix: &'static str,
+}
+
+impl Problem {
+    const fn new(health: Health, text: String, fix: &'static str) -> Self {
+        Self { health, text, fix }
+    }
+}
+
+const START_MAJORITY: &str = "start a majority of its voters, and check that they reach each other";
+const CHECK_SERVER: &str =
+    "if it lasts, check that it runs, read its log, and run `dbfs doctor --config` on its machine";
+const CHECK_CLUSTER: &str = "start a majority of its voters, and check that they reach the supernodes";
+const AWAIT_DRAIN: &str = "wait for the end: `dbfs node drain --wait`";
+const END_DRAIN: &str = "put it back to work with `dbfs node undrain`, or retire it with `dbfs node decommission`";
+const AWAIT_REPAIR: &str = "start the nodes that are down, or wait for the repair: `dbfs heal status` shows it";
+
+/// The servers of an installation, with the roles that their certificates prove.
+pub fn members(installation: &Installation) -> impl Iterator<Item = (&Member, Role)> {
+    let supernodes = installation.names.members.iter().map(|member| (member, Role::Supernode));
+    let nodes = installation.clusters.iter().flat_map(|cluster| {
+        let running = cluster.nodes.iter().filter(|node| node.state != NodeState::Gone);
+        running.map(|node| (&node.member, Role::Chunkserver(cluster.name.clone())))
+    });
+    supernodes.chain(nodes)
+}
+
 /// Returns the overall health and the problems.
 pub fn assess(installation: &Installation) -> (Health, Vec<String>) {
+    let found = problems(installation);
+    let worst = found.iter().map(|problem| problem.health).max().unwrap_or(Health::Healthy);
+    (worst, found.into_iter().map(|problem| problem.text).collect())
+}
+
+/// Returns the problems with their fixes.
+pub fn problems(installation: &Installation) -> Vec<Problem> {
     let mut found = Vec::new();
     check_names(&installation.names, &mut found);
     if installation.clusters.is_empty() {
-        found.push((Health::Unavailable, "no cluster has registered, so no file can be stored".to_owned()));
+        found.push(Problem::new(
+            Health::Unavailable,
+            "no cluster has registered, so no file can be stored".to_owned(),
+            "start the chunkservers of a cluster, and check `supernodes` in their configuration",
+        ));
     }
     for cluster in &installation.clusters {
         check_cluster(cluster, &mut found);
     }
-    let worst = found.iter().map(|(health, _)| *health).max().unwrap_or(Health::Healthy);
-    (worst, found.into_iter().map(|(_, text)| text).collect())
+    found
 }
 
-fn check_names(names: &GroupState, found: &mut Vec<(Health, String)>) {
+fn check_names(names: &GroupState, found: &mut Vec<Problem>) {
     if names.leader.is_none() {
         let text = "the names group has no leader: a majority of its supernodes must run";
-        found.push((Health::Unavailable, text.to_owned()));
+        found.push(Problem::new(Health::Unavailable, text.to_owned(), START_MAJORITY));
         return;
     }
     for member in &names.members {
         let (known, node) = (format!("supernode {}", member.name), NodeInfo::of_supernode(member));
         match node.state {
             // It is as somebody wants it to be.
-            NodeState::Drained => found.push((Health::Healthy, format!("{known} is {}", drained(&node)))),
+            NodeState::Drained => {
+                found.push(Problem::new(Health::Healthy, format!("{known} is {}", drained(&node)), END_DRAIN))
+            }
             NodeState::Draining => {
                 let text = format!("{known} is being drained: {}", node.needed_because);
-                found.push((Health::Degraded, text));
+                found.push(Problem::new(Health::Degraded, text, AWAIT_DRAIN));
             }
             _ => check_member(&known, member, found),
         }
@@ -63,18 +110,22 @@ fn check_names(names: &GroupState, found: &mut Vec<(Health, String)>) {
 }
 
 /// Adds each name that several running members of a group have: commands cannot tell them apart.
-fn check_distinct<'a>(kind: &str, running: impl Iterator<Item = &'a Member>, found: &mut Vec<(Health, String)>) {
+fn check_distinct<'a>(kind: &str, running: impl Iterator<Item = &'a Member>, found: &mut Vec<Problem>) {
     let mut known = BTreeSet::new();
     let repeated: BTreeSet<&str> =
         running.map(|member| member.name.as_str()).filter(|name| !known.insert(*name)).collect();
     for name in repeated {
         let text = format!("several {kind} have the name {name}: give each its own in its configuration");
-        found.push((Health::Degraded, text));
+        found.push(Problem::new(
+            Health::Degraded,
+            text,
+            "change `name` or `node` in the configuration of one of them, and restart it",
+        ));
     }
 }
 
 /// Adds the problem of one member, if the group's leader reports one.
-fn check_member(name: &str, member: &Member, found: &mut Vec<(Health, String)>) {
+fn check_member(name: &str, member: &Member, found: &mut Vec<Problem>) {
     let text = match member.replication {
         Replication::UpToDate => return,
         Replication::Unknown => format!("{name} is in an unknown state"),
@@ -88,94 +139,136 @@ fn check_member(name: &str, member: &Member, found: &mut Vec<(Health, String)>) 
         },
         Replication::SetAside => format!("{name} was set aside after a long silence"),
     };
-    found.push((Health::Degraded, text));
+    found.push(Problem::new(Health::Degraded, text, CHECK_SERVER));
 }
 
-fn check_voters<'a>(
-    group: &str,
-    wanted: u32,
-    members: impl IntoIterator<Item = &'a Member>,
-    found: &mut Vec<(Health, String)>,
-) {
+fn check_voters<'a>(group: &str, wanted: u32, members: impl IntoIterator<Item = &'a Member>, found: &mut Vec<Problem>) {
     let voters = members.into_iter().filter(|member| member.voter).count();
     if voters < wanted as usize {
         let text = format!("{group} has {voters} of the {wanted} voters that it is configured for");
-        found.push((Health::Degraded, text));
+        found.push(Problem::new(
+            Health::Degraded,
+            text,
+            "start or add members, or lower `voters` in the configuration",
+        ));
     }
 }
 
-fn check_cluster(cluster: &ClusterState, found: &mut Vec<(Health, String)>) {
+fn check_cluster(cluster: &ClusterState, found: &mut Vec<Problem>) {
     let name = &cluster.name;
     let age = cluster.report_age.filter(|age| *age <= REPORT_AGE_MAX);
     match (cluster.report_age, &cluster.leader) {
-        (None, _) => {
-            found.push((Health::Unavailable, format!("cluster {name} has not reported to the supernode that answers")))
+        (None, _) => found.push(Problem::new(
+            Health::Unavailable,
+            format!("cluster {name} has not reported to the supernode that answers"),
+            CHECK_CLUSTER,
+        )),
+        (Some(age), _) if age > REPORT_AGE_MAX => found.push(Problem::new(
+            Health::Unavailable,
+            format!("cluster {name} last reported {} ago", human::span(age)),
+            CHECK_CLUSTER,
+        )),
+        (Some(_), None) => {
+            found.push(Problem::new(Health::Unavailable, format!("cluster {name} has no leader"), START_MAJORITY))
         }
-        (Some(age), _) if age > REPORT_AGE_MAX => {
-            found.push((Health::Unavailable, format!("cluster {name} last reported {} ago", human::span(age))))
-        }
-        (Some(_), None) => found.push((Health::Unavailable, format!("cluster {name} has no leader"))),
         (Some(_), Some(_)) => {}
     }
     if age.is_some() {
         check_group(cluster, found);
     }
+    check_nodes_and_disks(cluster, found);
+    if cluster.under_replicated_chunks > 0 {
+        let chunks = human::count(cluster.under_replicated_chunks, "chunk");
+        let progress = progress(&cluster.repair);
+        let text = format!("{chunks} of cluster {name} have fewer copies than promised{progress}");
+        found.push(Problem::new(Health::Degraded, text, AWAIT_REPAIR));
+        if cluster.repair.needs_nodes {
+            let text = format!(
+                "cluster {name} has fewer nodes than some files should have copies: add nodes, or lower the copies of \
+                 their buckets"
+            );
+            found.push(Problem::new(Health::Degraded, text, "`dbfs bucket ls` shows the copies of each bucket"));
+        }
+    }
+    check_copies(cluster, found);
+    if !cluster.repair.held_because.is_empty() {
+        let text = format!("cluster {name} repairs nothing: {}", cluster.repair.held_because);
+        found.push(Problem::new(
+            Health::Degraded,
+            text,
+            "`dbfs heal status` shows what holds the repair; `dbfs heal start` resumes it",
+        ));
+    }
+    if !cluster.accepts_files {
+        let reason = &cluster.refuses_because;
+        found.push(Problem::new(
+            Health::Degraded,
+            format!("cluster {name} accepts no new files: {reason}"),
+            "start its nodes, or add nodes or disks if it is full",
+        ));
+    }
+    if cluster.durability.reduced {
+        let copies = cluster.durability.copies;
+        let text = format!("cluster {name} runs with reduced durability: {copies} copies are promised");
+        found.push(Problem::new(
+            Health::Degraded,
+            text,
+            "add nodes, then take `durability: reduced` out of their configuration",
+        ));
+    }
+}
+
+fn check_nodes_and_disks(cluster: &ClusterState, found: &mut Vec<Problem>) {
+    let name = &cluster.name;
     for node in &cluster.nodes {
         let text = |what: &str| format!("node {} of cluster {name} is {what}", node.member.name);
         match node.state {
             NodeState::Live | NodeState::Gone => {}
-            NodeState::Suspect => found.push((Health::Degraded, text("silent"))),
-            NodeState::Dead => found.push((Health::Degraded, text("dead"))),
-            NodeState::Joining => found.push((Health::Degraded, text("joining"))),
+            NodeState::Suspect => found.push(Problem::new(Health::Degraded, text("silent"), CHECK_SERVER)),
+            NodeState::Dead => found.push(Problem::new(
+                Health::Degraded,
+                text("dead"),
+                "start it, or retire it if it is lost: `dbfs node decommission --force`",
+            )),
+            NodeState::Joining => found.push(Problem::new(
+                Health::Degraded,
+                text("joining"),
+                "wait until it has opened its disks; its log shows the progress",
+            )),
             NodeState::Draining => {
                 let why = format!("being drained: {}", node.needed_because);
-                found.push((Health::Degraded, text(why.trim_end_matches(": "))));
+                found.push(Problem::new(Health::Degraded, text(why.trim_end_matches(": ")), AWAIT_DRAIN));
             }
             // It is as somebody wants it to be.
-            NodeState::Drained => found.push((Health::Healthy, text(&drained(node)))),
-            NodeState::Unknown => found.push((Health::Degraded, text("in an unknown state"))),
+            NodeState::Drained => found.push(Problem::new(Health::Healthy, text(&drained(node)), END_DRAIN)),
+            NodeState::Unknown => found.push(Problem::new(
+                Health::Degraded,
+                text("in an unknown state"),
+                "use a `dbfs` command as new as the servers",
+            )),
         }
     }
     for (node, disk) in cluster.nodes.iter().flat_map(|node| node.disks.iter().map(move |disk| (node, disk))) {
         let (path, name, reason) = (&disk.path, &node.member.name, &disk.refuses_because);
         if disk.draining {
             let health = if disk.copies == 0 { Health::Healthy } else { Health::Degraded };
-            found.push((health, format!("disk {path} of node {name} is {}", drain_of(disk))));
+            found.push(Problem::new(
+                health,
+                format!("disk {path} of node {name} is {}", drain_of(disk)),
+                "`dbfs node disk remove` on its machine releases it once it is empty",
+            ));
         } else if !reason.is_empty() {
-            found.push((Health::Degraded, format!("disk {path} of node {name} takes no new data: {reason}")));
+            found.push(Problem::new(
+                Health::Degraded,
+                format!("disk {path} of node {name} takes no new data: {reason}"),
+                "make room on it, or replace it if it fails: `dbfs node info` shows it",
+            ));
         }
-    }
-    if cluster.under_replicated_chunks > 0 {
-        let chunks = human::count(cluster.under_replicated_chunks, "chunk");
-        let progress = progress(&cluster.repair);
-        let text = format!("{chunks} of cluster {name} have fewer copies than promised{progress}");
-        found.push((Health::Degraded, text));
-        if cluster.repair.needs_nodes {
-            let text = format!(
-                "cluster {name} has fewer nodes than some files should have copies: add nodes, or lower the copies of \
-                 their buckets"
-            );
-            found.push((Health::Degraded, text));
-        }
-    }
-    check_copies(cluster, found);
-    if !cluster.repair.held_because.is_empty() {
-        let text = format!("cluster {name} repairs nothing: {}", cluster.repair.held_because);
-        found.push((Health::Degraded, text));
-    }
-    if !cluster.accepts_files {
-        let reason = &cluster.refuses_because;
-        found.push((Health::Degraded, format!("cluster {name} accepts no new files: {reason}")));
-    }
-    if cluster.durability.reduced {
-        let copies = cluster.durability.copies;
-        let text = format!("cluster {name} runs with reduced durability: {copies} copies are promised");
-        found.push((Health::Degraded, text));
     }
 }
 
 /// Adds what is lost or nearly lost, and what keeps a cluster from finding that out.
-fn check_copies(cluster: &ClusterState, found: &mut Vec<(Health, String)>) {
+fn check_copies(cluster: &ClusterState, found: &mut Vec<Problem>) {
     let (name, repair) = (&cluster.name, &cluster.repair);
     let have = |count| if count == 1 { "has" } else { "have" };
     let lost = repair.unreadable_chunks;
@@ -185,21 +278,37 @@ fn check_copies(cluster: &ClusterState, found: &mut Vec<(Health, String)>) {
             "{chunks} of cluster {name} {} no copy that can be read: `dbfs heal status --files` names the files",
             have(lost)
         );
-        found.push((Health::Unavailable, text));
+        found.push(Problem::new(
+            Health::Unavailable,
+            text,
+            "bring back the nodes and disks that are missing, or upload these files again",
+        ));
     }
     let single = single(repair);
     if single > 0 {
         let chunks = human::count(single, "chunk");
-        found.push((Health::Degraded, format!("{chunks} of cluster {name} {} a single copy", have(single))));
+        found.push(Problem::new(
+            Health::Degraded,
+            format!("{chunks} of cluster {name} {} a single copy", have(single)),
+            AWAIT_REPAIR,
+        ));
     }
     if !repair.reclaim_held_because.is_empty() {
         let text = format!("cluster {name} does not free all space: {}", repair.reclaim_held_because);
-        found.push((Health::Degraded, text));
+        found.push(Problem::new(
+            Health::Degraded,
+            text,
+            "find out where these chunks come from, then `dbfs heal start --accept-unplanned`",
+        ));
     }
     if repair.contradictions > 0 {
         let rows = human::count(repair.contradictions, "row");
         let text = format!("{rows} of cluster {name}'s tables contradict others: please report this defect");
-        found.push((Health::Degraded, text));
+        found.push(Problem::new(
+            Health::Degraded,
+            text,
+            "attach the file that `dbfs debug bundle` writes to the report",
+        ));
     }
 }
 
@@ -214,6 +323,11 @@ pub(super) fn drain_of(disk: &DiskInfo) -> String {
         0 => "drained: it may be removed".to_owned(),
         copies => format!("being drained, copies still to be moved: {copies}"),
     }
+}
+
+/// How long the reads, writes and fsyncs of a disk take.
+pub(super) fn latencies(disk: &DiskInfo) -> [String; 3] {
+    [disk.read_micros, disk.write_micros, disk.sync_micros].map(|micros| format!("{:.1}ms", micros as f64 / 1000.0))
 }
 
 /// Says whether the machine of a drained node may be switched off.
@@ -239,7 +353,7 @@ pub(super) fn progress(repair: &Repair) -> String {
 
 /// Checks the replication of a cluster's metadata. Skips nodes that are not live, because that is reported
 /// separately.
-fn check_group(cluster: &ClusterState, found: &mut Vec<(Health, String)>) {
+fn check_group(cluster: &ClusterState, found: &mut Vec<Problem>) {
     let group = format!("cluster {}", cluster.name);
     for node in &cluster.nodes {
         if node.state == NodeState::Live {
@@ -318,6 +432,7 @@ pub(crate) mod tests {
             size: ByteCount::mib(1),
             uploads_open: 0,
             buckets_with_one_copy: 0,
+            requests_queued: 0,
         }
     }
 
@@ -328,6 +443,7 @@ pub(crate) mod tests {
             used: ByteCount::mib(1),
             free: ByteCount::mib(8),
             refuses_because: refuses_because.to_owned(),
+            failing: false,
             draining: false,
             copies: 4,
             read_micros: 900,

@@ -8,6 +8,7 @@
 //! Owns the command line and its output. Does not own the operations themselves: these are in the library, `client`.
 //! Read [`Command`] first, then `connection.rs`, then `upload.rs`.
 
+pub mod certificates;
 pub mod connection;
 pub mod console;
 pub mod context;
@@ -18,6 +19,7 @@ pub mod node;
 pub mod options;
 pub mod profile;
 pub mod progress;
+pub mod secret;
 
 mod attributes;
 mod batch;
@@ -31,16 +33,17 @@ mod heal;
 mod json;
 mod name_collisions;
 mod parallel;
+mod quota;
 mod remote;
 mod resolve;
 mod resume;
-mod secret;
 mod send;
 mod sorter;
 mod spool;
 mod upload_plan;
 mod walk;
 
+mod apply;
 mod bucket;
 mod cluster;
 mod delete;
@@ -57,6 +60,7 @@ mod scrub;
 mod search;
 mod stat;
 mod status;
+mod top;
 mod trash;
 mod update;
 mod upload;
@@ -95,6 +99,7 @@ pub enum Command {
     Cat(download::CatArgs),
     Placement(placement::Args),
     Status(status::Args),
+    Top(top::Args),
     Leader(leader::Args),
     Login(login::Args),
     Logout(login::LogoutArgs),
@@ -102,6 +107,7 @@ pub enum Command {
     Whoami,
     User(user::Args),
     Bucket(bucket::Args),
+    Apply(apply::Args),
     Cluster(cluster::Args),
     /// `dbfs` parses it, and adds the commands for the machine of a node itself.
     #[command(skip)]
@@ -127,6 +133,7 @@ const fn changes_something(command: &Command) -> bool {
     match command {
         Command::Trash(args) => args.changes_something(),
         Command::Bucket(args) => args.changes_something(),
+        Command::Apply(args) => args.changes_something(),
         Command::Rebalance(args) => args.changes_something(),
         Command::Node(verb) => verb.changes_something(),
         Command::List(_)
@@ -135,6 +142,7 @@ const fn changes_something(command: &Command) -> bool {
         | Command::Cat(_)
         | Command::Placement(_)
         | Command::Status(_)
+        | Command::Top(_)
         | Command::Leader(_)
         | Command::Whoami
         | Command::Explain(_)
@@ -200,12 +208,14 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::Cat(args) => download::cat(context, args).await,
         Command::Placement(args) => placement::run(context, args).await,
         Command::Status(args) => status::run(context, args).await,
+        Command::Top(args) => top::run(context, args).await,
         Command::Leader(args) => leader::run(context, args).await,
         Command::Login(args) => login::run(context, args).await,
         Command::Logout(args) => login::logout(context, args).await,
         Command::Whoami => user::whoami(context).await,
         Command::User(args) => user::run(context, args).await,
         Command::Bucket(args) => bucket::run(context, args).await,
+        Command::Apply(args) => apply::run(context, args).await,
         Command::Cluster(args) => cluster::run(context, args).await,
         Command::Node(verb) => node::run(context, verb).await,
         Command::Heal(args) => heal::run(context, args).await,

@@ -318,8 +318,7 @@ fn info(context: &Context, found: &Found) -> Result<(), Failure> {
             _ => "takes new data".to_owned(),
         };
         console.line(&format!("  disk {}  {} used, {} free; {state}", disk.path, disk.used, disk.free))?;
-        let millis = |micros: u64| format!("{:.1}ms", micros as f64 / 1000.0);
-        let [read, write, sync] = [disk.read_micros, disk.write_micros, disk.sync_micros].map(millis);
+        let [read, write, sync] = health::latencies(disk);
         let verified = disk.unverified_for.map(|age| format!("; verified within {}", human::span(age)));
         let verified = verified.unwrap_or_default();
         console.line(&format!("    reads take {read}, writes {write}, fsyncs {sync}{verified}"))
@@ -361,6 +360,15 @@ async fn drain(
     }
     wait_until_drained(context, connection, found).await?;
     found.report(context, done)
+}
+
+/// Drains the disk at `path` of the node `name` and waits until it is empty; a `dry_run` only checks that this is possible.
+/// Prints no result.
+pub async fn drain_disk(context: &Context, name: &str, path: &str, dry_run: bool) -> Result<(), Failure> {
+    let connection = context.connection(None).await?;
+    let found = find_disk(&connection, name, Some(path.to_owned())).await?;
+    found.order(&connection, NodeOrder::Drain(found.disk_id()), dry_run).await?;
+    if dry_run { Ok(()) } else { wait_until_drained(context, &connection, &found).await }
 }
 
 async fn wait_until_drained(context: &Context, connection: &Connection, found: &Found) -> Result<(), Failure> {

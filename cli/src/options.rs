@@ -117,6 +117,16 @@ impl Environment {
         self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
+    /// `DBFS_PASSWORD`, without the end of its line: a secret that a container gets as a variable was often made from a file.
+    pub fn password(&self) -> Option<&str> {
+        self.get("DBFS_PASSWORD").map(|password| password.trim_end_matches(['\n', '\r']))
+    }
+
+    /// The TCP congestion control of a command's connections; `None` for the kernel's default.
+    pub fn congestion_control(&self) -> Option<String> {
+        self.get("DBFS_CONGESTION_CONTROL").map(str::to_owned)
+    }
+
     pub fn pairs(&self) -> impl Iterator<Item = (String, String)> + '_ {
         self.0.iter().map(|(name, value)| (name.clone(), value.clone()))
     }

@@ -33,13 +33,12 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     if console.is_json() {
         return console.document(&placement);
     }
-    console.line(&format!(
-        "{}  {}, {} in cluster {}",
-        console.name_out(placement.entry.path.as_str()),
-        placement.entry.size(),
-        human::count(placement.chunks.len() as u64, "chunk"),
-        placement.cluster,
-    ))?;
+    let (path, size) = (console.name_out(placement.entry.path.as_str()), placement.entry.size());
+    let Some(cluster) = &placement.cluster else {
+        return console.line(&format!("{path}  {size}, kept by the supernodes"));
+    };
+    let chunks = human::count(placement.chunks.len() as u64, "chunk");
+    console.line(&format!("{path}  {size}, {chunks} in cluster {cluster}"))?;
     let mut rows = vec![["CHUNK", "SIZE", "DIGEST", "COPIES", "NODES"].map(str::to_owned).to_vec()];
     rows.extend(placement.chunks.iter().map(|chunk| row(context, chunk)));
     console.table(&rows, &[true, true])

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::context::Context;
-use super::each_cluster::{self, Work};
+use super::each_cluster::{self, Action, Work};
 use super::failure::Failure;
 use super::human;
 use client::names::{DiskMoves, Evenness};
@@ -31,11 +31,16 @@ enum Verb {
         /// Only of this cluster
         cluster: Option<String>,
     },
+    /// Pauses rebalancing and cancels the moves that are under way (admin)
+    Stop {
+        /// Only of this cluster
+        cluster: Option<String>,
+    },
 }
 
 impl Args {
     pub(super) const fn changes_something(&self) -> bool {
-        matches!(self.verb, Verb::Start { .. } | Verb::Pause { .. })
+        matches!(self.verb, Verb::Start { .. } | Verb::Pause { .. } | Verb::Stop { .. })
     }
 }
 
@@ -43,7 +48,7 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let connection = context.connection(None).await?;
     let console = &context.console;
     let clusters = connection.client.status().await?.clusters;
-    let (only, paused) = match args.verb {
+    let (only, action) = match args.verb {
         Verb::Plan | Verb::Status => {
             let shows_moves = matches!(args.verb, Verb::Plan);
             return clusters.iter().try_for_each(|cluster| {
@@ -55,10 +60,11 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
                 })
             });
         }
-        Verb::Start { cluster } => (cluster, false),
-        Verb::Pause { cluster } => (cluster, true),
+        Verb::Start { cluster } => (cluster, Action::Start),
+        Verb::Pause { cluster } => (cluster, Action::Pause),
+        Verb::Stop { cluster } => (cluster, Action::Stop),
     };
-    each_cluster::order(context, &connection.client, clusters, only, Work::Rebalancing, paused).await
+    each_cluster::order(context, &connection.client, clusters, only, Work::Rebalancing, action).await
 }
 
 fn state(balance: &Evenness) -> String {

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use common::units::ByteCount;
 use serde_json::json;
 
+use super::console::Console;
 use super::context::Context;
-use super::each_cluster::{self, Work};
+use super::each_cluster::{self, Action, Work};
 use super::failure::Failure;
 use super::human;
-use client::names::ClusterState;
+use client::names::{ClusterState, NodeState};
 
 /// Shows and directs the verification of everything that is stored.
 #[derive(Clone, Debug, clap::Args)]
@@ -19,6 +21,8 @@ pub struct Args {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Verb {
+    /// Shows what `start` would read on each disk (admin)
+    Plan,
     /// Shows how long ago the stored blocks were verified
     Status,
     /// Verifies everything now, and goes on with the regular verification (admin)
@@ -31,13 +35,19 @@ enum Verb {
         /// Only of this cluster
         cluster: Option<String>,
     },
+    /// Cancels the pass that `start` ordered (admin): the rest is verified at the regular pace
+    Stop {
+        /// Only of this cluster
+        cluster: Option<String>,
+    },
 }
 
 pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let connection = context.connection(None).await?;
     let console = &context.console;
     let clusters = connection.client.status().await?.clusters;
-    let (only, paused) = match args.verb {
+    let (only, action) = match args.verb {
+        Verb::Plan => return clusters.iter().try_for_each(|cluster| plan(console, cluster)),
         Verb::Status => {
             return clusters.iter().try_for_each(|cluster| {
                 let (paused, age) = (cluster.scrub_paused, age(cluster));
@@ -53,10 +63,34 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
                 })
             });
         }
-        Verb::Start { cluster } => (cluster, false),
-        Verb::Pause { cluster } => (cluster, true),
+        Verb::Start { cluster } => (cluster, Action::Start),
+        Verb::Pause { cluster } => (cluster, Action::Pause),
+        Verb::Stop { cluster } => (cluster, Action::Stop),
     };
-    each_cluster::order(context, &connection.client, clusters, only, Work::Verification, paused).await
+    each_cluster::order(context, &connection.client, clusters, only, Work::Verification, action).await
+}
+
+fn plan(console: &Console, cluster: &ClusterState) -> Result<(), Failure> {
+    let (mut disks, mut rows, mut bytes) = (Vec::new(), Vec::new(), 0_u64);
+    for node in cluster.nodes.iter().filter(|node| node.state != NodeState::Dead) {
+        for disk in node.disks.iter().filter(|disk| disk.id.is_some()) {
+            let name = &node.member.name;
+            bytes = bytes.saturating_add(disk.used.get());
+            disks.push(json!({ "node": name, "path": disk.path, "bytes": disk.used.get() }));
+            let verified = disk.unverified_for.map(|age| format!("verified within {}", human::span(age)));
+            rows.push(vec![
+                format!("  {name}"),
+                disk.path.clone(),
+                disk.used.to_string(),
+                verified.unwrap_or_default(),
+            ]);
+        }
+    }
+    console.item(&json!({ "cluster": cluster.name, "disks": disks }), || {
+        let (name, count) = (console.name_out(&cluster.name), human::count(rows.len() as u64, "disk"));
+        let first = format!("cluster {name}  {} to verify on {count}, in parallel", ByteCount::new(bytes));
+        std::iter::once(first).chain(human::table(&rows, &[])).collect::<Vec<_>>().join("\n")
+    })
 }
 
 /// How long the block was not verified that waits longest; `None` if a disk in use has not reported it.

@@ -1,7 +1,11 @@
-//! Reads passwords from the environment, stdin or a prompt, never from an argument, which every process can read.
+//! Reads passwords from the environment, a file, stdin or a prompt, never from an argument, which every process can read.
 
 use std::io::BufRead;
+use std::path::Path;
 
+use client::durable;
+use common::private::check_private;
+use common::random::Random;
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 
 use super::context::Context;
@@ -12,7 +16,7 @@ pub(super) async fn password(context: &Context, user: &str, from_stdin: bool) ->
     if from_stdin {
         return context.answered(|_| first_line()).await;
     }
-    if let Some(password) = context.environment.get("DBFS_PASSWORD") {
+    if let Some(password) = context.environment.password() {
         return Ok(password.to_owned());
     }
     prompt(context, format!("Password of {user}: ")).await
@@ -56,6 +60,29 @@ async fn prompt(context: &Context, question: String) -> Result<String, Failure> 
         let _ = tcsetattr(&terminal, OptionalActions::Now, &before);
     }
     Err(failure)
+}
+
+/// Reads the password on the first line of `file`, which only its owner may be able to read.
+pub(super) fn of_file(file: &Path) -> Result<String, Failure> {
+    check_private(file)?;
+    let text = std::fs::read_to_string(file).map_err(|error| Failure::local("cannot read", file, &error))?;
+    match text.lines().next() {
+        Some(password) if !password.is_empty() => Ok(password.to_owned()),
+        _ => Err(Failure::usage(format!("{} has no password in its first line", file.display()))),
+    }
+}
+
+/// Writes a password of 24 random letters and digits (about 139 bits) to `file`, which only its owner can read.
+pub fn generate(file: &Path, random: &Random) -> Result<String, Failure> {
+    const LETTERS: &[u8] = b"abcdefghijkmnpqrstuvwxyzABCDEFGHJKLMNPQRSTUVWXYZ23456789";
+    let letter = || {
+        let at = random.below(LETTERS.len() as u64);
+        usize::try_from(at).ok().and_then(|at| LETTERS.get(at)).copied().map_or('x', char::from)
+    };
+    let password: String = (0..24).map(|_| letter()).collect();
+    let written = durable::write(file, format!("{password}\n").as_bytes(), 0o600);
+    written.map_err(|error| Failure::local("cannot write", file, &error))?;
+    Ok(password)
 }
 
 fn first_line() -> Result<String, Failure> {

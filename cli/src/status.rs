@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use super::certificates;
 use super::console::{Colour, Console};
 use super::context::Context;
 use super::failure::Failure;
 use super::health::{self, Health};
 use super::human;
 use super::json::With;
-use client::names::{ClusterState, GroupState, Installation, Member, NodeInfo, NodeState, Replication};
+use client::names::{ClusterState, DiskInfo, GroupState, Installation, Member, NodeInfo, NodeState, Replication};
 
 /// Shows health, leaders, nodes, space and missing copies.
 #[derive(Clone, Debug, clap::Args)]
@@ -25,12 +26,20 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let connection = context.connection_without_quorum().await?;
     let console = &context.console;
     let mut first = true;
+    let mut expiring = None;
     loop {
-        match connection.client.status().await {
+        let status = connection.client.status().await;
+        // Once, since it takes a connection to every server.
+        if let Ok(installation) = &status
+            && expiring.is_none()
+        {
+            let wanted = is_for_administrators(installation);
+            expiring = Some(if wanted { certificates::expiring(context, installation).await? } else { Vec::new() });
+        }
+        let expiring = expiring.as_deref().unwrap_or_default();
+        match status {
             Ok(installation) if console.is_json() => {
-                let (health, problems) = health::assess(&installation);
-                let extra = serde_json::json!({ "health": health, "problems": problems });
-                let status = With { extra, object: &installation };
+                let status = json(&installation, expiring);
                 if args.watch { console.object(&status)? } else { console.document(&status)? }
             }
             Ok(installation) => {
@@ -41,7 +50,7 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
                     console.line("")?;
                 }
                 first = false;
-                lines(console, &installation).iter().try_for_each(|line| console.line(line))?;
+                lines(console, &installation, expiring).iter().try_for_each(|line| console.line(line))?;
             }
             // With `--watch`, temporary errors are printed and the command continues.
             Err(error) if args.watch && error.kind().is_passing() => console.failure(&error.into()),
@@ -55,21 +64,37 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
 }
 
-fn lines(console: &Console, installation: &Installation) -> Vec<String> {
-    let (health, problems) = health::assess(installation);
-    let colour = match health {
+/// The installation with its health, as JSON shows it. `more` are problems that it does not know of.
+pub(super) fn json<'a>(installation: &'a Installation, more: &[String]) -> With<&'a Installation> {
+    let (health, mut problems) = health::assess(installation);
+    problems.extend_from_slice(more);
+    With { extra: serde_json::json!({ "health": health, "problems": problems }), object: installation }
+}
+
+/// Whether it has space and load, which only administrators see.
+pub(super) fn is_for_administrators(installation: &Installation) -> bool {
+    installation.clusters.iter().any(|cluster| cluster.load.capacity.get() > 0)
+}
+
+pub(super) const fn colour(health: Health) -> Colour {
+    match health {
         Health::Healthy => Colour::Green,
         Health::Degraded => Colour::Yellow,
         Health::Unavailable => Colour::Red,
-    };
-    let mut lines = vec![format!(
-        "{}  {}, {}, {} in progress",
-        console.paint_out(colour, &human::word(&health)),
-        human::count(installation.files, "file"),
-        installation.size,
-        human::count(installation.uploads_open, "upload"),
-    )];
-    lines.extend(problems.iter().map(|problem| format!("  - {problem}")));
+    }
+}
+
+/// `3 files, 1 MiB, 0 uploads in progress`
+pub(super) fn contents(installation: &Installation) -> String {
+    let (files, uploads) = (installation.files, installation.uploads_open);
+    format!("{}, {}, {} in progress", human::count(files, "file"), installation.size, human::count(uploads, "upload"))
+}
+
+fn lines(console: &Console, installation: &Installation, expiring: &[String]) -> Vec<String> {
+    let (health, problems) = health::assess(installation);
+    let health = console.paint_out(colour(health), &human::word(&health));
+    let mut lines = vec![format!("{health}  {}", contents(installation))];
+    lines.extend(problems.iter().chain(expiring).map(|problem| format!("  - {problem}")));
     if installation.buckets_with_one_copy > 0 {
         let buckets = human::count(installation.buckets_with_one_copy, "bucket");
         lines.push(format!("  {buckets} with reduced durability: a single copy of each file"));
@@ -158,8 +183,38 @@ fn cluster_lines(console: &Console, cluster: &ClusterState) -> Vec<String> {
         row
     };
     let rows: Vec<Vec<String>> = cluster.nodes.iter().map(row).collect();
-    let head = [console.paint_out(Colour::Bold, &title), summary];
-    head.into_iter().chain(human::table(&rows, &[])).collect()
+    let disks = cluster.nodes.iter().flat_map(|node| node.disks.iter().map(move |disk| disk_row(console, node, disk)));
+    let mut disks = human::table(&disks.collect::<Vec<_>>(), &[]).into_iter();
+    let mut lines = vec![console.paint_out(Colour::Bold, &title), summary];
+    for (node, line) in cluster.nodes.iter().zip(human::table(&rows, &[])) {
+        lines.push(line);
+        lines.extend(disks.by_ref().take(node.disks.len()));
+    }
+    lines
+}
+
+/// Path, state, space, latency and error of a disk. Only administrators receive disks.
+fn disk_row(console: &Console, node: &NodeInfo, disk: &DiskInfo) -> Vec<String> {
+    let state = match disk {
+        // The last report of a silent node is out of date.
+        _ if matches!(node.state, NodeState::Suspect | NodeState::Dead) => console.paint_out(Colour::Yellow, "unknown"),
+        DiskInfo { id: None, .. } => console.paint_out(Colour::Red, "offline"),
+        DiskInfo { failing: true, .. } => console.paint_out(Colour::Red, "failing"),
+        DiskInfo { draining: true, copies: 0, .. } => console.paint_out(Colour::Yellow, "drained"),
+        DiskInfo { draining: true, .. } => console.paint_out(Colour::Yellow, "draining"),
+        _ if !disk.refuses_because.is_empty() => console.paint_out(Colour::Yellow, "read-only"),
+        _ => "ok".to_owned(),
+    };
+    let [read, write, sync] = health::latencies(disk);
+    let measured = |text: String| if disk.id.is_some() { text } else { String::new() };
+    vec![
+        format!("    {}", disk.path),
+        state,
+        measured(format!("{} used", disk.used)),
+        measured(format!("{} free", disk.free)),
+        measured(format!("read {read}, write {write}, fsync {sync}")),
+        disk.refuses_because.clone(),
+    ]
 }
 
 #[cfg(test)]
@@ -172,9 +227,14 @@ mod tests {
     fn a_status_names_leaders_and_nodes() {
         let sink = || Box::new(std::io::sink());
         let console = Console::to_writers(&Options::default(), sink(), sink());
-        let text = lines(&console, &installation()).join("\n");
-        for part in ["healthy  3 files, 1 MiB", "leader supernode-1", "cluster alpha  leader alpha-2", "alpha-3  live"]
-        {
+        let text = lines(&console, &installation(), &["a certificate expires".to_owned()]).join("\n");
+        for part in [
+            "healthy  3 files, 1 MiB",
+            "leader supernode-1",
+            "cluster alpha  leader alpha-2",
+            "alpha-3  live",
+            "- a certificate",
+        ] {
             assert!(text.contains(part), "{part} in\n{text}");
         }
         let json = serde_json::to_value(installation()).unwrap();

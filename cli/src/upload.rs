@@ -226,12 +226,16 @@ pub(super) fn receipt_lines(console: &Console, receipt: &UploadReceipt, short: b
     let mut lines = vec![first, format!("  digest  {}", receipt.digest)];
     if let Some(durability) = receipt.durability {
         let names: Vec<&str> = receipt.places.iter().map(|place| place.name.as_str()).collect();
-        let nodes = if names.is_empty() { String::new() } else { format!(" on {}", names.join(", ")) };
+        let nodes = match (&receipt.cluster, names.is_empty()) {
+            (Some(cluster), true) => format!("in cluster {cluster}"),
+            (Some(cluster), false) => format!("on {} in cluster {cluster}", names.join(", ")),
+            // A majority has it when the upload is acknowledged, and the others soon after.
+            (None, _) => format!("or more on the supernodes {}", names.join(", ")),
+        };
         let reduced = if durability.reduced { ", reduced durability" } else { "" };
         lines.push(format!(
-            "  copies  {}{nodes} in cluster {} ({}, {}{reduced})",
+            "  copies  {} {nodes} ({}, {}{reduced})",
             durability.copies,
-            receipt.cluster,
             human::count(durability.hosts.into(), "host"),
             human::count(durability.zones.into(), "zone"),
         ));

@@ -1,9 +1,11 @@
 //! `dbfs user` and `dbfs whoami`: manage and show the users of the installation.
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use common::units::ByteCount;
 
 use super::context::Context;
 use super::failure::Failure;
+use super::quota::Quota;
 use super::{human, secret};
 use client::names::{NewUser, Role, User};
 
@@ -33,6 +35,17 @@ enum Verb {
     /// Lists all users (admin), or yourself
     #[command(visible_alias = "ls")]
     List,
+    /// Changes a user (admin)
+    Set {
+        /// The login name
+        name: String,
+        /// The storage quota, for example 500GiB, or `none`. What is stored beyond it stays
+        #[arg(long, value_name = "SIZE")]
+        quota: Option<Quota>,
+        /// admin or user. A former administrator has to log in again
+        #[arg(long, value_name = "ROLE", value_parser = roles(), hide_possible_values = true)]
+        role: Option<Role>,
+    },
     /// Changes your password, or as admin that of any user. All other logins of the user end
     Passwd {
         /// The user whose password to change (admin); default: yourself
@@ -75,6 +88,17 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             let rows: Vec<Vec<String>> = users.iter().map(|user| row(context, user)).collect();
             return context.console.table(&rows, &[]);
         }
+        Verb::Set { name, quota, role } => {
+            let mut changed = None;
+            if let Some(quota) = quota {
+                changed = Some(client.set_quota(&name, quota.0).await?);
+            }
+            // Last, because it may end the login of this command.
+            if let Some(role) = role {
+                changed = Some(client.set_role(&name, role).await?);
+            }
+            changed.ok_or_else(|| Failure::usage("nothing to change: use --quota or --role"))?
+        }
         Verb::Passwd { name, password_stdin } => {
             let whose = name.as_deref().unwrap_or(&connection.user);
             let password = secret::new_password(context, whose, password_stdin).await?;
@@ -97,6 +121,10 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         Verb::Enable { name } => client.set_user_enabled(&name, true).await?,
     };
     print(context, &user)
+}
+
+fn roles() -> impl TypedValueParser<Value = Role> {
+    PossibleValuesParser::new(["admin", "user"]).map(|word| if word == "admin" { Role::Admin } else { Role::User })
 }
 
 /// Runs `whoami`: prints the user that the servers identify the caller as.

@@ -160,6 +160,17 @@ impl Error {
         }
     }
 
+    /// The same failure for another caller, who shared the request.
+    pub(crate) fn shared(&self) -> Self {
+        match self {
+            Error::Call { call, source } => Error::Call { call, source: source.clone() },
+            Error::Unreachable { whom, tried, source } => {
+                Error::Unreachable { whom: whom.clone(), tried: tried.clone(), source: source.clone() }
+            }
+            other => Error::Protocol(common::error::chain(other)),
+        }
+    }
+
     pub(crate) fn protocol(what: impl Into<String>) -> Self {
         Error::Protocol(what.into())
     }

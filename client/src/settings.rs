@@ -6,6 +6,7 @@ use common::net::Network;
 use common::random::Random;
 use common::time::Clock;
 use common::units::ByteCount;
+use proto::trace::TraceParent;
 
 /// The addresses and the credentials for one installation, and the client's limits.
 #[derive(Clone)]
@@ -18,6 +19,8 @@ pub struct Settings {
     pub token: Option<String>,
     /// Program and version, which the servers log.
     pub agent: String,
+    /// The trace to which the requests of this client belong; `None` for a new one. Servers log them under its id.
+    pub trace: Option<TraceParent>,
     /// The sources of time, randomness and connections.
     pub seams: Seams,
     /// Limits on memory, parallelism, rates and waits.
@@ -32,6 +35,7 @@ impl Settings {
             ca_pem: ca_pem.into(),
             token: None,
             agent: concat!("dbfs-client/", env!("CARGO_PKG_VERSION")).to_owned(),
+            trace: None,
             seams: Seams::real(),
             limits: Limits::default(),
         }
@@ -88,7 +92,8 @@ common::settings! {
         /// The retry deadline of a control call while no transfer of this client has moved bytes yet: no further attempt
         /// begins after it. Consecutive calls share it, so that a command fails soon if there is no quorum.
         pub give_up_after: Duration = Duration::from_secs(7),
-        /// As `give_up_after`, once a transfer of this client moves bytes, and while servers are busy.
+        /// As `give_up_after`, once a transfer of this client moves bytes, and while servers are busy or take connections
+        /// without an answer.
         pub patient_give_up_after: Duration = Duration::from_secs(35),
         /// The idle timeout of a data connection: the connection fails if no byte moves for this long. A slow one does
         /// not fail.

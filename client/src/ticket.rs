@@ -34,7 +34,7 @@ impl TicketCache {
     }
 
     /// Sends a `message` with the ticket to a cluster, as [`Router::ask`] does. `renew` gets a new ticket from a
-    /// supernode.
+    /// supernode, and with it the addresses that the cluster has now.
     pub(crate) async fn ask<M: Clone, T, A, R>(
         &self,
         router: &Router,
@@ -59,7 +59,17 @@ impl TicketCache {
         match router.ask(spec, message(ticket), &send).await {
             // The cluster's time may be ahead of ours, so that the ticket has expired there.
             Err(error) if error.kind() == Kind::Denied => {
-                router.ask(spec, message(self.replace(renew().await)?), &send).await
+                let ticket = self.replace(Box::pin(renew()).await)?;
+                Box::pin(router.ask(spec, message(ticket), &send)).await
+            }
+            Err(error @ Error::Unreachable { .. }) => {
+                let known = spec.group.order(false);
+                match self.replace(Box::pin(renew()).await) {
+                    Ok(ticket) if spec.group.order(false).iter().any(|address| !known.contains(address)) => {
+                        Box::pin(router.ask(spec, message(ticket), &send)).await
+                    }
+                    _ => Err(error),
+                }
             }
             answer => answer,
         }

@@ -73,6 +73,15 @@ impl Pattern {
             Form::Glob(glob) => glob.matches(path),
         }
     }
+
+    /// Texts that the name of every matching file contains, the longest first. None is empty, and there may be none.
+    pub fn texts_in_name(&self) -> Vec<String> {
+        match &self.0 {
+            Form::Word { text, in_path: false } => vec![text.clone()],
+            Form::Word { in_path: true, .. } => Vec::new(),
+            Form::Glob(glob) => glob.texts_in_name.clone(),
+        }
+    }
 }
 
 /// `text` with its escapes resolved: without the backslash before an escaped character.
@@ -93,6 +102,7 @@ pub fn literal(text: &str) -> String {
 pub struct Glob {
     automaton: Automaton,
     whole_path: bool,
+    texts_in_name: Vec<String>,
 }
 
 impl Glob {
@@ -114,13 +124,27 @@ impl Glob {
             (true, false) => format!("**/{core}/**"),
         };
         let parts = Reader::default().read(&spelled).ok_or_else(|| Error::OpenSet(text.to_owned()))?;
-        Ok(Self { automaton: Automaton::of(&parts), whole_path: text.contains('/') })
+        Ok(Self {
+            automaton: Automaton::of(&parts),
+            whole_path: text.contains('/'),
+            texts_in_name: texts_in_name(&parts),
+        })
     }
 
     /// Whether `path`, relative to the directory in which the selection begins, matches.
     pub fn matches(&self, path: &str) -> bool {
         self.automaton.accepts(if self.whole_path { path } else { name_of(path) })
     }
+}
+
+/// The runs of plain characters after the last part that can match a slash, the longest first.
+fn texts_in_name(parts: &[Part]) -> Vec<String> {
+    let name = parts.rsplit(|part| matches!(part, Part::Exactly('/') | Part::Across | Part::Directories)).next();
+    let letter = |part: &Part| if let Part::Exactly(letter) = part { Some(*letter) } else { None };
+    let runs = name.unwrap_or_default().split(|part| letter(part).is_none()).filter(|run| !run.is_empty());
+    let mut texts: Vec<String> = runs.map(|run| run.iter().filter_map(letter).collect()).collect();
+    texts.sort_by_key(|text| std::cmp::Reverse(text.len()));
+    texts
 }
 
 fn check_length(text: &str) -> Result<(), Error> {

@@ -1,7 +1,7 @@
 //! Reloads a process's certificates while it runs: on request (SIGHUP), and when the files change.
 //!
 //! Invariant: an unusable identity on disk changes nothing. New connections use the new identity; existing ones
-//! continue.
+//! continue until they end because of their age, within an hour.
 
 use std::path::Path;
 use std::time::Duration;
@@ -40,20 +40,22 @@ impl Reload {
 }
 
 /// Passes the identity in `directory` to `replace` whenever its files change or `reload` is requested, and again as long
-/// as it fails. Does so at once if the process does not use the key there: `in_use` is the digest of its public key. Runs
-/// until it is dropped.
+/// as it fails, of which it informs `failed`. Does so at once if the process does not use the key there: `in_use` is the
+/// digest of its public key. Runs until it is dropped.
 pub async fn follow_identity<F>(
     directory: &Path,
     in_use: Digest,
     reload: &Reload,
     clock: &Clock,
     replace: impl Fn(Identity) -> F,
+    failed: impl Fn(),
 ) where
     F: Future<Output = Result<(), Box<dyn std::error::Error + Send + Sync>>>,
 {
     let mut requests = reload.requests();
     let is_in_use = Identity::load(directory).is_ok_and(|identity| identity.public_key() == in_use);
     let mut seen = read(directory).filter(|_| is_in_use);
+    let mut logged = None;
     loop {
         let is_asked = tokio::select! {
             // Never an error: the sender lives as long as `reload`.
@@ -61,7 +63,7 @@ pub async fn follow_identity<F>(
             () = clock.sleep(PERIOD) => false,
         };
         let now = read(directory);
-        if !is_asked && (now == seen || now.is_none()) {
+        if !is_asked && now == seen {
             continue;
         }
         let replaced = match Identity::load(directory) {
@@ -70,14 +72,19 @@ pub async fn follow_identity<F>(
         };
         match replaced {
             Ok(()) => {
-                seen = now;
+                (seen, logged) = (now, None);
                 tracing::info!(directory = %directory.display(), "identity read anew: new connections get it");
             }
             // Perhaps only some of the files are replaced yet: the next check tries again.
-            Err(error) => tracing::warn!(
-                error = %crate::error::chain(&*error),
-                "the identity on disk is unusable: keeping the current one"
-            ),
+            Err(error) => {
+                failed();
+                let error = Some(crate::error::chain(&*error));
+                if error != logged {
+                    let directory = directory.display();
+                    tracing::error!(%directory, error, "cannot use the identity on disk: keeping the current one");
+                    logged = error;
+                }
+            }
         }
     }
 }
@@ -91,6 +98,7 @@ fn read(directory: &Path) -> Option<Vec<blake3::Hash>> {
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
+    use std::sync::atomic::{AtomicU64, Ordering};
 
     use super::*;
     use crate::time::ManualTime;
@@ -105,9 +113,10 @@ mod tests {
         authority.issue(&Role::Supernode, &[], &own).unwrap();
         let first = Identity::load(&own).unwrap();
         let (in_use, tls) = (first.public_key(), Reloadable::new(first.server_config(ALPN_CONTROL).unwrap()));
-        let (reload, time) = (Reload::default(), ManualTime::default());
+        let (reload, time, failures) = (Reload::default(), ManualTime::default(), Arc::new(AtomicU64::new(0)));
         let following = tokio::spawn({
             let (own, reload, clock, tls) = (own.clone(), reload.clone(), time.clock(), tls.clone());
+            let failures = Arc::clone(&failures);
             async move {
                 let replace = |identity: Identity| {
                     let tls = tls.clone();
@@ -116,7 +125,10 @@ mod tests {
                         Ok(())
                     }
                 };
-                follow_identity(&own, in_use, &reload, &clock, replace).await;
+                let failed = || {
+                    failures.fetch_add(1, Ordering::Relaxed);
+                };
+                follow_identity(&own, in_use, &reload, &clock, replace, failed).await;
             }
         });
         let replaced = async |before: &Arc<rustls::ServerConfig>| {
@@ -139,13 +151,23 @@ mod tests {
         time.advance(PERIOD);
         assert!(replaced(&before).await, "new files");
         let before = tls.current();
-        std::fs::write(own.join("node.key"), "half a file").unwrap();
-        reload.request();
-        time.advance(PERIOD);
-        for _ in 0..1000 {
-            tokio::task::yield_now().await;
+        assert_eq!(failures.load(Ordering::Relaxed), 0);
+        let whole = std::fs::read(own.join("node.pem")).unwrap();
+        let breakages: [&dyn Fn(); 2] =
+            [&|| std::fs::write(own.join("node.pem"), &whole[..whole.len() / 3]).unwrap(), &|| {
+                std::fs::remove_file(own.join("node.pem")).unwrap()
+            }];
+        for (count, break_it) in (1..).zip(breakages) {
+            break_it();
+            time.advance(PERIOD);
+            while failures.load(Ordering::Relaxed) < count {
+                tokio::task::yield_now().await;
+            }
+            assert!(Arc::ptr_eq(&before, &tls.current()), "a broken file");
         }
-        assert!(Arc::ptr_eq(&before, &tls.current()), "a broken file");
+        std::fs::write(own.join("node.pem"), whole).unwrap();
+        reload.request();
+        assert!(replaced(&before).await, "whole again");
         following.abort();
     }
 }

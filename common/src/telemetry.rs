@@ -7,16 +7,24 @@
 use std::fmt::{self, Debug, Write};
 use std::io::IsTerminal;
 
-use tracing::Subscriber;
-use tracing::field::Field;
-use tracing_subscriber::EnvFilter;
-use tracing_subscriber::field::MakeExt;
+use tracing::field::{Field, Visit};
+use tracing::{Dispatch, Subscriber};
+use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::ParseError;
-use tracing_subscriber::fmt::MakeWriter;
-use tracing_subscriber::fmt::format::{Writer, debug_fn};
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::{FormatFields, MakeWriter};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::registry::LookupSpan;
+use tracing_subscriber::{EnvFilter, Layer, Registry};
 
 /// The rest of a longer field is left out.
 const FIELD_CHARS_MAX: usize = 2000;
+
+/// Fields whose names begin with this are not logged.
+const FOR_EXPORTERS: &str = "trace.";
+
+/// Gets the spans of this process beside its log.
+pub type Exporter = Box<dyn Layer<Registry> + Send + Sync>;
 
 /// Sends this process's logs to stderr. `filter` is a level (`info`) or directives (`info,dbfs_consensus=debug`); the
 /// environment variable `DBFS_LOG` overrides it. The binary calls this once.
@@ -24,34 +32,70 @@ const FIELD_CHARS_MAX: usize = 2000;
 /// # Errors
 /// `DBFS_LOG`, or `filter` if that is not set, is not a valid filter.
 pub fn start(filter: &str) -> Result<(), ParseError> {
-    start_to(filter, std::io::stderr, std::io::stderr().is_terminal())
+    start_to(filter, std::io::stderr, std::io::stderr().is_terminal(), None)
 }
 
-/// Like [`start`], but writes each event in one call to a writer that `writer` makes.
+/// Like [`start`], but writes each event in one call to a writer that `writer` makes, and passes spans to `exporter`.
 ///
 /// # Errors
 /// `DBFS_LOG`, or `filter` if that is not set, is not a valid filter.
-pub fn start_to<W>(filter: &str, writer: W, with_colours: bool) -> Result<(), ParseError>
+pub fn start_to<W>(filter: &str, writer: W, with_colours: bool, exporter: Option<Exporter>) -> Result<(), ParseError>
 where
     W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
 {
     let directives = std::env::var("DBFS_LOG").unwrap_or_else(|_| filter.to_owned());
     let filter = EnvFilter::try_new(directives)?;
     // A second call keeps the first subscriber: tests in one process share it.
-    let _ = tracing::subscriber::set_global_default(subscriber(filter, writer, with_colours));
+    let _ = tracing::dispatcher::set_global_default(subscriber(filter, writer, with_colours, exporter));
     Ok(())
 }
 
-fn subscriber<W>(filter: EnvFilter, writer: W, with_colours: bool) -> impl Subscriber + Send + Sync
+/// The text log, as a subscriber of its own or beside an exporter.
+fn subscriber<W>(filter: EnvFilter, writer: W, with_colours: bool, exporter: Option<Exporter>) -> Dispatch
 where
     W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
 {
-    tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(writer)
-        .with_ansi(with_colours)
-        .fmt_fields(debug_fn(write_field).delimited(" "))
-        .finish()
+    match exporter {
+        None => Registry::default().with(lines(writer, with_colours)).with(filter).into(),
+        // The exporter has a filter of its own.
+        Some(exporter) => {
+            Registry::default().with(exporter).with(lines(writer, with_colours).with_filter(filter)).into()
+        }
+    }
+}
+
+fn lines<S, W>(writer: W, with_colours: bool) -> impl Layer<S>
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+    W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
+{
+    tracing_subscriber::fmt::layer().with_writer(writer).with_ansi(with_colours).fmt_fields(SafeFields)
+}
+
+/// Writes fields one after the other, each escaped and shortened; those for exporters are left out.
+struct SafeFields;
+
+impl<'w> FormatFields<'w> for SafeFields {
+    fn format_fields<R: RecordFields>(&self, writer: Writer<'w>, fields: R) -> fmt::Result {
+        let mut visitor = FieldWriter { writer, written: Ok(()), is_first: true };
+        fields.record(&mut visitor);
+        visitor.written
+    }
+}
+
+struct FieldWriter<'w> {
+    writer: Writer<'w>,
+    written: fmt::Result,
+    is_first: bool,
+}
+
+impl Visit for FieldWriter<'_> {
+    fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
+        if self.written.is_ok() && !field.name().starts_with(FOR_EXPORTERS) {
+            let gap = if std::mem::take(&mut self.is_first) { "" } else { " " };
+            self.written = self.writer.write_str(gap).and_then(|()| write_field(&mut self.writer, field, value));
+        }
+    }
 }
 
 fn write_field(writer: &mut Writer<'_>, field: &Field, value: &dyn Debug) -> fmt::Result {
@@ -123,9 +167,21 @@ pub(crate) mod tests {
     pub(crate) fn logged(work: impl FnOnce()) -> String {
         let lines = Lines::default();
         let writer = lines.clone();
-        let subscriber = subscriber(EnvFilter::new("debug"), move || writer.clone(), false);
-        tracing::subscriber::with_default(subscriber, work);
+        let subscriber = subscriber(EnvFilter::new("debug"), move || writer.clone(), false, None);
+        tracing::dispatcher::with_default(&subscriber, work);
         String::from_utf8(std::mem::take(&mut *lines.0.lock())).unwrap()
+    }
+
+    #[test]
+    fn fields_for_exporters_are_not_logged() {
+        let text = logged(|| {
+            let span =
+                tracing::debug_span!("request", trace.span = 1, id = 7, code = tracing::field::Empty, trace.parent = 2);
+            span.record("code", "E_X");
+            let _entered = span.enter();
+            tracing::debug!(kind = 3, "failed");
+        });
+        assert!(text.contains("request{id=7 code=\"E_X\"}") && text.contains("failed kind=3"), "{text}");
     }
 
     #[test]

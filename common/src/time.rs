@@ -121,6 +121,19 @@ impl Clock {
         self.0.sleep(span).await;
     }
 
+    /// How long a loop with this `period` waits: until the next multiple of it, or for a longer one than a second until the last
+    /// whole second within it. So the loops of a process wake together (timer coalescing); waking is most of what an idle one does.
+    pub fn until_tick(&self, period: Duration) -> Duration {
+        let grid = period.min(Duration::from_secs(1)).as_nanos().max(1);
+        let beyond = (self.now() + period).0.as_nanos() % grid;
+        period.saturating_sub(Duration::from_nanos_u128(beyond))
+    }
+
+    /// Waits for [`Clock::until_tick`].
+    pub async fn tick(&self, period: Duration) {
+        self.sleep(self.until_tick(period)).await;
+    }
+
     /// Runs `work` for at most `span`. Drops it and returns `None` when the time is up.
     pub async fn timeout<F: Future>(&self, span: Duration, work: F) -> Option<F::Output> {
         tokio::select! {
@@ -212,6 +225,15 @@ impl TimeSource for ManualTime {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn loops_wake_together_and_never_late() {
+        let time = ManualTime::default();
+        time.advance(Duration::from_millis(1430));
+        for (period, wait) in [(0, 0), (10, 10), (200, 170), (500, 70), (1000, 570), (5000, 4570)] {
+            assert_eq!(time.clock().until_tick(Duration::from_millis(period)), Duration::from_millis(wait));
+        }
+    }
 
     #[tokio::test]
     async fn manual_time_wakes_those_who_are_due() {

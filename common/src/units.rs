@@ -100,11 +100,22 @@ impl serde::Serialize for ByteCount {
 
 impl<'de> serde::Deserialize<'de> for ByteCount {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(NumberOrText(std::marker::PhantomData))
+        number_or_text(deserializer)
     }
 }
 
 /// Deserializes `4096` and `"4 KiB"` alike, for any type with a `FromStr`.
+///
+/// # Errors
+/// The value is neither a number nor a text, or `T` does not parse it.
+pub fn number_or_text<'de, D, T>(deserializer: D) -> Result<T, D::Error>
+where
+    D: serde::Deserializer<'de>,
+    T: FromStr<Err: fmt::Display>,
+{
+    deserializer.deserialize_any(NumberOrText(std::marker::PhantomData))
+}
+
 struct NumberOrText<T>(std::marker::PhantomData<T>);
 
 impl<T: FromStr<Err: fmt::Display>> serde::de::Visitor<'_> for NumberOrText<T> {
@@ -204,7 +215,7 @@ impl serde::Serialize for Span {
 
 impl<'de> serde::Deserialize<'de> for Span {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(NumberOrText(std::marker::PhantomData))
+        number_or_text(deserializer)
     }
 }
 

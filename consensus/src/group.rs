@@ -8,17 +8,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use common::ids::{Digest, Epoch, NodeId};
 use common::shutdown::Shutdown;
 use common::time::ClusterTime;
-use common::tls::Identity;
+use common::tls::{ALPN_CONTROL, Identity, Reloadable};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message;
 use proto::control::Routes;
 use proto::raft::v1::raft_server::RaftServer;
+use rustls::ClientConfig;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use crate::background::maintenance::Maintenance;
 use crate::background::presence::Presence;
-use crate::background::{leadership, levels, publish, voters};
+use crate::background::{leadership, levels, publish, ticks, voters};
 use crate::engine::LogId;
 use crate::error::Error;
 use crate::figures::GroupFigures;
@@ -65,6 +66,7 @@ struct Inner<M: Machine> {
     /// The free disk space of members that are near their reserve.
     space: Arc<MemberSpace>,
     own_key: Arc<OwnKey>,
+    client_tls: Reloadable<ClientConfig>,
     gate: MessageFilter,
     /// Keeps the directory locked until its files are closed.
     directory: Mutex<Option<DataDir>>,
@@ -133,6 +135,7 @@ impl<M: Machine> Group<M> {
                 runtime: tokio::runtime::Handle::current(),
                 space: started.space,
                 own_key: started.own_key,
+                client_tls: started.peers.seed().tls.clone(),
                 gate: started.gate,
                 directory: Mutex::new(Some(started.directory)),
                 settings,
@@ -219,10 +222,15 @@ impl<M: Machine> Group<M> {
         outcome.await.map_err(|_| Error::OutcomeUnknown)?
     }
 
+    /// The feature level in force.
+    pub fn level(&self) -> FeatureLevel {
+        self.inner.state.shared.position.borrow().level
+    }
+
     /// Fails if the group's feature level is below `needed`. Levels never fall, so a command that passes here can
     /// still be applied later.
     fn check_level(&self, needed: FeatureLevel) -> Result<(), Error> {
-        let level = self.inner.state.shared.position.borrow().level;
+        let level = self.level();
         if needed <= level {
             return Ok(());
         }
@@ -399,6 +407,11 @@ impl<M: Machine> Group<M> {
         self.inner.proposer.member_view.voters()
     }
 
+    /// How many members have a command in their logs, on stable storage, once it is committed: a majority of the voters.
+    pub fn copies(&self) -> usize {
+        self.inner.proposer.member_view.copies()
+    }
+
     /// Watches [`Group::status`]. Changes of role, leader and members arrive at once; `applied` and `now` are updated
     /// several times a second.
     pub fn watch(&self) -> watch::Receiver<GroupStatus> {
@@ -414,16 +427,26 @@ impl<M: Machine> Group<M> {
     /// The identity with which this process has to call and to serve: the group has committed its key for this member.
     /// Differs from `settings.identity` if that has a new key.
     pub fn identity(&self) -> Arc<Identity> {
-        Arc::clone(&self.inner.own_key.identity)
+        self.inner.own_key.identity()
     }
 
-    /// Has the group commit the key of `identity` for this member as well. Afterwards this process may serve with it.
+    /// With which this process calls others ([`common::tls::ALPN_CONTROL`]): [`Group::identity`], also once that changes.
+    pub fn client_tls(&self) -> Reloadable<ClientConfig> {
+        self.inner.client_tls.clone()
+    }
+
+    /// Has the group commit the key of `identity` for this member as well. Afterwards this process may serve with it, and
+    /// trusts what it trusts. [`Group::identity`] may still have the earlier key, which others know for certain.
     ///
     /// # Errors
     /// [`Error::Retry`] if the group has not committed it in time.
     pub async fn adopt_key(&self, identity: &Identity) -> Result<(), Error> {
         let members = self.inner.state.shared.members.subscribe();
-        self.inner.own_key.adopt(identity, self.status().node_id, members, &self.inner.settings.clock).await
+        let (node, clock) = (self.status().node_id, &self.inner.settings.clock);
+        let own = self.inner.own_key.adopt(identity, node, members, clock).await?;
+        let tls = own.client_config(ALPN_CONTROL).map_err(|error| Error::Settings { reason: error.to_string() })?;
+        self.inner.client_tls.replace(tls);
+        Ok(())
     }
 
     /// Whether `public_key` ([`common::tls::key_of`]) is a committed key of member `node`. Otherwise the process at
@@ -524,6 +547,7 @@ fn spawn_loops(
     let publish = publish::run(Arc::clone(&proposer.member_view), status, settings.clock.clone(), loops.clone());
     spawn(loops, leadership::run(proposer.clone()));
     spawn(loops, leadership::tick(proposer.clone(), timings.tick));
+    spawn(loops, ticks::run(proposer.clone(), timings));
     spawn(loops, voters::run(proposer.clone()));
     spawn(loops, levels::run(proposer.clone(), settings.record.level));
     spawn(loops, presence.run());

@@ -19,6 +19,7 @@ pub mod status;
 
 mod figures;
 
+pub mod derived;
 pub mod error;
 pub mod group;
 

@@ -100,10 +100,6 @@ common::settings! {
         pub entry_bytes_max: usize = 1 << 20,
         /// Log entries that are appended but not yet applied, at most.
         pub entries_in_flight_max: usize = 1,
-        /// Minimum delay before the next log entry, for every command beyond the first in the last entry.
-        pub spacing_per_caller: Duration = Duration::from_millis(2),
-        /// Upper limit of that delay.
-        pub spacing: Duration = Duration::from_millis(6),
         /// Linearizable reads waiting for a confirmed read index. Beyond this limit callers get [`Error::Busy`].
         pub reads_waiting_max: usize = 16_384,
         /// Queries of a few rows that run at the same time.

@@ -45,6 +45,8 @@ pub(crate) fn open_writer(path: &Path, sync: Sync) -> io::Result<Connection> {
         connection.pragma_update(None, "synchronous", synchronous)?;
         connection.pragma_update(None, "wal_autocheckpoint", CHECKPOINT_PAGES)?;
         connection.pragma_update(None, "cache_size", -WRITER_CACHE_KIB)?;
+        // Before a statement changes a page, SQLite copies it, in pieces of 64 KiB if they may go to a file.
+        connection.pragma_update(None, "temp_store", "MEMORY")?;
         connection.pragma_update(None, "foreign_keys", "ON")
     })
 }

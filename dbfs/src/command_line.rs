@@ -8,7 +8,7 @@ use clap::{CommandFactory, FromArgMatches, Parser};
 use cli::failure::{Exit, Failure};
 use cli::options::Options;
 
-use crate::{bench, cert, completion, demo, doctor, k8s, local, man, monitoring, node, role};
+use crate::{bench, cert, completion, debug, demo, doctor, k8s, local, man, monitoring, node, role};
 
 /// A distributed file system: one binary, one command to start, and no acknowledged file is ever lost.
 #[derive(Clone, Debug, Parser)]
@@ -47,6 +47,7 @@ pub(crate) enum Command {
     Demo(demo::Args),
     Bench(bench::Args),
     Doctor(doctor::Args),
+    Debug(debug::Args),
     /// Runs a supernode in the foreground
     Supernode(role::Args),
     /// Runs a chunkserver in the foreground
@@ -146,6 +147,33 @@ fn in_one_line(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const HEADER: &str = "\
+# Commands
+
+What `--help` prints, for every command. This page is written from the code.
+";
+
+    #[test]
+    fn the_page_says_what_help_prints() {
+        fn add(command: &clap::Command, page: &mut String) {
+            let is_whole = command.get_name() == "dbfs";
+            // The options of every command are shown once.
+            let shown = command.clone().term_width(130).mut_args(|argument| {
+                let is_shown_above = argument.is_global_set() && !is_whole;
+                argument.hide(is_shown_above).hide_env_values(true)
+            });
+            let help = shown.clone().render_help();
+            let name = command.get_bin_name().unwrap_or("dbfs");
+            *page += &format!("\n## {name}\n\n```text\n{}\n```\n", help.to_string().trim_end());
+            command.get_subcommands().for_each(|below| add(below, page));
+        }
+        let mut page = HEADER.to_owned();
+        let mut whole = CommandLine::command();
+        whole.build();
+        add(&whole, &mut page);
+        dbfs_tests::check_page("commands.md", &page);
+    }
 
     #[test]
     fn the_command_line_is_sound() {

@@ -6,6 +6,7 @@ use cli::failure::Failure;
 /// Prints the completion script for a shell.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
+Examples:
   bash:  source <(dbfs completion bash)
   zsh:   dbfs completion zsh > ~/.zfunc/_dbfs
   fish:  dbfs completion fish > ~/.config/fish/completions/dbfs.fish")]

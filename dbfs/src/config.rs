@@ -27,6 +27,7 @@ pub(crate) fn print_defaults(context: &Context) -> Result<(), Failure> {
 pub(crate) struct Config {
     pub(crate) log: Log,
     pub(crate) metrics: crate::metrics::Config,
+    pub(crate) network: Network,
     pub(crate) supernode: supernode::Config,
     pub(crate) chunkserver: chunkserver::Config,
 }
@@ -41,6 +42,29 @@ pub(crate) struct Log {
 impl Default for Log {
     fn default() -> Self {
         Self { filter: "info,openraft=error".to_owned() }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Network {
+    /// Empty for the kernel's default.
+    congestion_control: String,
+}
+
+impl Network {
+    /// The congestion control of the server's connections, if one is set.
+    /// Errors: the kernel has none of that name.
+    pub(crate) fn congestion_control(&self) -> Result<Option<String>, Failure> {
+        let name = &self.congestion_control;
+        match std::fs::read_to_string("/proc/sys/net/ipv4/tcp_available_congestion_control") {
+            _ if name.is_empty() => Ok(None),
+            Ok(known) if !known.split_whitespace().any(|known| known == name) => {
+                let message = format!("network.congestion_control: the kernel has no '{name}', only: {}", known.trim());
+                Err(Failure::of("E_CONFIG", message))
+            }
+            _ => Ok(Some(name.clone())),
+        }
     }
 }
 
@@ -81,6 +105,13 @@ pub(crate) fn load(file: &Path, environment: &Environment, set: &[String]) -> Re
 mod tests {
     use super::*;
     use cli::failure::Exit;
+
+    #[test]
+    fn the_kernel_must_know_the_congestion_control() {
+        let chosen = |name: &str| Network { congestion_control: name.to_owned() }.congestion_control();
+        assert_eq!((chosen("").unwrap(), chosen("reno").unwrap()), (None, Some("reno".to_owned())));
+        assert_eq!(chosen("ren").unwrap_err().exit, Exit::Usage);
+    }
 
     #[test]
     fn the_file_says_what_the_code_does() {

@@ -5,22 +5,41 @@
 //! and truncates it, because stderr stays open on it. A line that is written between the two steps is lost.
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cli::context::Context;
-use common::telemetry;
+use cli::failure::Failure;
+use common::telemetry::{self, Exporter};
 use common::time::Clock;
 
-/// Starts logging to stderr, as text or JSON.
-pub(crate) fn start(context: &Context, filter: &str) -> Result<(), String> {
+use crate::metrics::Owner;
+
+/// Starts logging to stderr, as text or JSON. Spans also go to `exporter`.
+pub(crate) fn start(context: &Context, filter: &str, exporter: Option<Exporter>) -> Result<(), String> {
     let started = if context.console.is_json() {
-        telemetry::start_to(filter, || JsonLines(io::stderr()), false)
+        telemetry::start_to(filter, || JsonLines(io::stderr()), false, exporter)
     } else {
-        telemetry::start(filter)
+        telemetry::start_to(filter, io::stderr, io::stderr().is_terminal(), exporter)
     };
     started.map_err(|error| error.to_string())
+}
+
+/// Exports the traces of the server `process`, if its environment names a collector.
+#[cfg(feature = "otlp")]
+pub(crate) fn exporter(context: &Context, process: &Owner) -> Result<Option<Exporter>, Failure> {
+    if !otlp::is_configured(|name| context.environment.get(name)) {
+        return Ok(None);
+    }
+    let exporter = otlp::exporter(&format!("dbfs-{}", process.cluster), &process.node, None);
+    exporter.map(Some).map_err(|error| Failure::of("E_CONFIG", format!("cannot export traces: {error}")))
+}
+
+#[cfg(not(feature = "otlp"))]
+#[allow(clippy::unnecessary_wraps, reason = "with the feature it can fail")]
+pub(crate) const fn exporter(_context: &Context, _process: &Owner) -> Result<Option<Exporter>, Failure> {
+    Ok(None)
 }
 
 /// Writes each event as one JSON object.

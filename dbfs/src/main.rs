@@ -19,6 +19,7 @@ mod completion;
 mod k8s;
 
 mod bench;
+mod debug;
 mod demo;
 mod doctor;
 mod local;
@@ -93,6 +94,8 @@ fn main() -> ExitCode {
             () = grace_exceeded => Exit::Interrupted,
         }
     });
+    #[cfg(feature = "otlp")]
+    otlp::flush();
     // A blocked read of stdin or a name look-up must not keep the process alive.
     runtime.shutdown_background();
     exit.into()
@@ -142,7 +145,7 @@ async fn run(context: &Context, line: CommandLine) -> Result<(), Failure> {
             1 => "warn,dbfs_client=info",
             _ => "info,dbfs_client=debug",
         };
-        let started = logs::start(context, filter);
+        let started = logs::start(context, filter, None);
         started.map_err(|error| Failure::usage(format!("DBFS_LOG is not a filter: {error}")))?;
     }
     let grace = line.command.grace();
@@ -155,8 +158,9 @@ async fn run(context: &Context, line: CommandLine) -> Result<(), Failure> {
         Command::Demo(args) => run_interruptible(context, grace, demo::run(context, args)).await,
         Command::Bench(args) => run_interruptible(context, grace, bench::run(context, args)).await,
         Command::Doctor(args) => run_interruptible(context, grace, doctor::run(context, args)).await,
+        Command::Debug(args) => run_interruptible(context, grace, debug::run(context, args)).await,
         Command::Node(args) => node::run(context, args).await,
-        Command::Cert(args) => cert::run(context, args),
+        Command::Cert(args) => cert::run(context, args).await,
         Command::Monitoring(args) => monitoring::run(context, args),
         Command::K8s(args) => k8s::run(context, args),
         Command::ConfigDefaults => config::print_defaults(context),

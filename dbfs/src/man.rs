@@ -8,6 +8,7 @@ use cli::failure::Failure;
 /// Writes the manual pages: one for dbfs, one for each of its commands.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
+Examples:
   dbfs man ~/.local/share/man/man1
   man dbfs-upload")]
 pub(crate) struct Args {

@@ -100,20 +100,11 @@ fn page() -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use super::*;
 
-    /// `cargo run -- monitoring metrics > docs/metrics.md` brings it up to date.
     #[test]
-    fn the_page_says_what_the_code_does() {
-        let file = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("docs/metrics.md");
-        let written = std::fs::read_to_string(file).unwrap();
-        let fresh = page();
-        for (written, fresh) in written.lines().zip(fresh.lines()) {
-            assert_eq!(written, fresh, "docs/metrics.md is out of date: dbfs monitoring metrics > docs/metrics.md");
-        }
-        assert_eq!(written.len(), fresh.len());
+    fn the_page_says_what_the_code_measures() {
+        dbfs_tests::check_page("metrics.md", &page());
     }
 
     #[test]

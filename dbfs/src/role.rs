@@ -8,6 +8,7 @@ use std::convert::Infallible;
 use std::error::Error;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use chunkstore::config::StoreConfig;
 use clap::builder::NonEmptyStringValueParser;
@@ -23,18 +24,23 @@ use tokio::sync::watch;
 use crate::config::{self, Config};
 use crate::{logs, metrics, signals};
 
+/// A file in the `data_dir` of a node that asks it to read its disks from the configuration again. The node deletes it.
+pub(crate) const RELOAD_FILE: &str = "reload";
+/// How often a node looks for that file.
+const RELOAD_PERIOD: Duration = Duration::from_secs(2);
+
 /// Runs a role of the installation in the foreground.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Args {
     /// The configuration file
     #[arg(long, value_name = "FILE")]
-    config: PathBuf,
+    pub(crate) config: PathBuf,
     /// Found the group if all others in `join` run and have none; with =NAME only if that is the name of this process
     #[arg(long, value_name = "NAME", require_equals = true, value_parser = NonEmptyStringValueParser::new())]
     found: Option<Option<String>>,
     /// Set a key of the configuration, for example log.filter=debug (repeatable)
     #[arg(long, value_name = "KEY=VALUE")]
-    set: Vec<String>,
+    pub(crate) set: Vec<String>,
     /// End when stdin closes, because the process that started this one has ended
     #[arg(long, hide = true)]
     lifeline: bool,
@@ -52,31 +58,32 @@ impl Args {
 
 /// Runs a supernode until `context.shutdown`.
 pub(crate) async fn supernode(context: &Context, args: Args) -> Result<(), Failure> {
-    let mut config = prepare(context, &args)?;
+    let (mut config, owner) = prepare(context, &args, |config| {
+        let own = &config.supernode;
+        owner("supernodes", [&own.name, &own.advertise, &own.listen])
+    })?;
     config.supernode.found |= args.founds(&config.supernode.name);
     let own = &config.supernode;
     check(own.validate(), &own.identity_dir, &own.data_dir)?;
     check_private(&own.admin.password_file)?;
-    let seams =
-        observe(context, &config.metrics, &owner("supernodes", [&own.name, &own.advertise, &own.listen])).await?;
+    let seams = observe(context, &config, &owner).await?;
     let ended = supernode::run(config.supernode, seams).await;
     ended.map_err(|error| explain("supernode", error.kind(), &error))
 }
 
-/// The process as its metrics name it. Without a name, its address counts, as it does for its group.
+/// The process as its metrics and traces name it. Without a name, its address counts, as it does for its group.
 fn owner(cluster: &str, names: [&String; 3]) -> metrics::Owner {
     let node = names.into_iter().find(|name| !name.is_empty());
     metrics::Owner { cluster: cluster.to_owned(), node: node.cloned().unwrap_or_default() }
 }
 
 /// Starts the endpoint for metrics and probes. Returns what the server takes from this process.
-async fn observe(
-    context: &Context,
-    config: &metrics::Config,
-    owner: &metrics::Owner,
-) -> Result<supernode::Seams, Failure> {
-    let seams = seams(context);
-    metrics::serve(config, owner, &seams.metrics, &seams.standing, &context.seams, &context.shutdown).await?;
+async fn observe(context: &Context, config: &Config, owner: &metrics::Owner) -> Result<supernode::Seams, Failure> {
+    let mut seams = seams(context);
+    if let Some(name) = config.network.congestion_control()? {
+        seams.network = common::net::Network::tcp(Some(name));
+    }
+    metrics::serve(&config.metrics, owner, &seams.metrics, &seams.standing, &context.seams, &context.shutdown).await?;
     Ok(seams)
 }
 
@@ -95,15 +102,17 @@ pub(crate) fn seams(context: &Context) -> supernode::Seams {
 
 /// Runs a chunkserver until `context.shutdown`.
 pub(crate) async fn chunkserver(context: &Context, args: Args) -> Result<(), Failure> {
-    let mut config = prepare(context, &args)?;
+    let (mut config, owner) = prepare(context, &args, |config| {
+        let own = &config.chunkserver;
+        owner(&own.cluster, [&own.node, &own.advertise.control, &own.listen.control])
+    })?;
     config.chunkserver.found |= args.founds(&config.chunkserver.node);
     let own = &config.chunkserver;
     check(own.validate(), &own.identity_dir, &own.data_dir)?;
     check_private_files(&own.data_dir.join("group"))?;
-    let names = [&own.node, &own.advertise.control, &own.listen.control];
-    let seams = observe(context, &config.metrics, &owner(&own.cluster, names)).await?;
+    let seams = observe(context, &config, &owner).await?;
     let (disks, configured) = watch::channel(config.chunkserver.store.clone());
-    let rereading = reread_disks(context, &args, &disks);
+    let rereading = reread_disks(context, &args, own.data_dir.join(RELOAD_FILE), &disks);
     let ended = tokio::select! {
         ended = chunkserver::run(config.chunkserver, configured, seams) => ended,
         never = rereading => match never {},
@@ -111,12 +120,19 @@ pub(crate) async fn chunkserver(context: &Context, args: Args) -> Result<(), Fai
     ended.map_err(|error| explain("chunkserver", error.kind(), &error))
 }
 
-/// Reads the configuration again at each request to reload, and passes on which disks it names.
-async fn reread_disks(context: &Context, args: &Args, disks: &watch::Sender<StoreConfig>) -> Infallible {
+/// Reads the configuration again at SIGHUP and when the file `request` appears, and passes on which disks it names.
+async fn reread_disks(
+    context: &Context,
+    args: &Args,
+    request: PathBuf,
+    disks: &watch::Sender<StoreConfig>,
+) -> Infallible {
     let mut requests = context.reload.requests();
     loop {
-        // Never an error: the sender lives as long as `context`.
-        let _ = requests.changed().await;
+        let is_signalled = context.seams.clock.timeout(RELOAD_PERIOD, requests.changed()).await.is_some();
+        if !is_signalled && tokio::fs::remove_file(&request).await.is_err() {
+            continue;
+        }
         match config::load(&args.config, &context.environment, &args.set) {
             Ok(config) => drop(disks.send_replace(config.chunkserver.store)),
             Err(failure) => {
@@ -126,14 +142,26 @@ async fn reread_disks(context: &Context, args: &Args, disks: &watch::Sender<Stor
     }
 }
 
-fn prepare(context: &Context, args: &Args) -> Result<Config, Failure> {
+/// Reads the configuration and starts the log. Also returns what `owner` says of the configuration.
+fn prepare(
+    context: &Context,
+    args: &Args,
+    owner: impl Fn(&Config) -> metrics::Owner,
+) -> Result<(Config, metrics::Owner), Failure> {
     // Only the server's own user may read its files (P9): secrets, password hashes, file contents.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
     let mut config = config::load(&args.config, &context.environment, &args.set)?;
-    logs::start(context, &config.log.filter).map_err(|error| {
+    let owner = owner(&config);
+    let exporter = logs::exporter(context, &owner)?;
+    logs::start(context, &config.log.filter, exporter).map_err(|error| {
         Failure::of("E_CONFIG", format!("log.filter is not a filter: {error}"))
             .hint("use for example info, or info,dbfs_consensus=debug")
     })?;
+    if cfg!(not(feature = "otlp")) && context.environment.get("OTEL_EXPORTER_OTLP_ENDPOINT").is_some() {
+        tracing::warn!(
+            "OTEL_EXPORTER_OTLP_ENDPOINT is set, but this build exports no traces: it lacks the cargo feature otlp"
+        );
+    }
     if let Some(log) = args.log.clone() {
         tokio::spawn(logs::keep_bounded(log, context.seams.clock.clone()));
     }
@@ -141,7 +169,7 @@ fn prepare(context: &Context, args: &Args) -> Result<Config, Failure> {
         signals::exit_with_parent(&context.shutdown, &context.seams.clock);
     }
     config.name_host();
-    Ok(config)
+    Ok((config, owner))
 }
 
 /// Checks the role's configuration, its identity, and that others cannot read its keys.

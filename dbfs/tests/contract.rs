@@ -107,7 +107,7 @@ impl std::fmt::Debug for Ended {
     }
 }
 
-const COMMANDS: [&str; 30] = [
+const COMMANDS: [&str; 33] = [
     "upload",
     "download",
     "list",
@@ -121,11 +121,14 @@ const COMMANDS: [&str; 30] = [
     "cat",
     "placement",
     "status",
+    "top",
+    "debug",
     "leader",
     "login",
     "logout",
     "whoami",
     "user",
+    "apply",
     "explain",
     "version",
     "up",

@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use common::error::Kind;
 use prost::Message;
+use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use self::v1::ErrorDetail;
 use crate::control::Untrusted;
+use crate::trace::REQUEST_ID_HEADER;
 
 generated!(pub, "error");
 
@@ -22,6 +24,8 @@ pub const E_OVER_RESERVATION: &str = "E_OVER_RESERVATION";
 pub const E_DISK_FAILED: &str = "E_DISK_FAILED";
 /// The code of a cluster that cannot judge a ticket at the moment, because it does not know the ticket's key.
 pub const E_TICKET_KEY: &str = "E_TICKET_KEY";
+/// The server did not finish the request in time, though its group works. It may still be carried out.
+pub const E_DEADLINE: &str = "E_DEADLINE";
 
 /// An error that crosses a process boundary.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -41,6 +45,18 @@ pub struct RpcError {
     pub leader: Option<String>,
     /// The request id in the server's log; may be empty.
     pub request_id: String,
+}
+
+impl From<RpcError> for crate::names::v1::Refusal {
+    fn from(error: RpcError) -> Self {
+        Self { kind: error.kind.code(), code: error.code, message: error.message, hint: error.hint }
+    }
+}
+
+impl From<crate::names::v1::Refusal> for RpcError {
+    fn from(refusal: crate::names::v1::Refusal) -> Self {
+        Self::new(Kind::from_code(refusal.kind), &refusal.code, refusal.message).hint(refusal.hint)
+    }
 }
 
 impl RpcError {
@@ -139,7 +155,11 @@ impl From<ErrorDetail> for RpcError {
 impl From<RpcError> for Status {
     fn from(error: RpcError) -> Status {
         let (code, detail) = (grpc_code(error.kind), ErrorDetail::from(error));
-        Status::with_details(code, detail.message.clone(), detail.encode_to_vec().into())
+        let mut metadata = MetadataMap::new();
+        if let Some(id) = detail.request_id.parse().ok().filter(|_| !detail.request_id.is_empty()) {
+            metadata.insert(REQUEST_ID_HEADER, id);
+        }
+        Status::with_details_and_metadata(code, detail.message.clone(), detail.encode_to_vec().into(), metadata)
     }
 }
 

@@ -22,6 +22,7 @@ use crate::bulk::transport::{Frame, FrameReader};
 use crate::control::{decoded_bytes, example, fuzz_targets};
 use crate::error::RpcError;
 use crate::ticket::{self, SigningKey, TicketVerifier};
+use crate::trace::TraceParent;
 
 const ATTEMPT: AttemptId = AttemptId::new(Epoch::new(1), 2);
 /// What a request may take beyond what was measured: a map begins with a block of this size.
@@ -83,6 +84,7 @@ fn genuine_statement(bytes: &[u8]) -> Option<Statement> {
 fn messages_of_the_bulk_protocol_are_refused_or_have_one_meaning() {
     let data = [[0; 4].as_slice(), &[1; 8]].concat();
     let request = RequestNumber::new(9);
+    let trace = TraceParent::parse("00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01");
     run(&[
         Target::protected(
             "frame header",
@@ -118,10 +120,11 @@ fn messages_of_the_bulk_protocol_are_refused_or_have_one_meaning() {
             attempt: ATTEMPT,
             length_hint: Some(7),
             path_hint: "/a/b".to_owned(),
+            trace,
         }),
         body(PutEnd { length: 9, digest: Digest::new([1; 32]) }),
         body(receipt(&statement())),
-        body(GetRequest { grant: vec![2; 110], attempt: ATTEMPT, offset: 1, length: 2 }),
+        body(GetRequest { grant: vec![2; 110], attempt: ATTEMPT, offset: 1, length: 2, trace }),
         body(GetEnd { chunk_length: 7 }),
         body(Failure {
             block: Some(0),
@@ -192,5 +195,15 @@ fn errors_of_peers_have_one_meaning() {
         [error.retry_after(Duration::from_millis(50))],
         |error| Status::from(error.clone()).details().to_vec(),
         |bytes| Some(Status::with_details(Code::Internal, "failed", bytes.to_vec().into()).into()),
+    )]);
+}
+
+#[test]
+fn traces_of_callers_are_refused_or_have_one_meaning() {
+    run(&[Target::new(
+        "traceparent",
+        TraceParent::parse("00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"),
+        |trace| trace.to_string().into_bytes(),
+        |bytes| TraceParent::parse(std::str::from_utf8(bytes).ok()?),
     )]);
 }

@@ -46,6 +46,8 @@ pub mod control;
 
 pub mod metadata;
 
+pub mod trace;
+
 /// Client -> supernode.
 pub mod names {
     generated!(pub, "names");
@@ -59,6 +61,11 @@ pub mod trash {
 /// Client -> cluster.
 pub mod files {
     generated!(pub, "files");
+}
+
+/// Client -> any server.
+pub mod server {
+    generated!(pub, "server");
 }
 
 /// Cluster leader -> supernode.
@@ -117,6 +124,8 @@ pub const IDEMPOTENCY_KEY_HEADER: &str = "dbfs-idempotency-key";
 /// time in `HelloReply`. A key older than the dedupe window is refused.
 pub const IDEMPOTENCY_BORN_HEADER: &str = "dbfs-idempotency-born-millis";
 
+/// The most items in one [`PutFilesRequest`](names::v1::PutFilesRequest), and in the other requests that carry several.
+pub const ITEMS_PER_REQUEST_MAX: usize = 64;
 /// The largest gRPC message of the control plane. A seal of the largest version fits.
 pub const CONTROL_MESSAGE_BYTES_MAX: usize = 32 << 20;
 /// The most chunks a version may have: 4 TiB of whole chunks.

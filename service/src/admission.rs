@@ -69,6 +69,11 @@ impl Admission {
         self.permits.usage()
     }
 
+    /// How many requests wait.
+    pub fn queued(&self) -> u64 {
+        self.permits.queued()
+    }
+
     /// The number of permits that are free now.
     pub fn free(&self) -> u64 {
         self.permits.free()

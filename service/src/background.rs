@@ -118,8 +118,8 @@ impl PeriodicLoop {
     pub async fn pause(&mut self, outcome: Result<Step, RpcError>, trigger: impl Future<Output = ()>) {
         let wait = match self.record(outcome) {
             Ok(Step::More) => return,
-            Ok(Step::Idle) => self.period,
-            Ok(Step::NotYet) => NOT_YET_PAUSE,
+            Ok(Step::Idle) => self.clock.until_tick(self.period),
+            Ok(Step::NotYet) => self.clock.until_tick(NOT_YET_PAUSE),
             Ok(Step::Done) => pending().await,
             Err(error) => self.backoff.next(&self.random, error.retry_after).unwrap_or(self.period),
         };

@@ -3,25 +3,28 @@
 //! Invariant: a handler runs in a task of its own. If the caller disconnects or its time is over, only the wait ends.
 //! The handler runs to its end, because a commit in progress needs the bookkeeping that follows it. A caller that
 //! cannot repeat its request without harm is therefore told that the outcome is unknown.
+//!
+//! Callers send how long they wait, and hear shortly before whether the group works. So they can tell a server with more
+//! work than it can do, which is worth a longer wait, from one that is of no use.
 
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
 use common::error::Kind;
-use common::ids::RequestId;
 use common::net::{HeldBytes, Holder};
 use common::random::Random;
 use common::time::Clock;
 use prost::Message;
 use proto::control::Peer;
-use proto::error::RpcError;
-use proto::{IDEMPOTENCY_KEY_HEADER, Idempotency};
+use proto::error::{E_DEADLINE, RpcError};
+use proto::trace::{REQUEST_ID_HEADER, TRACE_PARENT_HEADER, TraceParent};
+use proto::{IDEMPOTENCY_KEY_HEADER, Idempotency, trace_span};
 use tonic::{Request, Response, Status};
 use tracing::Instrument;
 
 use crate::admission::Admission;
-use crate::group_error::{OUTCOME_UNKNOWN, outcome_unknown};
+use crate::group_error::{OUTCOME_UNKNOWN, group_error, outcome_unknown};
 use crate::metrics::RequestMetrics;
 
 /// Runs the handlers of one server's requests.
@@ -32,6 +35,24 @@ pub struct Dispatcher {
     pub metrics: RequestMetrics,
     /// How long a caller waits for an admitted request; `None` if each handler limits its own time.
     pub request_time_max: Option<Duration>,
+    /// Whether the group behind the requests works.
+    pub has_quorum: QuorumCheck,
+}
+
+/// Says whether a group has a quorum, as far as this process knows.
+#[derive(Clone)]
+pub struct QuorumCheck(Arc<dyn Fn() -> bool + Send + Sync>);
+
+impl QuorumCheck {
+    pub fn new(check: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        Self(Arc::new(check))
+    }
+}
+
+impl std::fmt::Debug for QuorumCheck {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("QuorumCheck").field(&(self.0)()).finish()
+    }
 }
 
 impl Dispatcher {
@@ -50,34 +71,54 @@ impl Dispatcher {
         F: Future<Output = Result<R, RpcError>> + Send + 'static,
     {
         let begun = self.clock.now();
-        let id = RequestId::new(self.random.bytes());
+        let trace = match sent_trace(&request) {
+            Some(caller) => caller.child(&self.random),
+            None => TraceParent::new(&self.random),
+        };
+        let id = trace.id();
         let holder = Peer::of(&request).map(Peer::holder);
         let repeatable = is_repeatable(&request);
+        let answer_within = answer_within(&request).filter(|_| repeatable);
         let memory = request.extensions().get::<Arc<HeldBytes>>().cloned();
         let request = request.into_inner();
         let _in_progress = self.metrics.received(call, request.encoded_len());
-        let span = tracing::debug_span!("request", call, %id);
-        let handler = handler(request);
+        let span = trace_span!(INFO, "request", trace, call, code = tracing::field::Empty);
+        let handler = trace.handle(handler(request));
         let handler = async move {
             let outcome = handler.await;
             drop(memory);
             outcome
         };
-        let outcome = self.admitted(lane, holder, handler).instrument(span).await;
+        let admitted = Box::pin(self.admitted(lane, holder, handler).instrument(span.clone()));
+        let outcome = match answer_within {
+            Some(limit) => self.clock.timeout(limit, admitted).await.unwrap_or_else(|| Err(self.late())),
+            None => admitted.await,
+        };
         let outcome = outcome.map_err(|error| match error.code.as_str() {
-            "E_DEADLINE" | "E_PANIC" | OUTCOME_UNKNOWN if !repeatable => outcome_unknown(Kind::Conflict),
+            E_DEADLINE | "E_PANIC" | OUTCOME_UNKNOWN if !repeatable => outcome_unknown(Kind::Conflict),
             _ => error,
         });
         let counted = outcome.as_ref().map(Message::encoded_len).map_err(|error| error.kind);
         self.metrics.answered(call, counted, self.clock.now().since(begun));
-        outcome.map(Response::new).map_err(|error| {
-            if error.kind == Kind::Fatal {
-                tracing::error!(call, %id, code = error.code, %error, "request failed");
-            } else {
-                tracing::debug!(call, %id, kind = %error.kind, code = error.code, %error, "request failed");
+        let _entered = span.enter();
+        match outcome {
+            Ok(reply) => {
+                let mut reply = Response::new(reply);
+                let id = id.to_string().parse().expect("digits are valid in a header");
+                reply.metadata_mut().insert(REQUEST_ID_HEADER, id);
+                tracing::debug!("request answered");
+                Ok(reply)
             }
-            RpcError { request_id: id.to_string(), ..error }.into()
-        })
+            Err(error) => {
+                span.record("code", &error.code);
+                if error.kind == Kind::Fatal {
+                    tracing::error!(%error, "request failed");
+                } else {
+                    tracing::debug!(kind = %error.kind, %error, "request failed");
+                }
+                Err(RpcError { request_id: id.to_string(), ..error }.into())
+            }
+        }
     }
 
     async fn admitted<R, F>(&self, lane: &Admission, holder: Option<Holder>, handler: F) -> Result<R, RpcError>
@@ -90,6 +131,9 @@ impl Dispatcher {
         self.metrics.wait_seconds.observe(self.clock.now().since(begun).as_secs_f64());
         let place = place?;
         let task = async move {
+            // Runs after the tasks that are ready now. Otherwise, of many requests that arrive together, each would end before
+            // the next one asks for a permit: none would queue for its turn, and the requests of others would wait for all.
+            tokio::task::yield_now().await;
             let outcome = handler.await;
             drop(place);
             outcome
@@ -105,9 +149,16 @@ impl Dispatcher {
                 tracing::error!(%error, "a request handler panicked");
                 Err(RpcError::new(Kind::Retry, "E_PANIC", "the request could not be handled"))
             }
-            None => {
-                Err(RpcError::new(Kind::Retry, "E_DEADLINE", "the request took too long; it may still be carried out"))
-            }
+            None => Err(self.late()),
+        }
+    }
+
+    /// The error for a request that was not finished in time.
+    fn late(&self) -> RpcError {
+        if (self.has_quorum.0)() {
+            RpcError::new(Kind::Retry, E_DEADLINE, "the request took too long; it may still be carried out")
+        } else {
+            group_error(&consensus::Error::Retry { reason: "no majority of the group works together".to_owned() })
         }
     }
 }
@@ -117,12 +168,42 @@ fn is_repeatable<Q: Idempotency>(request: &Request<Q>) -> bool {
     Q::IS_IDEMPOTENT || request.metadata().contains_key(IDEMPOTENCY_KEY_HEADER)
 }
 
+/// The most that is left of the caller's time for a new connection and the way of the answer, which take long where all
+/// processors are busy. Callers allow more than that beyond the time for which the server may wait on purpose.
+const ON_THE_WAY_MAX: Duration = Duration::from_secs(1);
+
+/// How long the caller waits for the answer, less the time that request and answer may be on the way.
+fn answer_within<Q>(request: &Request<Q>) -> Option<Duration> {
+    let limit = time_limit(request.metadata().get("grpc-timeout")?.to_str().ok()?)?;
+    Some(limit - (limit / 3).min(ON_THE_WAY_MAX))
+}
+
+/// Reads a time limit as gRPC sends it: up to eight digits and a unit.
+fn time_limit(text: &str) -> Option<Duration> {
+    let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
+    let number = digits.parse().ok().filter(|_| digits.len() <= 8)?;
+    Some(match unit {
+        "H" => Duration::from_secs(number * 3600),
+        "M" => Duration::from_secs(number * 60),
+        "S" => Duration::from_secs(number),
+        "m" => Duration::from_millis(number),
+        "u" => Duration::from_micros(number),
+        "n" => Duration::from_nanos(number),
+        _ => return None,
+    })
+}
+
+/// The trace that the caller has sent, by whose id the user can find the request in the log.
+fn sent_trace<Q>(request: &Request<Q>) -> Option<TraceParent> {
+    TraceParent::parse(request.metadata().get(TRACE_PARENT_HEADER)?.to_str().ok()?)
+}
+
 #[cfg(test)]
 mod tests {
+    use common::ids::UserId;
     use proto::names::v1::{DeleteRequest, Entry, StatRequest};
 
     use super::*;
-    use crate::group_error::group_error;
     use crate::metrics::MetricTable;
 
     type Handler = fn() -> Result<Entry, RpcError>;
@@ -136,21 +217,107 @@ mod tests {
         request
     }
 
+    /// Without a limit on the time of requests.
+    fn dispatcher(clock: &Clock) -> Dispatcher {
+        Dispatcher {
+            clock: clock.clone(),
+            random: Random::seeded(1),
+            metrics: RequestMetrics::create(&[]).unwrap(),
+            request_time_max: None,
+            has_quorum: QuorumCheck::new(|| true),
+        }
+    }
+
     #[test]
     fn a_change_is_repeated_only_with_a_key() {
         assert!(is_repeatable(&Request::new(StatRequest::default())));
         assert!(is_repeatable(&deletion(true)) && !is_repeatable(&deletion(false)));
     }
 
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn requests_that_arrive_together_take_turns() {
+        const EARLIER: usize = 50;
+        let clock = Clock::real();
+        let dispatcher = dispatcher(&clock);
+        let lane = Admission::shared(2, 99, Duration::from_secs(60), clock);
+        let (ended, mut order) = tokio::sync::mpsc::channel(EARLIER + 1);
+        let serve = move |user| {
+            let (dispatcher, lane, ended) = (dispatcher.clone(), lane.clone(), ended.clone());
+            tokio::spawn(async move {
+                let handler = async move {
+                    ended.try_send(user).unwrap();
+                    Ok(())
+                };
+                dispatcher.admitted(&lane, Some(Holder::Principal(UserId::new(user))), handler).await
+            })
+        };
+        // On the thread that serves them, which runs the newest task first.
+        let arriving = tokio::spawn(async move {
+            let crowd: Vec<_> = (0..EARLIER).map(|_| serve(1)).collect();
+            (crowd, serve(2), tokio::spawn(async {}))
+        });
+        arriving.await.unwrap().1.await.unwrap().unwrap();
+        let mut before = 0;
+        while order.recv().await != Some(2) {
+            before += 1;
+        }
+        assert!(before < EARLIER / 5, "{before} requests of another user were served first");
+    }
+
+    #[tokio::test]
+    async fn a_request_is_logged_under_the_id_that_its_caller_sends() {
+        const SENT: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
+        let clock = Clock::real();
+        let dispatcher = dispatcher(&clock);
+        let lane = Admission::new(9, 9, Duration::ZERO, clock);
+        let id_of = async |header: Option<&str>| {
+            let mut request = deletion(false);
+            if let Some(header) = header {
+                request.metadata_mut().insert(TRACE_PARENT_HEADER, header.parse().unwrap());
+            }
+            let refusal = async { Err::<Entry, _>(RpcError::new(Kind::Invalid, "E_X", "no")) };
+            let status = dispatcher.serve(&lane, "Delete", request, |_| refusal).await.unwrap_err();
+            RpcError::from(status).request_id
+        };
+        assert_eq!(id_of(Some(&format!("00-{SENT}-00f067aa0ba902b7-01"))).await, SENT);
+        for header in [None, Some(SENT), Some("00-\\n-1-1")] {
+            let own = id_of(header).await;
+            assert!(own.len() == 32 && own != SENT, "{own}");
+        }
+    }
+
+    #[test]
+    fn time_limits_are_read() {
+        let read = ["1H", "2M", "3S", "1500m", "1500000u", "7n", "", "S", "1x", "-1S", "123456789S", "1\u{e4}"]
+            .map(time_limit);
+        let millis = Duration::from_millis(1500);
+        let hour = Duration::from_secs(3600);
+        let some = [hour, hour / 30, millis * 2, millis, millis, Duration::from_nanos(7)].map(Some);
+        assert_eq!(read, [&some[..], &[None; 6]].concat()[..]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn callers_hear_in_time_whether_a_longer_wait_is_worth_it() {
+        let late = async |has_quorum: bool| {
+            let clock = Clock::real();
+            let dispatcher = Dispatcher { has_quorum: QuorumCheck::new(move || has_quorum), ..dispatcher(&clock) };
+            let lane = Admission::new(1, 9, Duration::from_secs(60), clock.clone());
+            let _taken = lane.admit().await.unwrap();
+            let mut request = Request::new(StatRequest::default());
+            request.set_timeout(Duration::from_secs(10));
+            let handler = |_| async { Ok(Entry::default()) };
+            let (begun, served) = (clock.now(), dispatcher.serve(&lane, "Stat", request, handler).await);
+            assert_eq!(clock.now().since(begun).as_secs(), 9);
+            RpcError::from(served.unwrap_err()).code
+        };
+        assert_eq!((late(true).await, late(false).await), (E_DEADLINE.to_owned(), "E_NO_LEADER".to_owned()));
+    }
+
     #[tokio::test]
     async fn only_a_request_that_can_be_repeated_ends_in_an_error_that_says_so() {
         let clock = Clock::real();
-        let dispatcher = Dispatcher {
-            clock: clock.clone(),
-            random: Random::seeded(1),
-            metrics: RequestMetrics::create(&[]).unwrap(),
-            request_time_max: Some(Duration::from_millis(1)),
-        };
+        let unlimited = dispatcher(&clock);
+        let limited = Dispatcher { request_time_max: Some(Duration::from_millis(1)), ..unlimited.clone() };
         let lane = Admission::new(9, 9, Duration::ZERO, clock);
         let ended = async |handler: Handler, hangs: bool, repeatable: bool| {
             let handler = async move {
@@ -159,8 +326,7 @@ mod tests {
                 }
                 handler()
             };
-            let unlimited = Dispatcher { request_time_max: None, ..dispatcher.clone() };
-            let dispatcher = if hangs { &dispatcher } else { &unlimited };
+            let dispatcher = if hangs { &limited } else { &unlimited };
             let served = dispatcher.serve(&lane, "Delete", deletion(repeatable), |_| handler).await;
             let status = served.unwrap_err();
             let error = RpcError::from(status);
@@ -168,7 +334,7 @@ mod tests {
         };
         let lost = || Err(group_error(&consensus::Error::OutcomeUnknown));
         let cases: [(Handler, bool, &str); 3] = [
-            (|| Ok(Entry::default()), true, "E_DEADLINE"),
+            (|| Ok(Entry::default()), true, E_DEADLINE),
             (|| panic!("as the test asked"), false, "E_PANIC"),
             (lost, false, OUTCOME_UNKNOWN),
         ];

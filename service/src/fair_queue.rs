@@ -126,6 +126,11 @@ impl<H: Ord + Clone> FairQueue<H> {
         Usage { used: waiting as u64, limit: state.waiting_max as u64 }
     }
 
+    /// How many requests wait.
+    pub fn queued(&self) -> u64 {
+        self.0.lock().waiting.values().map(|waiters| waiters.len() as u64).sum()
+    }
+
     /// The capacity that is free now.
     pub fn free(&self) -> u64 {
         self.0.lock().free

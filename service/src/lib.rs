@@ -14,6 +14,7 @@ pub mod config;
 pub mod seams;
 
 pub mod dispatch;
+pub mod inspect;
 
 pub mod admission;
 pub mod fair_queue;

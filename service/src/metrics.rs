@@ -138,18 +138,30 @@ crate::metrics! {
     pub struct CertificateMetrics {
         /// When the certificate of the process expires, in seconds since 1970.
         expires: ReadGauge = "dbfs_certificate_expiry_timestamp_seconds",
+        /// Attempts to use a changed identity that failed: the process keeps the one before.
+        failures: ReadCounter = "dbfs_certificate_reload_failures_total",
     }
 }
 
-/// Shows when the certificate of this process expires.
+/// What is known of the certificate that this process uses.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct CertificateState {
+    pub(crate) expires: Option<WallTime>,
+    /// How often another one could not be used.
+    pub(crate) failures: u64,
+}
+
+/// Shows when the certificate of this process expires, and whether its replacement fails.
 pub(crate) fn register_certificate(
     registry: &Registry,
-    expires: Arc<Mutex<Option<WallTime>>>,
+    state: Arc<Mutex<CertificateState>>,
 ) -> Result<(), PrometheusError> {
     CertificateMetrics::read_with(registry, &[], move |metrics| {
-        if let Some(expires) = *expires.lock() {
+        let CertificateState { expires, failures } = state.lock().clone();
+        if let Some(expires) = expires {
             metrics.expires.set([], expires.as_millis() as f64 / 1000.0);
         }
+        metrics.failures.set([], failures as f64);
     })
 }
 

@@ -22,11 +22,13 @@ use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
 use crate::config::Invalid;
-use crate::metrics::{register_certificate, register_connections, register_group};
+use crate::metrics::{CertificateState, register_certificate, register_connections, register_group};
 use crate::seams::Seams;
 
 /// Longest time to hand over leadership at shutdown.
 const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(5);
+/// By then the members that run have applied a key that the group has committed.
+const KEY_LEARNED_AFTER: Duration = Duration::from_secs(10);
 
 /// Why a server could not start, or had to stop.
 #[derive(Debug, thiserror::Error)]
@@ -154,19 +156,27 @@ impl<M: Machine> Process<M> {
         directory: PathBuf,
         replace: impl Fn(&Identity) -> Result<(), tls::Error> + Send + Sync + 'static,
     ) -> Result<(), Error> {
-        let expires = Arc::new(Mutex::new(self.group.identity().expires()));
-        register_certificate(&self.seams.metrics, Arc::clone(&expires))?;
+        let state = CertificateState { expires: self.group.identity().expires(), failures: 0 };
+        let state = Arc::new(Mutex::new(state));
+        register_certificate(&self.seams.metrics, Arc::clone(&state))?;
         let (group, reload, clock) = (self.group.clone(), self.seams.reload.clone(), self.seams.clock.clone());
         self.run("the reload of certificates", async move {
-            let (group, replace, expires) = (&group, &replace, &expires);
+            let (group, replace, state, clock) = (&group, &replace, &state, &clock);
             let in_use = group.identity().public_key();
             let adopt = |identity: Identity| async move {
                 group.adopt_key(&identity).await?;
                 replace(&identity)?;
-                *expires.lock() = identity.expires();
+                state.lock().expires = identity.expires();
+                if group.identity().public_key() != identity.public_key() {
+                    // This process calls others with the earlier key until they have had time to learn the new one.
+                    clock.sleep(KEY_LEARNED_AFTER).await;
+                    group.adopt_key(&identity).await?;
+                    replace(&identity)?;
+                }
                 Ok(())
             };
-            follow_identity(&directory, in_use, &reload, &clock, adopt).await;
+            let failed = || state.lock().failures += 1;
+            follow_identity(&directory, in_use, &reload, clock, adopt, failed).await;
         });
         Ok(())
     }

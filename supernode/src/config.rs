@@ -119,6 +119,11 @@ common::settings! {
         pub uploads_failed_per_user_max: u32 = 10_000,
         /// Files and directories of one user, the trash included. Each KiB of their metadata counts as another one.
         pub entries_per_user_max: u64 = 10_000_000,
+        /// The supernodes keep the content of files up to this size themselves. 0: of none. A group of fewer than three voters
+        /// keeps none.
+        pub inline_file_bytes_max: ByteCount = ByteCount::new(16 << 10),
+        /// So many bytes of such content in all; further small files go to the clusters.
+        pub inline_total_bytes_max: ByteCount = ByteCount::mib(4 << 10),
         /// Disk space kept free under `data_dir`, so that deletions still commit on a full disk. While any voter has
         /// less, the group refuses commands that add data.
         pub disk_reserve_bytes: ByteCount = ByteCount::mib(256),
@@ -129,6 +134,9 @@ common::settings! {
 const PAGE_ROWS_MIN: u32 = 5000;
 /// Largest number of concurrent password checks.
 const PASSWORD_CHECKS_MAX: u32 = 64;
+
+/// Largest file whose content the supernodes may keep.
+const INLINE_FILE_BYTES_LIMIT: ByteCount = ByteCount::new(32 << 10);
 
 impl Config {
     /// Checks the constraints that the types cannot express.
@@ -205,6 +213,11 @@ impl Config {
             (1..=PASSWORD_CHECKS_MAX).contains(&limits.password_checks_max),
             "limits.password_checks_max",
             "write a number from 1 to 64: each check takes 19 MiB",
+        )?;
+        SECTION.require(
+            limits.inline_file_bytes_max <= INLINE_FILE_BYTES_LIMIT,
+            "limits.inline_file_bytes_max",
+            "write at most 32KiB: a request of a client has at most twice as much",
         )?;
         SECTION.require(limits.page_rows_max >= PAGE_ROWS_MIN, "limits.page_rows_max", "write at least 5000")?;
         SECTION.require(

@@ -7,6 +7,7 @@ use std::time::Duration;
 use common::ids::{ClusterId, Epoch};
 use common::random::Random;
 use common::time::Clock;
+use common::units::ByteCount;
 use parking_lot::Mutex;
 use proto::error::RpcError;
 use service::admission::Admission;
@@ -23,9 +24,11 @@ use crate::metrics::Metrics;
 use crate::names_group::NamesGroup;
 use crate::open_sessions::OpenSessions;
 use crate::passwords::Passwords;
+use crate::search_index::SearchIndex;
 use crate::store::cluster::Cluster;
 use crate::store::key;
 use crate::store::read::totals::Census;
+use crate::store::schema;
 
 /// The shared state of one running supernode. It dereferences to the names group, which nearly every request and loop
 /// reads or changes.
@@ -41,6 +44,7 @@ pub(crate) struct Context {
     pub(crate) cluster_orders: ClusterOrders,
     /// Upload sessions that have no row yet.
     pub(crate) sessions: OpenSessions,
+    pub(crate) search_index: Arc<SearchIndex>,
     pub(crate) passwords: Passwords,
     pub(crate) logins: LoginLimits,
     pub(crate) dispatcher: Dispatcher,
@@ -97,6 +101,12 @@ impl Context {
             silence_max: self.config.placement.cluster_silence_max.get(),
             high_water_permille: self.config.placement.high_water_percent * 10,
         }
+    }
+
+    /// The largest file whose content this group keeps itself; 0 while it keeps none.
+    pub(crate) fn inline_file_bytes_max(&self) -> ByteCount {
+        let keeps = self.group.level() >= schema::SECOND && self.group.copies() >= 2;
+        if keeps { self.config.limits.inline_file_bytes_max } else { ByteCount::new(0) }
     }
 
     /// The row of a cluster: as cached with its last report in epoch `ours`, if there is one, or from the local tables.

@@ -13,6 +13,7 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
     match command {
         Command::CreateUser(_)
         | Command::OpenUpload(_)
+        | Command::PutFile(_)
         | Command::RecordUploads(_)
         | Command::MakeDirectory(_)
         // They keep data that would be freed otherwise, under paths that may be longer.
@@ -36,7 +37,9 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         | Command::SettleRetired(_)
         // A bounded number of rows per user, cluster or key. Ending logins must not wait for disk space.
         | Command::SetPassword(_)
+        | Command::SetRole(_)
         | Command::SetUserEnabled(_)
+        | Command::SetQuota(_)
         | Command::Logout(_)
         | Command::SetBucket(_)
         | Command::RegisterCluster(_)

@@ -3,7 +3,7 @@
 //! **Owns**: users and their tokens, buckets, directories, the path of every version, quotas, the registry of
 //! clusters, the choice of a cluster for a new file, trash and release.
 //!
-//! **Never knows**: chunks, the disks of nodes, or the content of files. Bulk data never passes through a supernode.
+//! **Never knows**: chunks, the disks of nodes, or the content of any but small files. Bulk data never passes through a supernode.
 //!
 //! Read `store/` first (the tables and the commands that change them), then `core/` (the decisions), then `api/` (the
 //! requests) and `background/` (the periodic loops). [`run`] starts them.
@@ -11,6 +11,7 @@
 #![allow(clippy::result_large_err, reason = "an error toward a caller is made once per failed request")]
 
 mod core;
+mod search_index;
 mod store;
 
 mod api;

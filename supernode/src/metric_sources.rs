@@ -14,6 +14,8 @@ use crate::store::read::totals::Census;
 pub(crate) fn register(registry: &Registry, context: &Arc<Context>) -> Result<(), PrometheusError> {
     let lanes = [
         ("client_requests", &context.clients),
+        ("client_lookups", &context.lookups),
+        ("client_changes", &context.changes),
         ("cluster_requests", &context.clusters),
         ("upload_waits", &context.waits),
         ("scans", &context.scans),
@@ -53,6 +55,7 @@ fn show_clusters(metrics: &ClusterMetrics, context: &Context) {
 fn show_census(metrics: &CensusMetrics, census: &Census) {
     metrics.files.set([], census.total.files as f64);
     metrics.file_bytes.set([], census.total.bytes as f64);
+    metrics.inline_bytes.set([], census.inline_bytes as f64);
     metrics.uploads_open.set([], census.uploads_open as f64);
     metrics.users.set([], census.users as f64);
     metrics.near_quota.set([], census.users_near_quota as f64);

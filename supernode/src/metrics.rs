@@ -1,6 +1,6 @@
 //! The metrics that only supernodes have. `metric_sources.rs` sets those that are read.
 
-use prometheus::{IntCounter, IntCounterVec};
+use prometheus::{IntCounter, IntCounterVec, IntGauge};
 use service::metrics::{LoopMetrics, ReadGauge, RequestMetrics, Section, section};
 
 /// The tables of this crate.
@@ -17,6 +17,8 @@ service::metrics! {
         logins: IntCounterVec = "dbfs_logins_total" ["outcome"],
         /// Versions that the process, as leader, released from the trash.
         versions_released: IntCounter = "dbfs_versions_released_total",
+        /// 1 while searches use the search index, 0 while it is being built.
+        search_index_ready: IntGauge = "dbfs_search_index_ready",
     }
 }
 
@@ -49,6 +51,8 @@ service::metrics! {
         files: ReadGauge = "dbfs_files",
         /// Bytes of all files, those in the trash included, each counted once however many copies it has.
         file_bytes: ReadGauge = "dbfs_file_bytes",
+        /// Bytes of small files that the supernodes keep themselves, those in the trash included.
+        inline_bytes: ReadGauge = "dbfs_inline_bytes",
         /// Uploads that are open.
         uploads_open: ReadGauge = "dbfs_uploads_open",
         /// Users.

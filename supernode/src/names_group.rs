@@ -112,7 +112,7 @@ impl NamesGroup {
 }
 
 /// Separates refusals from errors of SQLite, which the group handles.
-fn split_refusal<T>(outcome: Result<T, ApplyError>) -> rusqlite::Result<Result<T, Refusal>> {
+pub(crate) fn split_refusal<T>(outcome: Result<T, ApplyError>) -> rusqlite::Result<Result<T, Refusal>> {
     match outcome {
         Ok(value) => Ok(Ok(value)),
         Err(ApplyError::Refused(refusal)) => Ok(Err(refusal)),

@@ -1,4 +1,4 @@
-//! Password hashing: argon2id, a few at a time (each check takes 19 MiB and a core), on threads that requests overtake.
+//! Password hashing: argon2id, a few at a time (each check takes 19 MiB and a core), on threads of their own.
 //!
 //! Invariants: a login with an unknown name costs as much as one with a wrong password, so that timing does not reveal
 //! which names exist (P9). Checks reuse their memory, so that there are never more blocks of 19 MiB than concurrent
@@ -25,9 +25,9 @@ use zeroize::Zeroizing;
 const SALT_BYTES: usize = 16;
 /// How long a check waits for a permit.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// By how much the threads that hash are nicer than the others. While the processors are busy, they get a third of what the
-/// others get: a login then takes longer, but never for ever.
-const NICENESS: i32 = 5;
+/// By how much the threads that check passwords of strangers are nicer than the others. While the processors are busy, they get a
+/// third of what the others get: a login then takes longer, but never for ever.
+const STRANGERS_NICENESS: i32 = 5;
 
 #[derive(Clone)]
 pub(crate) struct Passwords {
@@ -57,7 +57,7 @@ impl Passwords {
     /// Errors: `Busy`, or hashing failed.
     pub(crate) async fn hash(&self, password: Zeroizing<String>, setter: Option<UserId>) -> Result<String, RpcError> {
         let place = self.changes.admit_for(setter.map(Holder::Principal)).await?;
-        let made = self.compute(place, password, None, Params::default()).await?;
+        let made = self.compute((place, 0), password, None, Params::default()).await?;
         Ok(made.to_string())
     }
 
@@ -73,9 +73,12 @@ impl Passwords {
         let known = known.and_then(|text| PasswordHash::new(&text).ok()).filter(|known| known.hash.is_some());
         let salt = known.as_ref().and_then(|known| known.salt);
         let params = known.as_ref().and_then(|known| Params::try_from(known).ok()).unwrap_or_default();
-        let places = if matches!(from, Holder::Principal(_)) { &self.familiar } else { &self.checks };
+        let (places, niceness) = match from {
+            Holder::Principal(_) => (&self.familiar, 0),
+            _ => (&self.checks, STRANGERS_NICENESS),
+        };
         let place = places.admit_for(Some(from)).await?;
-        let made = self.compute(place, password, salt, params).await?;
+        let made = self.compute((place, niceness), password, salt, params).await?;
         // `Output` compares in constant time.
         Ok(known.is_some_and(|known| known.hash == made.hash))
     }
@@ -83,7 +86,7 @@ impl Passwords {
     /// Hashes `password` with `salt`, or with a new one.
     async fn compute(
         &self,
-        place: RequestPermit,
+        (place, niceness): (RequestPermit, i32),
         password: Zeroizing<String>,
         salt: Option<Salt>,
         params: Params,
@@ -93,7 +96,7 @@ impl Passwords {
         let (report, hashed) = oneshot::channel();
         let job = move || {
             // Without it the hash is made just the same. No thread can take it back, so each ends with its hash.
-            let _ = rustix::process::nice(NICENESS);
+            let _ = rustix::process::nice(niceness);
             let mut memory = idle.lock().pop().unwrap_or_default();
             let made = Salt::new(&fresh)
                 .ok()

@@ -10,9 +10,11 @@ use proto::CONTROL_MESSAGE_BYTES_MAX;
 use proto::control::{CLIENT_REQUEST_BYTES_MAX, Routes};
 use proto::names::v1::names_server::NamesServer;
 use proto::registry::v1::registry_server::RegistryServer;
+use proto::server::v1::server_server::ServerServer;
 use proto::trash::v1::trash_server::TrashServer;
 use service::admission::Admission;
-use service::dispatch::Dispatcher;
+use service::dispatch::{Dispatcher, QuorumCheck};
+use service::inspect::InspectService;
 use service::metrics::MetricTable;
 use service::process::{Error, Process, bind, member_record};
 use service::seams::Seams;
@@ -30,6 +32,7 @@ use crate::metrics::Metrics;
 use crate::names_group::NamesGroup;
 use crate::open_sessions::OpenSessions;
 use crate::passwords::Passwords;
+use crate::search_index::SearchIndex;
 use crate::store::NamesMachine;
 
 /// Largest request of a cluster: a full batch of publications, or a report of a cluster with many nodes.
@@ -107,6 +110,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         reports: ClusterReports::new(clock.clone()),
         cluster_orders: ClusterOrders::default(),
         sessions: OpenSessions::default(),
+        search_index: Arc::new(SearchIndex::new(&config.data_dir)),
         passwords: Passwords::new(
             limits.password_checks_max,
             limits.password_checks_queued_max,
@@ -119,6 +123,10 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
             random: seams.random.clone(),
             metrics: metrics.requests.clone(),
             request_time_max: Some(limits.request_time_max.get()),
+            has_quorum: {
+                let group = group.clone();
+                QuorumCheck::new(move || group.sees_quorum())
+            },
         },
         clients: Admission::shared(limits.requests_in_flight_max, queued, wait_max, clock.clone()),
         lookups: Admission::shared(processors.saturating_mul(LOOKUPS_PER_PROCESSOR), queued, wait_max, clock.clone()),
@@ -146,5 +154,10 @@ fn routes(context: &Arc<Context>) -> Routes {
     let trash = TrashServer::new(TrashService(Arc::clone(context)))
         .max_decoding_message_size(CLIENT_REQUEST_BYTES_MAX)
         .max_encoding_message_size(CONTROL_MESSAGE_BYTES_MAX);
-    Routes::new().with(names).with(trash).with_internal(registry)
+    let inspect = InspectService {
+        group: context.group.clone(),
+        dispatcher: context.dispatcher.clone(),
+        lane: context.clients.clone(),
+    };
+    Routes::new().with(names).with(trash).with(ServerServer::new(inspect)).with_internal(registry)
 }

@@ -37,7 +37,8 @@
 //! * Time: a deadline, a window or a timeout may end at any moment. So *minimum* times are not modelled either: the
 //!   undo window of the trash, the deadline of a mark, reads in flight when a chunk is doomed.
 //! * Changes of replicas: lost disks, repair, placement, receipts for deleted copies, fencing of copy and adopt
-//!   orders by epoch. A chunk is written to all nodes of the model at once.
+//!   orders by epoch. A chunk is written to all nodes of the model at once. `replicas.rs` is a separate model of
+//!   repair, return, drain and doom.
 //! * Several clusters, leases for small files, quotas, lost state and rebuild, and two clients that create the same
 //!   path (the only race over the path is the update against the deletion).
 
@@ -57,6 +58,8 @@ mod roles;
 mod properties;
 mod repair;
 mod rules;
+
+mod replicas;
 
 use std::collections::BTreeSet;
 

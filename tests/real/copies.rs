@@ -1,11 +1,12 @@
 //! Copied data directories: a cloned machine, a restored backup. Only one process with an identity may run, and a
-//! copy that lacks entries of its original must not start.
+//! copy that lacks entries of its original must not start until its log is deleted.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use dbfs_tests::{Installation, Role, Shape, digest_of, until, write_generated};
 
+use crate::damage::is_ready;
 use crate::foreground::Foreground;
 
 /// A copy of a process's directory, with a configuration that uses the copy and other ports.
@@ -123,8 +124,15 @@ fn a_copied_directory_runs_neither_beside_its_original_nor_in_its_place() {
     for copy in &copies {
         copy.is_refused(&["this is an old copy", "delete log.db in this one"]);
     }
-    for name in &originals {
+    // The remedy that the error names, for originals that are lost.
+    for ((name, copy), log) in originals.iter().zip(&copies).zip(["log.db", "group/log.db"]) {
+        let data = installation.data().join(name).join("data");
+        std::fs::remove_dir_all(&data).unwrap();
+        common::disk::rename_durably(&copy.config.with_file_name("data"), &data).unwrap();
+        std::fs::remove_file(data.join(log)).unwrap();
         installation.restart(name, &[]);
+        let probes = installation.process(name).metrics.clone();
+        until(&format!("{name} to serve from the old copy"), || is_ready(&probes).then_some(()));
     }
     installation.wait_until_whole();
     let back = installation.scratch().join("back");

@@ -72,6 +72,8 @@ fn crowd(
             loop {
                 act(number).await;
                 acts.fetch_add(1, Ordering::Relaxed);
+                // When a test fails, its runtime ends: every act then fails at once, and only a task that yields can be stopped.
+                tokio::task::yield_now().await;
             }
         })
     };
@@ -238,6 +240,7 @@ fn users(known: &Arc<Known>) -> Vec<Crowd> {
                     attempt: AttemptId::try_from(chunk.attempt.as_ref()).unwrap(),
                     offset: 0,
                     length: chunk.length,
+                    trace: None,
                 };
                 drop(connection.get(&request).await);
                 // Nothing is read until the node gives up.
@@ -261,6 +264,7 @@ fn users(known: &Arc<Known>) -> Vec<Crowd> {
                     attempt,
                     length_hint: None,
                     path_hint: String::new(),
+                    trace: None,
                 };
                 let data = vec![0; DATA_BYTES_MAX];
                 let mut writing = connection.put(&begin).unwrap();
@@ -272,7 +276,7 @@ fn users(known: &Arc<Known>) -> Vec<Crowd> {
         requests("many look-ups", |known, mut to_names, _| {
             Box::pin(async move {
                 let path = format!("/{}/large", known.user.name);
-                let path = names::ResolveRequest { path, version: None };
+                let path = names::ResolveRequest { path, ..names::ResolveRequest::default() };
                 let _ = to_names.resolve(known.user.request(path)).await;
             })
         }),
@@ -339,7 +343,7 @@ async fn prepare(installation: &Installation, name: &'static str) -> Known {
     write_generated(&source, FILE_BYTES, 2);
     let large = format!("/{name}/large");
     installation.run(["upload", source.to_str().unwrap(), &large]).ok();
-    let large = names::ResolveRequest { path: large, version: None };
+    let large = names::ResolveRequest { path: large, ..names::ResolveRequest::default() };
     let resolved = names.resolve(user.request(large)).await.unwrap().into_inner();
     // The leader plans; any member has the manifest.
     let leader = installation.leader_of("alpha");

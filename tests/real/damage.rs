@@ -1,4 +1,4 @@
-//! Files of a node change behind its back: each kind by itself, all at once, and a disk that holds what it had earlier. Nothing
+//! Files of a node or a supernode change behind its back: each kind by itself, all at once, and a disk that holds what it had earlier. Nothing
 //! wrong is served. What others have comes back, and what only the node had is named.
 
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use common::random::Random;
 use common::time::Clock;
-use dbfs_tests::{Installation, Shape, digest_of, until, write_generated};
+use dbfs_tests::{Installation, Role, Shape, digest_of, http_get, until, write_generated};
 use serde_json::Value;
 
 const PAGE: u64 = 4096;
@@ -61,16 +61,28 @@ impl Damaged {
         let log = self.installation.process(self.victim).log.clone();
         let known = std::fs::metadata(&log).unwrap().len() as usize;
         self.installation.restart(self.victim, &[]);
-        let victim = self.victim;
+        let (victim, mut has_failed) = (self.victim, false);
         until(&format!("{victim} to be well, or to say what it lacks"), || {
             let said = String::from_utf8_lossy(&std::fs::read(&log).unwrap()[known..]).into_owned();
             let process = self.installation.process(victim);
             process.reap();
-            if !process.is_running() || said.contains("the disk is offline") {
+            let is_running = process.is_running();
+            // Damage that a member meets in use ends it. Its supervisor starts it again, and then it reads every page.
+            let marks =
+                ["data/failed", "data/group/failed"].map(|mark| self.installation.data().join(victim).join(mark));
+            if !is_running && marks.iter().any(|mark| mark.exists()) && !std::mem::replace(&mut has_failed, true) {
+                self.installation.restart(victim, &[]);
+                return None;
+            }
+            let process = self.installation.process(victim);
+            if !is_running || said.contains("the disk is offline") {
                 return Some(Some(said));
             }
-            let status = self.installation.status()?;
-            let is_well = said.contains("disk recovered") && is_whole(&status);
+            let has_started = match process.role {
+                Role::Chunkserver => said.contains("disk recovered"),
+                Role::Supernode => is_ready(&process.metrics),
+            };
+            let is_well = has_started && is_whole(&self.installation.status()?);
             is_well.then_some(None)
         })
     }
@@ -95,6 +107,11 @@ impl Damaged {
     }
 }
 
+/// Whether the process serves whose probes are at `address`.
+pub(crate) fn is_ready(address: &str) -> bool {
+    http_get(address, "/readyz").is_ok_and(|answer| answer.split(' ').nth(1) == Some("200"))
+}
+
 fn is_whole(status: &Value) -> bool {
     status["health"] == "healthy" && status["clusters"][0]["under_replicated_chunks"] == 0
 }
@@ -109,8 +126,8 @@ fn files(directory: &Path) -> BTreeMap<String, Vec<PathBuf>> {
                 continue;
             }
             let name = path.strip_prefix(directory).unwrap().to_str().unwrap().to_owned();
-            // SQLite makes the index of its write-ahead log anew.
-            if path.metadata().unwrap().len() > 0 && !name.ends_with("-shm") {
+            // SQLite makes the index of its write-ahead log anew, and a supernode its search index.
+            if path.metadata().unwrap().len() > 0 && !name.ends_with("-shm") && !name.starts_with("search.db") {
                 let kind = name.split_once("-0").map_or(name.as_str(), |(kind, _)| kind);
                 kinds.entry(kind.to_owned()).or_default().push(path);
             }
@@ -144,13 +161,25 @@ fn damage(path: &Path, way: usize, random: &Random) {
     }
 }
 
-/// Each kind of file is damaged in one way, and with `DBFS_EVERY_DAMAGE` in all.
 #[test]
 fn damage_to_any_file_of_a_node_is_noticed() {
-    let mut damaged = Damaged::start(12);
+    damage_each_kind(Damaged::start(12));
+}
+
+#[test]
+fn damage_to_any_file_of_a_supernode_is_noticed() {
+    let damaged = Damaged::start(3);
+    let leader = damaged.installation.leader_of("names");
+    let victim = ["supernode-1", "supernode-2"].into_iter().find(|name| *name != leader).unwrap();
+    damage_each_kind(Damaged { victim, ..damaged });
+}
+
+/// Each kind of file is damaged in one way, and with `DBFS_EVERY_DAMAGE` in all.
+fn damage_each_kind(mut damaged: Damaged) {
     let ways = if std::env::var_os("DBFS_EVERY_DAMAGE").is_some() { 4 } else { 1 };
     let random = Random::seeded(7);
     let kinds: Vec<String> = files(&damaged.directory().join("data")).into_keys().collect();
+    let mut damaged_log = None;
     for (number, kind) in kinds.iter().enumerate() {
         for way in number..number + ways {
             damaged.kill();
@@ -162,7 +191,16 @@ fn damage_to_any_file_of_a_node_is_noticed() {
             let told = damaged.start_again();
             eprintln!("{kind}, {}: {}", way % 4, told.as_deref().unwrap_or("all is well"));
             damaged.check_files();
-            if let Some(told) = told {
+            if kind.contains("log.db") {
+                damaged_log = Some(path.with_file_name("log.db"));
+            }
+            // A log that has lost only its end looks like an old copy of the directory. The group refuses the member once it
+            // announces itself, which may be after the next damage, and names the remedy (decision 0019).
+            if let Some(log) = damaged_log.take_if(|_| told.as_ref().is_some_and(|told| told.contains("delete log.db")))
+            {
+                std::fs::remove_file(log).unwrap();
+                assert_eq!(damaged.start_again(), None);
+            } else if let Some(told) = told {
                 // Only the node has these.
                 assert!(kind.ends_with("identity") || kind.ends_with("key.pem"), "{kind}: {told}");
                 let name = path.file_name().unwrap().to_str().unwrap();

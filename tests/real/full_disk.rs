@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use dbfs_tests::{Installation, Shape, digest_of, until, write_generated};
+use dbfs_tests::{Installation, Shape, digest_of, skip, until, write_generated};
 
 use crate::paused_upload::nodes;
 
@@ -34,8 +34,7 @@ fn a_full_disk_takes_no_chunks_until_there_is_room() {
         [("DBFS__CHUNKSERVER__STORE__SEGMENT_BYTES", "16MiB"), ("DBFS__CHUNKSERVER__STORE__RESERVE_BYTES", "16MiB")];
     let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &small);
     let Some(disk) = SmallDisk::mount(installation.scratch().join("small"), 256) else {
-        eprintln!("not tested: this process may not mount a file system");
-        return;
+        return skip("a full disk needs the right to mount a tmpfs: run the test as root");
     };
     let directories = format!(r#"[{{"path": "{}/chunks"}}]"#, disk.0.display());
     installation.restart("alpha-3", &[("DBFS__CHUNKSERVER__STORE__DIRECTORIES", directories.as_str())]);
@@ -47,9 +46,16 @@ fn a_full_disk_takes_no_chunks_until_there_is_room() {
         let nodes = nodes(&installation)?;
         nodes.iter().find(|node| node["name"] == "alpha-3")?["copies"].as_u64()
     };
+    // So small a disk gets one chunk in thirty.
+    let many = installation.scratch().join("many");
+    std::fs::create_dir(&many).unwrap();
+    for number in 0..32 {
+        write_generated(&many.join(number.to_string()), 40_000, number);
+    }
+    let upload_many = || drop(installation.run(["upload", "-r", many.to_str().unwrap(), "/admin/many"]).ok());
     let mut paths = (0..).map(|number| format!("/admin/{number}"));
     until("the small disk to have a copy", || {
-        upload(&paths.next()?);
+        upload_many();
         copies().filter(|count| *count > 0)
     });
 
@@ -69,7 +75,7 @@ fn a_full_disk_takes_no_chunks_until_there_is_room() {
     std::fs::remove_file(&filler).unwrap();
     installation.wait_until_whole();
     until("the disk to be used again", || {
-        upload(&paths.next()?);
+        upload_many();
         (copies() > before).then_some(())
     });
     let back = installation.scratch().join("back");

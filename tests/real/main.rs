@@ -6,10 +6,12 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
 mod access;
+mod certificates;
 mod copies;
 mod crowds;
 mod damage;
 mod descriptors;
+mod disks;
 mod drain;
 mod fail_points;
 mod faults;
@@ -19,8 +21,10 @@ mod full_disk;
 mod join;
 mod json;
 mod large;
+mod many_names;
 mod measurements;
 mod monitoring;
+mod pages;
 mod paused_upload;
 mod placement;
 mod quota;
@@ -29,11 +33,16 @@ mod reset;
 mod restart;
 mod revocation;
 mod rights;
+mod rolling_upgrade;
+mod scale;
 mod signals;
 mod stalls;
 mod start_up;
 mod supernodes;
+mod terminal;
 mod torture;
+mod traces;
+mod upgrade;
 
 /// Tests start in the order of their names, and this one takes the longest: by its name it is the first.
 #[test]

@@ -83,7 +83,7 @@ fn processor_time(process: &Process) -> Duration {
     Duration::from_nanos(used.map(|text| text.split(' ').next().unwrap().parse::<u64>().unwrap()).sum())
 }
 
-fn resident_bytes(pid: u32) -> u64 {
+pub(crate) fn resident_bytes(pid: u32) -> u64 {
     let statm = std::fs::read_to_string(format!("/proc/{pid}/statm")).unwrap();
     4096 * statm.split(' ').nth(1).unwrap().parse::<u64>().unwrap()
 }

@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use dbfs_tests::{Installation, Prometheus, Ran, Shape, promtool, until, write_generated};
+use dbfs_tests::{Installation, Prometheus, Ran, Shape, promtool, skip, until, write_generated};
 use serde_json::Value;
 
 use crate::paused_upload::nodes;
@@ -84,6 +84,13 @@ fn everything_is_seen_and_faults_fire_alerts() {
         missing.is_empty().then_some(())
     });
 
+    check_variables(&prometheus);
+    skip(
+        "Grafana does not draw the dashboards here; to see them, run: DBFS_PROMETHEUS=http://127.0.0.1:9090 \
+         DBFS_MONITORING=$PWD/monitoring \
+         GF_PATHS_PROVISIONING=$PWD/monitoring/grafana grafana server --homepath /usr/share/grafana",
+    );
+
     // A disk without room, a damaged copy, and a node that is killed.
     let holders = holders(&installation, "/admin/f").unwrap().concat();
     let names = ["alpha-1", "alpha-2", "alpha-3"];
@@ -109,6 +116,26 @@ fn everything_is_seen_and_faults_fire_alerts() {
     });
     installation.process(killed).kill();
     fires("DbfsMemberDown", killed);
+}
+
+/// Evaluates `label_values(SERIES, LABEL)` of each variable as Grafana does, with a value chosen for the variables before it.
+fn check_variables(prometheus: &Prometheus) {
+    let mut checked = 0;
+    for file in files("dashboards") {
+        let dashboard: Value = serde_json::from_str(&std::fs::read_to_string(&file).unwrap()).unwrap();
+        let variables = dashboard["templating"]["list"].as_array().unwrap();
+        let mut chosen: Vec<(String, String)> = Vec::new();
+        for variable in variables.iter().filter(|variable| variable["type"] == "query") {
+            let query = variable["query"].as_str().unwrap().to_owned();
+            let query = chosen.iter().fold(query, |query, (name, value)| query.replace(name, value));
+            let arguments = query.strip_prefix("label_values(").and_then(|rest| rest.strip_suffix(')')).unwrap();
+            let (series, label) = arguments.rsplit_once(", ").unwrap();
+            let value = until(&query, || Some(prometheus.query(series).first()?["metric"][label].as_str()?.to_owned()));
+            chosen.push((format!("${}", variable["name"].as_str().unwrap()), value));
+        }
+        checked += chosen.len();
+    }
+    assert!(checked > 0);
 }
 
 /// Starts a Prometheus for `installation`. Its alerts fire at once, and not only after some minutes.

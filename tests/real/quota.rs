@@ -105,6 +105,7 @@ impl Hostile {
             attempt,
             length_hint: None,
             path_hint: String::new(),
+            trace: None,
         })?;
         let mut block = 0;
         for data in self.content.chunks(DATA_BYTES_MAX) {

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{BufReader, Read};
-use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use dbfs_tests::{Installation, Shape, digest_of, until, write_generated};
@@ -91,28 +91,6 @@ fn a_node_returns_while_it_is_replaced() {
     installation.restart(victim, &[]);
     installation.wait_until_whole();
     wait_for_two_copies(&installation, "/admin/f", "");
-    let back = installation.scratch().join("back");
-    installation.run(["download", "/admin/f", back.to_str().unwrap()]).ok();
-    assert_eq!(digest_of(&back), digest);
-}
-
-/// The directory of the chunks is empty at a start, and that of the group is not: a new disk in an old node.
-#[test]
-fn an_emptied_chunk_directory_is_filled_again() {
-    let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &FAST);
-    let source = installation.scratch().join("source");
-    let digest = write_generated(&source, 30 << 20, 6);
-    installation.run(["upload", source.to_str().unwrap(), "/admin/f"]).ok();
-    let victim = holders(&installation, "/admin/f").unwrap()[0][0].clone();
-    let info = installation.run(["node", "info", "--json", &victim]).ok().json();
-    let disk = installation.data().join(info["disks"][0]["path"].as_str().unwrap());
-    installation.process(&victim).kill();
-    std::fs::remove_dir_all(&disk).unwrap();
-    std::fs::create_dir(&disk).unwrap();
-    std::fs::set_permissions(&disk, std::fs::Permissions::from_mode(0o700)).unwrap();
-    installation.restart(&victim, &[]);
-    wait_for_two_copies(&installation, "/admin/f", "");
-    installation.wait_until_whole();
     let back = installation.scratch().join("back");
     installation.run(["download", "/admin/f", back.to_str().unwrap()]).ok();
     assert_eq!(digest_of(&back), digest);

@@ -42,6 +42,14 @@ fn check_files(installation: &Installation, digests: &[String]) {
     }
 }
 
+/// Returns the node `name`, once the supernodes have heard of all `copies`.
+fn once_counted(installation: &Installation, copies: u64, name: &str) -> Value {
+    until("all copies to be counted", || {
+        let counted = nodes(installation)?.iter().filter_map(|node| node["copies"].as_u64()).sum::<u64>();
+        if counted == copies { node(installation, name) } else { None }
+    })
+}
+
 /// The node comes back with what it had, is counted again, and votes.
 fn wait_until_back(installation: &Installation, name: &str, before: &Value) {
     until(&format!("{name} to be back with its chunks"), || {
@@ -65,7 +73,7 @@ fn a_node_that_has_lost_its_metadata_keeps_its_chunks() {
     installation.wait_until_whole();
     let leader = installation.leader_of("alpha");
     let victim = ["alpha-1", "alpha-2", "alpha-3"].into_iter().find(|name| *name != leader).unwrap();
-    let before = node(&installation, victim).unwrap();
+    let before = once_counted(&installation, 2 * digests.len() as u64, victim);
     assert!(before["copies"].as_u64().unwrap() > 0);
 
     let running = reset(&installation, victim, &[]);
@@ -100,10 +108,7 @@ fn a_node_that_has_lost_its_key_needs_an_administrator() {
     installation.wait_until_whole();
     let leader = installation.leader_of("alpha");
     let victim = ["alpha-1", "alpha-2", "alpha-3"].into_iter().find(|name| *name != leader).unwrap();
-    let before = until("both copies to be counted", || {
-        let copies = nodes(&installation)?.iter().filter_map(|node| node["copies"].as_u64()).sum::<u64>();
-        if copies == 2 { node(&installation, victim) } else { None }
-    });
+    let before = once_counted(&installation, 2, victim);
     installation.process(victim).kill();
     lose_metadata(&installation, victim);
     let (identity, ca) = (installation.data().join(victim).join("identity"), installation.data().join("ca"));

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use dbfs_tests::{Installation, Process, Shape, digest_of, own_ports, signal, until, within, write_generated};
+use dbfs_tests::{Caller, Installation, Process, Shape, digest_of, own_ports, signal, until, within, write_generated};
 
 use crate::paused_upload::PausedUpload;
 
@@ -53,18 +53,7 @@ fn an_installation_moves_to_other_addresses_all_at_once() {
     installation.run(["upload", source.to_str().unwrap(), "/admin/kept"]).ok();
     installation.kill_all();
     let data = installation.data();
-    let plan = std::fs::read_to_string(data.join("installation.json")).unwrap();
-    let ports: BTreeSet<u16> = plan.split("127.0.0.1:").skip(1).map(leading_number).collect();
-    let first = own_ports(ports.len() as u32);
-    let moved: Vec<(u16, u16)> = ports.into_iter().zip(first..).collect();
-    let configs = installation.processes.iter().map(|process| process.config.clone());
-    for path in configs.chain([data.join("installation.json")]) {
-        let mut text = std::fs::read_to_string(&path).unwrap();
-        for (old, new) in &moved {
-            text = text.replace(&format!("127.0.0.1:{old}"), &format!("127.0.0.1:{new}"));
-        }
-        std::fs::write(&path, text).unwrap();
-    }
+    move_to_own_ports(&data);
     installation.processes.clear();
     installation.run(["up", "--detach", "--data", data.to_str().unwrap()]).ok();
     installation.adopt();
@@ -75,29 +64,32 @@ fn an_installation_moves_to_other_addresses_all_at_once() {
     installation.run(["upload", source.to_str().unwrap(), "/admin/new"]).ok();
 }
 
+/// Gives the stopped installation in `data` ports that no other test has.
+pub(crate) fn move_to_own_ports(data: &Path) {
+    let plan = data.join("installation.json");
+    let text = std::fs::read_to_string(&plan).unwrap();
+    let ports: BTreeSet<u16> = text.split("127.0.0.1:").skip(1).map(leading_number).collect();
+    let first = own_ports(ports.len() as u32);
+    let moved: Vec<(u16, u16)> = ports.into_iter().zip(first..).collect();
+    let configs = std::fs::read_dir(data).unwrap().map(|entry| entry.unwrap().path().join("config.yaml"));
+    for path in configs.filter(|path| path.exists()).chain([plan]) {
+        let mut text = std::fs::read_to_string(&path).unwrap();
+        for (old, new) in &moved {
+            text = text.replace(&format!("127.0.0.1:{old}"), &format!("127.0.0.1:{new}"));
+        }
+        std::fs::write(&path, text).unwrap();
+    }
+}
+
 /// Every process is restarted in turn, as for an upgrade, while people work. No command of theirs fails.
 #[test]
 fn a_rolling_restart_fails_no_command() {
     let mut installation = Installation::start(Shape::ONE_CLUSTER);
-    let file = |name: &str| installation.scratch().join(name).to_str().unwrap().to_owned();
-    let (source, back) = (file("source"), file("back"));
-    let digest = write_generated(source.as_ref(), 5 << 20, 4);
     let (caller, is_over) = (installation.caller(), AtomicBool::new(false));
+    let scratch = installation.scratch().to_owned();
     let names: Vec<String> = installation.processes.iter().map(|process| process.name.clone()).collect();
     let rounds = std::thread::scope(|scope| {
-        let load = scope.spawn(|| {
-            let mut rounds = 0;
-            while !is_over.load(Ordering::Relaxed) {
-                let path = format!("/admin/during/{rounds}");
-                caller.run(["upload", &source, &path]).ok();
-                caller.run(["download", &path, &back]).ok();
-                assert_eq!(digest_of(back.as_ref()), digest, "{path}");
-                std::fs::remove_file(&back).unwrap();
-                caller.run(["delete", &path]).ok();
-                rounds += 1;
-            }
-            rounds
-        });
+        let load = scope.spawn(|| work(&caller, &scratch, &is_over));
         let ending = Ending(&is_over);
         for name in names {
             signal(installation.process(&name).pid.unwrap(), "TERM");
@@ -113,6 +105,25 @@ fn a_rolling_restart_fails_no_command() {
         load.join().unwrap()
     });
     assert!(rounds > 0);
+}
+
+/// Uploads, downloads and deletes a file until `is_over`. Returns how often. Every command has to succeed. `scratch` is for this
+/// call alone.
+pub(crate) fn work(caller: &Caller, scratch: &Path, is_over: &AtomicBool) -> u32 {
+    let file = |name: &str| scratch.join(name).to_str().unwrap().to_owned();
+    let (source, back) = (file("source"), file("back"));
+    let digest = write_generated(source.as_ref(), 5 << 20, 4);
+    let mut rounds = 0;
+    while !is_over.load(Ordering::Relaxed) {
+        let path = format!("/admin/during/{}/{rounds}", scratch.file_name().unwrap().display());
+        caller.run(["upload", &source, &path]).ok();
+        caller.run(["download", &path, &back]).ok();
+        assert_eq!(digest_of(back.as_ref()), digest, "{path}");
+        std::fs::remove_file(&back).unwrap();
+        caller.run(["delete", &path]).ok();
+        rounds += 1;
+    }
+    rounds
 }
 
 /// Ends the load when it goes out of scope, also if the test fails.

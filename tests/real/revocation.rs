@@ -87,7 +87,8 @@ impl Access {
         let time = time.await.names_time_millis;
         caller.token = token;
         let resolved = ask(installation, Tier::Supernode, |at| {
-            let request = caller.request(names::ResolveRequest { path: format!("/{user}/file"), version: None });
+            let request = caller
+                .request(names::ResolveRequest { path: format!("/{user}/file"), ..names::ResolveRequest::default() });
             let mut names = names_at(&caller, at);
             async move { names.resolve(request).await }
         });
@@ -147,6 +148,7 @@ impl Access {
             attempt: AttemptId::try_from(self.manifest.chunks[0].attempt.as_ref()).unwrap(),
             offset: 0,
             length: 1,
+            trace: None,
         };
         let reading = async {
             let mut connection = dialer.connect(&target).await?;

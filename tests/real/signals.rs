@@ -6,6 +6,8 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 
 use dbfs_tests::{Installation, Shape, dbfs_binary, interruptible, signal, started_by, until};
 
+use crate::terminal::top_gives_the_terminal_back;
+
 const TINY: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
 
 /// A running command with its unread output.
@@ -76,6 +78,7 @@ fn an_installation_in_the_foreground_ends_as_it_is_told() {
     interrupted.says("Ctrl-C stops it");
     interrupt_a_benchmark(&installation);
     interrupt_a_question(&installation);
+    top_gives_the_terminal_back(&installation);
     interrupted.signal("INT");
     assert_eq!(interrupted.code(), Some(130));
     assert!(!is_at_work_in(&data));

@@ -13,7 +13,7 @@ use dbfs_tests::{Installation, Shape, signal};
 const FILES: usize = 40;
 const FILE_BYTES: usize = 1 << 20;
 
-async fn connect(installation: &Installation) -> Client {
+pub(crate) async fn connect(installation: &Installation) -> Client {
     let ca = std::fs::read_to_string(installation.data().join("ca/ca.pem")).unwrap();
     let client = Client::connect(Settings::new(vec![installation.processes[0].control.clone()], ca)).await;
     let (client, password) = (client.unwrap(), installation.data().join("admin.password"));

@@ -5,7 +5,7 @@
 //! what it meets. The report says what clients saw:
 //!
 //! ```text
-//! DBFS_TORTURE_SECONDS=600 cargo test --workspace --test real random_faults -- --nocapture
+//! DBFS_TORTURE_SECONDS=600 cargo dbfs-torture
 //! ```
 
 mod load;
@@ -80,12 +80,13 @@ pub(super) fn run() {
     clients.iter_mut().for_each(Load::read_all);
     let orphans = torture.orphans(&mut clients);
     let tallies: Vec<Tally> = clients.into_iter().map(|client| client.tally).collect();
-    report(&tallies, healed);
-    let violations: Vec<String> = tallies.into_iter().flat_map(|tally| tally.violations).chain(orphans).collect();
+    report(&tallies, healed, orphans.as_ref().map_or(0, |(count, _)| *count));
+    let violations: Vec<String> =
+        tallies.into_iter().flat_map(|tally| tally.violations).chain(orphans.map(|(_, text)| text)).collect();
     assert!(violations.is_empty(), "DBFS_TORTURE_SEED={seed}\n{}", violations.join("\n"));
 }
 
-fn report(tallies: &[Tally], healed: Duration) {
+fn report(tallies: &[Tally], healed: Duration, orphaned: u64) {
     let sum = |field: fn(&Tally) -> u64| tallies.iter().map(field).sum::<u64>();
     let gap = tallies.iter().map(|tally| tally.longest_gap).max().unwrap();
     eprintln!(
@@ -102,7 +103,7 @@ fn report(tallies: &[Tally], healed: Duration) {
         all.filter(|violation| violation.starts_with(kind)).count()
     };
     let [lost, torn, stale, duplicate] = ["lost", "torn", "stale", "duplicate"].map(count);
-    eprintln!("{lost} lost, {torn} torn, {stale} stale, {duplicate} duplicate");
+    eprintln!("{lost} lost, {torn} torn, {stale} stale, {duplicate} duplicate, {orphaned} orphaned");
 }
 
 impl Torture {
@@ -233,7 +234,7 @@ impl Torture {
 
     /// Deletes all files, and returns what is left of them in the end, if anything is.
     #[allow(clippy::disallowed_methods, reason = "a test watches real processes by the real clock")]
-    fn orphans(&self, clients: &mut [Load]) -> Option<String> {
+    fn orphans(&self, clients: &mut [Load]) -> Option<(u64, String)> {
         let begun = Instant::now();
         loop {
             // An upload whose outcome was unknown may still appear.
@@ -247,22 +248,20 @@ impl Torture {
         }
     }
 
-    /// What there is although no file is.
-    fn left(&self) -> Option<String> {
-        let Some(status) = self.installation.status() else { return Some("orphaned: no status".to_owned()) };
+    /// Counts and describes what outlasts the deletion of all files: files, uploads, chunks, and disks that are not empty.
+    fn left(&self) -> Option<(u64, String)> {
+        let Some(status) = self.installation.status() else { return Some((1, "orphaned: no status".to_owned())) };
         let cluster = &status["clusters"][0];
         let none = |value: &serde_json::Value| value == 0;
         let is_empty = |disk: &serde_json::Value| {
             none(&disk["copies"]) && disk["used_bytes"].as_u64().is_some_and(|used| used <= OWN_FILES_BYTES_MAX)
         };
         let nodes = cluster["nodes"].as_array().into_iter().flatten();
-        let mut disks = nodes.flat_map(|node| node["disks"].as_array().into_iter().flatten());
-        let is_clean = none(&status["files"])
-            && none(&status["uploads_open"])
-            && none(&cluster["uploads_open"])
-            && none(&cluster["chunks"])
-            && disks.all(is_empty);
-        (!is_clean).then(|| format!("orphaned: {status:#}"))
+        let disks = nodes.flat_map(|node| node["disks"].as_array().into_iter().flatten());
+        let rows = [&status["files"], &status["uploads_open"], &cluster["uploads_open"], &cluster["chunks"]];
+        let rows: u64 = rows.iter().map(|count| count.as_u64().unwrap_or(1)).sum();
+        let count = rows + disks.filter(|disk| !is_empty(disk)).count() as u64;
+        (count > 0).then(|| (count, format!("orphaned: {status:#}")))
     }
 }
 

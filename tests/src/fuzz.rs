@@ -139,6 +139,10 @@ impl Target {
 /// Without a time these are the same in each run. `DBFS_FUZZ_SECONDS` runs others, for that long. `DBFS_FUZZ_SEED` is
 /// the seed to begin with.
 pub fn run(targets: &[Target]) {
+    #[cfg(fuzzing)]
+    if let Some(corpus) = std::env::var_os("DBFS_FUZZ_CORPUS") {
+        return run_guided(targets, corpus.as_ref());
+    }
     let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
     let time = number("DBFS_FUZZ_SECONDS").map(Duration::from_secs);
     let any = || time.map_or(0, |_| Random::system().below(1 << 40));
@@ -164,6 +168,25 @@ pub fn run(targets: &[Target]) {
             target.run(&damaged(&target.inputs, &Random::seeded(seed)), Some(seed));
         }
     }
+}
+
+/// Runs the targets under libFuzzer, which begins with their valid inputs (`tests/libfuzzer`). The first byte of an input selects
+/// the target.
+#[cfg(fuzzing)]
+fn run_guided(targets: &[Target], corpus: &std::path::Path) {
+    for (at, target) in targets.iter().enumerate() {
+        let selector = [u8::try_from(at).expect("a table has at most 256 targets")];
+        for (number, input) in target.inputs.iter().enumerate() {
+            let file = corpus.join(format!("example-{at}-{number}"));
+            std::fs::write(file, [&selector, input.as_slice()].concat()).expect("the corpus can be written");
+        }
+    }
+    let targets = &std::panic::AssertUnwindSafe(targets);
+    bolero::check!().for_each(move |bytes: &[u8]| {
+        if let Some((selector, input)) = bytes.split_first() {
+            targets[usize::from(*selector) % targets.len()].run(input, None);
+        }
+    });
 }
 
 /// One of `inputs`, damaged in one to four places.

@@ -78,9 +78,16 @@ impl From<Output> for Ran {
 #[derive(Clone, Debug)]
 pub struct Caller {
     home: PathBuf,
+    program: PathBuf,
 }
 
 impl Caller {
+    /// The same with another build of the command.
+    #[must_use]
+    pub fn with_program(self, program: &Path) -> Self {
+        Self { program: program.to_owned(), ..self }
+    }
+
     /// Runs a command against the installation.
     ///
     /// # Panics
@@ -90,7 +97,7 @@ impl Caller {
         I: IntoIterator<Item = S>,
         S: AsRef<OsStr>,
     {
-        Ran::from(self.command_of(&dbfs_binary()).args(arguments).output().expect("dbfs runs"))
+        Ran::from(self.command_of(&self.program).args(arguments).output().expect("dbfs runs"))
     }
 
     fn command_of(&self, program: &Path) -> Command {
@@ -199,7 +206,7 @@ impl Installation {
 
     /// Runs commands with the installation's profile, also from other threads.
     pub fn caller(&self) -> Caller {
-        Caller { home: self.directory.path().to_owned() }
+        Caller { home: self.directory.path().to_owned(), program: dbfs_binary() }
     }
 
     /// The `dbfs` command with the installation's profile.
@@ -354,6 +361,7 @@ impl Installation {
             let pid = running["processes"][&name]["pid"].as_u64().unwrap_or(0);
             Process {
                 config: self.data().join(&name).join("config.yaml"),
+                program: dbfs_binary(),
                 log: self.data().join("logs").join(format!("{name}.log")),
                 metrics: row["metrics"].as_str().unwrap_or_default().to_owned(),
                 control: row["control"].as_str().unwrap_or_default().to_owned(),

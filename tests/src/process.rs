@@ -21,6 +21,8 @@ pub struct Process {
     /// The cluster of a chunkserver; empty for supernodes.
     pub cluster: String,
     pub config: PathBuf,
+    /// The program that the test starts it with.
+    pub program: PathBuf,
     /// The path of its log.
     pub log: PathBuf,
     /// `host:port` of metrics and probes.
@@ -60,7 +62,7 @@ impl Process {
     pub fn start(&mut self, environment: &[(String, String)]) {
         assert!(!self.is_running(), "{} runs already", self.name);
         let log = std::fs::OpenOptions::new().append(true).create(true).open(&self.log).expect("the log opens");
-        let mut command = Command::new(crate::dbfs_binary());
+        let mut command = Command::new(&self.program);
         command.arg(match self.role {
             Role::Supernode => "supernode",
             Role::Chunkserver => "chunkserver",

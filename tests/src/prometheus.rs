@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::installation::Ran;
 use crate::ports::own_ports;
+use crate::skip::skip;
 use crate::wait::until;
 
 /// A running Prometheus. Dropping it kills the process.
@@ -26,10 +27,7 @@ impl Prometheus {
             |program: &str| Command::new(program).arg("--version").output().is_ok_and(|ran| ran.status.success());
         let is_installed = runs("prometheus") && runs("promtool");
         if !is_installed {
-            // `eprintln!` would be captured.
-            let _ = std::io::stderr().write_all(
-                b"\nSKIPPED: the tests of monitoring need Prometheus: apt-get install --no-install-recommends prometheus\n",
-            );
+            skip("the tests of monitoring need Prometheus: apt-get install --no-install-recommends prometheus");
         }
         is_installed
     }

@@ -3,9 +3,11 @@
 //! regenerates the code.
 
 mod circles;
+mod components;
 mod dashboards;
 mod generate;
 mod imports;
+mod links;
 mod rules;
 mod shapes;
 mod tree;
@@ -48,6 +50,7 @@ fn tidy(root: &Path) -> ExitCode {
     };
     let mut findings = rules::check(&tree);
     findings.extend(circles::check(&tree));
+    findings.extend(links::check(&tree));
     match generate::stale(root) {
         Ok(stale) => findings.extend(stale),
         Err(error) => findings.push(format!("{}: {error:#}", generate::SOURCE)),

@@ -10,7 +10,7 @@ const EMPTY_NAMES: [&str; 8] =
     ["utils.rs", "util.rs", "helpers.rs", "helper.rs", "misc.rs", "types.rs", "manager.rs", "common.rs"];
 
 /// The crates of this workspace that each crate may depend on, in layers.
-const EDGES: [(&str, &[&str]); 9] = [
+const EDGES: [(&str, &[&str]); 11] = [
     ("common", &[]),
     ("proto", &["common"]),
     ("consensus", &["common", "proto"]),
@@ -19,7 +19,9 @@ const EDGES: [(&str, &[&str]); 9] = [
     ("chunkstore", &["common"]),
     ("chunkserver", &["common", "proto", "consensus", "service", "chunkstore"]),
     ("client", &["common", "proto"]),
+    ("bench", &["common", "proto", "client"]),
     ("cli", &["common", "proto", "client"]),
+    ("otlp", &["common"]),
 ];
 
 /// Words that code under `core/` must not contain.

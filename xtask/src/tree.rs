@@ -1,6 +1,6 @@
 //! The tracked files of the repository, read once.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
@@ -43,8 +43,9 @@ impl SourceFile {
     }
 }
 
-/// All text files that are tracked, or new and not ignored.
+/// All text files that are tracked, or new and not ignored. Symbolic links are left out.
 pub(crate) struct Tree {
+    pub(crate) root: PathBuf,
     pub(crate) files: Vec<SourceFile>,
 }
 
@@ -61,11 +62,15 @@ impl Tree {
         let names = String::from_utf8(output.stdout).context("file names are UTF-8")?;
         let mut files = Vec::new();
         for path in names.split('\0').filter(|name| !name.is_empty()) {
+            let file = root.join(path);
+            if file.is_symlink() {
+                continue;
+            }
             // Deleted but still tracked, or not text: nothing to check.
-            if let Ok(text) = std::fs::read_to_string(root.join(path)) {
+            if let Ok(text) = std::fs::read_to_string(file) {
                 files.push(SourceFile { path: path.to_owned(), text });
             }
         }
-        Ok(Self { files })
+        Ok(Self { root: root.to_owned(), files })
     }
 }

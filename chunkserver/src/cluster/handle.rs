@@ -13,7 +13,7 @@ use proto::error::RpcError;
 use rusqlite::Connection;
 use service::admission::Admission;
 use service::background::PeriodicLoop;
-use service::dispatch::Dispatcher;
+use service::dispatch::{Dispatcher, QuorumCheck};
 use service::group_error::group_error;
 
 use super::api::manifest_cache::ManifestCache;
@@ -100,6 +100,10 @@ impl Cluster {
                 metrics: parts.metrics.requests.clone(),
                 // A seal waits for its outcome as long as its caller allows.
                 request_time_max: None,
+                has_quorum: {
+                    let group = parts.group.clone();
+                    QuorumCheck::new(move || group.sees_quorum())
+                },
             },
             leadership: RwLock::new(None),
             incarnation: parts.random.bytes(),

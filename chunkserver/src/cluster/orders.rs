@@ -21,6 +21,7 @@ use super::core::placement::Candidate;
 use super::duties;
 use super::handle::Cluster;
 use super::leadership::Leadership;
+use super::repair::chunk_copies::end_copies;
 use super::store::node::NodeRow;
 use super::store::topology::ClusterTopology;
 
@@ -51,9 +52,20 @@ async fn set_repair(cluster: &Cluster, leadership: &Leadership, order: wire::Rep
         rebalance_paused: order.rebalance_paused,
         scrub_paused: order.scrub_paused,
         scrub_now: order.scrub_now,
+        scrub_cancel: order.scrub_cancel,
         accept_unplanned: order.accept_unplanned,
     };
     cluster.commit(leadership.epoch, C::SetRepair(command)).await?;
+    if order.cancel_copies {
+        // A node that picks copies after this sees the pause.
+        let _picking = leadership.repairs.picking.lock().await;
+        let only_moves = order.paused != Some(true);
+        let leased = leadership.repairs.queue.lock().leased(only_moves);
+        for (node, copies) in leased {
+            // As for an expired lease: the node is ordered to drop them, and their tombstones refuse the writes.
+            end_copies(cluster, leadership, node, &[], &copies).await?;
+        }
+    }
     tracing::info!(?order, "an administrator has set repair");
     Ok(())
 }

@@ -3,13 +3,12 @@
 //! Invariant: one supernode that answers is enough. Further addresses are learned from redirects and replies; the
 //! configured ones are never forgotten. Every call has a deadline (P10).
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use common::net::Network;
 use common::random::Random;
 use common::time::Clock;
-use common::tls::Role;
+use common::tls::{Reloadable, Role};
 use proto::CONTROL_MESSAGE_BYTES_MAX;
 use proto::control::{CallSpec, GroupClient, MemberChannel, Patience, RemoteGroup};
 use proto::error::RpcError;
@@ -34,7 +33,7 @@ impl Supernodes {
     pub(crate) fn new(
         configured: Vec<String>,
         network: Network,
-        tls: Arc<ClientConfig>,
+        tls: impl Into<Reloadable<ClientConfig>>,
         clock: Clock,
         random: Random,
     ) -> Self {

@@ -33,6 +33,8 @@ const COPIES_MAX: u64 = 256;
 const BYTES_MAX: u64 = 256 << 20;
 /// The least share of both that a busy node takes, in thousandths: redundancy comes first.
 const SHARE_MIN: u64 = 250;
+/// A disk has no headroom when a write and an fsync together take this long.
+const DISK_LATENCY_MAX: Duration = Duration::from_millis(500);
 /// The places of each disk for copies that are made at the same time. A copy takes one for each [`PLACE_BYTES`], so that
 /// eight large ones are made at once, or 64 small ones.
 const PLACES: usize = 64;
@@ -103,7 +105,17 @@ impl Work {
 fn share(worker: &CopyWorker) -> u64 {
     let in_flight = u64::try_from(worker.plane.counters().in_flight_bytes.get()).unwrap_or(0);
     let memory = in_flight * 1000 / worker.plane.settings().write_in_flight_bytes_max.get().max(1);
-    1000_u64.saturating_sub(memory.max(worker.load.cpu_permille().into())).max(SHARE_MIN)
+    // The leader puts copies on the disk with the most free space.
+    let disks = worker.plane.store().usage().into_iter().filter(|disk| disk.refuses_because.is_none());
+    let latency = disks.max_by_key(|disk| disk.free).map(|disk| disk.latency.write + disk.latency.sync);
+    let load = &worker.load;
+    headroom([load.cpu_permille().into(), memory, load.network_permille().into()], latency.unwrap_or_default())
+}
+
+/// The unused share of the scarcest resource, in thousandths as `loads` are.
+fn headroom(loads: [u64; 3], disk_latency: Duration) -> u64 {
+    let disk = u64::try_from(disk_latency.as_millis() * 1000 / DISK_LATENCY_MAX.as_millis()).unwrap_or(u64::MAX);
+    1000_u64.saturating_sub(loads.into_iter().fold(disk, u64::max)).max(SHARE_MIN)
 }
 
 /// Reports what has ended, and takes more copies.
@@ -166,4 +178,17 @@ fn planned(copy: &wire::PlannedCopy) -> Option<PlannedCopy> {
         digest: Digest::try_from(copy.digest.as_ref()).ok()?,
         sources: sources.collect(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_scarcest_resource_limits_the_copies() {
+        assert_eq!(headroom([0; 3], Duration::ZERO), 1000);
+        assert_eq!(headroom([100, 200, 600], DISK_LATENCY_MAX / 2), 400);
+        assert_eq!(headroom([100, 200, 300], DISK_LATENCY_MAX / 2), 500);
+        assert_eq!(headroom([0; 3], DISK_LATENCY_MAX * 9), SHARE_MIN);
+    }
 }

@@ -48,6 +48,8 @@ pub(crate) struct HeartbeatSender {
     pub(crate) scrubbed: ScrubProgress,
     /// Memory reserved for chunks that are being received.
     pub(crate) in_flight_bytes: IntGauge,
+    /// Counts the puts and gets that wait for their admission.
+    pub(crate) transfers_queued: Box<dyn Fn() -> u64 + Send + Sync>,
     /// Replicas that recovery found missing.
     pub(crate) lost: Vec<ReplicaId>,
 }
@@ -194,6 +196,7 @@ fn request(beat: &HeartbeatSender, unreported: &Unreported) -> wire::HeartbeatRe
             used_bytes: sum(|disk| disk.used_bytes),
             free_bytes: sum(|disk| if disk.refuses_because.is_empty() { disk.free_bytes } else { 0 }),
             in_flight_bytes: u64::try_from(beat.in_flight_bytes.get()).unwrap_or(0),
+            requests_queued: beat.cluster.lookups.queued() + (beat.transfers_queued)(),
         }),
         disks,
         epoch_seen: beat.store.epoch().get(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use common::error::Kind;
 use common::net::Network;
-use common::tls::Role;
+use common::tls::{Reloadable, Role};
 use proto::CONTROL_MESSAGE_BYTES_MAX;
 use proto::control::{CallSpec, GroupClient, MemberChannel, Patience, RemoteGroup};
 use proto::error::RpcError;
@@ -35,7 +35,7 @@ pub(crate) struct LeaderLink {
 }
 
 impl LeaderLink {
-    pub(crate) fn new(cluster: Arc<Cluster>, network: Network, tls: Arc<ClientConfig>) -> Self {
+    pub(crate) fn new(cluster: Arc<Cluster>, network: Network, tls: impl Into<Reloadable<ClientConfig>>) -> Self {
         let client = GroupClient::new(network, tls, cluster.clock.clone(), cluster.random.clone());
         Self { cluster, client }
     }

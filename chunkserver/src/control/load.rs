@@ -1,4 +1,4 @@
-//! CPU and memory load of this machine, sampled away from the threads that carry heartbeats.
+//! CPU, memory and network load of this machine, sampled away from the threads that carry heartbeats.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -10,6 +10,8 @@ use proto::error::RpcError;
 use service::background::{PeriodicLoop, Step};
 use sysinfo::{MemoryRefreshKind, System};
 
+use super::network_load::NetworkLoad;
+
 pub(crate) const PERIOD: Duration = Duration::from_secs(1);
 
 /// A cloneable view of the last sample, in thousandths.
@@ -20,11 +22,16 @@ pub(crate) struct LoadView(Arc<Sample>);
 struct Sample {
     cpu_permille: AtomicU32,
     memory_permille: AtomicU32,
+    network_permille: AtomicU32,
 }
 
 impl LoadView {
     pub(crate) fn cpu_permille(&self) -> u32 {
         self.0.cpu_permille.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn network_permille(&self) -> u32 {
+        self.0.network_permille.load(Ordering::Relaxed)
     }
 
     pub(crate) fn memory_permille(&self) -> u32 {
@@ -47,10 +54,13 @@ pub(crate) async fn run(view: LoadView, pace: PeriodicLoop) {
 }
 
 /// Updates `view`. The first sample has no earlier one to compare with, so the processors read as idle.
-fn sample(system: &mut Option<System>, view: &LoadView) -> Result<(), String> {
-    let system = match system {
+fn sample(system: &mut Option<(System, NetworkLoad)>, view: &LoadView) -> Result<(), String> {
+    let (system, network) = match system {
         Some(system) => system,
-        None => system.insert(System::new().map_err(|error| format!("cannot sample the machine's load: {error}"))?),
+        None => {
+            let new = System::new().map_err(|error| format!("cannot sample the machine's load: {error}"))?;
+            system.insert((new, NetworkLoad::discover("/sys/class/net".as_ref())))
+        }
     };
     system.refresh_cpu_usage();
     system.refresh_memory_specifics(MemoryRefreshKind::nothing().with_ram());
@@ -58,6 +68,7 @@ fn sample(system: &mut Option<System>, view: &LoadView) -> Result<(), String> {
     let memory = system.used_memory() as f64 * 1000.0 / system.total_memory().max(1) as f64;
     view.0.cpu_permille.store(cpu as u32, Ordering::Relaxed);
     view.0.memory_permille.store(memory.clamp(0.0, 1000.0) as u32, Ordering::Relaxed);
+    view.0.network_permille.store(network.sample(PERIOD), Ordering::Relaxed);
     Ok(())
 }
 

@@ -18,6 +18,7 @@ pub(crate) mod copies;
 pub(crate) mod heartbeat;
 pub(crate) mod inventory;
 pub(crate) mod load;
+mod network_load;
 pub(crate) mod orders;
 pub(crate) mod scrub;
 pub(crate) mod ticket_rules;

@@ -48,7 +48,7 @@ pub(crate) struct ScrubProgress(Arc<Mutex<Progress>>);
 struct Progress {
     passes: BTreeMap<DiskId, Pass>,
     is_paused: bool,
-    /// When an administrator last ordered to verify everything at once.
+    /// When an administrator last ordered to verify everything at once; zero if that order was cancelled.
     ordered: ClusterTime,
 }
 
@@ -100,7 +100,7 @@ impl ScrubProgress {
     }
 
     /// Returns the pass over `disk`, and the time within which it is to end. A pass that an administrator ordered began when
-    /// it was ordered, and ends as soon as possible.
+    /// it was ordered, and ends as soon as possible, or within `period` once the order is cancelled.
     fn pass(&self, disk: DiskId, period: Duration, now: ClusterTime) -> (Pass, Duration) {
         let progress = self.0.lock();
         let known = progress.passes.get(&disk).copied().unwrap_or(Pass::new(now));
@@ -109,6 +109,12 @@ impl ScrubProgress {
             false => Pass { began: known.began.min(now), ..known },
         };
         (pass, if pass.began == progress.ordered { Duration::ZERO } else { period })
+    }
+
+    /// Whether a step has to end that began under the order of the time `ordered`.
+    fn interrupts(&self, ordered: ClusterTime) -> bool {
+        let progress = self.0.lock();
+        progress.is_paused || progress.ordered != ordered
     }
 
     fn keep(&self, disk: DiskId, pass: Pass) {
@@ -153,13 +159,14 @@ async fn step(scrubber: Arc<Scrubber>, disk: DiskUsage, period: Duration) {
     let (cluster, plane) = (&scrubber.cluster, &scrubber.plane);
     let now = cluster.context.now();
     let progress = &scrubber.progress;
+    let ordered = progress.0.lock().ordered;
     let (mut pass, period) = progress.pass(disk.disk, period, now);
     let due = pass.due(disk.records, period, now).min(RECORDS_PER_STEP_MAX);
     let records = plane.store().inventory(Some(disk.disk), pass.after, usize::try_from(due).unwrap_or(0));
     let is_end = (records.len() as u64) < due || disk.records <= pass.done;
     progress.keep(disk.disk, pass);
     for record in records {
-        if progress.0.lock().is_paused {
+        if progress.interrupts(ordered) {
             return;
         }
         let begun = cluster.clock.now();
@@ -298,6 +305,19 @@ mod tests {
         assert_eq!(progress.pass(disk, period, at(72)).0.done, 300, "the same order says nothing new");
         progress.keep(disk, pass.again(at(72)));
         assert_eq!(progress.pass(disk, period, at(73)), (Pass { before: at(70), ..Pass::new(at(72)) }, period));
+    }
+
+    #[test]
+    fn a_cancelled_pass_continues_at_the_regular_pace() {
+        let (period, disk) = (Duration::from_secs(100), DiskId::new([1; 16]));
+        let at = |seconds: u64| ClusterTime::from_millis(seconds * 1_000);
+        let (progress, begun) = (ScrubProgress::default(), Pass { done: 9, ..Pass::new(at(70)) });
+        progress.order(false, at(70));
+        progress.keep(disk, begun);
+        assert_eq!((progress.pass(disk, period, at(71)).1, progress.interrupts(at(70))), (Duration::ZERO, false));
+        progress.order(false, at(0));
+        assert!(progress.interrupts(at(70)));
+        assert_eq!(progress.pass(disk, period, at(71)), (begun, period));
     }
 
     #[test]

@@ -68,7 +68,7 @@ async fn copy_chunk(plane: &DataPlane, copy: &PlannedCopy) -> Result<Stored, Fai
     let finishing = async { writer.finish(copy.digest).await.map_err(of_store) };
     let stored = in_time(plane, plane.me(), finishing).await?;
     let verifying = plane.store().verify(copy.meta.replica);
-    plane.copy_pace().step(plane.clock(), verifying).await.map_err(of_store)?;
+    plane.copy_pace().step(plane.clock(), copy.disk, verifying).await.map_err(of_store)?;
     plane.counters().copied_bytes.inc_by(stored.length);
     Ok(stored)
 }
@@ -94,6 +94,7 @@ async fn fetch(
         attempt: copy.meta.replica.attempt(),
         offset,
         length: copy.length - offset,
+        trace: None,
     };
     let frame_bytes = usize::try_from(copy.length).map_or(DATA_BYTES_MAX, |length| length.min(DATA_BYTES_MAX));
     let mut get = connection.get(&request).await.map_err(of_peer)?;
@@ -109,7 +110,7 @@ async fn fetch(
             let appending = async { appending.await.map_err(|error| failure::of_store(me, &error)) };
             in_time(plane, me, appending).await
         };
-        plane.copy_pace().step(plane.clock(), step).await?;
+        plane.copy_pace().step(plane.clock(), copy.disk, step).await?;
     }
     match get.next(&mut []).await.map_err(of_peer)? {
         None => Ok(()),

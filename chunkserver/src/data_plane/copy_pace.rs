@@ -1,17 +1,20 @@
 //! Has copies between nodes, and the verification of disks, give way to users.
 //!
-//! While users read or write at this node, one copy to it works at a time, and after each step it pauses for three times as
-//! long as the step took. So does each read of a copy from it, and each record that the scrubber verifies, on their own. So copies take at most a quarter of the time of the disks and of the network, and go on
-//! whatever the load is. Steps that take longer, because users keep the hardware busy, are followed by longer pauses. Without users,
-//! copies are as fast as they can be.
+//! While users read or write at this node, one copy to each disk works at a time, and after each step it pauses for a multiple of the
+//! time that the step took. So does each read of a copy from it, and each record that the scrubber verifies, on their own. So copies take
+//! a small share of the time of each disk, and continue whatever the load is. Steps that take longer, because users keep the hardware
+//! busy, are followed by longer pauses. Without users, copies are as fast as they can be.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
+use common::ids::DiskId;
 use common::time::{Clock, Instant};
 use parking_lot::Mutex;
 
 /// How long a copy pauses, as a multiple of the time that it worked.
-const PAUSE_SHARE: u32 = 3;
+const PAUSE_SHARE: u32 = 6;
 /// Limit on one pause: the other end of a copy expects progress.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Limit on the wait for a turn: the copy that works may wait for a disk that hangs.
@@ -23,8 +26,8 @@ const BLOCKS_MIN: u64 = 4;
 
 #[derive(Debug, Default)]
 pub(crate) struct CopyPace {
-    /// Held by the one copy that works while users are active.
-    turn: tokio::sync::Mutex<()>,
+    /// Guards the turn of each disk, which the one copy holds that works there while users are active.
+    turns: Mutex<BTreeMap<DiskId, Arc<tokio::sync::Mutex<()>>>>,
     /// Guards what users did lately.
     users: Mutex<UserActivity>,
 }
@@ -62,12 +65,13 @@ impl CopyPace {
         users.were_active || users.blocks >= BLOCKS_MIN
     }
 
-    /// Runs one step of a copy, then pauses if users are active.
-    pub(crate) async fn step<T>(&self, clock: &Clock, work: impl Future<Output = T>) -> T {
+    /// Runs one step of a copy to `disk`, then pauses if users are active.
+    pub(crate) async fn step<T>(&self, clock: &Clock, disk: DiskId, work: impl Future<Output = T>) -> T {
         if !self.are_users_active(clock.now()) {
             return work.await;
         }
-        let _turn = clock.timeout(TURN_WAIT_MAX, self.turn.lock()).await;
+        let turn = Arc::clone(self.turns.lock().entry(disk).or_default());
+        let _turn = clock.timeout(TURN_WAIT_MAX, turn.lock()).await;
         self.step_of_disk(clock, work).await
     }
 
@@ -92,6 +96,7 @@ mod tests {
 
     use super::*;
 
+    const DISK: DiskId = DiskId::new([1; 16]);
     const STEP: Duration = Duration::from_millis(10);
 
     #[tokio::test]
@@ -99,9 +104,13 @@ mod tests {
         let (time, pace) = (ManualTime::default(), CopyPace::default());
         let clock = time.clock();
         (0..BLOCKS_MIN).for_each(|_| pace.record_block_of_user(clock.now()));
-        let mut hanging = pin!(pace.step(&clock, std::future::pending::<()>()));
-        let mut other = pin!(pace.step(&clock, std::future::ready(())));
+        let mut hanging = pin!(pace.step(&clock, DISK, std::future::pending::<()>()));
+        let mut other = pin!(pace.step(&clock, DISK, std::future::ready(())));
         assert!(poll!(&mut hanging).is_pending() && poll!(&mut other).is_pending());
+        let mut elsewhere = pin!(pace.step(&clock, DiskId::new([2; 16]), std::future::ready(())));
+        assert!(poll!(&mut elsewhere).is_pending(), "it pauses");
+        time.advance(STEP);
+        assert!(poll!(&mut elsewhere).is_ready(), "another disk has its own turn");
         time.advance(TURN_WAIT_MAX);
         assert!(poll!(&mut other).is_ready());
     }
@@ -111,14 +120,14 @@ mod tests {
         let (time, pace) = (ManualTime::default(), CopyPace::default());
         let clock = time.clock();
         time.advance(WINDOW);
-        let mut alone = pin!(pace.step(&clock, clock.sleep(STEP)));
+        let mut alone = pin!(pace.step(&clock, DISK, clock.sleep(STEP)));
         assert!(poll!(&mut alone).is_pending());
         time.advance(STEP);
         assert!(poll!(&mut alone).is_ready());
 
         (0..BLOCKS_MIN).for_each(|_| pace.record_block_of_user(clock.now()));
-        let mut first = pin!(pace.step(&clock, clock.sleep(STEP)));
-        let mut second = pin!(pace.step(&clock, clock.sleep(STEP)));
+        let mut first = pin!(pace.step(&clock, DISK, clock.sleep(STEP)));
+        let mut second = pin!(pace.step(&clock, DISK, clock.sleep(STEP)));
         assert!(poll!(&mut first).is_pending() && poll!(&mut second).is_pending());
         time.advance(STEP);
         assert!(poll!(&mut first).is_pending(), "it pauses");
@@ -130,7 +139,7 @@ mod tests {
         assert!(poll!(&mut second).is_ready());
 
         time.advance(WINDOW * 2);
-        let mut later = pin!(pace.step(&clock, clock.sleep(STEP)));
+        let mut later = pin!(pace.step(&clock, DISK, clock.sleep(STEP)));
         assert!(poll!(&mut later).is_pending());
         time.advance(STEP);
         assert!(poll!(&mut later).is_ready(), "users have gone");

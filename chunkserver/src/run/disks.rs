@@ -53,9 +53,9 @@ impl Node {
         register_connections(&self.seams.metrics, "data", plane.places())?;
         plane.register_queues(&self.seams.metrics)?;
 
-        let Self { cluster, credentials, disks, seams, data } = self;
+        let Self { cluster, disks, seams, data, .. } = self;
         process.run("the changes of the disks", follow(store.clone(), disks, cluster.clock.clone()));
-        let link = LeaderLink::new(Arc::clone(&cluster), seams.network, credentials.control_client);
+        let link = LeaderLink::new(Arc::clone(&cluster), seams.network, cluster.group.client_tls());
         let link = Arc::new(link);
         let view = load::LoadView::default();
         process.run("the sampling of load", load::run(view.clone(), cluster.periodic_loop("load", load::PERIOD)));
@@ -77,6 +77,7 @@ impl Node {
             scrubbed: progress.clone(),
         };
         shown.register(&seams.metrics)?;
+        let counted = plane.clone();
         let beat = heartbeat::HeartbeatSender {
             cluster: Arc::clone(&cluster),
             link: Arc::clone(&link),
@@ -87,6 +88,7 @@ impl Node {
             load: view,
             scrubbed: progress.clone(),
             in_flight_bytes,
+            transfers_queued: Box::new(move || counted.queued()),
             lost: recovered.iter().flat_map(|report| report.lost.iter().copied()).collect(),
         };
         process.run("the heartbeat", heartbeat::run(beat));
@@ -106,7 +108,7 @@ impl Node {
         let owner = DiskOwner { cluster: self.cluster.cluster_id(), node: self.cluster.node_id() };
         let mut config = own.store.clone();
         config.beside = Some((own.data_dir.clone(), own.limits.disk_reserve_bytes));
-        config.mounts_dir = Some(own.data_dir.join("mounts"));
+        config.mounts_dir = Some(own.mounts_dir());
         let (clock, random) = (self.seams.clock.clone(), self.seams.random.clone());
         let opening = self.data.spawn(async move { Store::open(&config, owner, clock, random).await });
         let Some(opened) = self.seams.shutdown.guard(opening).await else {
@@ -140,14 +142,16 @@ impl Node {
             names: self.cluster.names.clone(),
             cluster: config.cluster.clone(),
             network: self.seams.network.clone(),
-            client_tls: Arc::clone(&self.credentials.data_client),
+            client_tls: self.credentials.data_client.clone(),
             clock: self.seams.clock.clone(),
+            random: self.seams.random.clone(),
             settings: config.data_plane.clone(),
             counters,
         })?;
-        let (credentials, replaced) = (self.credentials.clone(), plane.clone());
-        process
-            .follow_identity(config.identity_dir.clone(), move |identity| credentials.replace(identity, &replaced))?;
+        let (credentials, group) = (self.credentials.clone(), self.cluster.group.clone());
+        process.follow_identity(config.identity_dir.clone(), move |identity| {
+            credentials.replace(identity, &group.identity())
+        })?;
         let tls = self.credentials.data_server.clone();
         let serving = serve(listener, tls, plane.clone(), process.ending.clone());
         process.run_on(&self.data, "the data plane", serving);

@@ -138,8 +138,9 @@ impl Cluster {
                 names: names.clone(),
                 cluster: CLUSTER.to_owned(),
                 network: network.clone(),
-                client_tls: Arc::new(identity.client_config(ALPN_BULK).unwrap()),
+                client_tls: Reloadable::new(identity.client_config(ALPN_BULK).unwrap()),
                 clock: clock.clone(),
+                random: Random::seeded(number),
                 settings: settings.clone(),
                 counters: DataPlaneCounters::create(&[]).unwrap(),
             })
@@ -238,6 +239,7 @@ impl Cluster {
             attempt: attempt_id(attempt),
             length_hint,
             path_hint: "/tests/file".to_owned(),
+            trace: None,
         }
     }
 
@@ -247,6 +249,7 @@ impl Cluster {
             attempt: attempt_id(attempt),
             offset,
             length,
+            trace: None,
         }
     }
 }

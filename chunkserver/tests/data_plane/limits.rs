@@ -305,3 +305,28 @@ async fn connections_beyond_the_limit_hear_why() {
     let goodbye: Goodbye = reader.next().await.unwrap().unwrap().decode().unwrap();
     assert_eq!(goodbye.code, "E_CONNECTIONS_BUSY");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_old_connection_takes_no_new_requests() {
+    let settings = DataPlaneSettings { connection_age_max: Span::millis(200), ..DataPlaneSettings::default() };
+    let cluster = cluster_with(1, settings).await;
+    let mut old = cluster.connect(0).await;
+    let refused = async {
+        for number in 1.. {
+            let begin = cluster.begin_at(0, None, number, None);
+            if let Err(error) = put(&mut old, &begin, &content(1000, number)).await {
+                return error;
+            }
+        }
+        unreachable!("the connection never grows old")
+    };
+    let error = refused.await;
+    let Error::Refused { goodbye, .. } = &error else { panic!("{error}") };
+    assert_eq!((goodbye.kind, goodbye.code.as_str()), (Kind::Retry, "E_OLD_CONNECTION"));
+    // A pool opens another one in time, and lets what is under way on the old one end.
+    let pool = Pool::new(cluster.dialer(), Limits { age_max: Duration::ZERO, ..Limits::default() });
+    let target = cluster.nodes[0].target();
+    let _first = pool.pipeline(&target).await.unwrap();
+    let _second = pool.pipeline(&target).await.unwrap();
+    eventually("both connections are open", || cluster.nodes[0].counters().connections.get() == 2).await;
+}

@@ -345,6 +345,7 @@ impl Installation {
             attempt: AttemptId::try_from(plan.attempt.as_ref()).unwrap(),
             length_hint: None,
             path_hint: "/a/b".to_owned(),
+            trace: None,
         };
         let mut put = connection.put(&begin)?;
         let mut first_block = 0;
@@ -509,6 +510,7 @@ impl Installation {
             attempt: AttemptId::try_from(chunk.attempt.as_ref()).unwrap(),
             offset: 0,
             length: chunk.length,
+            trace: None,
         };
         let mut get = connection.get(&request).await?;
         let mut buffer = vec![0; DATA_BYTES_MAX];

@@ -11,7 +11,7 @@ const LENGTH: usize = 200_000;
 /// Removes a record from the index, as a defect would.
 fn lose_entry(store: &Store, lost: ReplicaId) {
     store.0.index.write(|content| {
-        let entry = content.records.remove(&lost).unwrap();
+        let entry = content.records.remove(lost).unwrap();
         let segment = content.disk(entry.disk).segments.get_mut(&entry.segment).unwrap();
         assert!(segment.sealed, "the segment still takes records");
         segment.records -= 1;

@@ -143,7 +143,7 @@ impl CopyReader {
         let mut renewals = 0;
         loop {
             let copies = self.order(&chunk, distrusted, seams);
-            let mut race = Race::new(&chunk, copies, &self.router.buffers, &seams.clock);
+            let mut race = Race::new(&self.router, &chunk, copies);
             let (mut is_stale, mut asked_to_wait) = (false, None);
             while let Some((copy, received)) = race.next(left).await {
                 let error = match received {

@@ -65,6 +65,15 @@ pub(super) async fn write_all(
     Ok(digests)
 }
 
+/// Writes all that there is to `output`.
+pub(super) async fn write(output: &mut Output, bytes: &[u8]) -> Result<(), Error> {
+    let written = async {
+        output.write_all(bytes).await?;
+        output.flush().await
+    };
+    written.await.map_err(|error| Error::local("write", "the output", error))
+}
+
 /// Fetches a piece on a separate task.
 async fn fetch(fetcher: &Fetcher, piece: Result<Piece, Error>) -> Result<(Piece, Vec<Bytes>), Error> {
     let piece = piece?;

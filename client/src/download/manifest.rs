@@ -34,6 +34,8 @@ pub(super) struct Version {
     pub(super) version: VersionId,
     pub(super) size: u64,
     pub(super) digest: Digest,
+    /// The whole content, if the supernodes keep it themselves. Then there are no chunks.
+    pub(super) content: Option<Bytes>,
     holders: Vec<Holder>,
     ticket: TicketCache,
 }
@@ -127,14 +129,20 @@ pub(super) async fn find(
         .iter()
         .map(|location| Ok(Holder { cluster: router.cluster(location)?, name: location.name.clone() }));
     let holders: Vec<Holder> = holders.collect::<Result<_, Error>>()?;
-    if holders.is_empty() && size > 0 {
+    let content = reply.content.clone();
+    if holders.is_empty() && content.is_none() && size > 0 {
         return Err(Error::protocol("a file that no cluster holds"));
+    }
+    let is_good = |content: &Bytes| content.len() as u64 == size && blake3::hash(content).as_bytes() == digest.bytes();
+    if content.as_ref().is_some_and(|content| !is_good(content)) {
+        return Err(Error::WrongDigest { path: path.clone() });
     }
     Ok(Version {
         path: path.clone(),
         version: found,
         size,
         digest,
+        content,
         holders,
         ticket: TicketCache::new(ticket_of(router, &reply)),
         router: Arc::clone(router),
@@ -142,9 +150,14 @@ pub(super) async fn find(
     })
 }
 
-async fn resolve(router: &Router, path: &RemotePath, version: Option<VersionId>) -> Result<names::ResolveReply, Error> {
-    let request = names::ResolveRequest { path: path.to_string(), version: version.map(VersionId::get) };
-    router.ask(CallSpec::any("resolve", router.supernodes()), request, rpc!(names.resolve)).await
+async fn resolve(
+    router: &Arc<Router>,
+    path: &RemotePath,
+    version: Option<VersionId>,
+) -> Result<names::ResolveReply, Error> {
+    let request =
+        names::ResolveRequest { path: path.to_string(), version: version.map(VersionId::get), takes_content: true };
+    router.resolve(request).await
 }
 
 fn ticket_of(router: &Router, reply: &names::ResolveReply) -> Ticket {
@@ -208,6 +221,9 @@ impl Version {
 
     async fn request_ticket(&self) -> Result<Ticket, Error> {
         let reply = resolve(&self.router, &self.path, Some(self.version)).await?;
+        for location in &reply.clusters {
+            self.router.cluster(location)?;
+        }
         Ok(ticket_of(&self.router, &reply))
     }
 

@@ -23,6 +23,7 @@ mod sink;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use common::path::RemotePath;
 use common::units::ByteCount;
 
@@ -78,6 +79,7 @@ async fn read_version(
     // All chunks but the last have the same length, which every manifest page states.
     let chunk_bytes = match version.size {
         0 => 1,
+        size if version.content.is_some() => size,
         _ => version.page(0, 1).await?.chunk_bytes,
     };
     let touched = extent.end.div_ceil(chunk_bytes).saturating_sub(extent.start / chunk_bytes);
@@ -122,6 +124,16 @@ impl Job {
         &self.fetcher.version
     }
 
+    /// What is to be delivered, if the names layer has sent the content, with its outcome: that was verified on arrival.
+    fn at_hand(&self) -> Option<(Bytes, Delivered)> {
+        let content = self.version().content.as_ref()?;
+        let place = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(content.len());
+        let wanted = content.slice(place(self.extent.start)..place(self.extent.end));
+        self.fetcher.progress.moved(wanted.len() as u64);
+        let digest_verified = self.extent == Extent::whole(self.version().size);
+        Some((wanted, Delivered { digest_verified, ..Delivered::default() }))
+    }
+
     async fn deliver(&self, sink: Sink) -> Result<Delivered, Error> {
         match sink.0 {
             Target::Writer(output) => self.in_order(output).await,
@@ -145,10 +157,14 @@ impl Job {
         }
     }
 
-    async fn in_order(&self, output: Output) -> Result<Delivered, Error> {
+    async fn in_order(&self, mut output: Output) -> Result<Delivered, Error> {
         if self.skip_damaged {
             let message = "only a regular file can be stored with parts missing";
             return Err(Error::Invalid(message.to_owned()));
+        }
+        if let Some((bytes, delivered)) = self.at_hand() {
+            in_order::write(&mut output, &bytes).await?;
+            return Ok(delivered);
         }
         let digests = in_order::write_all(&self.fetcher, self.chunk_bytes, self.extent, output).await?;
         Ok(Delivered { digest_verified: self.verify(&digests)?, ..Delivered::default() })
@@ -178,6 +194,12 @@ impl Job {
         part: Option<Arc<Part>>,
         skip_damaged: bool,
     ) -> Result<(Delivered, Vec<MissingRange>), Error> {
+        if let Some((bytes, delivered)) = self.at_hand() {
+            if let Some(part) = part {
+                blocking(move || part.write(0, &bytes)).await?;
+            }
+            return Ok((delivered, Vec::new()));
+        }
         let (extent, modes) = (self.extent, (self.resume, skip_damaged));
         let Fetched { digests, resumed, missing } =
             by_chunk::fetch_all(&self.fetcher, self.chunk_bytes, extent, part, modes).await?;

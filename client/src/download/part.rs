@@ -7,6 +7,7 @@
 use std::ffi::{OsStr, OsString};
 use std::fs::{File, OpenOptions};
 use std::io;
+use std::num::NonZeroU64;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -15,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use common::digest::ChunkHasher;
 use common::error::Kind;
-use rustix::fs::OFlags;
+use rustix::fs::{Advice, OFlags};
 
 use super::manifest::Chunk;
 use crate::buffer::{Buffers, FRAME_BYTES};
@@ -25,6 +26,10 @@ use crate::error::Error;
 /// Longer names are truncated in the name of the part, which must fit wherever the target's name fits (255 bytes, on
 /// some file systems 143).
 const STEM_BYTES_MAX: usize = 100;
+
+/// The length of the ranges that go to the disk while the download goes on. The flush at the end has to wait for the rest
+/// alone. File systems allocate each in one piece.
+const WRITE_BACK_BYTES: u64 = 8 << 20;
 
 /// A locked part file. All methods block on the disk.
 pub(super) struct Part {
@@ -76,6 +81,16 @@ fn is_written(file: &File, offset: u64, length: u64) -> bool {
     match rustix::fs::seek(file, rustix::fs::SeekFrom::Hole(offset)) {
         Ok(hole) => hole >= offset.saturating_add(length),
         Err(_) => true,
+    }
+}
+
+/// The whole ranges of [`WRITE_BACK_BYTES`] that end with a write of `length` bytes at `offset`, as offset and length.
+const fn ended_by(offset: u64, length: u64) -> Option<(u64, NonZeroU64)> {
+    let start = offset - offset % WRITE_BACK_BYTES;
+    let end = offset + length;
+    match NonZeroU64::new((end - end % WRITE_BACK_BYTES).saturating_sub(start)) {
+        Some(whole) => Some((start, whole)),
+        None => None,
     }
 }
 
@@ -140,6 +155,11 @@ impl Part {
     pub(super) fn write(&self, offset: u64, bytes: &[u8]) -> Result<(), Error> {
         self.file.write_all_at(bytes, offset).map_err(|error| Error::local("write", &self.path, error))?;
         self.holds_something.store(true, Ordering::Relaxed);
+        if let Some((start, whole)) = ended_by(offset, bytes.len() as u64) {
+            // Linux begins to write what is dirty in the range, waits for nothing, and drops only what is clean. Without it the
+            // disk rests until the flush at the end.
+            let _ = rustix::fs::fadvise(&self.file, start, Some(whole), Advice::DontNeed);
+        }
         Ok(())
     }
 
@@ -262,6 +282,16 @@ mod tests {
         assert_eq!(stem(OsStr::new("f")), ".f.dbfs-");
         let two = ["a", "b"].map(|end| stem(OsStr::new(&("x".repeat(200) + end))));
         assert_ne!(two[0], two[1]);
+    }
+
+    #[test]
+    fn each_range_is_written_back_once() {
+        let frame = 1_u64 << 20;
+        let ranges: Vec<_> = (0..20).filter_map(|number| ended_by(3 + number * frame, frame)).collect();
+        let whole = NonZeroU64::new(WRITE_BACK_BYTES).unwrap();
+        assert_eq!(ranges, [(0, whole), (WRITE_BACK_BYTES, whole)]);
+        assert_eq!(ended_by(0, 100), None);
+        assert_eq!(ended_by(5, 3 * WRITE_BACK_BYTES).unwrap().1.get(), 3 * WRITE_BACK_BYTES);
     }
 
     #[test]

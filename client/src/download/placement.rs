@@ -19,11 +19,11 @@ pub struct Placement {
     /// The path, version, size and digest of the file.
     #[serde(flatten)]
     pub entry: Entry,
-    /// The cluster's id.
-    pub cluster_id: ClusterId,
+    /// The cluster's id; `None` if the supernodes keep the file themselves. Then it has no chunks.
+    pub cluster_id: Option<ClusterId>,
     /// The cluster's name.
-    pub cluster: String,
-    /// The length of every chunk but the last.
+    pub cluster: Option<String>,
+    /// The length of every chunk but the last; 0 without chunks.
     #[serde(rename = "chunk_bytes", serialize_with = "json::bytes")]
     pub chunk_size: ByteCount,
     /// The chunks in order.
@@ -74,11 +74,15 @@ pub(crate) async fn placement(
     version: Option<VersionId>,
 ) -> Result<Placement, Error> {
     let version = manifest::find(router, path, version).await?;
+    if version.content.is_some() {
+        let chunk_size = ByteCount::new(0);
+        return Ok(Placement { entry: version.entry, cluster_id: None, cluster: None, chunk_size, chunks: Vec::new() });
+    }
     let first = version.page(0, PAGE_CHUNKS_MAX).await?;
     let mut placement = Placement {
         entry: version.entry.clone(),
-        cluster_id: first.cluster,
-        cluster: first.cluster_name.clone(),
+        cluster_id: Some(first.cluster),
+        cluster: Some(first.cluster_name.clone()),
         chunk_size: ByteCount::new(first.chunk_bytes),
         chunks: Vec::new(),
     };

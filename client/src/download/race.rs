@@ -18,11 +18,12 @@ use proto::bulk::error::Error as DataError;
 use proto::bulk::get::Get;
 use proto::bulk::message::GetRequest;
 use proto::bulk::pool::Pooled;
+use proto::trace::TraceParent;
 
 use super::manifest::{Chunk, ChunkCopy};
 use super::range::Extent;
 use crate::buffer::Buffers;
-use crate::routing::Trouble;
+use crate::routing::{Router, Trouble};
 
 /// How long a read that has everything waits for the node's last frame, which keeps the connection of use.
 const LAST_FRAME_WAIT: Duration = Duration::from_millis(50);
@@ -38,6 +39,7 @@ pub(super) struct Race {
     chunk: Arc<Chunk>,
     buffers: Buffers,
     clock: Clock,
+    trace: TraceParent,
     /// The copies that are not asked now, the best first.
     copies: VecDeque<ChunkCopy>,
     /// The copies that are asked, in the order in which that began.
@@ -48,11 +50,12 @@ pub(super) struct Race {
 type Received = Result<Option<Frame>, DataError>;
 
 impl Race {
-    pub(super) fn new(chunk: &Arc<Chunk>, copies: Vec<ChunkCopy>, buffers: &Buffers, clock: &Clock) -> Self {
+    pub(super) fn new(router: &Router, chunk: &Arc<Chunk>, copies: Vec<ChunkCopy>) -> Self {
         Self {
             chunk: Arc::clone(chunk),
-            buffers: buffers.clone(),
-            clock: clock.clone(),
+            buffers: router.buffers.clone(),
+            clock: router.settings.seams.clock.clone(),
+            trace: router.trace,
             copies: copies.into(),
             asked: Vec::new(),
             reads: FuturesUnordered::new(),
@@ -116,6 +119,7 @@ impl Race {
             attempt: self.chunk.attempt,
             offset: left.start,
             length: left.length(),
+            trace: Some(self.trace),
         };
         let activity = Arc::<OnceLock<Activity>>::default();
         self.asked.push((copy.clone(), Arc::clone(&activity)));

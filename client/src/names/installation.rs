@@ -9,6 +9,7 @@ use common::units::ByteCount;
 use proto::names::v1 as wire;
 use serde::Serialize;
 
+use super::repair_step::RepairStep;
 use crate::error::Error;
 use crate::json;
 
@@ -28,6 +29,8 @@ pub struct Installation {
     pub uploads_open: u64,
     /// The number of buckets whose files have a single copy: the loss of one disk loses files.
     pub buckets_with_one_copy: u64,
+    /// Requests that wait for their admission at the supernode that answers, which is the leader if there is one.
+    pub requests_queued: u64,
 }
 
 /// A Raft group.
@@ -192,6 +195,9 @@ pub struct Repair {
     pub reclaim_held_because: String,
     /// The number of rows that contradict each other in the cluster's tables: a defect.
     pub contradictions: u64,
+    /// The chunks that are to be copied, the most urgent first.
+    #[serde(skip)]
+    pub plan: Vec<RepairStep>,
 }
 
 /// How evenly the disks of a cluster are filled. All zero for users who are not administrators.
@@ -289,6 +295,8 @@ pub struct DiskInfo {
     pub free: ByteCount,
     /// Why the disk refuses writes; empty if it accepts them.
     pub refuses_because: String,
+    /// Whether it refuses changes or does not answer, so that its chunks are copied elsewhere.
+    pub failing: bool,
     /// Whether an administrator wants it empty.
     pub draining: bool,
     /// Copies of chunks that the cluster wants on it; 0 for users who are not administrators.
@@ -348,6 +356,8 @@ pub struct Load {
     /// Bytes of writes in flight.
     #[serde(rename = "in_flight_bytes", serialize_with = "json::bytes")]
     pub in_flight: ByteCount,
+    /// Lookups, puts and gets that wait for their admission.
+    pub requests_queued: u64,
 }
 
 /// The durability of stored data.
@@ -383,6 +393,7 @@ impl TryFrom<wire::StatusReply> for Installation {
             size: ByteCount::new(wire.logical_bytes),
             uploads_open: wire.uploads_open,
             buckets_with_one_copy: wire.buckets_with_one_copy,
+            requests_queued: wire.requests_queued,
         })
     }
 }
@@ -470,6 +481,7 @@ impl From<wire::RepairStatus> for Repair {
             damaged_versions: wire.damaged_versions.into_iter().map(VersionId::new).collect(),
             reclaim_held_because: wire.reclaim_held_because,
             contradictions: wire.contradictions,
+            plan: wire.plan.into_iter().map(RepairStep::from).collect(),
         }
     }
 }
@@ -529,6 +541,7 @@ impl From<wire::DiskStatus> for DiskInfo {
             used: ByteCount::new(wire.used_bytes),
             free: ByteCount::new(wire.free_bytes),
             refuses_because: wire.refuses_because,
+            failing: wire.failing,
             draining: wire.draining,
             copies: wire.copies,
             read_micros: wire.read_micros,
@@ -564,6 +577,7 @@ impl From<wire::Load> for Load {
             used: ByteCount::new(wire.used_bytes),
             free: ByteCount::new(wire.free_bytes),
             in_flight: ByteCount::new(wire.in_flight_bytes),
+            requests_queued: wire.requests_queued,
         }
     }
 }

@@ -9,6 +9,7 @@ mod entry;
 mod installation;
 mod node_order;
 mod pages;
+mod repair_step;
 mod trash;
 mod tree;
 mod user;
@@ -21,5 +22,6 @@ pub use installation::{
 };
 pub use node_order::NodeOrder;
 pub use pages::Pages;
+pub use repair_step::RepairStep;
 pub use trash::TrashItem;
 pub use user::{Login, NewUser, Role, User};

@@ -22,7 +22,7 @@ impl Client {
     /// `NotFound` if nothing is there, or if the caller may not know that it exists.
     pub async fn stat(&self, path: &RemotePath) -> Result<Entry, Error> {
         let request = wire::StatRequest { path: path.to_string() };
-        self.read("stat", request, rpc!(names.stat)).await?.try_into()
+        self.0.stat(request).await?.try_into()
     }
 
     /// Lists the directory `path` page by page; `/` lists the buckets that the caller may see.
@@ -89,7 +89,7 @@ impl Client {
             permanent: options.permanent,
             if_version: options.if_version.map(VersionId::get),
         };
-        let reply: wire::DeleteReply = self.change("delete", request, rpc!(names.delete)).await?;
+        let reply = self.0.delete(request).await?;
         Ok(Deleted { files: reply.files, size: ByteCount::new(reply.bytes) })
     }
 
@@ -171,6 +171,47 @@ impl Client {
             cluster: cluster.to_owned(),
             scrub_paused: Some(paused),
             scrub_now: !paused,
+            ..wire::SetRepairRequest::default()
+        })
+        .await
+    }
+
+    /// Admin: pauses the repair of a cluster, and cancels all copies that are being made.
+    ///
+    /// # Errors
+    /// As [`Client::set_repair`].
+    pub async fn stop_repair(&self, cluster: &str) -> Result<(), Error> {
+        self.direct_repair(wire::SetRepairRequest {
+            cluster: cluster.to_owned(),
+            paused: Some(true),
+            cancel_copies: true,
+            ..wire::SetRepairRequest::default()
+        })
+        .await
+    }
+
+    /// Admin: pauses the rebalancing of a cluster, and cancels the moves that are under way.
+    ///
+    /// # Errors
+    /// As [`Client::set_repair`].
+    pub async fn stop_rebalance(&self, cluster: &str) -> Result<(), Error> {
+        self.direct_repair(wire::SetRepairRequest {
+            cluster: cluster.to_owned(),
+            rebalance_paused: Some(true),
+            cancel_copies: true,
+            ..wire::SetRepairRequest::default()
+        })
+        .await
+    }
+
+    /// Admin: cancels the order to verify everything at once. The regular verification is not affected.
+    ///
+    /// # Errors
+    /// As [`Client::set_repair`].
+    pub async fn stop_scrub(&self, cluster: &str) -> Result<(), Error> {
+        self.direct_repair(wire::SetRepairRequest {
+            cluster: cluster.to_owned(),
+            scrub_cancel: true,
             ..wire::SetRepairRequest::default()
         })
         .await

@@ -6,7 +6,7 @@ use common::ids::UserId;
 use common::time::WallTime;
 use common::units::ByteCount;
 use proto::names::v1 as wire;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::client::Client;
 use crate::error::Error;
@@ -14,7 +14,7 @@ use crate::json;
 use crate::routing::{CallSpec, rpc};
 
 /// The permissions of a user beyond their own buckets.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
     /// No further permissions.
@@ -84,8 +84,7 @@ impl Client {
         let request = wire::LoginRequest { user: user.to_owned(), password: password.to_owned() };
         // A retried login only creates a second token. Any supernode can check a password, but only the leader
         // certainly knows the newest one.
-        let spec = CallSpec::leader("login", self.0.supernodes()).within(PASSWORD_CHECK_MAX);
-        let reply: wire::LoginReply = self.0.ask(spec, request, rpc!(names.login)).await?;
+        let reply: wire::LoginReply = self.0.ask(self.hashing("login"), request, rpc!(names.login)).await?;
         let user = reply.user.ok_or_else(|| Error::protocol("a login without a user"))?.try_into()?;
         self.0.set_token(Some(reply.token.clone()));
         Ok(Login { token: reply.token, expires_in: Duration::from_millis(reply.expires_in_millis), user })
@@ -108,14 +107,10 @@ impl Client {
         let request = wire::CreateUserRequest {
             name: user.name,
             password: user.password,
-            role: match user.role {
-                Role::User => wire::UserRole::User,
-                Role::Admin => wire::UserRole::Admin,
-            }
-            .into(),
+            role: wire::UserRole::from(user.role).into(),
             quota_bytes: user.quota.map(ByteCount::get),
         };
-        self.change("create user", request, rpc!(names.create_user)).await?.try_into()
+        self.change_with(self.hashing("create user"), request, rpc!(names.create_user)).await?.try_into()
     }
 
     /// Lists all users for an admin, and only the caller for anyone else.
@@ -128,6 +123,11 @@ impl Client {
         reply.users.into_iter().map(User::try_from).collect()
     }
 
+    /// A call for which the leader hashes a password: on a busy machine that takes long.
+    fn hashing(&self, call: &'static str) -> CallSpec<'_> {
+        CallSpec::leader(call, self.0.supernodes()).within(PASSWORD_CHECK_MAX)
+    }
+
     /// Changes the caller's password (`user` is `None`), or, as an admin, the password of any user.
     ///
     /// # Errors
@@ -135,7 +135,7 @@ impl Client {
     pub async fn set_password(&self, user: Option<&str>, password: &str) -> Result<User, Error> {
         let (user, password) = (user.unwrap_or_default().to_owned(), password.to_owned());
         let request = wire::SetPasswordRequest { user, password };
-        self.change("set password", request, rpc!(names.set_password)).await?.try_into()
+        self.change_with(self.hashing("set password"), request, rpc!(names.set_password)).await?.try_into()
     }
 
     /// Admin: enables or disables a user. A disabled user cannot log in, and tokens already issued are refused.
@@ -147,6 +147,24 @@ impl Client {
         self.change("enable user", request, rpc!(names.set_user_enabled)).await?.try_into()
     }
 
+    /// Admin: sets the role of a user. The last enabled administrator stays one.
+    ///
+    /// # Errors
+    /// `Denied`, `NotFound`, `Conflict` for the last administrator.
+    pub async fn set_role(&self, user: &str, role: Role) -> Result<User, Error> {
+        let request = wire::SetRoleRequest { user: user.to_owned(), role: wire::UserRole::from(role).into() };
+        self.change("set role", request, rpc!(names.set_role)).await?.try_into()
+    }
+
+    /// Admin: sets how much a user may store; `None` for no limit. What the user stores already stays, also beyond it.
+    ///
+    /// # Errors
+    /// `Denied`, `NotFound`.
+    pub async fn set_quota(&self, user: &str, quota: Option<ByteCount>) -> Result<User, Error> {
+        let request = wire::SetQuotaRequest { user: user.to_owned(), quota_bytes: quota.map(ByteCount::get) };
+        self.change("set quota", request, rpc!(names.set_quota)).await?.try_into()
+    }
+
     /// Ends the login of this client (`user` is `None`) or, as an admin or for oneself, all logins of a user. Their
     /// tokens, and the transfers that were begun with them, end within seconds.
     ///
@@ -155,6 +173,15 @@ impl Client {
     pub async fn logout(&self, user: Option<&str>) -> Result<User, Error> {
         let request = wire::LogoutRequest { user: user.unwrap_or_default().to_owned() };
         self.change("logout", request, rpc!(names.logout)).await?.try_into()
+    }
+}
+
+impl From<Role> for wire::UserRole {
+    fn from(role: Role) -> Self {
+        match role {
+            Role::User => Self::User,
+            Role::Admin => Self::Admin,
+        }
     }
 }
 

@@ -3,13 +3,17 @@
 //! A lost attempt may have been applied. Requests that change state therefore carry an idempotency key, by which the
 //! servers recognise a retry (P4): see [`Attempt::request_once`].
 
+use std::sync::atomic::Ordering;
+
 use common::ids::IdempotencyKey;
 use common::time::ClusterTime;
 use common::tls::Role;
 use proto::control::{CallError, CallSpec, MemberChannel};
+use proto::error::RpcError;
 use proto::files::v1::files_client::FilesClient;
 use proto::names::v1 as names;
 use proto::names::v1::names_client::NamesClient;
+use proto::trace::TRACE_PARENT_HEADER;
 use proto::trash::v1::trash_client::TrashClient;
 use proto::{
     AUTHORIZATION_HEADER, CONTROL_MESSAGE_BYTES_MAX, IDEMPOTENCY_BORN_HEADER, IDEMPOTENCY_KEY_HEADER, PROTOCOL_VERSION,
@@ -99,15 +103,24 @@ impl Router {
         let token = || self.token().filter(|_| ask.group.role == Role::Supernode);
         let send = |member| {
             let attempt = Attempt { member, token: token() };
-            let request = request(&attempt);
+            let mut request = request(&attempt);
+            request.metadata_mut().insert(TRACE_PARENT_HEADER, self.trace.header());
             send(attempt, request)
         };
         self.groups.ask(ask, || self.patience(), send).await.map_err(|error| match error {
-            CallError::Answered(source) => Error::Call { call: ask.call, source },
+            CallError::Answered(source) => Error::Call { call: ask.call, source: self.traced(source) },
             CallError::Unreachable { tried, last } => {
-                Error::Unreachable { whom: ask.group.whom.clone(), tried, source: last }
+                Error::Unreachable { whom: ask.group.whom.clone(), tried, source: self.traced(last) }
             }
         })
+    }
+
+    /// Adds the request id, which no server has added to an error of this process or of the transport.
+    pub(crate) fn traced(&self, mut error: Box<RpcError>) -> Box<RpcError> {
+        if error.request_id.is_empty() {
+            error.request_id = self.trace.id().to_string();
+        }
+        error
     }
 
     /// Reads the names group's members and cluster time from a supernode, and checks the protocol version.
@@ -127,6 +140,8 @@ impl Router {
             )));
         }
         self.supernodes().learn(&reply.supernodes);
+        self.set_small_file_bytes_max(reply.inline_file_bytes_max);
+        self.queues.takes_batches.store(reply.takes_batches, Ordering::Relaxed);
         let now = ClusterTime::from_millis(reply.names_time_millis);
         self.names_clock.set(now, &self.settings.seams.clock);
         Ok(now)

@@ -20,8 +20,6 @@ use crate::settings::Settings;
 
 /// The most pooled connections to the nodes of one cluster.
 const CONNECTIONS_MAX: usize = 128;
-/// The least time for a node to answer a new connection, once another one has.
-const ANSWER_MIN: Duration = Duration::from_millis(200);
 
 /// One cluster, as its client reaches it.
 pub(crate) struct Cluster {
@@ -64,7 +62,9 @@ impl Cluster {
 
     /// Returns which of two nodes hangs: it does not answer a new connection, and the other one does. If neither answers,
     /// the way to them may be slow, which is no reason to give up on one (`docs/decisions/0011`).
-    pub(crate) async fn find_hung(&self, clock: &Clock, nodes: [&Target; 2]) -> Option<NodeId> {
+    ///
+    /// `patience`: how long the second node may take in any case. Servers that share a busy machine answer in turns.
+    pub(crate) async fn find_hung(&self, clock: &Clock, nodes: [&Target; 2], patience: Duration) -> Option<NodeId> {
         let begun = clock.now();
         let [first, second] = nodes.map(|node| Box::pin(self.pool.probe(node)));
         let (answer, other, silent) = match select(first, second).await {
@@ -72,7 +72,7 @@ impl Cluster {
             Either::Right((answer, other)) => (answer, other, nodes[0]),
         };
         answer.ok()?;
-        let limit = clock.now().since(begun).saturating_mul(3).max(ANSWER_MIN);
+        let limit = clock.now().since(begun).saturating_mul(3).max(patience);
         let is_silent = clock.timeout(limit, other).await.is_none();
         is_silent.then_some(silent.node)
     }

@@ -6,11 +6,13 @@
 //!
 //! Read [`Router`] first, then `call`.
 
+mod batches;
 mod call;
 mod cluster;
 mod copy_reports;
 mod node_health;
 mod report_copies;
+mod request_queue;
 mod time;
 
 use std::collections::BTreeMap;
@@ -23,6 +25,7 @@ use common::tls::{self, Role};
 use parking_lot::{Mutex, RwLock};
 use proto::control::{GroupClient, Patience};
 use proto::names::v1 as names;
+use proto::trace::TraceParent;
 use rustls::ClientConfig;
 use tokio_util::task::TaskTracker;
 
@@ -30,11 +33,13 @@ pub(crate) use call::{Attempt, rpc};
 pub(crate) use cluster::Cluster;
 pub(crate) use node_health::Trouble;
 pub(crate) use proto::control::{CallSpec, RemoteGroup};
+pub(crate) use request_queue::StoredFile;
 
 use crate::buffer::Buffers;
 use crate::error::Error;
 use crate::settings::{Seams, Settings};
 use crate::throttle::Throttle;
+use request_queue::RequestQueues;
 use time::NamesClock;
 
 /// The most clusters that are remembered.
@@ -50,7 +55,10 @@ pub(crate) struct Router {
     /// The tasks that report copies which could not be read.
     reporting: TaskTracker,
     token: RwLock<Option<String>>,
+    /// To which all requests belong.
+    pub(crate) trace: TraceParent,
     names_clock: NamesClock,
+    queues: RequestQueues,
     pub(crate) throttle: Throttle,
     /// Whether a transfer has moved bytes. From then on the client tolerates longer outages.
     moving: AtomicBool,
@@ -62,6 +70,7 @@ impl Router {
     pub(crate) fn new(settings: Settings) -> Result<Self, Error> {
         let tls = tls::client_config(&settings.ca_pem, tls::ALPN_CONTROL)?;
         let Seams { clock, random, network } = settings.seams.clone();
+        let trace = settings.trace.unwrap_or_else(|| TraceParent::new(&random));
         let groups = GroupClient::new(network, Arc::new(tls), clock, random);
         let supernodes = RemoteGroup::new("supernodes", Role::Supernode, settings.supernodes.clone());
         let data_tls = Arc::new(tls::client_config(&settings.ca_pem, tls::ALPN_BULK)?);
@@ -78,7 +87,9 @@ impl Router {
             clusters: Mutex::default(),
             reporting: TaskTracker::new(),
             token,
+            trace,
             names_clock: NamesClock::default(),
+            queues: RequestQueues::default(),
         })
     }
 

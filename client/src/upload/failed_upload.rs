@@ -17,7 +17,7 @@ use super::checkpoint::ResumeState;
 use super::receipt::UploadReceipt;
 use super::seal::{self, Publication, Sealed};
 use super::send::StoredChunks;
-use super::session::{self, Expected, OpenedUpload, UploadOutcome};
+use super::session::{self, Expected, Opened, OpenedUpload, UploadOutcome};
 use super::source::content::Content;
 use super::source::input::Input;
 use super::source::repeatable::Repeatable;
@@ -44,13 +44,13 @@ pub(super) fn not_opened(error: Error, key: UploadKey, path: &RemotePath, option
 }
 
 /// Whether the answer rules out that the upload exists, in contrast to an answer that says nothing about it.
-fn proves_absence(error: &Error) -> bool {
+pub(super) fn proves_absence(error: &Error) -> bool {
     matches!(error.kind(), Kind::Denied | Kind::NotFound | Kind::Full | Kind::Conflict)
 }
 
 /// Whether the servers refused the login. They check it before they look up the key, so this says nothing about the
 /// upload.
-fn is_of_login(error: &Error) -> bool {
+pub(super) fn is_of_login(error: &Error) -> bool {
     matches!(error.code(), "E_UNAUTHENTICATED" | "E_TOKEN_REVOKED")
 }
 
@@ -116,7 +116,7 @@ impl FailedUpload<'_> {
     }
 }
 
-fn other_bytes() -> Error {
+pub(super) fn other_bytes() -> Error {
     Error::NotResumable("it was published by an earlier run, with other bytes than the source has now".to_owned())
 }
 
@@ -129,7 +129,7 @@ pub(super) async fn check_published(session: &OpenedUpload, content: Content) ->
 }
 
 /// Aborts the upload that the key leads to, or returns how it ended. For a lost session, or if only the key is known.
-async fn abort_by_key(
+pub(super) async fn abort_by_key(
     router: &Arc<Router>,
     key: UploadKey,
     path: &RemotePath,
@@ -138,8 +138,9 @@ async fn abort_by_key(
 ) -> Result<UploadOutcome, Error> {
     let nothing = Expected { size: None, repeatable: false };
     match session::open(router, key, path, nothing, options).await {
-        Ok((session, UploadOutcome::Open)) => session::abort(router, session.upload, wait).await,
-        Ok((_, ended)) => Ok(ended),
+        Ok(Opened::InCluster(session, UploadOutcome::Open)) => session::abort(router, session.upload, wait).await,
+        Ok(Opened::InCluster(_, ended)) => Ok(ended),
+        Ok(Opened::Inline(entry)) => Ok(UploadOutcome::Published(entry)),
         // The servers refused the login before they looked up the key, which an earlier call may have used.
         Err(error) if options.key.is_some() && is_of_login(&error) => Err(error),
         // The key leads to no upload, and none can be opened with it.
@@ -223,7 +224,7 @@ impl OpenedUpload {
             digest: content.digest,
             durability: Some(publication.durability),
             places: publication.places,
-            cluster: self.cluster_name.clone(),
+            cluster: Some(self.cluster_name.clone()),
             chunks: content.chunks,
             chunks_sent: u32::try_from(chunks.sent().count()).unwrap_or(u32::MAX),
             sent: ByteCount::new(chunks.sent().sum()),
@@ -247,7 +248,7 @@ impl OpenedUpload {
             digest: entry.digest().unwrap_or_else(common::digest::empty),
             durability: publication.as_ref().map(|publication| publication.durability),
             places: publication.map(|publication| publication.places).unwrap_or_default(),
-            cluster: self.cluster_name.clone(),
+            cluster: Some(self.cluster_name.clone()),
             chunks: u32::try_from(entry.size().get().div_ceil(self.chunk_bytes)).unwrap_or(u32::MAX),
             chunks_sent: 0,
             sent: ByteCount::new(0),

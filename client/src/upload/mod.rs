@@ -1,6 +1,6 @@
 //! Upload: stores one source as one version, completely or not at all.
 //!
-//! The journey: [`session`] opens the upload at the supernodes, [`plans`] asks the cluster where to store the chunks,
+//! A small file takes one step: see [`inline`]. The journey of all others: [`session`] opens the upload at the supernodes, [`plans`] asks the cluster where to store the chunks,
 //! [`send`] sends the chunks that [`source`] supplies, [`seal`] fixes them as a version, and [`resend`] repeats chunks
 //! that were lost before the seal. After every later failure [`failed_upload`] commits an abort at the supernodes before it
 //! reports the failure, or learns that the upload was published after all.
@@ -11,6 +11,7 @@ mod checkpoint;
 mod condition;
 mod failed_upload;
 mod growth;
+mod inline;
 mod key;
 mod options;
 mod plan_cache;
@@ -46,7 +47,7 @@ use crate::routing::Router;
 use failed_upload::FailedUpload;
 use plan_cache::PlanCache;
 use send::{Sending, StoredChunks};
-use session::{OpenedUpload, UploadOutcome};
+use session::{Opened, OpenedUpload, UploadOutcome};
 use source::content::Content;
 use source::input::Input;
 use source::queue::chunks_of;
@@ -84,18 +85,28 @@ pub(crate) async fn run(
     if let Some(resumed) = &resumed {
         resumed.check_source(input.stamp())?;
     }
+    if resumed.is_none()
+        && let Some(source) = input.repeatable()
+        && let Some(receipt) = Box::pin(inline::store(router, source, key, path, &options)).await?
+    {
+        return Ok(receipt);
+    }
     let mut lost = 0;
     loop {
         let opening = Box::pin(session::open(router, key, path, input.expected(), &options));
         let opened = options.shutdown.guard(opening).await.unwrap_or(Err(Error::Interrupted));
-        let (session, outcome) = opened.map_err(|error| failed_upload::not_opened(error, key, path, &options))?;
+        let opened = opened.map_err(|error| failed_upload::not_opened(error, key, path, &options))?;
+        let (session, outcome) = match opened {
+            Opened::InCluster(session, outcome) => (session, outcome),
+            Opened::Inline(entry) => return inline::known(router, input.repeatable(), key, entry, &options).await,
+        };
         let known = resumed.as_ref().map(|resumed| resumed.receipts_for(&session)).unwrap_or_default();
         options.checkpoint.begin(key, &session, &options, input.stamp(), &known);
-        let session = Arc::new(session);
         match outcome {
             UploadOutcome::Open => {}
             ended => {
-                return failed_upload::already_ended(&session, ended, input, &options, resumed.is_some()).await;
+                let compared = failed_upload::already_ended(&session, ended, input, &options, resumed.is_some());
+                return Box::pin(compared).await;
             }
         }
         let again = input.again().filter(|_| lost < SESSIONS_LOST_MAX);

@@ -195,11 +195,7 @@ async fn send(
 ) -> Result<Vec<Plan>, Error> {
     let upload_id = session.upload.get();
     let message = |ticket| files::PlanChunksRequest { ticket, upload_id, chunks: chunks.to_vec() };
-    let spec = CallSpec {
-        give_up_after,
-        busy_give_up_after: session.router.transfer_patience(),
-        ..CallSpec::leader("plan chunks", &session.cluster.group)
-    };
+    let spec = CallSpec { give_up_after, ..CallSpec::leader("plan chunks", &session.cluster.group) };
     let reply: files::PlanChunksReply = session.ask(spec, message, rpc!(files.plan_chunks)).await?;
     session.router.moves_bytes();
     let now = session.router.settings.seams.clock.now();

@@ -24,7 +24,7 @@ use crate::progress::Progress;
 const SOURCE_STALL_MAX: Duration = Duration::from_secs(5);
 
 /// How long nothing moves before the client asks whether a node hangs.
-const SILENCE_MIN: Duration = Duration::from_millis(500);
+const SILENCE_MIN: Duration = Duration::from_millis(250);
 
 /// Why an attempt returned no valid receipt.
 pub(super) enum PutError {
@@ -81,18 +81,20 @@ pub(super) async fn put(
 }
 
 /// Returns once a node of the plan hangs. Asks the nodes for a sign of life whenever nothing has moved for a while, less and
-/// less often.
+/// less often. Waits for the answer as long as the attempt has taken, because another attempt costs about that.
 async fn hung_node(session: &OpenedUpload, plan: &Plan, connected: &OnceLock<Activity>) -> NodeId {
     let Some(delegate) = &plan.delegate else {
         return std::future::pending().await;
     };
     let (cluster, clock) = (&session.cluster, &session.router.settings.seams.clock);
     let moved = || connected.get().map_or(0, Activity::moved);
-    let mut silence = SILENCE_MIN;
+    let (begun, mut silence) = (clock.now(), SILENCE_MIN);
     loop {
         while_moving(clock, silence, moved, std::future::pending::<()>(), || {}).await;
+        let (seen, taken) = (moved(), clock.now().since(begun));
         if cluster.health.take_hedge()
-            && let Some(node) = cluster.find_hung(clock, [&plan.primary, delegate]).await
+            && let Some(node) = cluster.find_hung(clock, [&plan.primary, delegate], taken).await
+            && moved() == seen
         {
             return node;
         }
@@ -160,6 +162,7 @@ fn begin(session: &OpenedUpload, plan: &Plan, length_hint: Option<u64>) -> PutBe
         attempt: plan.attempt,
         length_hint,
         path_hint: session.path.to_string(),
+        trace: Some(session.router.trace),
     }
 }
 

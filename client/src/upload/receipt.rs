@@ -28,11 +28,12 @@ pub struct UploadReceipt {
     /// The durability in force; `None` if a retry found the upload published already and its cluster returned no
     /// details.
     pub durability: Option<Durability>,
-    /// The nodes with its copies; empty in the same case.
+    /// The nodes with its copies; empty in the same case. If the supernodes keep it: the voters, of which at least
+    /// [`Durability::copies`] have it already.
     pub places: Vec<CopyPlace>,
-    /// The cluster that stores it.
-    pub cluster: String,
-    /// The number of chunks.
+    /// The cluster that stores it; `None` if the supernodes keep it themselves, as they do with small files.
+    pub cluster: Option<String>,
+    /// The number of chunks; 0 if the supernodes keep it.
     pub chunks: u32,
     /// The chunks that this call sent; fewer than all after a resume.
     pub chunks_sent: u32,

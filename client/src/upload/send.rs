@@ -163,7 +163,7 @@ impl Sending {
                     return Err(Error::ChunkNotStored {
                         index: job.index,
                         tries: tries + 1,
-                        source: Box::new(FailureAttribution::of(&error, &plan).error),
+                        source: self.session.router.traced(Box::new(FailureAttribution::of(&error, &plan).error)),
                     });
                 };
                 busy = Some(node).filter(|node| !avoid.contains(node));
@@ -183,7 +183,8 @@ impl Sending {
                 "chunk attempt failed"
             );
             if tries >= settings.limits.chunk_tries_max {
-                return Err(Error::ChunkNotStored { index: job.index, tries, source: Box::new(blame.error) });
+                let source = self.session.router.traced(Box::new(blame.error));
+                return Err(Error::ChunkNotStored { index: job.index, tries, source });
             }
             for node in blame.nodes {
                 avoid.retain(|known| *known != node);

@@ -66,6 +66,13 @@ impl UploadOutcome {
     }
 }
 
+/// What a key leads to.
+pub(super) enum Opened {
+    InCluster(Arc<OpenedUpload>, UploadOutcome),
+    /// An earlier request has stored a small file, which the supernodes keep themselves.
+    Inline(Entry),
+}
+
 /// What the client knows about the content before it opens the upload.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Expected {
@@ -82,7 +89,7 @@ pub(super) async fn open(
     path: &RemotePath,
     expected: Expected,
     options: &UploadOptions,
-) -> Result<(OpenedUpload, UploadOutcome), Error> {
+) -> Result<Opened, Error> {
     let request = names::OpenUploadRequest {
         idempotency_key: key.key.bytes().to_vec().into(),
         key_born_millis: key.born.as_millis(),
@@ -94,7 +101,11 @@ pub(super) async fn open(
     };
     let wire = send_open(router, &request).await?;
     let outcome = UploadOutcome::of(wire.status.clone().unwrap_or_default())?;
-    let location = wire.cluster.clone().ok_or_else(|| Error::protocol("an upload without a cluster"))?;
+    let (location, outcome) = match (wire.cluster.clone(), outcome) {
+        (Some(location), outcome) => (location, outcome),
+        (None, UploadOutcome::Published(entry)) => return Ok(Opened::Inline(entry)),
+        (None, _) => return Err(Error::protocol("an upload without a cluster")),
+    };
     let is_valid =
         wire.chunk_bytes.is_power_of_two() && (CHUNK_BYTES_MIN..=CHUNK_BYTES_MAX).contains(&wire.chunk_bytes);
     if !is_valid {
@@ -112,7 +123,7 @@ pub(super) async fn open(
         request,
         ticket: TicketCache::new(ticket_of(router, &wire)),
     };
-    Ok((session, outcome))
+    Ok(Opened::InCluster(Arc::new(session), outcome))
 }
 
 async fn send_open(router: &Router, request: &names::OpenUploadRequest) -> Result<names::UploadSession, Error> {
@@ -142,13 +153,14 @@ impl OpenedUpload {
         self.request.repeatable
     }
 
-    /// Sends a `message` with the upload's ticket to the cluster.
+    /// Sends a `message` with the upload's ticket to the cluster. Once bytes have moved, waits long while it is busy.
     pub(super) async fn ask<M: Clone, T, A: Future<Output = Result<Response<T>, Status>>>(
         &self,
         spec: CallSpec<'_>,
         message: impl Fn(Bytes) -> M,
         send: impl Fn(Attempt, Request<M>) -> A,
     ) -> Result<T, Error> {
+        let spec = CallSpec { busy_give_up_after: self.router.transfer_patience(), ..spec };
         self.ticket.ask(&self.router, spec, || self.request_ticket(), message, send).await
     }
 
@@ -160,6 +172,9 @@ impl OpenedUpload {
     async fn request_ticket(&self) -> Result<Ticket, Error> {
         let wire = send_open(&self.router, &self.request).await?;
         if wire.upload_id == self.upload.get() {
+            if let Some(location) = &wire.cluster {
+                self.router.cluster(location)?;
+            }
             return Ok(ticket_of(&self.router, &wire));
         }
         Err(if self.is_repeatable() {

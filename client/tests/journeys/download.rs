@@ -237,6 +237,24 @@ async fn a_node_that_hangs_holds_up_no_read() {
 }
 
 #[tokio::test]
+async fn a_cluster_that_has_other_addresses_by_now_is_found_again() {
+    let (fake, _, bytes) = with_file(3, CHUNK).await;
+    let mut settings = fake.settings();
+    settings.limits.give_up_after = Duration::from_millis(300);
+    for upload in [false, true] {
+        let client = fake.client_with(settings.clone()).await;
+        fake.world.state().old_addresses = 1;
+        if upload {
+            client.upload(Source::bytes(bytes.clone()), &path("/me/g"), Default::default()).await.unwrap();
+        } else {
+            let memory = Memory::default();
+            client.download(&path("/me/f"), memory.sink(), DownloadOptions::default()).await.unwrap();
+            assert!(memory.take() == bytes);
+        }
+    }
+}
+
+#[tokio::test]
 async fn expired_grants_are_asked_for_anew() {
     let (fake, client, bytes) = with_file(3, 4 * CHUNK).await;
     let world = Arc::clone(&fake.world);

@@ -4,6 +4,7 @@
 
 extern crate dbfs_client as client;
 
+mod apply;
 mod certainty;
 mod commands;
 mod download;
@@ -14,6 +15,7 @@ mod names;
 mod outputs;
 mod resume;
 mod sinks;
+mod small_files;
 mod sources;
 mod streams;
 mod targets;

@@ -7,6 +7,7 @@ use client::{Client, Error, Settings};
 use common::error::Kind;
 use common::ids::NodeId;
 use common::time::Clock;
+use common::units::ByteCount;
 use proto::error::RpcError;
 
 use crate::fake::Fake;
@@ -97,6 +98,8 @@ async fn a_group_without_a_quorum_is_given_up_once_and_for_all_calls_together() 
         let fake = Fake::start(1, 3).await;
         let mut settings = fake.settings();
         settings.limits.give_up_after = Duration::from_millis(1_000);
+        // The silent ones take connections.
+        settings.limits.patient_give_up_after = settings.limits.give_up_after;
         let client = fake.client_with(settings).await;
         for call in ["whoami", "stat", "list users"] {
             for _ in 0..40 {
@@ -234,6 +237,7 @@ async fn every_change_whose_answer_was_lost_is_done_once() {
         "create user",
         "set password",
         "enable user",
+        "set quota",
         "set bucket",
         "restore",
         "retire cluster",
@@ -249,6 +253,7 @@ async fn every_change_whose_answer_was_lost_is_done_once() {
     assert_eq!(client.create_user(user).await.unwrap_err().kind(), Kind::Conflict);
     client.set_password(None, "good enough").await.unwrap();
     client.set_user_enabled("ann", false).await.unwrap();
+    assert_eq!(client.set_quota("ann", Some(ByteCount::mib(1))).await.unwrap().quota, Some(ByteCount::mib(1)));
     assert_eq!(client.set_bucket_copies("ann", 3).await.unwrap().copies, 3);
     client.delete(&path("/me/a"), DeleteOptions::default()).await.unwrap();
     let item = client.trash(&path("/me")).all().await.unwrap().remove(0);

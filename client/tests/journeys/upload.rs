@@ -123,10 +123,10 @@ async fn nodes_that_stay_busy_are_given_up() {
     assert!(chain.contains("as the test asked"), "{chain}");
 }
 
-/// A cluster is busy, for example, while deleted files of a user with a quota are on its disks. It cannot judge tickets
-/// while no supernode answers it. Transfers under way wait for longer than one call does.
+/// A cluster is busy, for example, while deleted files of a user with a quota are on its disks, or while the user seals other
+/// large files. It cannot judge tickets while no supernode answers it. Transfers under way wait for longer than one call does.
 #[tokio::test]
-async fn a_cluster_that_cannot_plan_now_is_waited_for() {
+async fn a_cluster_that_cannot_answer_now_is_waited_for() {
     let fake = Fake::start(1, 1).await;
     fake.world.state().copies = 1;
     let mut settings = fake.settings();
@@ -136,7 +136,8 @@ async fn a_cluster_that_cannot_plan_now_is_waited_for() {
     for _ in 0..4 {
         for (kind, code) in [(Kind::Busy, "E_BUSY"), (Kind::Retry, "E_TICKET_KEY")] {
             let refusal = RpcError::new(kind, code, "as the test asked");
-            fake.world.script("plan chunks", Fault::Refuse(refusal));
+            fake.world.script("plan chunks", Fault::Refuse(refusal.clone()));
+            fake.world.script("seal", Fault::Refuse(refusal));
         }
     }
     let bytes = content(CHUNK, 2);

@@ -76,7 +76,7 @@ async fn begin(proposer: &LogProposer, term: u64) -> Result<(), Error> {
 /// Commits a `Tick` entry if nothing was committed for `tick`.
 pub(crate) async fn tick(proposer: LogProposer, tick: Duration) {
     loop {
-        proposer.clock.sleep(tick / 4).await;
+        proposer.clock.tick(tick / 4).await;
         let timekeeper = &proposer.member_view.timekeeper;
         let Some(leading) = timekeeper.leading() else {
             continue;

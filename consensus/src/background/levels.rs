@@ -14,7 +14,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// `known` is the highest level of this build.
 pub(crate) async fn run(proposer: LogProposer, known: FeatureLevel) {
     loop {
-        proposer.clock.sleep(PERIOD).await;
+        proposer.clock.tick(PERIOD).await;
         let level = proposer.member_view.state.position.borrow().level;
         if proposer.member_view.timekeeper.leading().is_none() || level >= known {
             continue;

@@ -49,7 +49,7 @@ impl Maintenance {
         let mut scrubber = Scrubber::new(shared, self.scrub_period, PERIOD, clock.now());
         loop {
             self.measure_space().await;
-            self.proposer.clock.sleep(PERIOD).await;
+            self.proposer.clock.tick(PERIOD).await;
             periods = periods.wrapping_add(1);
             let bytes = self.log.appended_bytes();
             let applied = self.state.shared.position.borrow().index().get();

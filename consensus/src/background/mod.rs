@@ -7,6 +7,7 @@
 //! | `levels` | 1 s | the leader | raises the feature level once all members know a higher one |
 //! | `presence` | 1 s | every member | announces this member's record; learns the addresses of others |
 //! | `maintenance` | 1 s | every member | fsyncs the state machine, purges the log, verifies pages (`scrub`), measures disk space |
+//! | `ticks` | a change; half of `timings.election_min`, or `timings.heartbeat` | every member | stops Raft's timer while the leader is heard; sends the leader's heartbeats |
 //! | `publish` | a change; 500 ms | every member | the status that watchers receive |
 
 pub(crate) mod leadership;
@@ -15,4 +16,5 @@ pub(crate) mod maintenance;
 pub(crate) mod presence;
 pub(crate) mod publish;
 pub(crate) mod scrub;
+pub(crate) mod ticks;
 pub(crate) mod voters;

@@ -60,7 +60,7 @@ impl Presence {
                 }
             }
             tokio::select! {
-                () = self.proposer.clock.sleep(PERIOD) => {}
+                () = self.proposer.clock.tick(PERIOD) => {}
                 // Never an error: the sender lives as long as `self`.
                 _ = keys.changed() => announced = false,
             }

@@ -47,7 +47,7 @@ pub(crate) async fn run(
             _ = members.changed() => {}
             _ = leading.changed() => {}
             () = member_view.health.failed(), if !fatal_told => fatal_told = true,
-            () = clock.sleep(PERIOD) => {}
+            () = clock.tick(PERIOD) => {}
         }
     }
 }

@@ -22,7 +22,7 @@ pub(crate) async fn run(proposer: LogProposer) {
     let mut leading_since = None;
     let mut pause = PERIOD;
     loop {
-        proposer.clock.sleep(std::mem::replace(&mut pause, PERIOD)).await;
+        proposer.clock.tick(std::mem::replace(&mut pause, PERIOD)).await;
         let Some(leading) = proposer.member_view.timekeeper.leading() else {
             leading_since = None;
             continue;

@@ -3,7 +3,7 @@
 //! The group has committed a public key for every member, and takes the messages of a member only from a process that
 //! has that key. So a member keeps the key, with its certificate, in its data directory. If the identity on disk gets
 //! another key, the member calls others with the committed one until the group has committed the new one too
-//! ([`OwnKey::adopt`]), and from the next start on with the new one.
+//! ([`OwnKey::adopt`]), and with the new one from the next start on, or once the identity is read another time.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -25,8 +25,10 @@ const FILE: &str = "key.pem";
 const ADOPT_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct OwnKey {
-    /// With which this process calls others until it ends.
-    pub(crate) identity: Arc<Identity>,
+    /// With which this process calls others.
+    in_use: Mutex<Arc<Identity>>,
+    /// The key with which it began to call others. Connections from that time may still be open.
+    first: Digest,
     path: PathBuf,
     /// Whether the file had this identity, or another key, when this process started.
     is_kept: bool,
@@ -49,8 +51,14 @@ impl OwnKey {
         let is_kept = saved.as_ref().is_some_and(|saved| is_another(saved) || saved.has_certificate_of(current));
         // The certificate may be renewed for the same key.
         let identity = saved.filter(is_another).map_or_else(|| Arc::clone(current), Arc::new);
-        let kept = Mutex::new(identity.public_key());
-        Ok(Self { identity, path, is_kept, kept, next: watch::Sender::new(None) })
+        let first = identity.public_key();
+        let (in_use, kept) = (Mutex::new(identity), Mutex::new(first));
+        Ok(Self { in_use, first, path, is_kept, kept, next: watch::Sender::new(None) })
+    }
+
+    /// With which this process calls others.
+    pub(crate) fn identity(&self) -> Arc<Identity> {
+        Arc::clone(&self.in_use.lock())
     }
 
     /// Keeps the key of a new member, or the renewed certificate of an old one: the earlier one is of no use once its CA
@@ -59,13 +67,13 @@ impl OwnKey {
         if self.is_kept {
             return Ok(());
         }
-        save(&self.identity, &self.path)
+        save(&self.identity(), &self.path)
     }
 
     pub(crate) fn sign(&self, record: &MemberRecord) -> MemberRecord {
         let (kept, next) = (*self.kept.lock(), *self.next.borrow());
-        let mut public_keys = vec![self.identity.public_key()];
-        for key in std::iter::once(kept).chain(next) {
+        let mut public_keys = vec![self.first];
+        for key in [self.identity().public_key(), kept].into_iter().chain(next) {
             if !public_keys.contains(&key) {
                 public_keys.push(key);
             }
@@ -79,21 +87,25 @@ impl OwnKey {
     }
 
     /// Waits until the group has committed the key of `identity` for this member, which is `node`, and keeps it for the
-    /// next start.
+    /// next start. Returns the identity with which this process calls others from now on: this one if others have had time
+    /// to learn its key, and otherwise the one in use, with the trust of this one.
     pub(crate) async fn adopt(
         &self,
         identity: &Identity,
         node: NodeId,
         mut members: watch::Receiver<Arc<[MemberRow]>>,
         clock: &Clock,
-    ) -> Result<(), Error> {
-        let key = identity.public_key();
-        if key != self.identity.public_key() {
+    ) -> Result<Arc<Identity>, Error> {
+        let (key, in_use) = (identity.public_key(), self.identity());
+        let is_known = key == in_use.public_key() || key == *self.kept.lock();
+        if !is_known {
             self.await_commit(key, node, &mut members, clock).await?;
         }
         save(identity, &self.path)?;
         *self.kept.lock() = key;
-        Ok(())
+        let next = Arc::new(if is_known { identity.clone() } else { in_use.with_trust_of(identity) });
+        *self.in_use.lock() = Arc::clone(&next);
+        Ok(next)
     }
 
     async fn await_commit(

@@ -98,7 +98,7 @@ fn identify(settings: &Settings) -> BoxFuture<'_, Result<Identified, Error>> {
         let directory = DataDir::lock(&settings.directory)?;
         let known = directory.identity(&settings.label)?;
         let own_key = OwnKey::open(directory.path(), &settings.identity)?;
-        let seed = Seed::new(settings, &own_key.identity)?;
+        let seed = Seed::new(settings, &own_key.identity())?;
         let identity = match known {
             Some(identity) => identity,
             None => {
@@ -289,7 +289,7 @@ fn run(
             let known: Vec<String> = members.iter().map(|member| member.record.control.clone()).collect();
             // After a snapshot was installed, the log may still end before the snapshot's position.
             let last = log.last().max(state.shared.position.borrow().log_id);
-            let (own, nonce) = (own_key.identity.public_key(), &identity.nonce);
+            let (own, nonce) = (own_key.identity().public_key(), &identity.nonce);
             duplicate_identity::look(settings, &peers, own, nonce, &known, last).await?;
         }
         let space = Arc::new(MemberSpace::default());

@@ -160,6 +160,15 @@ impl MemberView {
         self.voter_ids().len()
     }
 
+    /// How many members have a committed entry for certain.
+    pub(crate) fn copies(&self) -> usize {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let membership = metrics.membership_config.membership();
+        // During a change of voters an entry needs a majority of both sets, which may be the same members.
+        membership.get_joint_config().iter().map(|voters| voters.len() / 2 + 1).max().unwrap_or(0)
+    }
+
     /// The ids of all voters; during a change of voters, those of the old and the new set.
     pub(crate) fn voter_ids(&self) -> BTreeSet<u64> {
         let metrics = self.raft.server_metrics();

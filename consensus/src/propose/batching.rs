@@ -1,11 +1,9 @@
 //! Batches the commands of many callers into few log entries.
 //!
-//! While an entry is in flight, the commands for the next one accumulate. Under concurrent load the batcher also
-//! waits between entries: the more commands the last entry had, the longer (up to `Limits::spacing`). A lone caller
-//! never waits. Each command gets its own outcome.
+//! While an entry is in flight, the commands for the next one accumulate. So a lone caller never waits, and the more a group
+//! has to do, the more commands share an entry. Each command gets its own outcome.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use common::ids::Epoch;
 use prost::bytes::Bytes;
@@ -31,7 +29,6 @@ pub(crate) async fn run<R: Send + 'static>(
     limits: Limits,
 ) {
     let slots = Arc::new(Semaphore::new(limits.entries_in_flight_max));
-    let (mut submitted, mut distance) = (proposer.clock.now(), Duration::ZERO);
     loop {
         let Some(first) = waiting.recv().await else {
             return;
@@ -39,15 +36,7 @@ pub(crate) async fn run<R: Send + 'static>(
         let Ok(slot) = Arc::clone(&slots).acquire_owned().await else {
             return;
         };
-        let since = proposer.clock.now().since(submitted);
-        if since < distance {
-            proposer.clock.sleep(distance - since).await;
-        }
-        let batch = gather(first, &mut waiting, &limits);
-        let others = u32::try_from(batch.len() - 1).unwrap_or(u32::MAX);
-        let wanted = limits.spacing_per_caller.saturating_mul(others);
-        (submitted, distance) = (proposer.clock.now(), wanted.min(limits.spacing));
-        submit(batch, slot, &proposer).await;
+        submit(gather(first, &mut waiting, &limits), slot, &proposer).await;
     }
 }
 

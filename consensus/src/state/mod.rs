@@ -16,6 +16,7 @@ mod files;
 mod job;
 mod member_row;
 mod outgoing;
+mod query_lane;
 mod reader_gate;
 mod readers;
 mod shared;

@@ -58,6 +58,9 @@ impl ReaderGate {
 
     /// Lets a query begin: at once, or when the hold ends.
     pub(super) async fn pass(self: &Arc<Self>) -> RunningQuery {
+        if self.try_begin() {
+            return RunningQuery(Arc::clone(self));
+        }
         let mut held = self.held.subscribe();
         let opened = async {
             while !self.try_begin() {

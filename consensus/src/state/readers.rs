@@ -1,21 +1,24 @@
 //! Runs queries on read-only connections. Their number and the time of each query are limited, and each query sees
 //! one snapshot of the tables.
 //!
-//! Short queries and scans have separate slots, so that no scan delays a look-up of one row. If the write-ahead log
-//! is too long, new queries wait for a moment at a gate (`reader_gate.rs`).
+//! Short queries and scans have separate lanes (`query_lane.rs`), so that no scan delays a look-up of one row. If the
+//! write-ahead log is too long, new queries wait for a moment at a gate (`reader_gate.rs`).
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use common::time::Clock;
 use parking_lot::Mutex;
 use rusqlite::Connection;
-use tokio::sync::Semaphore;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 
 use crate::error::Error;
 use crate::member::health::Health;
 use crate::settings::{Settings, Timings};
 use crate::sqlite::{self, is_damage};
+use crate::state::query_lane::QueryLane;
 use crate::state::reader_gate::ReaderGate;
 
 /// SQLite instructions between two checks of a query's time limit.
@@ -31,8 +34,8 @@ pub(crate) enum QueryKind {
 }
 
 pub(crate) struct Readers {
-    rows: Arc<Semaphore>,
-    scans: Arc<Semaphore>,
+    rows: QueryLane,
+    scans: QueryLane,
     pool: Arc<Mutex<Pool>>,
     timings: Timings,
     clock: Clock,
@@ -54,8 +57,8 @@ impl Readers {
         ask: impl Fn() + Send + Sync + 'static,
     ) -> Self {
         Self {
-            rows: Arc::new(Semaphore::new(settings.limits.readers)),
-            scans: Arc::new(Semaphore::new(settings.limits.scanners)),
+            rows: QueryLane::new(settings.limits.readers),
+            scans: QueryLane::new(settings.limits.scanners),
             pool: Arc::new(Mutex::new(Pool { path, idle: Vec::new() })),
             timings: settings.timings,
             clock: settings.clock.clone(),
@@ -109,35 +112,44 @@ impl Readers {
         self.gate.holds()
     }
 
-    pub(crate) async fn run<T, F>(&self, lane: QueryKind, query: F) -> Result<T, Error>
+    /// Runs `query` when its turn has come.
+    ///
+    /// # Errors
+    /// [`Error::Busy`] if that takes too long, [`Error::Closed`], [`Error::Query`].
+    pub(crate) async fn run<T, F>(&self, kind: QueryKind, query: F) -> Result<T, Error>
     where
         T: Send + 'static,
         F: FnOnce(&Connection) -> rusqlite::Result<T> + Send + 'static,
     {
-        let slots = match lane {
+        let lane = match kind {
             QueryKind::Rows => &self.rows,
             QueryKind::Scan => &self.scans,
         };
-        let slot = async {
-            let slot = Arc::clone(slots).acquire_owned().await?;
-            // The slot first, then the gate: the gate counts running queries only.
-            Ok::<_, tokio::sync::AcquireError>((self.gate.pass().await, slot))
-        };
-        let slot = match self.clock.timeout(self.timings.read_timeout, slot).await {
-            Some(Ok(slot)) => slot,
-            Some(Err(_)) => return Err(Error::Closed),
-            None => return Err(Error::Busy),
-        };
+        let (reply, mut answer) = oneshot::channel();
+        // Whoever sets it first decides: the query begins, or its caller has given up.
+        let decided = Arc::new(AtomicBool::new(false));
         let (pool, clock, limit) = (Arc::clone(&self.pool), self.clock.clone(), self.timings.query_timeout);
-        let health = self.health.clone();
-        let work = move || {
+        let (gate, health, begins) = (Arc::clone(&self.gate), self.health.clone(), Arc::clone(&decided));
+        lane.submit(move || {
+            if reply.is_closed() || begins.swap(true, Ordering::SeqCst) {
+                return;
+            }
+            // The gate counts running queries only.
+            let running = Handle::current().block_on(gate.pass());
             let outcome = run_query(&pool, &health, &clock, limit, query);
-            drop(slot);
-            outcome
+            drop(running);
+            // The caller may have given up.
+            let _ = reply.send(outcome);
+        });
+        let answer = match self.clock.timeout(self.timings.read_timeout, &mut answer).await {
+            Some(answer) => answer,
+            None if !decided.swap(true, Ordering::SeqCst) => return Err(Error::Busy),
+            None => answer.await,
         };
-        tokio::task::spawn_blocking(work)
-            .await
-            .map_err(|error| Error::Query { reason: format!("the query panicked: {error}") })?
+        answer.unwrap_or_else(|_| match lane.is_closed() {
+            true => Err(Error::Closed),
+            false => Err(Error::Query { reason: "the query panicked".to_owned() }),
+        })
     }
 }
 

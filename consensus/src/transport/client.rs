@@ -29,6 +29,7 @@ use crate::member::space::MemberSpace;
 use crate::state::{self, SnapshotFile};
 use crate::transport::SNAPSHOT_PART_BYTES;
 use crate::transport::elections::AnnouncedTransfer;
+use crate::transport::heartbeats::{Heartbeats, ReplyStream, RpcResult};
 use crate::transport::peers::{Client, Peers};
 use crate::transport::plausible_progress::PlausibleProgress;
 use crate::transport::wire;
@@ -39,9 +40,6 @@ const SNAPSHOT_PARTS_AHEAD: usize = 2;
 const COMMIT_DELAY: Duration = Duration::from_millis(3);
 /// The shortest time limit of a call: a new connection needs a TLS handshake.
 const CALL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
-
-type RpcResult<T> = Result<T, RPCError<Types>>;
-type ReplyStream = BoxStream<'static, RpcResult<StreamAppendResult<Types>>>;
 
 /// Creates a [`PeerConnection`] to each member, for openraft.
 #[derive(Clone)]
@@ -60,13 +58,19 @@ pub(crate) struct PeerNetwork {
 pub(crate) struct PeerConnection {
     links: PeerNetwork,
     target: u64,
+    /// Set if openraft sends nothing but heartbeats through this value, each as a stream of one request.
+    heartbeats: Option<Heartbeats>,
 }
 
 impl RaftNetworkFactory<Types> for PeerNetwork {
     type Network = PeerConnection;
 
     async fn new_client(&mut self, target: u64, _node: &EmptyNode) -> PeerConnection {
-        PeerConnection { links: self.clone(), target }
+        PeerConnection { links: self.clone(), target, heartbeats: None }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, _node: &EmptyNode) -> PeerConnection {
+        PeerConnection { links: self.clone(), target, heartbeats: Some(Heartbeats::default()) }
     }
 }
 
@@ -135,11 +139,12 @@ impl PeerConnection {
     /// The future is boxed and owns all its data: otherwise the compiler cannot resolve openraft's and tonic's
     /// generics.
     fn open_stream(
-        &self,
+        links: &PeerNetwork,
+        target: u64,
         input: BoxStream<'static, AppendEntriesRequest<Types>>,
         option: &RPCOption,
     ) -> BoxFuture<'static, RpcResult<ReplyStream>> {
-        let link = PeerConnection { links: self.links.clone(), target: self.target };
+        let link = PeerConnection { links: links.clone(), target, heartbeats: None };
         let option = option.clone();
         Box::pin(async move {
             let (first, rest) = input.into_future().await;
@@ -148,7 +153,7 @@ impl PeerConnection {
             };
             let input = futures::stream::iter([first]).chain(rest).boxed();
             let mut client = link.client()?;
-            let (links, target) = (link.links.clone(), link.target);
+            let links = link.links.clone();
             let replied = links.clone();
             let requests = delay_commit_only_requests(input, links.clock.clone()).map(move |request| {
                 let time = links.timekeeper.now().as_millis();
@@ -287,7 +292,7 @@ impl RaftNetworkV2<Types> for PeerConnection {
         option: RPCOption,
     ) -> RpcResult<AppendEntriesResponse<Types>> {
         let once = futures::stream::once(async { request }).boxed();
-        let mut replies = self.open_stream(once, &option).await?;
+        let mut replies = Self::open_stream(&self.links, self.target, once, &option).await?;
         match replies.next().await {
             Some(Ok(Ok(stored))) => Ok(AppendEntriesResponse::PartialSuccess(stored)),
             Some(Ok(Err(StreamAppendError::Conflict(_)))) => Ok(AppendEntriesResponse::Conflict),
@@ -305,10 +310,19 @@ impl RaftNetworkV2<Types> for PeerConnection {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
-        let opening = self.open_stream(Box::pin(input), &option);
+        let (links, target) = (&self.links, self.target);
+        let open = move |requests| Self::open_stream(links, target, requests, &option);
+        let (mut input, heartbeats) = (input.boxed(), self.heartbeats.as_mut());
         Box::pin(async move {
-            let replies: RaftStream<'s, _> = opening.await?;
-            Ok(replies)
+            let Some(heartbeats) = heartbeats else {
+                let replies: RaftStream<'s, _> = open(input).await?;
+                return Ok(replies);
+            };
+            let reply = match input.next().await {
+                Some(heartbeat) => heartbeats.send(heartbeat, links.clock.now(), open).await?,
+                None => None,
+            };
+            Ok(futures::stream::iter(reply.map(Ok)).boxed())
         })
     }
 

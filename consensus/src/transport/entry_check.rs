@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use prost::bytes::Bytes;
 
 use crate::cluster_time::Timekeeper;
-use crate::engine::{Entry, Membership, Payload, StoredMembership};
+use crate::engine::{Entry, LogId, Membership, Payload, StoredMembership};
 use crate::machine::FeatureLevel;
 use crate::schema::{self, Kind, invalid, newer};
 
@@ -29,13 +29,28 @@ pub(crate) struct KnownFormats {
 pub(crate) struct EntryCheck {
     known: KnownFormats,
     timekeeper: Arc<Timekeeper>,
-    /// The last Raft configuration that has passed. openraft may not have taken it over yet.
-    passed: Mutex<Option<Membership>>,
+    passed: Mutex<Passed>,
+}
+
+/// What has passed the check. openraft may not have stored it yet.
+#[derive(Default)]
+struct Passed {
+    /// The last Raft configuration.
+    configuration: Option<Membership>,
+    /// The index of the last entry.
+    end: u64,
 }
 
 impl EntryCheck {
     pub(crate) fn new(known: KnownFormats, timekeeper: Arc<Timekeeper>) -> Self {
         Self { known, timekeeper, passed: Mutex::default() }
+    }
+
+    /// Whether entries after `previous` may follow on a log that ends at `last`. If there is a gap, nothing says which Raft
+    /// configuration comes before them.
+    pub(crate) fn may_follow(&self, previous: Option<LogId>, last: Option<LogId>) -> bool {
+        let end = self.passed.lock().end.max(last.map_or(0, |last| last.index()));
+        previous.is_none_or(|previous| previous.index() <= end)
     }
 
     /// Checks `entries`. `committed` and `last` are the Raft configurations in the log before them.
@@ -46,6 +61,18 @@ impl EntryCheck {
         committed: &StoredMembership,
         last: &StoredMembership,
     ) -> io::Result<()> {
+        let checked = self.check_each(entries, committed, last);
+        let mut passed = self.passed.lock();
+        match (&checked, entries.last()) {
+            (Ok(()), Some(entry)) => passed.end = entry.index(),
+            (Ok(()), None) => {}
+            // What passed before may never have been stored. The leader goes back to what is.
+            (Err(_), _) => *passed = Passed::default(),
+        }
+        checked
+    }
+
+    fn check_each(&self, entries: &[Entry], committed: &StoredMembership, last: &StoredMembership) -> io::Result<()> {
         let committed_index = committed.log_id().as_ref().map_or(0, |id| id.index());
         for entry in entries {
             let index = entry.index();
@@ -58,10 +85,10 @@ impl EntryCheck {
                 EntryPayload::Membership(next) => {
                     let mut passed = self.passed.lock();
                     let known = [committed, last].map(StoredMembership::membership);
-                    if !known.into_iter().chain(passed.as_ref()).any(|last| follows(last, next)) {
+                    if !known.into_iter().chain(passed.configuration.as_ref()).any(|last| follows(last, next)) {
                         return Err(within(invalid("no leader changes the voters like that")));
                     }
-                    *passed = Some(next.clone());
+                    passed.configuration = Some(next.clone());
                 }
             }
         }
@@ -157,5 +184,11 @@ mod tests {
         // A change of voters, its second entry sent before Raft has taken over the first.
         assert_eq!(passes(members(5, &[&[1, 2, 3], &[1, 2, 4]])), Ok(()));
         assert_eq!(passes(members(6, &[&[1, 2, 4]])), Ok(()));
+
+        // Behind a gap nobody knows what came before. What has passed closes it, until an entry is refused.
+        let may_follow = |index| check.may_follow(Some(id(1, index)), Some(id(1, 4)));
+        assert!(check.may_follow(None, None) && may_follow(4) && may_follow(6) && !may_follow(7));
+        assert_eq!(passes(members(7, &[&[3]])), refused);
+        assert!(may_follow(4) && !may_follow(5));
     }
 }

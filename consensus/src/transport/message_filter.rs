@@ -149,12 +149,17 @@ impl MessageFilter {
         request: pb::AppendRequest,
     ) -> Result<AppendEntriesRequest<Types>, Status> {
         let vote = self.leader(caller, request.envelope.as_ref(), request.vote.as_ref()).await?;
-        let request = wire::append(request)?;
+        let mut request = wire::append(request)?;
         let entries = request.entries.iter().map(RaftEntry::log_id);
         let horizon = &self.horizon;
         let checked = horizon.check_entries(&vote, request.prev_log_id.into_iter().chain(entries));
         self.pass(&vote, caller, checked.and_then(|()| horizon.check_position(&vote, request.leader_commit)))?;
-        self.check_entries(&vote, caller, &request.entries)?;
+        if self.entries.may_follow(request.prev_log_id, horizon.log.last()) {
+            self.check_entries(&vote, caller, &request.entries)?;
+        } else {
+            // The leader looks for the last entry that both have. It is told that this one is missing here.
+            request.entries.clear();
+        }
         Ok(request)
     }
 

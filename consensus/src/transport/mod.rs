@@ -10,6 +10,7 @@
 mod client;
 mod elections;
 mod entry_check;
+mod heartbeats;
 mod member_keys;
 mod message_filter;
 mod peers;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use common::ids::Digest;
 use common::net::Network;
-use common::tls::{ALPN_CONTROL, Identity as TlsIdentity, Role};
+use common::tls::{ALPN_CONTROL, Identity as TlsIdentity, Reloadable, Role};
 use parking_lot::Mutex;
 use proto::control::{ServerCheck, connect_to_key};
 use proto::raft::v1 as pb;
@@ -38,7 +38,8 @@ pub(crate) type Client = RaftClient<Channel>;
 #[derive(Clone)]
 pub(crate) struct Seed {
     network: Network,
-    tls: Arc<ClientConfig>,
+    /// What this process shows and trusts when it calls others.
+    pub(crate) tls: Reloadable<ClientConfig>,
     role: Role,
     label: String,
 }
@@ -85,7 +86,7 @@ impl Seed {
         let tls = identity.client_config(ALPN_CONTROL).map_err(settings_error)?;
         Ok(Self {
             network: settings.network.clone(),
-            tls: Arc::new(tls),
+            tls: Reloadable::new(tls),
             role: settings.role.clone(),
             label: settings.label.clone(),
         })
@@ -93,7 +94,7 @@ impl Seed {
 
     /// Calls the process at `address`, if its key passes `check`, over a connection that ends with the client.
     fn client_if(&self, address: &str, check: ServerCheck) -> Result<Client, Error> {
-        let tls = Arc::clone(&self.tls);
+        let tls = self.tls.clone();
         let channel = connect_to_key(&self.network, address, &self.role, tls, check).map_err(settings_error)?;
         Ok(RaftClient::new(channel)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)

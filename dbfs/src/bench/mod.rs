@@ -1,31 +1,38 @@
 //! `dbfs bench`: measures an installation, and compares it with the limits of the machine's disk and network.
 //!
-//! Owns the workloads and their results. Deletes everything that it stores. Prints the durability and the congestion
-//! control with the results, because these mean nothing without them.
+//! Owns its workload and the report. Deletes everything that it stores. Prints the durability and the congestion control
+//! with the results, because these mean nothing without them. How loads, disk and network are measured is in the crate
+//! `bench`, which also says when to use what.
 //!
-//! Read `transfers.rs` for the workload, `baseline_disk.rs` and `baseline_wire.rs` for the comparison.
+//! Read `transfers.rs` for the workload.
 
-mod baseline_disk;
-mod baseline_wire;
 mod numbers;
 mod transfers;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use bench::disk::Mode;
+use bench::wire::{Chain, Wire};
 use cli::connection::Connection;
 use cli::context::Context;
-use cli::failure::Failure;
+use cli::failure::{Exit, Failure};
+use client::Seams;
 use client::names::DeleteOptions;
 use common::path::RemotePath;
 use common::units::ByteCount;
 use numbers::{Report, Workload};
+
+/// Less would measure how transfers begin; more would not change the result.
+const BASELINE_BYTES_MIN: u64 = 64 << 20;
+const BASELINE_BYTES_MAX: u64 = 2 << 30;
 
 /// Measures throughput and latency.
 #[derive(Clone, Debug, clap::Args)]
 #[command(
     group = clap::ArgGroup::new("workload").required(true).args(["large", "small"]),
     after_help = "\
+Examples:
   dbfs bench --large --size 1GiB --baseline      GiB/s of one large file, and of disk and wire alone
   dbfs bench --small --files 5000                1 KiB files per second, 16 clients at once
 
@@ -58,7 +65,8 @@ pub(crate) struct Args {
     congestion: Option<String>,
 }
 
-pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, mut args: Args) -> Result<(), Failure> {
+    args.congestion = args.congestion.or_else(|| context.environment.congestion_control());
     let mut context = context.clone();
     context.seams.network = common::net::Network::tcp(args.congestion.clone());
     let workload = Workload {
@@ -94,15 +102,35 @@ async fn measure(
     if args.baseline {
         let bytes = ByteCount::new(workload.size.get().saturating_mul(workload.files));
         let directory = disk_directory(context, args)?;
-        let baselines = async {
-            let disk = baseline_disk::measure(context, &directory, bytes).await?;
-            Ok::<_, Failure>((disk, baseline_wire::measure(context, bytes, args.congestion.clone()).await?))
-        };
+        let baselines = baselines(context, &directory, bytes);
         let measured = context.shutdown.guard(baselines).await;
         let (disk, wire) = measured.unwrap_or_else(|| Err(Failure::interrupted()))?;
         report.compare(disk, wire);
     }
     Ok(report)
+}
+
+/// The rates of the disk alone and of the network alone, in bytes per second.
+async fn baselines(context: &Context, directory: &Path, bytes: ByteCount) -> Result<(f64, f64), Failure> {
+    let Seams { clock, network, .. } = &context.seams;
+    let bytes = ByteCount::new(bytes.get().clamp(BASELINE_BYTES_MIN, BASELINE_BYTES_MAX));
+    context.console.note("baseline: the disk alone");
+    let disk = bench::disk::writes(clock, directory, bytes, Mode::Direct).await.map_err(failure)?;
+    context.console.note("baseline: the wire alone");
+    let wire = Wire::tls(clock.clone(), network.clone()).map_err(failure)?;
+    Ok((disk, wire.throughput(Chain::TwoHops, bytes).await.map_err(failure)?))
+}
+
+fn failure(error: bench::Error) -> Failure {
+    match error {
+        bench::Error::Client(error) => error.into(),
+        bench::Error::Path(error) => error.into(),
+        bench::Error::Local { action, path, source } => Failure::local(&format!("cannot {action}"), &path, &source),
+        bench::Error::Network(source) => {
+            Failure::new(Exit::Other, "E_TRANSPORT", format!("cannot measure the network: {source}"))
+        }
+        bench::Error::Interrupted => Failure::interrupted(),
+    }
 }
 
 fn disk_directory(context: &Context, args: &Args) -> Result<PathBuf, Failure> {

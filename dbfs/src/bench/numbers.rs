@@ -1,7 +1,7 @@
 //! The results of a benchmark, and how they are printed.
 
-use std::time::Duration;
-
+use bench::load::Sample;
+use bench::{Latency, congestion_control};
 use cli::console::Console;
 use cli::failure::Failure;
 use cli::human;
@@ -53,44 +53,16 @@ pub(super) struct Phase {
     latency_millis: Latency,
 }
 
-/// Percentiles of the time per file, in milliseconds.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub(super) struct Latency {
-    p50: f64,
-    p90: f64,
-    p99: f64,
-    max: f64,
-}
-
-impl Latency {
-    /// Sorts `spans`. All percentiles are 0 if there are none.
-    fn of(spans: &mut [Duration]) -> Self {
-        spans.sort_unstable();
-        let at = |permille: usize| {
-            let last = spans.len().saturating_sub(1);
-            let index = (spans.len() * permille).div_ceil(1000).saturating_sub(1).min(last);
-            spans.get(index).map_or(0.0, |span| span.as_secs_f64() * 1000.0)
-        };
-        Self { p50: at(500), p90: at(900), p99: at(990), max: at(1000) }
-    }
-}
-
 impl Phase {
-    pub(super) fn new(
-        name: &'static str,
-        workload: Workload,
-        elapsed: Duration,
-        cpu: Duration,
-        mut spans: Vec<Duration>,
-    ) -> Self {
-        let seconds = elapsed.as_secs_f64().max(1e-9);
+    pub(super) fn new(name: &'static str, workload: Workload, mut sample: Sample) -> Self {
+        let seconds = sample.elapsed.as_secs_f64().max(1e-9);
         Self {
             name,
             seconds,
             bytes_per_second: (workload.size.get() * workload.files) as f64 / seconds,
             files_per_second: workload.files as f64 / seconds,
-            client_cpu_seconds: cpu.as_secs_f64(),
-            latency_millis: Latency::of(&mut spans),
+            client_cpu_seconds: sample.cpu.as_secs_f64(),
+            latency_millis: Latency::of(&mut sample.spans),
         }
     }
 }
@@ -105,7 +77,7 @@ impl Report {
             parallel: workload.parallel,
             copies: promised().map(|durability| durability.copies).min().unwrap_or(0),
             reduced_durability: promised().any(|durability| durability.reduced),
-            congestion_control: congestion.map_or_else(kernel_default, str::to_owned),
+            congestion_control: congestion_control(congestion),
             phases: Vec::new(),
             disk_bytes_per_second: None,
             wire_bytes_per_second: None,
@@ -172,56 +144,19 @@ fn gib(bytes_per_second: f64) -> f64 {
     bytes_per_second / (1_u64 << 30) as f64
 }
 
-fn kernel_default() -> String {
-    std::fs::read_to_string("/proc/sys/net/ipv4/tcp_congestion_control")
-        .map(|name| format!("{} (the kernel's default)", name.trim()))
-        .unwrap_or_else(|_| "the kernel's default".to_owned())
-}
-
-/// CPU time of this process so far, user and system together.
-pub(super) fn cpu_time() -> Duration {
-    let ticks = || -> Option<u64> {
-        let text = std::fs::read_to_string("/proc/self/stat").ok()?;
-        let (_, rest) = text.rsplit_once(") ")?;
-        let mut fields = rest.split(' ').skip(11);
-        let user: u64 = fields.next()?.parse().ok()?;
-        let system: u64 = fields.next()?.parse().ok()?;
-        Some(user + system)
-    };
-    let per_second = rustix::param::clock_ticks_per_second().max(1);
-    Duration::from_secs_f64(ticks().unwrap_or(0) as f64 / per_second as f64)
-}
-
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use std::time::Duration;
 
-    #[test]
-    fn percentiles_are_of_the_sorted() {
-        let mut spans: Vec<Duration> = (1..=1000).rev().map(Duration::from_millis).collect();
-        let latency = Latency::of(&mut spans);
-        assert_eq!((latency.p50, latency.p90, latency.p99, latency.max), (500.0, 900.0, 990.0, 1000.0));
-        assert_eq!(Latency::of(&mut [Duration::from_millis(7)]).p50, 7.0);
-        assert_eq!(Latency::of(&mut []).max, 0.0);
-    }
+    use super::*;
 
     #[test]
     fn the_ratio_is_to_the_lower_baseline() {
         let workload = Workload { size: ByteCount::mib(100), files: 1, parallel: 1 };
         let mut report = Report::new(workload, &[], Some("cubic"));
-        let second = Duration::from_secs(1);
-        report.phases.push(Phase::new("upload", workload, second, second, vec![second]));
+        let sample = Sample { elapsed: Duration::from_secs(1), ..Sample::default() };
+        report.phases.push(Phase::new("upload", workload, sample));
         report.compare(400e6, 1e12);
         assert!((report.ratio.unwrap() - 104_857_600.0 / 200e6).abs() < 1e-9);
-    }
-
-    #[test]
-    fn cpu_time_goes_on() {
-        let before = cpu_time();
-        let mut hash = blake3::hash(b"x");
-        while cpu_time() == before {
-            hash = blake3::hash(hash.as_bytes());
-        }
-        assert!(cpu_time() > before);
     }
 }

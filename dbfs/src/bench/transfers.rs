@@ -1,7 +1,7 @@
 //! Measures uploads and downloads: bytes and files per second, and latencies.
 
-use std::time::Duration;
-
+use bench::Processes;
+use bench::load::{Load, Watch};
 use cli::context::Context;
 use cli::failure::Failure;
 use client::Client;
@@ -9,9 +9,8 @@ use client::download::{DownloadOptions, Sink};
 use client::upload::{Source, UploadOptions};
 use common::path::RemotePath;
 use common::shutdown::Shutdown;
-use futures::StreamExt;
 
-use super::numbers::{Phase, Workload, cpu_time};
+use super::numbers::{Phase, Workload};
 
 /// Uploads generated files, then downloads them; verifies the bytes and discards them.
 pub(super) async fn run(
@@ -34,8 +33,7 @@ pub(super) async fn run(
     Ok(vec![upload, download])
 }
 
-/// Runs `operation` for every file of `workload`, at most `workload.parallel` at once. The first error, or the shutdown
-/// of the process, ends the others in an orderly way: a dropped upload could still publish its file later.
+/// Runs `operation` for every file of `workload`, at most `workload.parallel` at once.
 async fn phase<F, Fut>(
     context: &Context,
     name: &'static str,
@@ -48,32 +46,18 @@ where
     Fut: Future<Output = Result<(), client::Error>>,
 {
     context.console.note(&format!("{name}: {} of {}", cli::human::count(workload.files, "file"), workload.size));
-    let clock = &context.seams.clock;
-    let (operation, stop) = (&operation, &context.shutdown.child());
-    let (began, cpu) = (clock.now(), cpu_time());
-    let timed = (0..workload.files).map(|at| async move {
+    let (operation, processes) = (&operation, &Processes::own());
+    let watch = Watch { clock: &context.seams.clock, processes };
+    let load =
+        Load { operations: workload.files, at_once: usize::try_from(workload.parallel).unwrap_or(1), lasting: None };
+    let timed = watch.run(&context.shutdown, load, |at, stop| async move {
         let path = place.join(&format!("{:03}/{at:06}", at % 100))?;
-        let began = clock.now();
-        operation(path, at, stop.clone()).await?;
-        Ok::<Duration, Failure>(clock.now().since(began))
+        operation(path, at, stop).await?;
+        Ok::<u64, Failure>(1)
     });
-    let width = usize::try_from(workload.parallel).unwrap_or(1);
-    let timed = futures::stream::iter(timed).take_until(stop.triggered()).buffer_unordered(width);
-    let mut timed = std::pin::pin!(timed);
-    let (mut spans, mut failure) = (Vec::new(), None);
-    while let Some(ended) = timed.next().await {
-        match ended {
-            Ok(span) => spans.push(span),
-            Err(error) => {
-                stop.trigger();
-                failure.get_or_insert(error);
-            }
-        }
+    let sample = timed.await;
+    if context.shutdown.is_triggered() {
+        return Err(Failure::interrupted());
     }
-    let elapsed = clock.now().since(began);
-    match failure {
-        _ if context.shutdown.is_triggered() => Err(Failure::interrupted()),
-        Some(failure) => Err(failure),
-        None => Ok(Phase::new(name, workload, elapsed, cpu_time().saturating_sub(cpu), spans)),
-    }
+    Ok(Phase::new(name, workload, sample?))
 }

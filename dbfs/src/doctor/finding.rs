@@ -4,7 +4,7 @@ use serde::Serialize;
 
 /// What one check found.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub(super) struct Finding {
+pub(crate) struct Finding {
     pub(super) state: State,
     /// One sentence about one thing.
     pub(super) text: String,

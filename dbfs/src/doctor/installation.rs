@@ -4,18 +4,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cli::connection::Target;
+use cli::certificates::{expires_soon, shown_certificate};
 use cli::context::Context;
 use cli::failure::Failure;
-use cli::health::{Health, assess};
+use cli::health::{Health, Problem, members, problems};
 use cli::human;
-use client::names::{ClusterState, DiskInfo, Installation, Member, NodeState, Replication};
+use client::names::{ClusterState, DiskInfo, Installation, Member, Replication};
 use common::address::is_loopback;
-use common::tls::{self, ALPN_BULK, ALPN_CONTROL, Role};
+use common::tls::{self, ALPN_BULK, ALPN_CONTROL};
 use futures::future::join_all;
 use tokio_rustls::TlsConnector;
 
-use super::finding::Finding;
+use super::finding::{Finding, State};
+use super::servers;
 
 /// How long a server may take to accept a connection.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
@@ -27,16 +28,39 @@ pub(super) async fn check(context: &Context) -> Result<Vec<Finding>, Failure> {
     let connection = context.connection_without_quorum().await?;
     let installation = connection.client.status().await?;
     let mut findings = judge(&installation);
-    findings.extend(reach_all(context, &target, &installation).await?);
+    let reaching = reach_all(context, &target.ca_pem, &installation);
+    let (reached, compared) = tokio::try_join!(reaching, servers::compare(context, &target.ca_pem, &installation))?;
+    findings.extend(compared);
+    findings.extend(match reached.unreachable.is_empty() {
+        true => {
+            vec![Finding::ok(format!("all {} addresses of the servers can be reached from here", reached.addresses))]
+        }
+        false => {
+            let remedy = "check that it runs, its `advertise` address, and firewalls between";
+            reached.unreachable.into_iter().map(|text| Finding::problem(text, remedy)).collect()
+        }
+    });
+    let expiring = reached.expiring.into_iter();
+    findings.extend(expiring.map(|text| Finding::problem(text, "renew it where the CA is: `dbfs cert renew`")));
     Ok(findings)
+}
+
+/// Asks every server of the installation for its certificate. Returns a sentence for each address that shows none of the CA
+/// with the certificate `ca_pem`.
+pub(crate) async fn untrusted_servers(context: &Context, ca_pem: &str) -> Result<Vec<String>, Failure> {
+    let installation = context.connection_without_quorum().await?.client.status().await?;
+    Ok(reach_all(context, ca_pem, &installation).await?.unreachable)
 }
 
 /// What the status of `installation` says.
 fn judge(installation: &Installation) -> Vec<Finding> {
-    let (health, problems) = assess(installation);
-    let mut found: Vec<Finding> = problems.into_iter().map(|text| Finding::problem(text, "")).collect();
-    if health == Health::Healthy {
-        found = vec![Finding::ok("the installation is healthy")];
+    let finding = |Problem { health, text, fix }| match health {
+        Health::Healthy => Finding::hint(text, fix),
+        Health::Degraded | Health::Unavailable => Finding::problem(text, fix),
+    };
+    let mut found: Vec<Finding> = problems(installation).into_iter().map(finding).collect();
+    if found.iter().all(|finding| finding.state != State::Problem) {
+        found.push(Finding::ok("the installation is healthy"));
     }
     found.push(margin("the supernodes", installation.names.members.iter()));
     let mut hosts: BTreeSet<&str> = installation.names.members.iter().map(|member| member.host.as_str()).collect();
@@ -54,15 +78,6 @@ fn judge(installation: &Installation) -> Vec<Finding> {
         }));
     }
     found
-}
-
-fn members(installation: &Installation) -> impl Iterator<Item = (&Member, Role)> {
-    let supernodes = installation.names.members.iter().map(|member| (member, Role::Supernode));
-    let nodes = installation.clusters.iter().flat_map(|cluster| {
-        let running = cluster.nodes.iter().filter(|node| node.state != NodeState::Gone);
-        running.map(|node| (&node.member, Role::Chunkserver(cluster.name.clone())))
-    });
-    supernodes.chain(nodes)
 }
 
 /// How many voters of a group may still fail.
@@ -111,9 +126,18 @@ fn judge_disk(node: &str, disk: &DiskInfo) -> Option<Finding> {
         .then(|| Finding::hint(format!("{name} has only {} left", disk.free), "add disks or nodes, or delete files"))
 }
 
+/// What connections to all servers show.
+struct Reached {
+    addresses: usize,
+    /// A sentence for each address that cannot be reached.
+    unreachable: Vec<String>,
+    /// A sentence for each server whose certificate expires soon.
+    expiring: Vec<String>,
+}
+
 /// Opens a TLS connection to each address that a server announces.
-async fn reach_all(context: &Context, target: &Target, installation: &Installation) -> Result<Vec<Finding>, Failure> {
-    let connector = |alpn| tls::client_config(&target.ca_pem, alpn).map(|config| TlsConnector::from(Arc::new(config)));
+async fn reach_all(context: &Context, ca_pem: &str, installation: &Installation) -> Result<Reached, Failure> {
+    let connector = |alpn| tls::client_config(ca_pem, alpn).map(|config| TlsConnector::from(Arc::new(config)));
     let failed = |error: tls::Error| Failure::of("E_IDENTITY", common::error::chain(&error));
     let (control, data) = (connector(ALPN_CONTROL).map_err(failed)?, connector(ALPN_BULK).map_err(failed)?);
     let addresses = members(installation).flat_map(|(member, role)| {
@@ -121,33 +145,25 @@ async fn reach_all(context: &Context, target: &Target, installation: &Installati
         both.into_iter().filter(|(_, address)| !address.is_empty()).map(move |to| (member, role.clone(), to))
     });
     let reached = addresses.map(|(member, role, (connector, address))| async move {
-        let outcome = reach(context, connector, address, &role).await;
-        outcome.err().map(|reason| {
-            let text = format!("{} cannot be reached from here at {address}: {reason}", member.name);
-            Finding::problem(text, "check that it runs, its `advertise` address, and firewalls between")
-        })
+        let shown = shown_certificate(context, connector, address, &role, ANSWER_MAX).await;
+        // It has the same certificate at both of its ports.
+        let is_first = *address == member.control;
+        let unreachable = |reason| format!("{} cannot be reached from here at {address}: {reason}", member.name);
+        shown.map_err(unreachable).map(|shown| expires_soon(context, &member.name, &shown).filter(|_| is_first))
     });
-    let reached = join_all(reached).await;
-    let (all, unreachable) = (reached.len(), reached.into_iter().flatten().collect::<Vec<_>>());
-    Ok(match unreachable.is_empty() {
-        true => vec![Finding::ok(format!("all {all} addresses of the servers can be reached from here"))],
-        false => unreachable,
-    })
-}
-
-async fn reach(context: &Context, connector: &TlsConnector, address: &str, role: &Role) -> Result<(), String> {
-    let name = tls::expected_name(role).map_err(|error| error.to_string())?;
-    let connecting = async {
-        let stream = context.seams.network.connect(address).await?;
-        connector.connect(name, stream).await.map(drop)
-    };
-    let outcome = context.seams.clock.timeout(ANSWER_MAX, connecting).await;
-    outcome.ok_or_else(|| "no answer".to_owned())?.map_err(|error| error.to_string())
+    let (mut addresses, mut unreachable, mut expiring) = (0, Vec::new(), Vec::new());
+    for outcome in join_all(reached).await {
+        addresses += 1;
+        match outcome {
+            Ok(soon) => expiring.extend(soon),
+            Err(reason) => unreachable.push(reason),
+        }
+    }
+    Ok(Reached { addresses, unreachable, expiring })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::finding::State;
     use super::*;
 
     fn voter(at: u64, replication: Replication) -> Member {

@@ -1,5 +1,5 @@
-//! Checks a machine for the server with a given configuration: its identity, its disks, its limits, and the addresses that
-//! it needs. Works while the server runs, and before its first start.
+//! Checks a machine for the server with a given configuration: its identity, its disks, its limits, its ports, and the
+//! addresses that it needs. Works while the server runs, and before its first start.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -21,6 +21,7 @@ use rustix::fs::{FsWord, statfs, statvfs};
 use rustix::process::{Resource, getrlimit};
 
 use super::finding::Finding;
+use super::ports::{self, Port};
 use crate::config::{self, Config};
 
 /// How long another server may take to accept a connection.
@@ -47,17 +48,28 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
     let config = config::load(file, &context.environment, &[])?;
     let mut findings = Vec::new();
     let (mut places, mut peers) = (Vec::new(), Vec::new());
-    let Config { supernode, chunkserver, .. } = config;
+    let Config { supernode, chunkserver, metrics, .. } = config;
+    // The ports of each server, and the directory of its group.
+    let mut servers = Vec::new();
+    let port = |key, address: &String| Port { key, address: address.clone() };
     let is_supernode = !supernode.data_dir.as_os_str().is_empty();
     if is_supernode {
         let valid = supernode.validate().map_err(|error| chain(&error));
         findings.extend([judge_config("supernode", valid), judge_identity(&supernode.identity_dir)]);
+        servers.push((
+            vec![port("listen", &supernode.listen), port("metrics.listen", &metrics.listen)],
+            supernode.data_dir.clone(),
+        ));
         places.push(Place { key: "data_dir", path: supernode.data_dir, reserve: supernode.limits.disk_reserve_bytes });
         peers.extend(supernode.join);
     }
     if !chunkserver.data_dir.as_os_str().is_empty() || !is_supernode {
         let valid = chunkserver.validate().map_err(|error| chain(&error));
         findings.extend([judge_config("chunkserver", valid), judge_identity(&chunkserver.identity_dir)]);
+        let (control, data) = (&chunkserver.listen.control, &chunkserver.listen.data);
+        let own =
+            vec![port("listen.control", control), port("listen.data", data), port("metrics.listen", &metrics.listen)];
+        servers.push((own, chunkserver.data_dir.join("group")));
         places.push(Place {
             key: "data_dir",
             path: chunkserver.data_dir,
@@ -72,6 +84,7 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
     let judging = tokio::task::spawn_blocking(move || {
         let mut found: Vec<Finding> = places.iter().map(|place| judge_place(&clock, place)).collect();
         found.extend(find_shared_disks(&places));
+        found.extend(servers.iter().flat_map(|(own, group)| ports::check(own, group)));
         found.push(judge_descriptors());
         found.extend(judge_clock());
         found

@@ -4,20 +4,24 @@
 mod finding;
 mod installation;
 mod machine;
+mod ports;
+mod servers;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use cli::console::Colour;
 use cli::context::Context;
 use cli::failure::{Exit, Failure};
 use cli::human;
 use finding::{Finding, State};
+pub(crate) use installation::untrusted_servers;
 
 /// Checks an installation, or a machine for a server, and says what to do.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Without --config it checks the installation that you are logged in to, as seen from here: health, how many members may
-still fail, whether copies are on different machines, disks, and whether every server can be reached.
+still fail, whether copies are on different machines, disks, certificates that expire within 30 days, and whether every
+server can be reached. It also compares the versions, feature levels and clocks of the servers.
 
   dbfs doctor
   dbfs doctor --config /etc/dbfs/chunkserver.yaml      on the machine of that server, running or not
@@ -29,12 +33,18 @@ pub(crate) struct Args {
     config: Option<PathBuf>,
 }
 
-pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    let mut findings = match args.config {
-        Some(file) => machine::check(context, &file).await?,
+/// What is found on the machine of the server with the configuration `file`, or at the installation. The worst comes first.
+pub(crate) async fn check(context: &Context, file: Option<&Path>) -> Result<Vec<Finding>, Failure> {
+    let mut findings = match file {
+        Some(file) => machine::check(context, file).await?,
         None => installation::check(context).await?,
     };
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.state));
+    Ok(findings)
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    let findings = check(context, args.config.as_deref()).await?;
     let problems = findings.iter().filter(|finding| finding.state == State::Problem).count();
     let console = &context.console;
     if console.is_json() {

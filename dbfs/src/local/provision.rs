@@ -81,20 +81,13 @@ fn created(directory: std::path::PathBuf) -> Result<std::path::PathBuf, Failure>
     Ok(directory)
 }
 
-/// Writes a password of 24 random letters and digits (about 139 bits), unless there is one already.
+/// Writes a random password, unless there is one already.
 fn password(home: &InstallationDir, random: &Random) -> Result<(), Failure> {
-    const LETTERS: &[u8] = b"abcdefghijkmnpqrstuvwxyzABCDEFGHJKLMNPQRSTUVWXYZ23456789";
     let path = home.password_file();
     if path.exists() {
         return Ok(());
     }
-    let letter = || {
-        let at = random.below(LETTERS.len() as u64);
-        usize::try_from(at).ok().and_then(|at| LETTERS.get(at)).copied().unwrap_or(b'x')
-    };
-    let mut text: Vec<u8> = (0..24).map(|_| letter()).collect();
-    text.push(b'\n');
-    write_durably(&path, &text, 0o600).map_err(|error| Failure::local("cannot write", &path, &error))
+    cli::secret::generate(&path, random).map(drop)
 }
 
 /// The free space that an unprivileged user may use on the file system of `directory`.

@@ -1,4 +1,4 @@
-//! `dbfs node join`: writes what a new node of a running cluster starts from: its identity and its configuration.
+//! `dbfs node join`: writes what a new node or supernode starts from: its identity and its configuration.
 //!
 //! Changes nothing in the installation. The node joins when it is started.
 
@@ -8,14 +8,20 @@ use chunkserver::config::{Addresses, Durability};
 use chunkstore::config::DirectoryConfig;
 use cli::context::Context;
 use cli::failure::Failure;
-use client::names::ClusterState;
-use common::tls::{Authority, Identity, Role};
+use client::names::{GroupState, Installation, Member};
+use common::tls::{CertificateContent, Identity, Role};
+use proto::SUPERNODES;
 use serde_json::json;
 
+use crate::cert;
 use crate::config::Config;
 use crate::local::provision::{create_private, write_config};
 
-/// Writes the identity and the configuration of a new node, which then only has to be started.
+const SUPERNODE_PORT: u16 = 7001;
+const CONTROL_PORT: u16 = 7101;
+const DATA_PORT: u16 = 7201;
+
+/// Writes the identity and the configuration of a new node or supernode, which then only has to be started.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Run it on the new machine, logged in (`dbfs login`). The addresses of the cluster and of the supernodes come from the
@@ -23,9 +29,12 @@ installation. If the key of the CA is elsewhere, issue the identity there with `
 and leave out --ca-dir.
 
   dbfs node join alpha a4 /srv/dbfs --host a4.example.org --ca-dir ca --disk /disks/1 --disk /disks/2
-  dbfs chunkserver --config /srv/dbfs/config.yaml")]
+  dbfs chunkserver --config /srv/dbfs/config.yaml
+
+  dbfs node join supernodes s4 /srv/dbfs --host s4.example.org --ca-dir ca
+  dbfs supernode --config /srv/dbfs/config.yaml")]
 pub(crate) struct Args {
-    /// The cluster that it joins
+    /// The cluster that it joins, or `supernodes`
     cluster: String,
     /// Its name
     name: String,
@@ -35,12 +44,12 @@ pub(crate) struct Args {
     /// The name or address of this machine, by which the others reach it
     #[arg(long)]
     host: String,
-    /// The port of its control plane
-    #[arg(long, value_name = "PORT", default_value_t = 7101)]
-    control: u16,
-    /// The port of its data plane
-    #[arg(long, value_name = "PORT", default_value_t = 7201)]
-    data: u16,
+    /// The port of its control plane. Default: 7101, for a supernode 7001
+    #[arg(long, value_name = "PORT")]
+    control: Option<u16>,
+    /// The port of its data plane. Default: 7201
+    #[arg(long, value_name = "PORT")]
+    data: Option<u16>,
     /// A directory for chunks, one for each disk (repeatable). Default: DIR/disk
     #[arg(long, value_name = "PATH")]
     disk: Vec<PathBuf>,
@@ -60,30 +69,24 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         return Err(Failure::of("E_EXISTS", message).hint("use another directory for another node"));
     }
     let installation = context.connection(None).await?.client.status().await?;
-    let supernodes = installation.names.members.into_iter().map(|member| member.control).collect();
-    let mut clusters = installation.clusters.into_iter();
-    let Some(cluster) = clusters.find(|cluster| cluster.name == args.cluster) else {
-        return Err(
-            Failure::of("E_CLUSTER_NOT_FOUND", format!("there is no cluster {}", args.cluster)).at(&args.cluster)
-        );
+    let (config, role, command, heading) = if args.cluster == SUPERNODES {
+        let config = configure_supernode(&args, &directory, &installation.names)?;
+        (config, Role::Supernode, "supernode", format!("Supernode {}.", args.name))
+    } else {
+        let config = configure_node(&args, &directory, &installation)?;
+        let heading = format!("Node {} of cluster {}.", args.name, args.cluster);
+        (config, Role::Chunkserver(args.cluster.clone()), "chunkserver", heading)
     };
-    if cluster.nodes.iter().any(|node| node.member.name == args.name) {
-        let message = format!("cluster {} has a node {} already", args.cluster, args.name);
-        return Err(Failure::of("E_EXISTS", message).at(&args.name).hint("give the new one another name"));
-    }
-    let config = configure(&args, &directory, &cluster, supernodes)?;
-    let own = &config.chunkserver;
-    own.validate().map_err(|invalid| Failure::of("E_CONFIG", invalid.to_string()))?;
     if !args.dry_run {
         create_private(&directory)?;
-        issue(&args, &own.identity_dir)?;
-        write_config(&file, &format!("Node {} of cluster {}.", args.name, args.cluster), &config)?;
+        issue(&args, role, &directory.join("identity"))?;
+        write_config(&file, &heading, &config)?;
     }
     let path = file.display().to_string();
     let json = json!({ "node": args.name, "cluster": args.cluster, "config": path, "dry_run": args.dry_run });
     context.console.answer(&json, || match args.dry_run {
         true => format!("{path} would be written"),
-        false => format!("{path} is written; start the node: dbfs chunkserver --config {path}"),
+        false => format!("{path} is written; start the node: dbfs {command} --config {path}"),
     })
 }
 
@@ -91,22 +94,52 @@ fn absolute(path: &Path) -> Result<PathBuf, Failure> {
     std::path::absolute(path).map_err(|error| Failure::local("cannot use", path, &error))
 }
 
-fn configure(
-    args: &Args,
-    directory: &Path,
-    cluster: &ClusterState,
-    supernodes: Vec<String>,
-) -> Result<Config, Failure> {
+fn address(host: &str, port: u16) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
+fn check_name<'a>(args: &Args, mut members: impl Iterator<Item = &'a Member>) -> Result<(), Failure> {
+    if members.any(|member| member.name == args.name) {
+        let message = format!("there is a node {}/{} already", args.cluster, args.name);
+        return Err(Failure::of("E_EXISTS", message).at(&args.name).hint("give the new one another name"));
+    }
+    Ok(())
+}
+
+fn configure_supernode(args: &Args, directory: &Path, names: &GroupState) -> Result<Config, Failure> {
+    if args.data.is_some() || !args.disk.is_empty() {
+        return Err(Failure::usage("a supernode stores no chunks: leave out --data and --disk"));
+    }
+    check_name(args, names.members.iter())?;
+    let mut config = Config::default();
+    let own = &mut config.supernode;
+    own.name.clone_from(&args.name);
+    own.data_dir = directory.join("data");
+    own.identity_dir = directory.join("identity");
+    own.listen = address(&args.host, args.control.unwrap_or(SUPERNODE_PORT));
+    own.join = names.members.iter().map(|member| member.control.clone()).collect();
+    own.voters = names.voters_wanted;
+    own.validate().map_err(|invalid| Failure::of("E_CONFIG", invalid.to_string()))?;
+    Ok(config)
+}
+
+fn configure_node(args: &Args, directory: &Path, installation: &Installation) -> Result<Config, Failure> {
+    let unknown =
+        || Failure::of("E_CLUSTER_NOT_FOUND", format!("there is no cluster {}", args.cluster)).at(&args.cluster);
+    let cluster = installation.clusters.iter().find(|cluster| cluster.name == args.cluster).ok_or_else(unknown)?;
+    check_name(args, cluster.nodes.iter().map(|node| &node.member))?;
     let mut config = Config::default();
     let own = &mut config.chunkserver;
     own.cluster.clone_from(&args.cluster);
     own.node.clone_from(&args.name);
     own.data_dir = directory.join("data");
     own.identity_dir = directory.join("identity");
-    let host = if args.host.contains(':') { format!("[{}]", args.host) } else { args.host.clone() };
-    own.listen = Addresses { control: format!("{host}:{}", args.control), data: format!("{host}:{}", args.data) };
+    own.listen = Addresses {
+        control: address(&args.host, args.control.unwrap_or(CONTROL_PORT)),
+        data: address(&args.host, args.data.unwrap_or(DATA_PORT)),
+    };
     own.join = cluster.nodes.iter().map(|node| node.member.control.clone()).collect();
-    own.supernodes = supernodes;
+    own.supernodes = installation.names.members.iter().map(|member| member.control.clone()).collect();
     own.voters = cluster.voters_wanted;
     if cluster.durability.reduced {
         own.durability = Durability::Reduced;
@@ -114,18 +147,14 @@ fn configure(
     let disks = if args.disk.is_empty() { vec![directory.join("disk")] } else { args.disk.clone() };
     let entry = |path: PathBuf| Ok(DirectoryConfig { path: absolute(&path)?, capacity_bytes: None });
     own.store.directories = disks.into_iter().map(entry).collect::<Result<_, Failure>>()?;
+    own.validate().map_err(|invalid| Failure::of("E_CONFIG", invalid.to_string()))?;
     Ok(config)
 }
 
 /// Issues the identity, or checks the one that is there.
-fn issue(args: &Args, identity: &Path) -> Result<(), Failure> {
+fn issue(args: &Args, role: Role, identity: &Path) -> Result<(), Failure> {
     if let Some(ca) = &args.ca_dir {
-        if !ca.join("ca.key").exists() {
-            return Err(Failure::of("E_IDENTITY", format!("there is no key of a CA in {}", ca.display())));
-        }
-        create_private(identity)?;
-        let role = Role::Chunkserver(args.cluster.clone());
-        return Ok(Authority::open_or_create(ca)?.issue(&role, std::slice::from_ref(&args.host), identity)?);
+        return cert::identity::issue(ca, &CertificateContent::new(role, std::slice::from_ref(&args.host)), identity);
     }
     let there = Identity::load(identity).map(drop);
     there.map_err(|error| {

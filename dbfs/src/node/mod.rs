@@ -1,5 +1,7 @@
 //! `dbfs node`: the commands of `cli` about the nodes of an installation, and those for the machine of a node itself.
 
+mod disk;
+mod disk_list;
 mod join;
 mod reset;
 
@@ -21,6 +23,7 @@ enum Verb {
     #[command(flatten)]
     Ordinary(cli::node::Verb),
     Join(join::Args),
+    Disk(disk::Args),
     Reset(reset::Args),
 }
 
@@ -28,6 +31,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     match args.verb {
         Verb::Ordinary(verb) => cli::run(context, cli::Command::Node(verb)).await,
         Verb::Join(args) => run_interruptible(context, Some(Duration::ZERO), join::run(context, args)).await,
+        Verb::Disk(args) => run_interruptible(context, Some(Duration::ZERO), disk::run(context, args)).await,
         Verb::Reset(args) => run_interruptible(context, Some(Duration::ZERO), reset::run(context, args)).await,
     }
 }

@@ -1,4 +1,4 @@
-# As ha, and read by Prometheus.
+# As ha, and read by Prometheus, with alerts and dashboards.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: dbfs
@@ -6,3 +6,5 @@ resources:
   - ../ha
 components:
   - ../../components/service-monitor
+  - ../../components/prometheus-rule
+  - ../../components/dashboards

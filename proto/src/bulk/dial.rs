@@ -8,11 +8,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
 use common::ids::{ClusterId, NodeId};
 use common::net::{Duplex, Network};
-use common::time::Clock;
-use common::tls::{self, Role};
+use common::time::{Clock, Instant};
+use common::tls::{self, Reloadable, Role};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{ReadHalf, WriteHalf};
@@ -53,7 +52,7 @@ pub struct Dialer(Arc<Inner>);
 
 struct Inner {
     network: Network,
-    tls: ArcSwap<ClientConfig>,
+    tls: Reloadable<ClientConfig>,
     name: ServerName<'static>,
     role: Role,
     hello: Hello,
@@ -63,13 +62,14 @@ struct Inner {
 
 impl Dialer {
     /// Connects to the nodes of the cluster named `cluster_name` with the id `cluster`. `tls` offers
-    /// [`tls::ALPN_BULK`]. If `tls` presents a node's certificate, `as_node` is that node's id.
+    /// [`tls::ALPN_BULK`], and each connection uses what it is then. If `tls` presents a node's certificate, `as_node` is
+    /// that node's id.
     ///
     /// # Errors
     /// The cluster's name is not valid in a certificate.
     pub fn new(
         network: Network,
-        tls: Arc<ClientConfig>,
+        tls: impl Into<Reloadable<ClientConfig>>,
         cluster_name: &str,
         cluster: ClusterId,
         as_node: Option<NodeId>,
@@ -78,7 +78,7 @@ impl Dialer {
         let role = Role::Chunkserver(cluster_name.to_owned());
         Ok(Self(Arc::new(Inner {
             network,
-            tls: ArcSwap::new(tls),
+            tls: tls.into(),
             name: tls::expected_name(&role)?,
             role,
             hello: Hello::of(cluster, as_node),
@@ -92,18 +92,13 @@ impl Dialer {
     pub fn with_deadlines(&self, deadlines: Deadlines) -> Self {
         Self(Arc::new(Inner {
             network: self.0.network.clone(),
-            tls: ArcSwap::new(self.0.tls.load_full()),
+            tls: self.0.tls.clone(),
             name: self.0.name.clone(),
             role: self.0.role.clone(),
             hello: self.0.hello.clone(),
             clock: self.0.clock.clone(),
             deadlines,
         }))
-    }
-
-    /// Replaces certificates and trust for new connections.
-    pub fn replace_tls(&self, tls: Arc<ClientConfig>) {
-        self.0.tls.store(tls);
     }
 
     /// Connects, within the deadline.
@@ -134,7 +129,7 @@ impl Inner {
         let unreachable =
             |source: io::Error| Error::Connect { node: target.node, address: target.address.clone(), source };
         let stream = self.network.connect(&target.address).await.map_err(unreachable)?;
-        let connector = TlsConnector::from(self.tls.load_full());
+        let connector = TlsConnector::from(self.tls.current());
         let stream = connector.connect(self.name.clone(), stream).await.map_err(unreachable)?;
         if !tls::peer_has_role(stream.get_ref().1.peer_certificates(), &self.role) {
             let reason = "the process there has a certificate of another role";
@@ -157,6 +152,7 @@ impl Inner {
                 activity,
                 clock: self.clock.clone(),
                 deadlines: self.deadlines,
+                opened: self.clock.now(),
                 request: RequestNumber::CONNECTION,
                 idle: true,
                 torn: false,
@@ -178,6 +174,7 @@ pub struct Connection {
     pub(super) activity: Activity,
     pub(super) clock: Clock,
     pub(super) deadlines: Deadlines,
+    pub(super) opened: Instant,
     request: RequestNumber,
     /// No request is running and nothing has failed.
     idle: bool,
@@ -202,6 +199,7 @@ impl Connection {
             reader: FrameReader::new(reading).counting(&activity),
             writer: FrameWriter::new(writing).counting(&activity),
             activity,
+            opened: Clock::real().now(),
             clock: Clock::real(),
             deadlines,
             request: RequestNumber::CONNECTION,

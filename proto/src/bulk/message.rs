@@ -10,6 +10,7 @@ use super::frame::{FrameType, Malformed};
 use super::grant;
 use super::receipt::Receipt;
 use super::v1 as wire;
+use crate::trace::TraceParent;
 
 /// The oldest version of the bulk protocol that this build speaks (P12).
 pub const VERSION_MIN: u32 = 2;
@@ -134,6 +135,8 @@ pub struct PutBegin {
     pub length_hint: Option<u64>,
     /// The intended path of the file, used only for the operator's `/lost+found`. At most [`PATH_HINT_BYTES_MAX`].
     pub path_hint: String,
+    /// The operation to which the put belongs. The primary passes it on.
+    pub trace: Option<TraceParent>,
 }
 
 impl Body for PutBegin {
@@ -146,6 +149,7 @@ impl Body for PutBegin {
             attempt: self.attempt.to_bytes().to_vec().into(),
             length_hint: self.length_hint,
             path_hint: shortened(&self.path_hint, PATH_HINT_BYTES_MAX),
+            trace_parent: self.trace.map(|trace| trace.to_string()).unwrap_or_default(),
         }
         .encode_to_vec()
     }
@@ -167,6 +171,7 @@ impl Body for PutBegin {
             attempt: attempt(&begin.attempt)?,
             length_hint: begin.length_hint,
             path_hint: begin.path_hint,
+            trace: TraceParent::parse(&begin.trace_parent),
         })
     }
 }
@@ -231,6 +236,8 @@ pub struct GetRequest {
     pub offset: u64,
     /// The number of requested bytes, at least 1.
     pub length: u64,
+    /// The operation to which the get belongs.
+    pub trace: Option<TraceParent>,
 }
 
 impl Body for GetRequest {
@@ -242,6 +249,7 @@ impl Body for GetRequest {
             attempt: self.attempt.to_bytes().to_vec().into(),
             offset: self.offset,
             length: self.length,
+            trace_parent: self.trace.map(|trace| trace.to_string()).unwrap_or_default(),
         }
         .encode_to_vec()
     }
@@ -251,7 +259,13 @@ impl Body for GetRequest {
         if get.length == 0 || get.offset.checked_add(get.length).is_none() {
             return Err(Malformed::Field("length"));
         }
-        Ok(Self { grant: get.grant.into(), attempt: attempt(&get.attempt)?, offset: get.offset, length: get.length })
+        Ok(Self {
+            grant: get.grant.into(),
+            attempt: attempt(&get.attempt)?,
+            offset: get.offset,
+            length: get.length,
+            trace: TraceParent::parse(&get.trace_parent),
+        })
     }
 }
 
@@ -349,7 +363,8 @@ mod tests {
     #[test]
     fn hostile_bodies_are_refused() {
         assert!(PutBegin::decode(&[0xff; 40]).is_err());
-        let empty = GetRequest { grant: vec![], attempt: AttemptId::default(), offset: u64::MAX, length: 2 };
+        let empty =
+            GetRequest { grant: vec![], attempt: AttemptId::default(), offset: u64::MAX, length: 2, trace: None };
         assert_eq!(GetRequest::decode(&empty.encode()), Err(Malformed::Field("length")));
         let long = Failure::new(NodeId::new(1), Kind::Fatal, "E", "ä".repeat(4000));
         assert!(long.encode().len() < 2 * TEXT_BYTES_MAX);

@@ -27,6 +27,9 @@ common::settings! {
         pub idle_per_target_max: usize = 8,
         /// How long an idle connection stays open. Must be shorter than the servers' own limit.
         pub idle_for_max: Duration = Duration::from_secs(30),
+        /// How old a connection may become before another one takes its place, for which both sides use the certificates
+        /// and the trust that they have then. Must be shorter than the servers' own limit.
+        pub age_max: Duration = Duration::from_secs(30 * 60),
         /// How long a caller waits for a free connection.
         pub wait_max: Duration = Duration::from_secs(5),
     }
@@ -57,6 +60,7 @@ struct Idle {
 #[derive(Debug)]
 struct Shared {
     pipeline: Pipeline,
+    opened: Instant,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -108,7 +112,8 @@ impl Pool {
             .get_or_try_init(|| async {
                 let permit = inner.permit(target).await?;
                 let connection = inner.dialer.connect(target).await?;
-                Ok::<_, Error>(Shared { pipeline: Pipeline::start(connection), _permit: permit })
+                let opened = connection.opened;
+                Ok::<_, Error>(Shared { pipeline: Pipeline::start(connection), opened, _permit: permit })
             })
             .await?;
         Ok(shared.pipeline.clone())
@@ -125,16 +130,21 @@ impl Inner {
         drop(self.evict_idle());
         loop {
             let mut found = self.idle.lock().get_mut(target)?.pop()?;
-            if found.connection.is_reusable() {
+            if found.connection.is_reusable() && !self.is_old(found.connection.opened) {
                 return Some(found);
             }
         }
     }
 
+    fn is_old(&self, opened: Instant) -> bool {
+        self.dialer.clock().now().since(opened) > self.limits.age_max
+    }
+
     fn pipeline_cell(&self, target: &Target) -> Arc<OnceCell<Shared>> {
         let mut pipelines = self.pipelines.lock();
         let cell = pipelines.entry(target.clone()).or_default();
-        if cell.get().is_some_and(|shared| !shared.pipeline.is_open()) {
+        // Puts on the connection of an old pipeline go on: it ends with them.
+        if cell.get().is_some_and(|shared| !shared.pipeline.is_open() || self.is_old(shared.opened)) {
             *cell = Arc::default();
         }
         Arc::clone(cell)

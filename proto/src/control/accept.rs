@@ -50,8 +50,12 @@ common::settings! {
         pub counts: PlaceCounts = PlaceCounts::default(),
         /// How long a handshake may take.
         pub handshake_timeout: Duration = Duration::from_secs(5),
-        /// Concurrent calls on one connection.
-        pub calls_per_connection_max: u32 = 1024,
+        /// Concurrent calls on one connection. Further ones wait at their client, where they cost the server nothing: if it
+        /// took them all, an answer to anybody would wait for as many tasks.
+        pub calls_per_connection_max: u32 = 128,
+        /// How long a connection takes new calls. Then its peer opens another one, for which both use the certificates and
+        /// the trust that they have now.
+        pub connection_age_max: Duration = Duration::from_secs(50 * 60),
         /// How long running calls may continue after the shutdown signal.
         pub shutdown_grace: Duration = Duration::from_secs(5),
     }
@@ -90,6 +94,7 @@ pub async fn serve(
         .max_concurrent_streams(limits.calls_per_connection_max)
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
+        .max_connection_age(limits.connection_age_max)
         .serve_with_incoming_shutdown(routes, incoming, shutdown.triggered());
     let overdue = async {
         shutdown.triggered().await;

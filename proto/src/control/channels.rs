@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use common::net::Network;
-use common::tls::{self, Role};
+use common::tls::{self, Reloadable, Role};
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 use tonic::transport::Channel;
 
-use super::connect;
+use super::connect::connect_counted;
 
 /// The most pooled channels; each is one connection. Beyond it, another one is closed.
 const CHANNELS_MAX: usize = 256;
@@ -20,30 +21,46 @@ pub struct ChannelPool(Arc<Inner>);
 
 struct Inner {
     network: Network,
-    tls: Arc<ClientConfig>,
+    tls: Reloadable<ClientConfig>,
     /// By address and by the name that the certificate must have.
-    open: Mutex<BTreeMap<(String, String), Channel>>,
+    open: Mutex<BTreeMap<(String, String), PooledChannel>>,
+}
+
+/// A channel of the pool.
+#[derive(Clone)]
+pub(super) struct PooledChannel {
+    pub(super) channel: Channel,
+    pub(super) connections: Arc<AtomicU64>,
+}
+
+impl PooledChannel {
+    /// How often the process has completed a handshake on this channel. It does so only while it lives.
+    pub(super) fn connections(&self) -> u64 {
+        self.connections.load(Ordering::Relaxed)
+    }
 }
 
 impl ChannelPool {
     /// An empty pool. `tls` is as for [`connect`].
-    pub fn new(network: Network, tls: Arc<ClientConfig>) -> Self {
-        Self(Arc::new(Inner { network, tls, open: Mutex::default() }))
+    pub fn new(network: Network, tls: impl Into<Reloadable<ClientConfig>>) -> Self {
+        Self(Arc::new(Inner { network, tls: tls.into(), open: Mutex::default() }))
     }
 
     /// Returns the shared channel to `address`. It connects at the first call.
-    pub fn shared(&self, address: &str, role: &Role) -> Result<Channel, tls::Error> {
+    pub(super) fn shared(&self, address: &str, role: &Role) -> Result<PooledChannel, tls::Error> {
         let key = (address.to_owned(), role.server_name());
         let mut open = self.0.open.lock();
-        if let Some(channel) = open.get(&key) {
-            return Ok(channel.clone());
+        if let Some(pooled) = open.get(&key) {
+            return Ok(pooled.clone());
         }
-        let channel = connect(&self.0.network, address, role, Arc::clone(&self.0.tls))?;
+        let connections = Arc::default();
+        let channel = connect_counted(&self.0.network, address, role, self.0.tls.clone(), Arc::clone(&connections))?;
+        let pooled = PooledChannel { channel, connections };
         if open.len() >= CHANNELS_MAX {
             open.pop_first();
         }
-        open.insert(key, channel.clone());
-        Ok(channel)
+        open.insert(key, pooled.clone());
+        Ok(pooled)
     }
 
     /// Drops the shared channel to `address`, so that the next call opens a new connection instead of waiting for a

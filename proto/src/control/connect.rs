@@ -1,12 +1,12 @@
 //! Opens gRPC channels to the processes of the installation.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use common::ids::Digest;
 use common::net::Network;
-use common::tls::{self, Role};
+use common::tls::{self, Reloadable, Role};
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -42,7 +42,7 @@ pub type ServerCheck = Arc<dyn Fn(Digest) -> bool + Send + Sync>;
 /// called inside a tokio runtime, which then runs the channel.
 ///
 /// `config` comes from [`common::tls::Identity::client_config`] (between nodes) or [`common::tls::client_config`]
-/// (clients), with [`common::tls::ALPN_CONTROL`].
+/// (clients), with [`common::tls::ALPN_CONTROL`]. Each new connection of the channel uses what it is then.
 ///
 /// # Errors
 /// The role's cluster name is not valid in a certificate.
@@ -50,9 +50,20 @@ pub fn connect(
     network: &Network,
     address: &str,
     role: &Role,
-    config: Arc<ClientConfig>,
+    config: impl Into<Reloadable<ClientConfig>>,
 ) -> Result<Channel, tls::Error> {
     connect_to_key(network, address, role, config, Arc::new(|_| true))
+}
+
+/// As [`connect`], and counts in `connections` how often the process has completed a handshake.
+pub(super) fn connect_counted(
+    network: &Network,
+    address: &str,
+    role: &Role,
+    config: Reloadable<ClientConfig>,
+    connections: Arc<AtomicU64>,
+) -> Result<Channel, tls::Error> {
+    open(network, address, role, config, Arc::new(|_| true), connections)
 }
 
 /// As [`connect`], to a process whose public key passes `check`. Every new connection of the channel is checked.
@@ -60,17 +71,29 @@ pub fn connect_to_key(
     network: &Network,
     address: &str,
     role: &Role,
-    config: Arc<ClientConfig>,
+    config: impl Into<Reloadable<ClientConfig>>,
     check: ServerCheck,
+) -> Result<Channel, tls::Error> {
+    open(network, address, role, config.into(), check, Arc::default())
+}
+
+fn open(
+    network: &Network,
+    address: &str,
+    role: &Role,
+    config: Reloadable<ClientConfig>,
+    check: ServerCheck,
+    connections: Arc<AtomicU64>,
 ) -> Result<Channel, tls::Error> {
     let reach = PeerConnector {
         network: network.clone(),
         address: address.to_owned(),
         name: tls::expected_name(role)?,
         role: role.clone(),
-        connector: TlsConnector::from(config),
+        config,
         is_untrusted: Arc::default(),
         check,
+        connections,
     };
     let connector = tower::service_fn(move |_: Uri| {
         let reach = reach.clone();
@@ -93,17 +116,19 @@ struct PeerConnector {
     address: String,
     name: ServerName<'static>,
     role: Role,
-    connector: TlsConnector,
+    config: Reloadable<ClientConfig>,
     check: ServerCheck,
     /// Whether the last handshake failed because of the certificate, which has been logged.
     is_untrusted: Arc<AtomicBool>,
+    /// How many handshakes succeeded.
+    connections: Arc<AtomicU64>,
 }
 
 impl PeerConnector {
     async fn open(self) -> Result<TlsStream<common::net::Connection>, BoxError> {
         let stream = self.network.connect(&self.address).await?;
         let name = self.name.to_str().into_owned();
-        let outcome = self.connector.connect(self.name, stream).await;
+        let outcome = TlsConnector::from(self.config.current()).connect(self.name, stream).await;
         let reason = match &outcome {
             Ok(stream) if is_expected(stream, &self.role, &self.check) => None,
             Ok(_) => Some("its certificate is that of another process".to_owned()),
@@ -111,6 +136,7 @@ impl PeerConnector {
         };
         let was_untrusted = self.is_untrusted.swap(reason.is_some(), Ordering::Relaxed);
         let Some(reason) = reason else {
+            self.connections.fetch_add(u64::from(outcome.is_ok()), Ordering::Relaxed);
             return Ok(outcome?);
         };
         let error = Untrusted { address: self.address, name, reason };

@@ -288,3 +288,20 @@ async fn silent_connections_block_nobody_and_shutdown_ends() {
     fixture.server.await.unwrap();
     assert_eq!(call(&peer, "/test.WhoAmI/Ask").await.code(), tonic::Code::Unavailable);
 }
+
+#[tokio::test]
+async fn an_old_connection_gives_way_to_one_with_the_trust_of_that_time() {
+    let limits = Limits { connection_age_max: Duration::from_millis(50), ..Limits::default() };
+    let (fixture, other) = (Fixture::start(limits).await, Fixture::start(Limits::default()).await);
+    let config = |fixture: &Fixture| {
+        let ca = std::fs::read_to_string(fixture.directory.path().join("ca.pem")).unwrap();
+        tls::client_config(&ca, ALPN_CONTROL).unwrap()
+    };
+    let trust = Reloadable::new(config(&fixture));
+    let channel = connect(&Network::tcp(None), &fixture.address, &Role::Supernode, trust.clone()).unwrap();
+    assert_eq!(call(&channel, "/test.WhoAmI/Ask").await.message(), "client");
+    trust.replace(config(&other));
+    while RpcError::from(call(&channel, "/test.WhoAmI/Ask").await).code != E_UNTRUSTED {
+        tokio::task::yield_now().await;
+    }
+}

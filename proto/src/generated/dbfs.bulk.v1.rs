@@ -47,6 +47,9 @@ pub struct PutBegin {
     /// At most 1024 bytes: where the file was to be, for the operator's /lost+found alone.
     #[prost(string, tag = "5")]
     pub path_hint: ::prost::alloc::string::String,
+    /// The trace of the client's operation, as in the header `traceparent`; may be empty.
+    #[prost(string, tag = "6")]
+    pub trace_parent: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutEnd {
@@ -73,6 +76,9 @@ pub struct Get {
     /// At least 1. Reading beyond the end of the chunk is refused.
     #[prost(uint64, tag = "4")]
     pub length: u64,
+    /// As in PutBegin.
+    #[prost(string, tag = "5")]
+    pub trace_parent: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetEnd {

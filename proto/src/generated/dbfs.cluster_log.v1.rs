@@ -317,6 +317,9 @@ pub struct SetRepair {
     /// Nodes verify everything that they have, from now on.
     #[prost(bool, tag = "5")]
     pub scrub_now: bool,
+    /// Cancels `scrub_now`: verification continues at its regular pace. Feature level 2.
+    #[prost(bool, tag = "7")]
+    pub scrub_cancel: bool,
 }
 /// Makes `secret` the current data-plane key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -24,6 +24,12 @@ pub struct HelloReply {
     /// An idempotency key older than this is refused.
     #[prost(uint64, tag = "5")]
     pub dedupe_window_millis: u64,
+    /// PutFiles takes files of up to this size. 0: none at present.
+    #[prost(uint64, tag = "6")]
+    pub inline_file_bytes_max: u64,
+    /// All supernodes know BatchStat, BatchResolve and BatchDelete.
+    #[prost(bool, tag = "7")]
+    pub takes_batches: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Endpoint {
@@ -111,6 +117,21 @@ pub struct SetUserEnabledRequest {
     pub user: ::prost::alloc::string::String,
     #[prost(bool, tag = "2")]
     pub enabled: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetRoleRequest {
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(enumeration = "UserRole", tag = "2")]
+    pub role: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetQuotaRequest {
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    /// As in User.
+    #[prost(uint64, optional, tag = "2")]
+    pub quota_bytes: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogoutRequest {
@@ -203,6 +224,7 @@ pub struct ClusterLocation {
 pub struct UploadSession {
     #[prost(uint64, tag = "1")]
     pub upload_id: u64,
+    /// Absent: the key has stored a small file with PutFiles, and `status` says so.
     #[prost(message, optional, tag = "2")]
     pub cluster: ::core::option::Option<ClusterLocation>,
     /// Opaque; present it to the cluster.
@@ -244,6 +266,78 @@ pub struct AbortUploadRequest {
     pub upload_id: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PutFilesRequest {
+    /// At least 1, at most 64.
+    #[prost(message, repeated, tag = "1")]
+    pub files: ::prost::alloc::vec::Vec<FilePut>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FilePut {
+    /// As in OpenUploadRequest, these five.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub idempotency_key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub key_born_millis: u64,
+    #[prost(string, tag = "3")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "4")]
+    pub condition: ::core::option::Option<Condition>,
+    #[prost(map = "string, string", tag = "5")]
+    pub metadata: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(bytes = "bytes", tag = "6")]
+    pub content: ::prost::bytes::Bytes,
+    /// BLAKE3 of the content, 32 bytes. Other content is refused.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub digest: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PutFilesReply {
+    /// In the order of the request.
+    #[prost(message, repeated, tag = "1")]
+    pub outcomes: ::prost::alloc::vec::Vec<PutOutcome>,
+    /// Copies of the group's log that have each published file: a majority of the voters.
+    #[prost(message, optional, tag = "2")]
+    pub durability: ::core::option::Option<Durability>,
+    /// The voters.
+    #[prost(message, repeated, tag = "3")]
+    pub places: ::prost::alloc::vec::Vec<GroupPlace>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PutOutcome {
+    /// Absent: refused, and nothing was stored under the key. Published; or as an earlier request with the same key left it.
+    #[prost(message, optional, tag = "1")]
+    pub status: ::core::option::Option<UploadStatus>,
+    /// E_NOT_INLINE: the supernodes keep no such file at present, so open an upload with the same key.
+    #[prost(message, optional, tag = "2")]
+    pub refusal: ::core::option::Option<Refusal>,
+}
+/// Why one item of a request was refused; the fields are those of ErrorDetail. An error that may pass fails the whole request instead.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Refusal {
+    #[prost(uint32, tag = "1")]
+    pub kind: u32,
+    #[prost(string, tag = "2")]
+    pub code: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub hint: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GroupPlace {
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    #[prost(string, tag = "2")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub host: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub zone: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Entry {
     #[prost(enumeration = "EntryKind", tag = "1")]
     pub kind: i32,
@@ -267,7 +361,7 @@ pub struct Entry {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// Files only. Names of the clusters that hold the version.
+    /// Files only. Names of the clusters that hold the version; none if the supernodes keep its content.
     #[prost(string, repeated, tag = "9")]
     pub clusters: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -278,6 +372,9 @@ pub struct ResolveRequest {
     /// Absent: the current version.
     #[prost(uint64, optional, tag = "2")]
     pub version: ::core::option::Option<u64>,
+    /// The caller can read `content` in the reply. Without it, a file that the supernodes keep is refused with E_CLIENT_VERSION.
+    #[prost(bool, tag = "3")]
+    pub takes_content: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ResolveReply {
@@ -290,11 +387,75 @@ pub struct ResolveReply {
     pub ticket: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "4")]
     pub ticket_expires_in_millis: u64,
+    /// The whole content, if the supernodes keep it. Then there are neither clusters nor a ticket.
+    #[prost(bytes = "bytes", optional, tag = "5")]
+    pub content: ::core::option::Option<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StatRequest {
     #[prost(string, tag = "1")]
     pub path: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchStatRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub items: ::prost::alloc::vec::Vec<StatRequest>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchStatReply {
+    #[prost(message, repeated, tag = "1")]
+    pub outcomes: ::prost::alloc::vec::Vec<StatOutcome>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StatOutcome {
+    #[prost(message, optional, tag = "1")]
+    pub reply: ::core::option::Option<Entry>,
+    #[prost(message, optional, tag = "2")]
+    pub refusal: ::core::option::Option<Refusal>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchResolveRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub items: ::prost::alloc::vec::Vec<ResolveRequest>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchResolveReply {
+    #[prost(message, repeated, tag = "1")]
+    pub outcomes: ::prost::alloc::vec::Vec<ResolveOutcome>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ResolveOutcome {
+    #[prost(message, optional, tag = "1")]
+    pub reply: ::core::option::Option<ResolveReply>,
+    #[prost(message, optional, tag = "2")]
+    pub refusal: ::core::option::Option<Refusal>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchDeleteRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub items: ::prost::alloc::vec::Vec<Deletion>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchDeleteReply {
+    #[prost(message, repeated, tag = "1")]
+    pub outcomes: ::prost::alloc::vec::Vec<DeleteOutcome>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteOutcome {
+    #[prost(message, optional, tag = "1")]
+    pub reply: ::core::option::Option<DeleteReply>,
+    #[prost(message, optional, tag = "2")]
+    pub refusal: ::core::option::Option<Refusal>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Deletion {
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<DeleteRequest>,
+    /// As in OpenUploadRequest.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub idempotency_key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "3")]
+    pub key_born_millis: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListRequest {
@@ -416,6 +577,9 @@ pub struct StatusReply {
     /// Buckets with reduced durability: a single copy of each chunk. As above: all of them, or those of the caller.
     #[prost(uint64, tag = "6")]
     pub buckets_with_one_copy: u64,
+    /// Requests that wait for their admission at the supernode that answers. Only for administrators.
+    #[prost(uint64, tag = "7")]
+    pub requests_queued: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RetireClusterRequest {
@@ -446,6 +610,12 @@ pub struct SetRepairRequest {
     /// Verifies everything now.
     #[prost(bool, tag = "6")]
     pub scrub_now: bool,
+    /// Cancels `scrub_now`: verification continues at its regular pace.
+    #[prost(bool, tag = "8")]
+    pub scrub_cancel: bool,
+    /// Cancels the copies under way of the work that this message pauses.
+    #[prost(bool, tag = "9")]
+    pub cancel_copies: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetRepairReply {}
@@ -545,6 +715,9 @@ pub struct Load {
     pub free_bytes: u64,
     #[prost(uint64, tag = "6")]
     pub in_flight_bytes: u64,
+    /// Lookups, puts and gets that wait for their admission.
+    #[prost(uint64, tag = "7")]
+    pub requests_queued: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NodeStatus {
@@ -700,7 +873,7 @@ pub struct DiskMoves {
     pub bytes: u64,
 }
 /// How far a cluster is with restoring the copies that its chunks should have.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RepairStatus {
     /// Of the under-replicated chunks, those with a single copy, or none.
     #[prost(uint64, tag = "1")]
@@ -732,6 +905,26 @@ pub struct RepairStatus {
     /// Rows of the cluster's tables that contradict each other, as far as they have been compared.
     #[prost(uint64, tag = "10")]
     pub contradictions: u64,
+    /// The chunks that are to be copied, the most urgent first.
+    #[prost(message, repeated, tag = "11")]
+    pub plan: ::prost::alloc::vec::Vec<RepairStep>,
+}
+/// Chunks of the repair queue that are equally urgent.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RepairStep {
+    /// Copies of each that can be read, those on draining disks included.
+    #[prost(uint32, tag = "1")]
+    pub copies: u32,
+    #[prost(uint32, tag = "2")]
+    pub wanted: u32,
+    #[prost(uint64, tag = "3")]
+    pub chunks: u64,
+    /// Of all copies that are to be made.
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
+    /// No copy can be read, or no node can hold another.
+    #[prost(bool, tag = "5")]
+    pub blocked: bool,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -1245,6 +1438,50 @@ pub mod names_client {
                 .insert(GrpcMethod::new("dbfs.names.v1.Names", "SetUserEnabled"));
             self.inner.unary(req, path, codec).await
         }
+        /// Admin: sets the role of a user. All logins of a user end who is no administrator any more. The last administrator stays one.
+        pub async fn set_role(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetRoleRequest>,
+        ) -> std::result::Result<tonic::Response<super::User>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/dbfs.names.v1.Names/SetRole",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("dbfs.names.v1.Names", "SetRole"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Admin: sets how much a user may store.
+        pub async fn set_quota(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetQuotaRequest>,
+        ) -> std::result::Result<tonic::Response<super::User>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/dbfs.names.v1.Names/SetQuota",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("dbfs.names.v1.Names", "SetQuota"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Ends the login of the caller's token, or all logins of a user: the caller or, as admin, anyone. Their tokens, and what
         /// clusters were shown for them, are refused from then on.
         pub async fn logout(
@@ -1383,7 +1620,30 @@ pub mod names_client {
                 .insert(GrpcMethod::new("dbfs.names.v1.Names", "AbortUpload"));
             self.inner.unary(req, path, codec).await
         }
-        /// Where a file's current (or a named) version is, with a ticket for reading it.
+        /// Stores small files, each in one step: the supernodes keep their content themselves. Each file has its own outcome. The same
+        /// key returns the same outcome, whether it came with this request or with OpenUpload.
+        pub async fn put_files(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PutFilesRequest>,
+        ) -> std::result::Result<tonic::Response<super::PutFilesReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/dbfs.names.v1.Names/PutFiles",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("dbfs.names.v1.Names", "PutFiles"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Where a file's current (or a named) version is, with a ticket for reading it; or its content, if the supernodes keep it.
         pub async fn resolve(
             &mut self,
             request: impl tonic::IntoRequest<super::ResolveRequest>,
@@ -1403,6 +1663,76 @@ pub mod names_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("dbfs.names.v1.Names", "Resolve"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Up to 64 calls of Stat, Resolve or Delete in one. Each item has its own outcome, in the order of the items: a reply or a refusal.
+        pub async fn batch_stat(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BatchStatRequest>,
+        ) -> std::result::Result<tonic::Response<super::BatchStatReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/dbfs.names.v1.Names/BatchStat",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("dbfs.names.v1.Names", "BatchStat"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn batch_resolve(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BatchResolveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BatchResolveReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/dbfs.names.v1.Names/BatchResolve",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("dbfs.names.v1.Names", "BatchResolve"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn batch_delete(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BatchDeleteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BatchDeleteReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/dbfs.names.v1.Names/BatchDelete",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("dbfs.names.v1.Names", "BatchDelete"));
             self.inner.unary(req, path, codec).await
         }
         /// A file's or directory's entry.
@@ -1674,6 +2004,16 @@ pub mod names_server {
             &self,
             request: tonic::Request<super::SetUserEnabledRequest>,
         ) -> std::result::Result<tonic::Response<super::User>, tonic::Status>;
+        /// Admin: sets the role of a user. All logins of a user end who is no administrator any more. The last administrator stays one.
+        async fn set_role(
+            &self,
+            request: tonic::Request<super::SetRoleRequest>,
+        ) -> std::result::Result<tonic::Response<super::User>, tonic::Status>;
+        /// Admin: sets how much a user may store.
+        async fn set_quota(
+            &self,
+            request: tonic::Request<super::SetQuotaRequest>,
+        ) -> std::result::Result<tonic::Response<super::User>, tonic::Status>;
         /// Ends the login of the caller's token, or all logins of a user: the caller or, as admin, anyone. Their tokens, and what
         /// clusters were shown for them, are refused from then on.
         async fn logout(
@@ -1710,11 +2050,36 @@ pub mod names_server {
             &self,
             request: tonic::Request<super::AbortUploadRequest>,
         ) -> std::result::Result<tonic::Response<super::UploadStatus>, tonic::Status>;
-        /// Where a file's current (or a named) version is, with a ticket for reading it.
+        /// Stores small files, each in one step: the supernodes keep their content themselves. Each file has its own outcome. The same
+        /// key returns the same outcome, whether it came with this request or with OpenUpload.
+        async fn put_files(
+            &self,
+            request: tonic::Request<super::PutFilesRequest>,
+        ) -> std::result::Result<tonic::Response<super::PutFilesReply>, tonic::Status>;
+        /// Where a file's current (or a named) version is, with a ticket for reading it; or its content, if the supernodes keep it.
         async fn resolve(
             &self,
             request: tonic::Request<super::ResolveRequest>,
         ) -> std::result::Result<tonic::Response<super::ResolveReply>, tonic::Status>;
+        /// Up to 64 calls of Stat, Resolve or Delete in one. Each item has its own outcome, in the order of the items: a reply or a refusal.
+        async fn batch_stat(
+            &self,
+            request: tonic::Request<super::BatchStatRequest>,
+        ) -> std::result::Result<tonic::Response<super::BatchStatReply>, tonic::Status>;
+        async fn batch_resolve(
+            &self,
+            request: tonic::Request<super::BatchResolveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BatchResolveReply>,
+            tonic::Status,
+        >;
+        async fn batch_delete(
+            &self,
+            request: tonic::Request<super::BatchDeleteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BatchDeleteReply>,
+            tonic::Status,
+        >;
         /// A file's or directory's entry.
         async fn stat(
             &self,
@@ -2150,6 +2515,92 @@ pub mod names_server {
                     };
                     Box::pin(fut)
                 }
+                "/dbfs.names.v1.Names/SetRole" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetRoleSvc<T: Names>(pub Arc<T>);
+                    impl<T: Names> tonic::server::UnaryService<super::SetRoleRequest>
+                    for SetRoleSvc<T> {
+                        type Response = super::User;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetRoleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Names>::set_role(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetRoleSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/dbfs.names.v1.Names/SetQuota" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetQuotaSvc<T: Names>(pub Arc<T>);
+                    impl<T: Names> tonic::server::UnaryService<super::SetQuotaRequest>
+                    for SetQuotaSvc<T> {
+                        type Response = super::User;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetQuotaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Names>::set_quota(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetQuotaSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/dbfs.names.v1.Names/Logout" => {
                     #[allow(non_camel_case_types)]
                     struct LogoutSvc<T: Names>(pub Arc<T>);
@@ -2408,6 +2859,49 @@ pub mod names_server {
                     };
                     Box::pin(fut)
                 }
+                "/dbfs.names.v1.Names/PutFiles" => {
+                    #[allow(non_camel_case_types)]
+                    struct PutFilesSvc<T: Names>(pub Arc<T>);
+                    impl<T: Names> tonic::server::UnaryService<super::PutFilesRequest>
+                    for PutFilesSvc<T> {
+                        type Response = super::PutFilesReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PutFilesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Names>::put_files(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PutFilesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/dbfs.names.v1.Names/Resolve" => {
                     #[allow(non_camel_case_types)]
                     struct ResolveSvc<T: Names>(pub Arc<T>);
@@ -2436,6 +2930,137 @@ pub mod names_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ResolveSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/dbfs.names.v1.Names/BatchStat" => {
+                    #[allow(non_camel_case_types)]
+                    struct BatchStatSvc<T: Names>(pub Arc<T>);
+                    impl<T: Names> tonic::server::UnaryService<super::BatchStatRequest>
+                    for BatchStatSvc<T> {
+                        type Response = super::BatchStatReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BatchStatRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Names>::batch_stat(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BatchStatSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/dbfs.names.v1.Names/BatchResolve" => {
+                    #[allow(non_camel_case_types)]
+                    struct BatchResolveSvc<T: Names>(pub Arc<T>);
+                    impl<
+                        T: Names,
+                    > tonic::server::UnaryService<super::BatchResolveRequest>
+                    for BatchResolveSvc<T> {
+                        type Response = super::BatchResolveReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BatchResolveRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Names>::batch_resolve(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BatchResolveSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/dbfs.names.v1.Names/BatchDelete" => {
+                    #[allow(non_camel_case_types)]
+                    struct BatchDeleteSvc<T: Names>(pub Arc<T>);
+                    impl<T: Names> tonic::server::UnaryService<super::BatchDeleteRequest>
+                    for BatchDeleteSvc<T> {
+                        type Response = super::BatchDeleteReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BatchDeleteRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Names>::batch_delete(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BatchDeleteSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -10,7 +10,7 @@ pub struct Command {
     pub entries_per_user_max: ::core::option::Option<u64>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 20, 21, 22, 23, 24, 25, 26, 27, 28, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -28,6 +28,11 @@ pub mod command {
         Logout(super::Logout),
         #[prost(message, tag = "14")]
         SetBucket(super::SetBucket),
+        #[prost(message, tag = "15")]
+        SetQuota(super::SetQuota),
+        /// Since feature level 2.
+        #[prost(message, tag = "16")]
+        SetRole(super::SetRole),
         #[prost(message, tag = "20")]
         OpenUpload(super::OpenUpload),
         #[prost(message, tag = "21")]
@@ -46,6 +51,8 @@ pub mod command {
         ReserveUploads(super::ReserveUploads),
         #[prost(message, tag = "28")]
         RecordUploads(super::RecordUploads),
+        #[prost(message, tag = "29")]
+        PutFile(super::PutFile),
         #[prost(message, tag = "30")]
         MakeDirectory(super::MakeDirectory),
         #[prost(message, tag = "31")]
@@ -196,6 +203,25 @@ pub struct SetUserEnabled {
     pub user_id: u64,
     #[prost(bool, tag = "3")]
     pub enabled: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetRole {
+    #[prost(message, optional, tag = "1")]
+    pub caller: ::core::option::Option<Caller>,
+    #[prost(uint64, tag = "2")]
+    pub user_id: u64,
+    #[prost(bool, tag = "3")]
+    pub admin: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetQuota {
+    #[prost(message, optional, tag = "1")]
+    pub caller: ::core::option::Option<Caller>,
+    #[prost(uint64, tag = "2")]
+    pub user_id: u64,
+    /// Absent: no limit.
+    #[prost(uint64, optional, tag = "3")]
+    pub quota_bytes: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Logout {
@@ -382,6 +408,28 @@ pub struct PublishOutcome {
 pub struct PublishOutcomes {
     #[prost(message, repeated, tag = "1")]
     pub outcomes: ::prost::alloc::vec::Vec<PublishOutcome>,
+}
+/// Stores a small file whose content the names group keeps itself: opens and publishes its upload in one step.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PutFile {
+    /// Without a cluster.
+    #[prost(message, optional, tag = "1")]
+    pub upload: ::core::option::Option<OpenUpload>,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub content: ::prost::bytes::Bytes,
+    /// 32 bytes.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub digest: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "4")]
+    pub modified_wall_millis: u64,
+    #[prost(uint64, tag = "5")]
+    pub trash_keep_millis: u64,
+    /// The members that have a committed entry for certain: a majority of the voters. A bucket that wants more copies is refused.
+    #[prost(uint32, tag = "6")]
+    pub copies: u32,
+    /// The names group keeps at most so many bytes of content.
+    #[prost(uint64, tag = "7")]
+    pub inline_bytes_max: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AbandonedUploads {

@@ -25,6 +25,9 @@ pub struct HeartbeatRequest {
 pub struct ClusterOrder {
     #[prost(uint64, tag = "1")]
     pub number: u64,
+    /// The trace of the administrator's request, as in the header `traceparent`; may be empty.
+    #[prost(string, tag = "4")]
+    pub trace_parent: ::prost::alloc::string::String,
     #[prost(oneof = "cluster_order::Order", tags = "2, 3")]
     pub order: ::core::option::Option<cluster_order::Order>,
 }
@@ -58,6 +61,12 @@ pub struct RepairOrder {
     /// Everything is verified now.
     #[prost(bool, tag = "5")]
     pub scrub_now: bool,
+    /// Cancels `scrub_now`: verification continues at its regular pace.
+    #[prost(bool, tag = "7")]
+    pub scrub_cancel: bool,
+    /// Cancels the copies under way of the work that this message pauses.
+    #[prost(bool, tag = "8")]
+    pub cancel_copies: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeOrder {
@@ -170,6 +179,9 @@ pub struct PublishItem {
     pub digest: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "4")]
     pub modified_wall_millis: u64,
+    /// The trace of the client's request to seal it, as in the header `traceparent`; empty where it is not known.
+    #[prost(string, tag = "5")]
+    pub trace_parent: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PublishRequest {

@@ -45,6 +45,10 @@ crate::metrics! {
         member_silent: ReadGauge = "dbfs_raft_member_silent_seconds" ["node"],
         /// Shown by the leader for each member: log entries that it lacks.
         member_lag: ReadGauge = "dbfs_raft_member_lag_entries" ["node"],
+        /// The feature level at which the group works. After an upgrade of all members it is the one that they know.
+        level: ReadGauge = "dbfs_raft_feature_level",
+        /// The highest feature level that the build of this process knows.
+        level_known: ReadGauge = "dbfs_raft_feature_level_known",
     }
 }
 
@@ -70,6 +74,10 @@ pub(crate) fn register_group<M: Machine>(registry: &Registry, group: &Group<M>) 
         let (status, figures) = (group.status(), group.figures());
         metrics.leads.set([], f64::from(u8::from(status.epoch.is_some())));
         metrics.term.set([], status.term as f64);
+        metrics.level.set([], f64::from(status.level.get()));
+        if let Some(own) = status.member(status.node_id) {
+            metrics.level_known.set([], f64::from(own.level.get()));
+        }
         metrics.wal_bytes.set([], status.wal_bytes as f64);
         metrics.reads_held.set([], status.reads_held as f64);
         metrics.leaderships.set([], figures.leaderships as f64);

@@ -6,6 +6,7 @@ use common::error::Kind;
 use proto::error::RpcError;
 use proto::registry::v1::ClusterOrder;
 use proto::registry::v1::cluster_order::Order;
+use proto::trace::TraceParent;
 
 use super::serve::Call;
 use super::session::LoginSession;
@@ -25,7 +26,8 @@ pub(super) async fn give(call: &Call, name: &str, order: Order, what: &'static s
     let cluster = context.read_local(move |tables| Ok(cluster::by_name(tables, &wanted)?)).await?;
     let unknown = || RpcError::new(Kind::NotFound, "E_CLUSTER_NOT_FOUND", format!("there is no cluster {name}"));
     let id = cluster.filter(|cluster| !cluster.retired).ok_or_else(unknown)?.id;
-    let order = ClusterOrder { number: context.random.number(), order: Some(order) };
+    let trace_parent = TraceParent::handled().map(|trace| trace.to_string()).unwrap_or_default();
+    let order = ClusterOrder { number: context.random.number(), order: Some(order), trace_parent };
     let execution = context.cluster_orders.execute(id, order);
     let Some(ended) = context.clock.timeout(CARRIED_OUT_WITHIN, execution).await else {
         let message = format!("cluster {name} does not answer");

@@ -7,20 +7,39 @@ use proto::error::RpcError;
 use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
+use rusqlite::Connection;
 use service::transition::{after, before};
 
-use super::serve::Call;
+use super::serve::{Call, RequestKey};
 use super::session::LoginSession;
 use super::show;
+use crate::context::Context;
+use crate::core::permission::Caller;
+use crate::store::apply::ApplyError;
 use crate::store::read::totals::{Total, below};
 
 pub(super) async fn handle(call: Call, request: wire::DeleteRequest) -> Result<wire::DeleteReply, RpcError> {
     let context = &call.context;
     let session = LoginSession::of(&call).await?;
     context.leading()?;
-    let path = show::path(&request.path)?;
-    let counted = path.clone();
-    let total = context.read_local(move |tables| below(tables, session.caller(tables)?, &counted)).await;
+    let counted = request.clone();
+    let total = context.read_local(move |tables| count(tables, session.caller(tables)?, &counted)).await;
+    commit(context, session, &request, call.key, total).await
+}
+
+/// What `request` would delete.
+pub(super) fn count(tables: &Connection, caller: Caller, request: &wire::DeleteRequest) -> Result<Total, ApplyError> {
+    below(tables, caller, &show::path(&request.path)?)
+}
+
+/// Commits a deletion. `total` is the outcome of [`count`], for which the login was checked.
+pub(super) async fn commit(
+    context: &Context,
+    session: LoginSession,
+    request: &wire::DeleteRequest,
+    key: Option<RequestKey>,
+    total: Result<Total, RpcError>,
+) -> Result<wire::DeleteReply, RpcError> {
     let total = match total {
         Ok(total) => total,
         // This may be a retry of a deletion that was applied already: the log decides.
@@ -28,15 +47,16 @@ pub(super) async fn handle(call: Call, request: wire::DeleteRequest) -> Result<w
         Err(error) => return Err(error),
     };
     let keep = context.config.timings.trash_keep.as_millis();
-    let command = log::Delete {
+    let command = Command::Delete(log::Delete {
         caller: Some(session.claim()),
-        path: path.as_str().to_owned(),
+        path: show::path(&request.path)?.as_str().to_owned(),
         recursive: request.recursive,
         if_version: request.if_version,
         trash_keep_millis: if request.permanent { 0 } else { keep },
-    };
+    });
+    let dedupe = key.map(|key| key.dedupe(session.user_id(), &command));
     before(VersionEvent::Trash.transition());
-    session.propose(&call, Command::Delete(command)).await?;
+    context.propose(command, dedupe).await?;
     after(VersionEvent::Trash.transition());
     if request.permanent {
         context.trash_due.notify_one();

@@ -8,6 +8,7 @@ use proto::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 
 use super::serve::Call;
 use super::show;
+use crate::store::schema;
 
 pub(super) async fn handle(call: Call, request: wire::HelloRequest) -> Result<wire::HelloReply, RpcError> {
     let version = PROTOCOL_VERSION.min(request.protocol_version_max);
@@ -30,6 +31,8 @@ pub(super) async fn handle(call: Call, request: wire::HelloRequest) -> Result<wi
         names_group_id: status.cluster_id.bytes().to_vec().into(),
         names_time_millis: call.context.now().as_millis(),
         supernodes: show::supernodes(&status),
+        takes_batches: call.context.group.level() >= schema::SECOND,
+        inline_file_bytes_max: call.context.inline_file_bytes_max().get(),
         dedupe_window_millis: call.context.config.timings.dedupe_window.as_millis(),
     })
 }

@@ -18,6 +18,7 @@ use tonic::{Request, Response, Status};
 use crate::context::Context;
 
 mod account;
+mod batch;
 mod cluster_order;
 mod serve;
 mod session;
@@ -33,17 +34,23 @@ mod list_buckets;
 mod list_users;
 mod set_bucket;
 mod set_password;
+mod set_quota;
+mod set_role;
 mod set_user_enabled;
 
 mod abort_upload;
 mod get_upload;
 mod open_upload;
+mod put_files;
 
+mod batch_resolve;
+mod batch_stat;
 mod list;
 mod resolve;
 mod search;
 mod stat;
 
+mod batch_delete;
 mod delete;
 mod make_directory;
 mod rename;
@@ -97,6 +104,8 @@ calls! { Names for NamesService {
     list_users(wire::ListUsersRequest) -> wire::ListUsersReply = "ListUsers" list_users in clients;
     set_password(wire::SetPasswordRequest) -> wire::User = "SetPassword" set_password in clients;
     set_user_enabled(wire::SetUserEnabledRequest) -> wire::User = "SetUserEnabled" set_user_enabled in clients;
+    set_role(wire::SetRoleRequest) -> wire::User = "SetRole" set_role in clients;
+    set_quota(wire::SetQuotaRequest) -> wire::User = "SetQuota" set_quota in clients;
     logout(wire::LogoutRequest) -> wire::User = "Logout" logout in clients;
     list_buckets(wire::ListBucketsRequest) -> wire::ListBucketsReply = "ListBuckets" list_buckets in clients;
     set_bucket(wire::SetBucketRequest) -> wire::Bucket = "SetBucket" set_bucket in clients;
@@ -104,6 +113,7 @@ calls! { Names for NamesService {
     set_repair(wire::SetRepairRequest) -> wire::SetRepairReply = "SetRepair" set_repair in clients;
     order_node(wire::OrderNodeRequest) -> wire::OrderNodeReply = "OrderNode" order_node in clients;
     open_upload(wire::OpenUploadRequest) -> wire::UploadSession = "OpenUpload" open_upload in changes;
+    put_files(wire::PutFilesRequest) -> wire::PutFilesReply = "PutFiles" put_files in changes;
     get_upload(wire::GetUploadRequest) -> wire::UploadStatus = "GetUpload" get_upload in clients;
     abort_upload(wire::AbortUploadRequest) -> wire::UploadStatus = "AbortUpload" abort_upload in changes;
     resolve(wire::ResolveRequest) -> wire::ResolveReply = "Resolve" resolve in lookups;
@@ -113,6 +123,9 @@ calls! { Names for NamesService {
     make_directory(wire::MakeDirectoryRequest) -> wire::Entry = "MakeDirectory" make_directory in changes;
     rename(wire::RenameRequest) -> wire::Entry = "Rename" rename in changes;
     delete(wire::DeleteRequest) -> wire::DeleteReply = "Delete" delete in changes;
+    batch_stat(wire::BatchStatRequest) -> wire::BatchStatReply = "BatchStat" batch_stat in lookups;
+    batch_resolve(wire::BatchResolveRequest) -> wire::BatchResolveReply = "BatchResolve" batch_resolve in lookups;
+    batch_delete(wire::BatchDeleteRequest) -> wire::BatchDeleteReply = "BatchDelete" batch_delete in changes;
     status(wire::StatusRequest) -> wire::StatusReply = "Status" status in clients;
 } }
 

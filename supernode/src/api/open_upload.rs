@@ -42,7 +42,7 @@ pub(super) async fn handle(call: Call, request: wire::OpenUploadRequest) -> Resu
     let key =
         IdempotencyKey::try_from(request.idempotency_key.as_ref()).map_err(|error| Refusal::invalid("E_KEY", error))?;
     let repeatable = request.repeatable;
-    let mut command = command(context, session, &path, request)?;
+    let mut command = upload_of(context, session, &path, request)?;
     if repeatable && let Some(known) = open_in_memory(context, epoch, user, key, &command).await? {
         if known.path() != command.path || known.command_digest() != command.command_digest.as_ref() {
             return Err(Refusal::key_reused().into());
@@ -128,8 +128,8 @@ async fn choose(
     }
 }
 
-/// The command for `request`, without a cluster.
-fn command(
+/// The upload that `request` asks for, without a cluster.
+pub(super) fn upload_of(
     context: &Context,
     session: LoginSession,
     path: &RemotePath,
@@ -166,14 +166,13 @@ async fn reply(
     opened: log::UploadState,
 ) -> Result<wire::UploadSession, RpcError> {
     let (id, user) = (UploadId::new(opened.upload_id), UserId::new(opened.user_id));
+    if opened.cluster_id.is_empty() {
+        let status = Some(status_of(context, user, id).await?);
+        return Ok(wire::UploadSession { upload_id: id.get(), status, ..wire::UploadSession::default() });
+    }
     let cluster = ClusterId::try_from(opened.cluster_id.as_ref()).map_err(|_| unexpected())?;
     let cluster = context.registered(epoch, cluster).await?;
-    let status = if opened.made {
-        show::open_upload(id)
-    } else {
-        let owner = Caller { id: user, admin: false };
-        show::upload(context.read_local(move |tables| uploads::get(tables, owner, id)).await?)
-    };
+    let status = if opened.made { show::open_upload(id) } else { status_of(context, user, id).await? };
     let lifetime = context.config.timings.upload_ticket_lifetime;
     let ticket = match status.state() {
         // With the ticket of a published upload, a client can still ask the cluster for the outcome.
@@ -206,6 +205,12 @@ async fn reply(
         chunk_bytes: CHUNK_BYTES_MAX,
         status: Some(status),
     })
+}
+
+/// How the upload `id` of `user` stands.
+pub(super) async fn status_of(context: &Context, user: UserId, id: UploadId) -> Result<wire::UploadStatus, RpcError> {
+    let owner = Caller { id: user, admin: false };
+    Ok(show::upload(context.read_local(move |tables| uploads::get(tables, owner, id)).await?))
 }
 
 /// The end of the path. With it, people who inspect a chunk see to which file it belongs.

@@ -8,7 +8,10 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use proto::registry::v1 as wire;
+use proto::trace::TraceParent;
+use proto::trace_span;
 use service::transition::{after, before};
+use tracing::Span;
 
 use super::serve::Call;
 use super::show;
@@ -36,6 +39,7 @@ pub(super) async fn handle(call: Call, request: wire::PublishRequest) -> Result<
         ));
     }
     context.sessions.begin(context, ours).await?;
+    let steps = steps(context, &request.items);
     let command = log::Publish {
         cluster_id: request.cluster_id.clone(),
         generation: request.generation,
@@ -50,6 +54,10 @@ pub(super) async fn handle(call: Call, request: wire::PublishRequest) -> Result<
     let Reply::Outcomes(all) = context.propose(Command::Publish(command), None).await? else {
         return Err(unexpected());
     };
+    for (step, outcome) in steps.iter().zip(&all.outcomes) {
+        let (upload, published, code) = (outcome.upload_id, outcome.published, &outcome.refused_code);
+        step.in_scope(|| tracing::debug!(upload, published, code, "decided whether to publish"));
+    }
     let decided =
         all.outcomes.iter().filter(|outcome| !outcome.undecided).map(|outcome| UploadId::new(outcome.upload_id));
     context.sessions.recorded(ours, decided);
@@ -59,6 +67,15 @@ pub(super) async fn handle(call: Call, request: wire::PublishRequest) -> Result<
         fail_points(after, published, refused);
     }
     Ok(wire::PublishReply { outcomes: all.outcomes.into_iter().map(outcome).collect() })
+}
+
+/// The publication of each item, in the trace of the client's request to seal it.
+fn steps(context: &Context, items: &[wire::PublishItem]) -> Vec<Span> {
+    let step = |item: &wire::PublishItem| {
+        let trace = TraceParent::parse(&item.trace_parent).map(|sealing| sealing.child(&context.random));
+        trace.map_or_else(Span::none, |trace| trace_span!(DEBUG, "publish", trace))
+    };
+    items.iter().map(step).collect()
 }
 
 /// Passes the fail points of the state transitions that a publication may cause.

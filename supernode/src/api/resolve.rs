@@ -1,31 +1,65 @@
-//! Returns the cluster that holds a version, with a ticket for reading it.
+//! Returns the cluster that holds a version, with a ticket for reading it, or the content of a small file.
 
+use common::error::Kind;
 use common::ids::VersionId;
 use proto::error::RpcError;
 use proto::names::v1 as wire;
 use proto::ticket::{self, Purpose};
+use rusqlite::Connection;
 
 use super::serve::Call;
 use super::session::LoginSession;
 use super::show;
-use crate::store::read::resolve::resolve;
+use crate::context::Context;
+use crate::core::permission::Caller;
+use crate::store::apply::ApplyError;
+use crate::store::read::resolve::{Holder, Resolved, resolve};
 
 pub(super) async fn handle(call: Call, request: wire::ResolveRequest) -> Result<wire::ResolveReply, RpcError> {
     let context = &call.context;
     let session = LoginSession::of(&call).await?;
-    let path = show::path(&request.path)?;
+    let takes_content = request.takes_content;
+    let found = context.read(move |tables| find(tables, session.caller(tables)?, &request)).await?;
+    reply(context, session, found, takes_content)
+}
+
+pub(super) fn find(
+    tables: &Connection,
+    caller: Caller,
+    request: &wire::ResolveRequest,
+) -> Result<Resolved, ApplyError> {
     let wanted = request.version.map(show::number).transpose()?.map(VersionId::new);
-    let found = context.read(move |tables| resolve(tables, session.caller(tables)?, &path, wanted)).await?;
+    resolve(tables, caller, &show::path(&request.path)?, wanted)
+}
+
+pub(super) fn reply(
+    context: &Context,
+    session: LoginSession,
+    found: Resolved,
+    takes_content: bool,
+) -> Result<wire::ResolveReply, RpcError> {
+    let cluster = match found.holder {
+        Holder::Cluster(cluster) => cluster,
+        Holder::Names(content) if takes_content => {
+            let entry = Some(show::entry(found.entry));
+            return Ok(wire::ResolveReply { entry, content: Some(content.into()), ..wire::ResolveReply::default() });
+        }
+        Holder::Names(_) => {
+            let message = "the supernodes keep this file themselves, and this client cannot read it from them";
+            return Err(RpcError::new(Kind::Invalid, "E_CLIENT_VERSION", message).hint("upgrade the client"));
+        }
+    };
     let lifetime = context.config.timings.read_ticket_lifetime;
     let purpose = Purpose::Read(ticket::v1::Read {
         version: found.version.get(),
-        cluster_id: found.cluster.id.bytes().to_vec().into(),
+        cluster_id: cluster.id.bytes().to_vec().into(),
     });
     let ticket = context.keyring.sign(context.now(), lifetime.get(), session.principal, purpose)?;
     Ok(wire::ResolveReply {
-        clusters: vec![show::cluster(&found.cluster, &context.reports)],
+        clusters: vec![show::cluster(&cluster, &context.reports)],
         entry: Some(show::entry(found.entry)),
         ticket: ticket.into(),
         ticket_expires_in_millis: lifetime.as_millis(),
+        content: None,
     })
 }

@@ -1,5 +1,7 @@
 //! Finds files whose name or path matches a pattern, in pages.
 
+use std::sync::Arc;
+
 use common::glob::Pattern;
 use proto::error::RpcError;
 use proto::names::v1 as wire;
@@ -22,6 +24,7 @@ pub(super) async fn handle(call: Call, request: wire::SearchRequest) -> Result<w
     let position = page::position(&request.page_token)?;
     let limit = page_limit(context, request.limit)?;
     let (rows_max, clock) = (context.config.limits.page_rows_max, context.clock.clone());
+    let index = Arc::clone(&context.search_index);
     let page = call
         .scan(move |tables| {
             let asked = Listing {
@@ -38,7 +41,9 @@ pub(super) async fn handle(call: Call, request: wire::SearchRequest) -> Result<w
                 size_max: request.size_max,
                 newer_wall_millis: request.newer_wall_millis,
             };
-            search(tables, session.caller(tables)?, &asked, &filter)
+            search(tables, session.caller(tables)?, &asked, &filter, |buckets, texts| {
+                index.ranges(tables, buckets, texts)
+            })
         })
         .await?;
     Ok(wire::SearchReply { entries: page.entries.into_iter().map(show::entry).collect(), next_page_token: page.token })

@@ -22,6 +22,7 @@ use tonic::{Request, Response, Status};
 
 use crate::context::Context;
 use crate::core::fingerprint;
+use crate::core::refusal::Refusal;
 use crate::store::apply::ApplyError;
 use crate::store::cluster::Cluster;
 
@@ -45,6 +46,11 @@ pub(super) struct RequestKey {
 }
 
 impl RequestKey {
+    /// The key of an item of a request.
+    pub(super) fn new(key: &[u8], born_millis: u64) -> Result<Self, Refusal> {
+        Ok(Self { key: IdempotencyKey::try_from(key).map_err(|error| Refusal::invalid("E_KEY", error))?, born_millis })
+    }
+
     /// The key as `command` of `user` carries it.
     pub(super) fn dedupe(self, user: UserId, command: &Command) -> log::Dedupe {
         log::Dedupe {

@@ -17,9 +17,12 @@ use service::row::NUMBER_MAX;
 use super::serve::Call;
 use crate::context::Context;
 use crate::core::permission::{Action, Caller, check};
-use crate::names_group::body_of;
+use crate::names_group::{body_of, split_refusal};
 use crate::store::apply::{ApplyError, kept_reply};
 use crate::store::user::{self, Holder, User};
+
+/// The items of a request, each with its result or its refusal.
+type ItemResults<Q, R> = Vec<(Q, Result<R, RpcError>)>;
 
 /// A valid login token. The tables say whether it was revoked.
 #[derive(Clone, Copy, Debug)]
@@ -83,6 +86,22 @@ impl LoginSession {
     /// As [`LoginSession::user`], as the permission check needs it.
     pub(super) fn caller(self, tables: &Connection) -> Result<Caller, ApplyError> {
         Ok(self.user(tables)?.caller())
+    }
+
+    /// A query that checks the login once, and runs `query` for each of `items`.
+    pub(super) fn query_each<Q, R>(
+        self,
+        items: Vec<Q>,
+        query: fn(&Connection, Caller, &Q) -> Result<R, ApplyError>,
+    ) -> impl FnOnce(&Connection) -> Result<ItemResults<Q, R>, ApplyError> {
+        move |tables| {
+            let caller = self.caller(tables)?;
+            let answer = |item| {
+                let result = split_refusal(query(tables, caller, &item))?;
+                Ok((item, result.map_err(RpcError::from)))
+            };
+            items.into_iter().map(answer).collect()
+        }
     }
 
     /// Checks on the leader that the user is an administrator. `action` says what only administrators may do.

@@ -1,4 +1,4 @@
-//! Pauses or resumes the repair of a cluster, its rebalancing, or the verification of its disks.
+//! Pauses, stops or resumes the repair of a cluster, its rebalancing, or the verification of its disks.
 
 use proto::error::RpcError;
 use proto::names::v1 as wire;
@@ -16,6 +16,8 @@ pub(super) async fn handle(call: Call, request: wire::SetRepairRequest) -> Resul
         accept_unplanned: request.accept_unplanned,
         scrub_paused: request.scrub_paused,
         scrub_now: request.scrub_now,
+        scrub_cancel: request.scrub_cancel,
+        cancel_copies: request.cancel_copies,
     };
     cluster_order::give(&call, &request.cluster, Order::Repair(order), "direct the repair of clusters").await?;
     Ok(wire::SetRepairReply {})

@@ -19,8 +19,8 @@ use crate::store::user::User;
 
 /// Parses a path that a client sent.
 /// Errors: `Invalid`, with the reason.
-pub(super) fn path(text: &str) -> Result<RemotePath, RpcError> {
-    Ok(text.parse().map_err(|error| Refusal::invalid("E_PATH", error))?)
+pub(super) fn path(text: &str) -> Result<RemotePath, Refusal> {
+    text.parse().map_err(|error| Refusal::invalid("E_PATH", error))
 }
 
 /// Reads the id of a cluster that calls.
@@ -31,10 +31,10 @@ pub(super) fn cluster_id(bytes: &[u8]) -> Result<ClusterId, RpcError> {
 
 /// Checks a number that a client sent.
 /// Errors: `Invalid`: larger than any number that the tables can hold.
-pub(super) fn number(number: u64) -> Result<u64, RpcError> {
+pub(super) fn number(number: u64) -> Result<u64, Refusal> {
     match number <= NUMBER_MAX {
         true => Ok(number),
-        false => Err(Refusal::number(number).into()),
+        false => Err(Refusal::number(number)),
     }
 }
 
@@ -82,7 +82,7 @@ pub(super) fn entry(entry: Entry) -> wire::Entry {
         shown.version = file.version.get();
         shown.size = file.size_bytes;
         shown.digest = file.digest.bytes().to_vec().into();
-        shown.clusters = vec![file.cluster];
+        shown.clusters = file.cluster.into_iter().collect();
     }
     shown
 }

@@ -56,6 +56,8 @@ pub(super) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
     let clusters = clusters.collect();
     let unrecorded = || context.group.epoch().map_or(0, |ours| context.sessions.count(ours));
     let uploads_open = facts.uploads_open.map_or(0, |recorded| recorded + unrecorded());
+    let lanes = [&context.clients, &context.lookups, &context.changes, &context.clusters, &context.scans];
+    let requests_queued = if facts.uploads_open.is_some() { lanes.iter().map(|lane| lane.queued()).sum() } else { 0 };
     Ok(wire::StatusReply {
         names: Some(group(context)),
         clusters,
@@ -63,6 +65,7 @@ pub(super) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         logical_bytes: facts.total.bytes,
         uploads_open,
         buckets_with_one_copy: facts.buckets_with_one_copy,
+        requests_queued,
     })
 }
 

@@ -14,6 +14,7 @@ mod admin_bootstrap;
 mod census;
 mod cluster_watch;
 mod persist_sessions;
+mod search_index;
 mod session_expiry;
 mod signing_keys;
 mod trash_expiry;
@@ -26,6 +27,7 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     let mut loops = Loops::new(Arc::clone(context));
 
     loops.start(every(second, "signing_keys"), signing_keys::refresh);
+    loops.start(every(second, "search_index"), search_index::update);
     loops.start_own(cluster_watch::run);
     loops.start(every(second * 10, "census"), |it| leading(it, census::count));
 
@@ -37,11 +39,13 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     loops
 }
 
-/// Runs `step` if this supernode leads, with the epoch under which it must commit (P7).
+/// Runs `step` once this supernode leads, with the epoch under which it must commit (P7).
 async fn leading<F>(context: Arc<Context>, step: fn(Arc<Context>, Epoch) -> F) -> Result<Step, RpcError>
 where
     F: Future<Output = Result<Step, RpcError>>,
 {
+    // Fails only when the member has ended.
+    let _ = context.group.watch().wait_for(|status| status.epoch.is_some()).await;
     match context.group.epoch() {
         Some(epoch) => step(context, epoch).await,
         None => Ok(Step::NotYet),

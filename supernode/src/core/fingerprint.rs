@@ -22,7 +22,9 @@ pub(crate) fn of_request(body: &Command) -> Bytes {
             forget_token(&mut command.caller);
             command.password_hash.clear();
         }
+        Command::SetRole(command) => forget_token(&mut command.caller),
         Command::SetUserEnabled(command) => forget_token(&mut command.caller),
+        Command::SetQuota(command) => forget_token(&mut command.caller),
         Command::Logout(command) => {
             forget_token(&mut command.caller);
             command.expires_millis = 0;

@@ -115,6 +115,11 @@ impl Refusal {
             .hint("`dbfs status` shows the reason for each of them")
     }
 
+    /// The names group does not keep the content of this file itself. The client opens an ordinary upload instead.
+    pub(crate) fn not_inline(why: &str) -> Self {
+        Self::new(Kind::Full, "E_NOT_INLINE", format!("the file has to go to a cluster: {why}"))
+    }
+
     /// The cluster has not registered yet.
     pub(crate) fn unknown_cluster() -> Self {
         Self::new(

@@ -11,6 +11,9 @@ use service::row::{self, Column, Encoded, sql};
 pub(crate) struct ClusterNumber(u64);
 
 impl ClusterNumber {
+    /// In the place of a cluster: the names group keeps the content itself.
+    pub(crate) const NONE: Self = Self(0);
+
     /// Wraps a number that a committed command has assigned.
     pub(crate) const fn new(number: u64) -> Self {
         Self(number)

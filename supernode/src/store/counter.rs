@@ -1,4 +1,4 @@
-//! The counters of the names group. All but two assign numbers that never repeat.
+//! The counters of the names group. All but three assign numbers that never repeat.
 
 use service::counter::Counter;
 
@@ -13,6 +13,8 @@ pub(crate) const UPLOADS_CLOSED: Counter = Counter("uploads_closed");
 pub(crate) const KEYS_REFUSED_BEFORE: Counter = Counter("keys_refused_before");
 /// Rows of the trash.
 pub(crate) const TRASH: Counter = Counter("trash");
+/// Assigns nothing. Bytes of content in the table `contents`.
+pub(crate) const INLINE_BYTES: Counter = Counter("inline_bytes");
 /// Cluster numbers in the tables.
 pub(crate) const CLUSTER: Counter = Counter("cluster");
 pub(crate) const SIGNING_KEY: Counter = Counter("signing_key");

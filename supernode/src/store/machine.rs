@@ -1,7 +1,8 @@
 //! The state machine of the names group, driven by the replicated log.
 
-use consensus::{CommandContext, Machine, SpaceUse};
+use consensus::{CommandContext, FeatureLevel, Machine, SpaceUse};
 use proto::names_log::v1 as log;
+use proto::names_log::v1::command::Body as Command;
 use rusqlite::Transaction;
 
 use super::apply::{ApplyContext, apply};
@@ -16,6 +17,17 @@ impl Machine for NamesMachine {
     type Command = log::Command;
     type Reply = log::Reply;
 
+    fn level(&self) -> FeatureLevel {
+        schema::SECOND
+    }
+
+    fn level_of(command: &log::Command) -> FeatureLevel {
+        match command.body {
+            Some(Command::PutFile(_) | Command::SetRole(_)) => schema::SECOND,
+            _ => FeatureLevel::FIRST,
+        }
+    }
+
     fn space_use(command: &log::Command) -> SpaceUse {
         space_use(command)
     }
@@ -26,6 +38,10 @@ impl Machine for NamesMachine {
 
     fn check(&self, tx: &Transaction<'_>) -> rusqlite::Result<()> {
         schema::check(tx)
+    }
+
+    fn migrate(&self, tx: &Transaction<'_>, to: FeatureLevel) -> rusqlite::Result<()> {
+        schema::migrate(tx, to)
     }
 
     fn apply(

@@ -16,8 +16,10 @@ pub(crate) mod counter;
 
 pub(crate) mod bucket;
 pub(crate) mod cluster;
+pub(crate) mod content;
 pub(crate) mod key;
 pub(crate) mod lost;
+pub(crate) mod name_change;
 pub(crate) mod revocation;
 pub(crate) mod session;
 pub(crate) mod subtree_totals;

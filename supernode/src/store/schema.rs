@@ -4,10 +4,11 @@
 //! Times that order decisions are cluster time; columns named `*_wall_millis` are for people. States are the codes of
 //! `common::lifecycle`. Nothing here holds a map or a float, because members compare their tables byte by byte.
 
+use consensus::FeatureLevel;
 use rusqlite::Connection;
 use service::row::{sql, unreadable};
 
-/// The version of these tables, stored in the database (P12).
+/// The version of the tables of the first feature level, stored in the database (P12). Later ones have levels instead.
 pub(crate) const SCHEMA_VERSION: i64 = 8;
 
 /// The parent of every bucket's directory.
@@ -209,7 +210,50 @@ CREATE TABLE uploads_lost (
 ) STRICT;
 ";
 
-/// Creates the tables in a new database.
+/// What the feature level [`SECOND`] adds: the content of versions that are in no cluster.
+const CONTENTS: &str = "
+CREATE TABLE contents (
+    version_id INTEGER PRIMARY KEY,
+    content BLOB NOT NULL
+) STRICT;
+";
+
+/// How many changes of names are kept. A search index that is further behind is built anew.
+pub(crate) const NAME_CHANGES_KEPT: u32 = if cfg!(test) { 256 } else { 1 << 16 };
+
+/// What the feature level [`SECOND`] adds for search indexes: the latest changes of `files`, whose rows are never updated.
+fn create_name_changes(connection: &Connection) -> rusqlite::Result<()> {
+    connection.execute_batch(
+        "CREATE TABLE name_changes (
+             sequence INTEGER PRIMARY KEY,
+             directory_id INTEGER NOT NULL,
+             name TEXT NOT NULL
+         ) STRICT;
+         INSERT INTO name_changes (directory_id, name) VALUES (0, '');",
+    )?;
+    [("file_added", "INSERT", "new"), ("file_removed", "DELETE", "old")].iter().try_for_each(|(name, event, file)| {
+        connection.execute_batch(&format!(
+            "CREATE TRIGGER {name} AFTER {event} ON files BEGIN
+                 INSERT INTO name_changes (directory_id, name) VALUES ({file}.directory_id, {file}.name);
+                 DELETE FROM name_changes WHERE sequence = (SELECT max(sequence) FROM name_changes) - {NAME_CHANGES_KEPT};
+             END"
+        ))
+    })
+}
+
+/// From this feature level on, the names group keeps the content of small files and the latest changes of names, and the role of a
+/// user can be changed.
+pub(crate) const SECOND: FeatureLevel = FeatureLevel::new(2);
+
+/// Changes the tables of the level below `to` into those of `to`.
+pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Result<()> {
+    match to {
+        SECOND => connection.execute_batch(CONTENTS).and_then(|()| create_name_changes(connection)),
+        _ => Ok(()),
+    }
+}
+
+/// Creates the tables of the first feature level in a new database.
 pub(crate) fn create(connection: &Connection) -> rusqlite::Result<()> {
     connection
         .execute_batch("CREATE TABLE names_schema (only INTEGER PRIMARY KEY, version INTEGER NOT NULL) STRICT")?;
@@ -217,6 +261,13 @@ pub(crate) fn create(connection: &Connection) -> rusqlite::Result<()> {
     connection.execute("INSERT INTO counters (name, value) VALUES ('directory', ?1)", [sql(DIRECTORY_IDS_RESERVED)])?;
     connection.execute("INSERT INTO names_schema (only, version) VALUES (1, ?1)", [SCHEMA_VERSION])?;
     Ok(())
+}
+
+/// As [`create`], then raised to the highest level that this build knows.
+#[cfg(test)]
+pub(crate) fn create_latest(connection: &Connection) -> rusqlite::Result<()> {
+    create(connection)?;
+    migrate(connection, SECOND)
 }
 
 /// Checks that this build can read the tables.

@@ -33,7 +33,7 @@ service::row! {
         pub(crate) key_born: ClusterTime = key_born_millis,
         /// Digest of the client's request under the key.
         pub(crate) command_digest: Vec<u8>,
-        /// The cluster that receives the data.
+        /// The cluster that receives the data; [`ClusterNumber::NONE`] for a small file that the names group keeps.
         pub(crate) cluster: ClusterNumber,
         /// The generation of the cluster when the session was opened.
         pub(crate) generation: ClusterGeneration,
@@ -79,13 +79,13 @@ impl UploadSession {
         Condition { if_absent: self.if_absent, if_version: self.if_version, if_present: self.if_present }
     }
 
-    /// The session as a command's reply carries it, with the id of its cluster and its terms.
-    pub(crate) fn reply(&self, cluster_id: ClusterId, terms: UploadTerms, made: bool) -> log::UploadState {
+    /// The session as a command's reply carries it, with the id of its cluster, if it has one, and its terms.
+    pub(crate) fn reply(&self, cluster: Option<ClusterId>, terms: UploadTerms, made: bool) -> log::UploadState {
         log::UploadState {
             upload_id: self.id.get(),
             state: u32::from(self.state.code()),
             user_id: self.user.get(),
-            cluster_id: cluster_id.bytes().to_vec().into(),
+            cluster_id: cluster.map(|id| id.bytes().to_vec().into()).unwrap_or_default(),
             generation: self.generation.get(),
             path: self.path.clone(),
             size_max: terms.size_max,
@@ -148,8 +148,8 @@ pub(crate) fn touch(connection: &Connection, id: UploadId, login: u64, now: Clus
 /// How a session ends.
 #[derive(Clone, Debug)]
 pub(crate) enum End {
-    /// The path points at its version.
-    Published,
+    /// The path points at its version; `recorded` if no cluster's log has to know that.
+    Published { recorded: bool },
     /// It may not be published.
     Refused(Refusal),
     /// Aborted; `recorded` if the cluster's log already knows that.
@@ -160,7 +160,7 @@ impl End {
     /// The session after this end.
     fn of(&self, session: &UploadSession, now: ClusterTime) -> rusqlite::Result<UploadSession> {
         let (event, recorded, code, message) = match self {
-            End::Published => (SessionEvent::Publish, false, "", ""),
+            End::Published { recorded } => (SessionEvent::Publish, *recorded, "", ""),
             End::Refused(refusal) => (SessionEvent::Refuse, false, refusal.code(), refusal.message()),
             End::Aborted { recorded } => (SessionEvent::Abort, *recorded, "", ""),
         };

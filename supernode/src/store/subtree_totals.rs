@@ -2,10 +2,10 @@
 //! long and how deep their paths are.
 //!
 //! Invariants: `files` and `bytes` equal what a walk would count, in the trash as well. They change together with the
-//! row of a file or directory, in one statement for all directories above it, so that counting, deleting and moving a
-//! tree cost its depth and not its size. `longest` and `deepest` are upper bounds: they grow with additions and do
-//! not shrink with removals. They are computed again when a move would be refused for them ([`check_move`]), so that no
-//! move creates a path that is too long for a request, and none is refused for a path that is gone.
+//! row of a file or directory, in all directories above it, so that counting, deleting and moving a tree cost its depth
+//! and not its size. `longest` and `deepest` are upper bounds: they grow with additions and do not shrink with removals.
+//! They are computed again when a move would be refused for them ([`check_move`]), so that no move creates a path that
+//! is too long for a request, and none is refused for a path that is gone.
 
 use common::ids::DirectoryId;
 use common::path::{COMPONENT_BYTES_MAX, PATH_BYTES_MAX, RemotePath};
@@ -155,22 +155,23 @@ pub(super) fn subtract(connection: &Connection, directory: DirectoryId, less: Su
     change(connection, directory, (-files, -bytes), (0, 0))
 }
 
+/// Two statements for each directory are faster than a recursive one for all: SQLite would build three tables for it.
 fn change(
     connection: &Connection,
-    directory: DirectoryId,
+    mut directory: DirectoryId,
     (files, bytes): (i64, i64),
-    (longest, deepest): (u64, u64),
+    (mut longest, mut deepest): (u64, u64),
 ) -> rusqlite::Result<()> {
-    row::execute(
-        connection,
-        "WITH RECURSIVE up (id, longest, deepest) AS (
-             VALUES (?1, ?4, ?5)
-             UNION ALL
-             SELECT d.parent_id, up.longest + 1 + octet_length(d.name), up.deepest + 1
-             FROM up CROSS JOIN directories d ON d.directory_id = up.id)
-         UPDATE directories SET files_below = files_below + ?2, bytes_below = bytes_below + ?3,
-             longest_below = max(longest_below, up.longest), deepest_below = max(deepest_below, up.deepest)
-         FROM up WHERE directory_id = up.id",
-        (sql(directory), files, bytes, sql(longest), sql(deepest)),
-    )
+    let query = "SELECT parent_id, octet_length(name) FROM directories WHERE directory_id = ?1";
+    while let Some((parent, name_bytes)) = row::first::<(DirectoryId, u64)>(connection, query, [sql(directory)])? {
+        row::execute(
+            connection,
+            "UPDATE directories SET files_below = files_below + ?2, bytes_below = bytes_below + ?3,
+                 longest_below = max(longest_below, ?4), deepest_below = max(deepest_below, ?5)
+             WHERE directory_id = ?1",
+            (sql(directory), files, bytes, sql(longest), sql(deepest)),
+        )?;
+        (directory, longest, deepest) = (parent, longest + 1 + name_bytes, deepest + 1);
+    }
+    Ok(())
 }

@@ -9,7 +9,7 @@ use service::row::{self, Encoded, amount, sql, unreadable};
 
 use super::cluster::ClusterNumber;
 use super::user::Change;
-use super::{bucket, cluster, user};
+use super::{bucket, cluster, content, user};
 use crate::core::metadata::entry_weight;
 
 service::row! {
@@ -19,6 +19,7 @@ service::row! {
         pub(crate) state: State,
         pub(crate) bucket: BucketId = bucket_id,
         pub(crate) user: UserId = user_id,
+        /// [`ClusterNumber::NONE`]: the names group keeps its content.
         pub(crate) cluster: ClusterNumber,
         pub(crate) size_bytes: u64,
         /// BLAKE3 of its content.
@@ -65,14 +66,17 @@ pub(crate) fn transition(
     )
 }
 
-/// Releases a version from the trash: deletes its row, and adds it to its cluster's outbox until the cluster has
-/// recorded the release. This cannot be undone (P6: the intent was committed before, and the version has waited in
+/// Releases a version from the trash: deletes its row and the content that the names group keeps, or adds it to its cluster's
+/// outbox until the cluster has recorded the release. This cannot be undone (P6: the intent was committed before, and the version has waited in
 /// the trash). Returns its size in bytes.
 pub(crate) fn release(connection: &Connection, id: VersionId) -> rusqlite::Result<u64> {
     let version = referenced(connection, id)?;
     version.state.next(VersionEvent::Release).map_err(unreadable)?;
     row::execute(connection, "DELETE FROM versions WHERE version_id = ?1", [sql(id)])?;
-    cluster::add_release(connection, version.cluster, id)?;
+    match version.cluster {
+        ClusterNumber::NONE => content::remove(connection, id)?,
+        cluster => cluster::add_release(connection, cluster, id)?,
+    }
     let Change { used, entries, .. } = version.totals()?;
     let owner = bucket::owner(connection, version.bucket)?;
     user::change(connection, owner, Change { used: -used, entries: -entries, ..Change::default() })?;

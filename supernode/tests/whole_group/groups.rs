@@ -93,7 +93,7 @@ async fn followers_answer_reads_and_name_the_leader_for_writes() {
         there.token.clone_from(&root.token);
         assert_eq!(there.stat_path("/root/x").await.unwrap().version, version);
         assert_eq!(there.list_paths("/root", true).await, ["/root/x"]);
-        let resolving = names::ResolveRequest { path: "/root/x".to_owned(), version: None };
+        let resolving = names::ResolveRequest { path: "/root/x".to_owned(), ..names::ResolveRequest::default() };
         assert_eq!(there.resolve(resolving).await.unwrap().clusters[0].members.len(), 3);
         let making = names::MakeDirectoryRequest { path: "/root/d".to_owned(), ..Default::default() };
         let refused = there.make_directory(making).await.unwrap_err();
@@ -147,6 +147,60 @@ async fn a_session_that_lasts_survives_its_leader_and_another_is_lost_with_it() 
     let reply = cluster.publish(cluster.publishing(&[again])).await.unwrap();
     assert!(reply.outcomes[0].published);
     assert_eq!(next.open_upload(lasting).await.unwrap().upload_id, lasts);
+    for supernode in three.supernodes {
+        supernode.stop().await;
+    }
+}
+
+/// No cluster takes part.
+#[tokio::test(flavor = "multi_thread")]
+async fn small_files_are_kept_by_a_majority() {
+    let mut three = Three::start().await;
+    let leader = three.leader().await;
+    let root = three.client(leader).login("root", ROOT_PASSWORD).await;
+    eventually("the group to take small files", || async {
+        (root.hello(hello()).await.ok()?.inline_file_bytes_max > 0).then_some(())
+    })
+    .await;
+    let mut files = Vec::new();
+    for at in 0..40_u8 {
+        files.push(root.small_file(&format!("/root/dir/f{at}"), &vec![at; 50 * usize::from(at)]).await);
+    }
+    let reply = root.put_files(names::PutFilesRequest { files: files.clone() }).await.unwrap();
+    assert!(reply.outcomes.iter().all(|one| one.status.is_some()), "{:?}", reply.outcomes);
+    assert_eq!((reply.durability.unwrap().copies, reply.places.len()), (2, 3));
+    let mut wrong = root.small_file("/root/wrong", b"x").await;
+    wrong.digest = vec![0; 32].into();
+    let large = root.small_file("/root/large", &[0; (16 << 10) + 1]).await;
+    let refused = root.put_files(names::PutFilesRequest { files: vec![wrong, large] }).await.unwrap().outcomes;
+    assert_eq!([0, 1].map(|at| refused[at].refusal.clone().unwrap().code), ["E_DIGEST", "E_NOT_INLINE"]);
+    three.supernodes.remove(leader).stop().await;
+
+    let mut next = three.client(three.leader().await);
+    next.token.clone_from(&root.token);
+    let resolving = |path: &str, takes_content| names::ResolveRequest {
+        path: path.to_owned(),
+        takes_content,
+        ..names::ResolveRequest::default()
+    };
+    for file in &files {
+        let asked = || async { next.resolve(resolving(&file.path, true)).await.ok() };
+        let found = eventually("a read at the next leader", asked).await;
+        assert_eq!((found.content.as_ref(), found.clusters.len()), (Some(&file.content), 0), "{}", file.path);
+    }
+    let refused = next.resolve(resolving("/root/dir/f1", false)).await.unwrap_err();
+    assert_eq!(refused.code, "E_CLIENT_VERSION");
+    // The same request again is answered as before, and so is an ordinary upload with one of its keys.
+    let again = next.put_files(names::PutFilesRequest { files: files.clone() }).await.unwrap();
+    let versions = |reply: &names::PutFilesReply| -> Vec<u64> {
+        reply.outcomes.iter().map(|one| one.status.as_ref().unwrap().upload_id).collect()
+    };
+    assert_eq!(versions(&again), versions(&reply));
+    let mut opening = next.opening(&files[0].path).await;
+    opening.idempotency_key = files[0].idempotency_key.clone();
+    opening.key_born_millis = files[0].key_born_millis;
+    let known = next.open_upload(opening).await.unwrap();
+    assert_eq!((known.upload_id, known.cluster), (versions(&reply)[0], None));
     for supernode in three.supernodes {
         supernode.stop().await;
     }
@@ -219,11 +273,13 @@ async fn a_deposed_leader_answers_no_read_from_what_it_has() {
     assert!(reply.unwrap().outcomes[0].published);
     let changing = names::SetPasswordRequest { user: "eve".to_owned(), password: "another one".to_owned() };
     there.set_password(changing).await.unwrap();
-    let resolving = names::ResolveRequest { path: "/root/x".to_owned(), version: None };
+    let resolving = names::ResolveRequest { path: "/root/x".to_owned(), ..names::ResolveRequest::default() };
     let searching =
         names::SearchRequest { path: "/root".to_owned(), pattern: "y".to_owned(), ..names::SearchRequest::default() };
     let nodes = Cluster::new(&three.installation, &addresses[old], "alpha", 1);
-    let (resolved, entry, listed, searched, trash, upload, login, rules) = tokio::join!(
+    let (stats, resolves, resolved, entry, listed, searched, trash, upload, login, rules) = tokio::join!(
+        root.batch_stat(names::BatchStatRequest { items: vec![names::StatRequest { path: resolving.path.clone() }] }),
+        root.batch_resolve(names::BatchResolveRequest { items: vec![resolving.clone()] }),
         root.resolve(resolving),
         root.stat_path("/root/x"),
         root.list(names::ListRequest { path: "/root".to_owned(), limit: Some(10), ..names::ListRequest::default() }),
@@ -234,6 +290,7 @@ async fn a_deposed_leader_answers_no_read_from_what_it_has() {
         nodes.ticket_rules(0),
     );
     assert!(searched.is_err() && trash.is_err() && upload.is_err() && login.is_err());
+    assert!(stats.is_err() && resolves.is_err());
     assert!(rules.is_err(), "a node would go on to serve eve's old login");
     let found = [
         resolved.ok().and_then(|reply| reply.entry).map(|entry| entry.version),

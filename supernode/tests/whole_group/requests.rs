@@ -108,7 +108,23 @@ async fn accounts_are_changed_by_those_who_may() {
     assert_eq!(code(ada.who_am_i(names::WhoAmIRequest {}).await), "E_TOKEN_REVOKED");
     assert_eq!(ada.try_login("ada", "another one").await.err().unwrap().code, "E_LOGIN");
     root.set_user_enabled(enabling(true)).await.unwrap();
-    ada.login("ada", "another one").await;
+    let ada = ada.login("ada", "another one").await;
+    let limiting = |quota_bytes| names::SetQuotaRequest { user: "ada".to_owned(), quota_bytes };
+    assert_eq!(code(ada.set_quota(limiting(None)).await), "E_DENIED");
+    for quota in [Some(0), Some(1 << 40), None] {
+        assert_eq!(root.set_quota(limiting(quota)).await.unwrap().quota_bytes, quota);
+    }
+    let ranking =
+        |user: &str, role: names::UserRole| names::SetRoleRequest { user: user.to_owned(), role: role.into() };
+    assert_eq!(code(ada.set_role(ranking("ada", names::UserRole::Admin)).await), "E_DENIED");
+    assert_eq!(code(root.set_role(ranking("ada", names::UserRole::Unspecified)).await), "E_INVALID");
+    // Above the level of a new group, which rises once it knows its members.
+    let promoting = || async { root.set_role(ranking("ada", names::UserRole::Admin)).await.ok() };
+    eventually("the group knows roles that change", promoting).await;
+    assert_eq!(ada.list_users(names::ListUsersRequest {}).await.unwrap().users.len(), 2);
+    assert_eq!(ada.set_role(ranking("root", names::UserRole::User)).await.unwrap().role(), names::UserRole::User);
+    assert_eq!(code(root.who_am_i(names::WhoAmIRequest {}).await), "E_TOKEN_REVOKED");
+    assert_eq!(code(ada.set_role(ranking("ada", names::UserRole::User)).await), "E_LAST_ADMIN");
     supernode.stop().await;
 }
 
@@ -146,7 +162,7 @@ async fn an_upload_goes_from_open_to_published() {
     let status = waiting.await.unwrap().unwrap();
     assert_eq!(status.state(), names::UploadState::Published);
     assert_eq!(status.entry.unwrap().version, session.upload_id);
-    let resolving = names::ResolveRequest { path: "/ada/docs/report".to_owned(), version: None };
+    let resolving = names::ResolveRequest { path: "/ada/docs/report".to_owned(), ..names::ResolveRequest::default() };
     let resolved = ada.resolve(resolving).await.unwrap();
     let entry = resolved.entry.unwrap();
     assert_eq!((entry.size, entry.clusters.as_slice()), (100, &["alpha".to_owned()][..]));
@@ -297,7 +313,7 @@ async fn nobody_sees_what_is_not_theirs() {
         assert_eq!(code(bob.delete_path(path, true, true).await), "E_NOT_FOUND");
         let making = names::MakeDirectoryRequest { path: path.to_owned(), ..Default::default() };
         assert_eq!(code(bob.make_directory(making).await), "E_NOT_FOUND");
-        let resolving = names::ResolveRequest { path: path.to_owned(), version: None };
+        let resolving = names::ResolveRequest { path: path.to_owned(), ..names::ResolveRequest::default() };
         assert_eq!(code(bob.resolve(resolving).await), "E_NOT_FOUND");
         let renaming = names::RenameRequest { from: path.to_owned(), to: "/bob/mine".to_owned(), replace: false };
         assert_eq!(code(bob.rename(renaming).await), "E_NOT_FOUND");
@@ -523,7 +539,7 @@ async fn a_token_that_was_revoked_reads_nothing() {
     cluster.put(&ada, "/ada/x").await;
     let answers = async || {
         let path = || "/ada/x".to_owned();
-        let resolving = names::ResolveRequest { path: path(), version: None };
+        let resolving = names::ResolveRequest { path: path(), ..names::ResolveRequest::default() };
         let listing = names::ListRequest { path: "/ada".to_owned(), ..names::ListRequest::default() };
         let searching = names::SearchRequest {
             path: "/ada".to_owned(),
@@ -662,5 +678,26 @@ async fn requests_are_counted() {
     ] {
         assert!(text.contains(line), "{line} in {text}");
     }
+    supernode.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_batch_deletes_nothing_twice() {
+    let (_installation, supernode, root, cluster) = small().await;
+    let mut items = Vec::new();
+    for path in ["/root/file", "/root/absent", "no path"] {
+        let names::OpenUploadRequest { idempotency_key, key_born_millis, path, .. } = root.opening(path).await;
+        let request = Some(names::DeleteRequest { path, ..names::DeleteRequest::default() });
+        items.push(names::Deletion { request, idempotency_key, key_born_millis });
+    }
+    for is_repetition in [false, true] {
+        cluster.put(&root, "/root/file").await;
+        let reply = root.batch_delete(names::BatchDeleteRequest { items: items.clone() }).await.unwrap();
+        let kinds: Vec<_> = reply.outcomes.into_iter().map(|one| Some(Kind::from_code(one.refusal?.kind))).collect();
+        assert_eq!(kinds, [None, Some(Kind::NotFound), Some(Kind::Invalid)]);
+        assert_eq!(root.stat_path("/root/file").await.is_ok(), is_repetition);
+    }
+    let items = vec![items[0].clone(); proto::ITEMS_PER_REQUEST_MAX + 1];
+    assert_eq!(root.batch_delete(names::BatchDeleteRequest { items }).await.unwrap_err().kind, Kind::Invalid);
     supernode.stop().await;
 }

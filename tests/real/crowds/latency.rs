@@ -40,7 +40,7 @@ impl Reader {
 
     /// Returns false if something failed, as a client that retries would see.
     async fn read(&self, names: &mut NamesClient<Channel>, files: &mut FilesClient<Channel>) -> bool {
-        let path = names::ResolveRequest { path: "/admin/small".to_owned(), version: None };
+        let path = names::ResolveRequest { path: "/admin/small".to_owned(), ..names::ResolveRequest::default() };
         let Ok(found) = names.resolve(self.caller.request(path)).await else { return false };
         let found = found.into_inner();
         let (version, ticket) = (found.entry.unwrap().version, found.ticket);
@@ -51,7 +51,8 @@ impl Reader {
         let target = Target { node: NodeId::new(replica.node_id), address: replica.data.clone() };
         let Some(mut connection) = self.known.dial(&target).await else { return false };
         let attempt = AttemptId::try_from(chunk.attempt.as_ref()).unwrap();
-        let request = GetRequest { grant: replica.grant.to_vec(), attempt, offset: 0, length: chunk.length };
+        let request =
+            GetRequest { grant: replica.grant.to_vec(), attempt, offset: 0, length: chunk.length, trace: None };
         let Ok(mut reading) = connection.get(&request).await else { return false };
         let mut buffer = vec![0; DATA_BYTES_MAX];
         loop {
@@ -150,7 +151,12 @@ async fn how_long_an_honest_client_waits() {
         let (mut alone, mut crowded, mut ratios, mut acted) = (Vec::new(), Vec::new(), Vec::new(), 0);
         for _ in 0..ROUNDS {
             let (before, _) = measure_within(&reader, &humble, vec![idlers()]).await;
-            let (during, acts) = measure_within(&reader, &humble, crowds(&known).remove(what).unwrap()).await;
+            let crowd = {
+                // The tasks of its connections belong to the runtime where these are made.
+                let _within = humble.enter();
+                crowds(&known).remove(what).unwrap()
+            };
+            let (during, acts) = measure_within(&reader, &humble, crowd).await;
             ratios.push(percentile(&during, 99).as_secs_f64() / percentile(&before, 99).as_secs_f64());
             alone.extend(before);
             crowded.extend(during);

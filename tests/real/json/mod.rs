@@ -41,6 +41,7 @@ fn every_command_prints_json_as_documented() {
     for (section, arguments) in rows::SUCCESSES {
         contract.succeeds(section, arguments);
     }
+    contract.change_disks();
     contract.watch();
     contract.examine();
     for (arguments, path) in rows::FAILURES {
@@ -77,6 +78,8 @@ impl Contract {
     fn write_files(&self) {
         let at = |name: &str| self.installation.scratch().join(name);
         std::fs::write(at("FILE"), b"12345").unwrap();
+        let user = "{name: ann, password_file: ann.password, generate_password: true, quota: 1GiB, enabled: false}";
+        std::fs::write(at("USERS"), format!("users: [{user}]\nbuckets: [{{name: ann, copies: 3}}]\n")).unwrap();
         std::fs::create_dir(at("TREE")).unwrap();
         std::fs::write(at("TREE/a"), b"1").unwrap();
         std::os::unix::fs::symlink("a", at("TREE/link")).unwrap();
@@ -122,8 +125,8 @@ impl Contract {
 
     /// The command that `arguments` call.
     fn command_of(&self, arguments: &[&str]) -> String {
-        let two = arguments.iter().take(2).copied().collect::<Vec<_>>().join("-");
-        let found = [arguments[0].to_owned(), two].into_iter().find(|name| self.commands.contains(name));
+        let found =
+            (1..=arguments.len()).map(|words| arguments[..words].join("-")).find(|name| self.commands.contains(name));
         found.unwrap_or_else(|| panic!("there is no command {arguments:?}"))
     }
 
@@ -175,6 +178,16 @@ impl Contract {
         self.page.check("doctor", &serde_json::from_str(&ran.out).unwrap());
         assert_eq!(self.check_stderr(&ran.err).last().unwrap()["code"], "E_PROBLEMS");
         self.succeeded.insert("doctor".to_owned());
+    }
+
+    fn change_disks(&mut self) {
+        let config = self.installation.data().join("beta-2/config.yaml").display().to_string();
+        self.succeeds("node disk add", &["node", "disk", "add", "DISK", "--config", &config]);
+        self.succeeds("node disk add", &["node", "disk", "remove", "-n", "DISK", "--config", &config]);
+        // A configuration whose disk is an empty directory.
+        let text = std::fs::read_to_string(&config).unwrap().replace(&self.local("DISK"), &self.local("EMPTY"));
+        std::fs::write(self.local("CONFIG"), text).unwrap();
+        self.succeeds("node disk add", &["node", "disk", "replace", "-n", "EMPTY", "--config", "CONFIG"]);
     }
 
     /// `status --watch` prints until it is interrupted.

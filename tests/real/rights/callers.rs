@@ -6,6 +6,7 @@ use std::sync::Arc;
 use common::net::Network;
 use common::tls::{self, ALPN_BULK, ALPN_CONTROL, Authority, Identity, Role};
 use dbfs_tests::Installation;
+use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair};
 use rustls::ClientConfig;
 use tonic::Request;
 use tonic::transport::Channel;
@@ -44,6 +45,22 @@ impl Caller {
         let own = installation.scratch().join(name);
         authority.issue(role, &[], &own).unwrap();
         Self::identified(name, rights, &own)
+    }
+
+    /// A caller with a certificate of the installation's CA whose subject names no role. Only its host name claims one.
+    pub(crate) fn with_client_certificate(installation: &Installation) -> Self {
+        let (ca, own) = (installation.data().join("ca"), installation.scratch().join("client"));
+        // For the key and the files; `dbfs cert` issues no such certificate.
+        Authority::open_or_create(&ca).unwrap().issue(&Role::Supernode, &[], &own).unwrap();
+        let key = |file: &Path| KeyPair::from_pem(&std::fs::read_to_string(file).unwrap()).unwrap();
+        let mut issuer = CertificateParams::default();
+        issuer.distinguished_name.push(DnType::CommonName, "DBFS installation CA");
+        let mut params = CertificateParams::new(["supernode.dbfs.internal".to_owned()]).unwrap();
+        params.distinguished_name.push(DnType::CommonName, "a client");
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        let signed = params.signed_by(&key(&own.join("node.key")), &Issuer::new(issuer, key(&ca.join("ca.key"))));
+        std::fs::write(own.join("node.pem"), signed.unwrap().pem()).unwrap();
+        Self::identified("a client with a certificate", &[], &own)
     }
 
     /// A caller that trusts this installation and has a supernode's certificate of another one.

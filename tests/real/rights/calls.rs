@@ -16,6 +16,7 @@ use proto::bulk::error::Error;
 use proto::bulk::frame::DATA_BYTES_MAX;
 use proto::bulk::grant::{DataPlaneKey, Grant, Operation};
 use proto::bulk::message::{GetRequest, PutBegin};
+use proto::error::RpcError;
 use proto::files::v1 as files;
 use proto::files::v1::files_client::FilesClient;
 use proto::names::v1 as names;
@@ -26,6 +27,8 @@ use proto::raft::v1 as raft;
 use proto::raft::v1::raft_client::RaftClient;
 use proto::registry::v1 as registry;
 use proto::registry::v1::registry_client::RegistryClient;
+use proto::server::v1::InspectRequest;
+use proto::server::v1::server_client::ServerClient;
 use proto::ticket::Principal;
 use proto::trash::v1 as trash;
 use proto::trash::v1::trash_client::TrashClient;
@@ -67,11 +70,19 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
             $client::new(to).$call(caller.request($message)).await.map(drop)
         };
     }
+    macro_rules! ask_item {
+        ($call:ident($message:expr)) => {{
+            let outcome = NamesClient::new(to).$call(caller.request($message)).await?.into_inner().outcomes.remove(0);
+            outcome.refusal.map_or(Ok(()), |refusal| Err(RpcError::from(refusal).into()))
+        }};
+    }
     let path = || "/owner/file".to_owned();
+    let deletion = names::DeleteRequest { path: path(), if_version: Some(world.version + 1), ..Default::default() };
     let upload_id = world.upload;
     let upload = || Bytes::from(caller.upload_ticket.clone());
     let envelope = envelope(&world.cluster, world.data.node.get());
     match method.strip_prefix("dbfs.").unwrap() {
+        "server.v1.Server/Inspect" => ask!(ServerClient.inspect(InspectRequest {})),
         "names.v1.Names/Hello" => ask!(NamesClient.hello(hello())),
         "names.v1.Names/Login" => ask!(NamesClient.login(login("owner", PASSWORD))),
         "names.v1.Names/WhoAmI" => ask!(NamesClient.who_am_i(names::WhoAmIRequest {})),
@@ -90,6 +101,13 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
                     .set_user_enabled(names::SetUserEnabledRequest { user: "revoked".to_owned(), enabled: false })
             )
         }
+        // An unknown role is refused after the right was checked.
+        "names.v1.Names/SetRole" => {
+            ask!(NamesClient.set_role(names::SetRoleRequest { user: "owner".to_owned(), role: 0 }))
+        }
+        "names.v1.Names/SetQuota" => {
+            ask!(NamesClient.set_quota(names::SetQuotaRequest { user: "owner".to_owned(), quota_bytes: None }))
+        }
         "names.v1.Names/ListBuckets" => ask!(NamesClient.list_buckets(names::ListBucketsRequest {})),
         "names.v1.Names/SetBucket" => {
             ask!(NamesClient.set_bucket(names::SetBucketRequest { name: "owner".to_owned(), copies: 2 }))
@@ -105,6 +123,22 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "names.v1.Names/OpenUpload" => {
             ask!(NamesClient.open_upload(open(world.time, "/owner/further", [9; 16])))
         }
+        "names.v1.Names/PutFiles" => {
+            let files = vec![small_file(world.time, "/owner/small", [8; 16])];
+            ask_item!(put_files(names::PutFilesRequest { files }))
+        }
+        "names.v1.Names/BatchStat" => {
+            ask_item!(batch_stat(names::BatchStatRequest { items: vec![names::StatRequest { path: path() }] }))
+        }
+        "names.v1.Names/BatchResolve" => {
+            let items = vec![names::ResolveRequest { path: path(), ..names::ResolveRequest::default() }];
+            ask_item!(batch_resolve(names::BatchResolveRequest { items }))
+        }
+        "names.v1.Names/BatchDelete" => {
+            let (request, idempotency_key) = (Some(deletion), vec![0xde; 16].into());
+            let items = vec![names::Deletion { request, idempotency_key, key_born_millis: world.time }];
+            ask_item!(batch_delete(names::BatchDeleteRequest { items }))
+        }
         "names.v1.Names/GetUpload" => {
             ask!(NamesClient.get_upload(names::GetUploadRequest { upload_id, wait_millis: 0 }))
         }
@@ -112,7 +146,7 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
             ask!(NamesClient.abort_upload(names::AbortUploadRequest { upload_id: world.doomed }))
         }
         "names.v1.Names/Resolve" => {
-            ask!(NamesClient.resolve(names::ResolveRequest { path: path(), version: None }))
+            ask!(NamesClient.resolve(names::ResolveRequest { path: path(), ..names::ResolveRequest::default() }))
         }
         "names.v1.Names/Stat" => ask!(NamesClient.stat(names::StatRequest { path: path() })),
         "names.v1.Names/List" => {
@@ -129,11 +163,7 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
             to: "/owner/occupied".to_owned(),
             replace: false,
         })),
-        "names.v1.Names/Delete" => ask!(NamesClient.delete(names::DeleteRequest {
-            path: path(),
-            if_version: Some(world.version + 1),
-            ..names::DeleteRequest::default()
-        })),
+        "names.v1.Names/Delete" => ask!(NamesClient.delete(deletion)),
         "names.v1.Names/Status" => ask!(NamesClient.status(names::StatusRequest {})),
         "names.v1.Names/SetRepair" => {
             ask!(NamesClient.set_repair(names::SetRepairRequest {
@@ -302,6 +332,16 @@ pub(crate) fn open(time: u64, path: &str, key: [u8; 16]) -> names::OpenUploadReq
     }
 }
 
+fn small_file(time: u64, path: &str, key: [u8; 16]) -> names::FilePut {
+    names::FilePut {
+        idempotency_key: key.to_vec().into(),
+        key_born_millis: time,
+        path: path.to_owned(),
+        digest: blake3::hash(b"").as_bytes().to_vec().into(),
+        ..names::FilePut::default()
+    }
+}
+
 fn directory(path: &str) -> names::MakeDirectoryRequest {
     names::MakeDirectoryRequest { path: path.to_owned(), ..names::MakeDirectoryRequest::default() }
 }
@@ -366,7 +406,7 @@ fn dialer(world: &World, caller: &Caller, claimed: Option<NodeId>) -> Dialer {
 /// Reads the first byte of the owner's file.
 async fn get(world: &World, dialer: Dialer, grant: Vec<u8>) -> Result<(), Error> {
     let mut connection = dialer.connect(&world.data).await?;
-    let request = GetRequest { grant, attempt: world.stored, offset: 0, length: 1 };
+    let request = GetRequest { grant, attempt: world.stored, offset: 0, length: 1, trace: None };
     let mut reading = connection.get(&request).await?;
     let mut buffer = vec![0; DATA_BYTES_MAX];
     while reading.next(&mut buffer).await?.is_some() {}
@@ -376,7 +416,14 @@ async fn get(world: &World, dialer: Dialer, grant: Vec<u8>) -> Result<(), Error>
 /// Writes `attempt` at a chunk.
 async fn put(world: &World, dialer: Dialer, grant: Vec<u8>, attempt: AttemptId) -> Result<(), Error> {
     let mut connection = dialer.connect(&world.data).await?;
-    let begin = PutBegin { grant, delegate_grant: Vec::new(), attempt, length_hint: None, path_hint: String::new() };
+    let begin = PutBegin {
+        grant,
+        delegate_grant: Vec::new(),
+        attempt,
+        length_hint: None,
+        path_hint: String::new(),
+        trace: None,
+    };
     let mut writing = connection.put(&begin)?;
     writing.send(b"x", &blocks::checksums(attempt, 0, b"x")).await?;
     let mut hasher = ChunkHasher::new(0);
@@ -431,7 +478,7 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
     let all = trash::ListRequest { path: "/owner".to_owned(), ..trash::ListRequest::default() };
     let trash = to_trash.list(owner.request(all)).await.unwrap().into_inner().items[0].trash_id;
 
-    let file = names::ResolveRequest { path: "/owner/file".to_owned(), version: None };
+    let file = names::ResolveRequest { path: "/owner/file".to_owned(), ..names::ResolveRequest::default() };
     let resolved = to_names.resolve(owner.request(file.clone())).await.unwrap().into_inner();
     let version = resolved.entry.unwrap().version;
     owner.read_ticket = resolved.ticket.to_vec();
@@ -500,6 +547,7 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
         member,
         process("a stranger with a certificate of the cluster", &["cluster certificate"], chunkserver("alpha")),
         process("a node of another cluster", &[], chunkserver("beta")),
+        Caller::with_client_certificate(installation),
         nobody,
         forger,
         revoked,
@@ -543,7 +591,7 @@ async fn expired(installation: &mut Installation, world: &World, owner: &Caller)
     // The supernode knows the cluster's leader once it has heard the cluster.
     installation.leader_of("alpha");
     let mut to_names = NamesClient::new(owner.channel(&world.supernode, &Role::Supernode));
-    let file = names::ResolveRequest { path: "/owner/file".to_owned(), version: None };
+    let file = names::ResolveRequest { path: "/owner/file".to_owned(), ..names::ResolveRequest::default() };
     let token = to_names.login(login("owner", PASSWORD)).await.unwrap().into_inner().token;
     let read = to_names.resolve(owner.request(file)).await.unwrap().into_inner();
     let upload = to_names.open_upload(owner.request(open(world.time, "/owner/new", [1; 16]))).await.unwrap();

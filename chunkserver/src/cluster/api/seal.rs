@@ -20,6 +20,7 @@ use proto::files::v1 as wire;
 use proto::files::v1::seal_reply::Outcome;
 use proto::ticket::Body;
 use proto::ticket::v1::Upload as UploadTicket;
+use proto::trace::TraceParent;
 use proto::{CHUNKS_PER_VERSION_MAX, CONTROL_MESSAGE_BYTES_MAX};
 use tokio::task::JoinError;
 
@@ -180,6 +181,7 @@ fn content(command: &log::Seal) -> Result<Content, RpcError> {
             size: command.size,
             digest,
             modified: WallTime::from_millis(command.modified_wall_millis),
+            trace: TraceParent::handled(),
         },
         spread,
         copies_wanted: command.copies,

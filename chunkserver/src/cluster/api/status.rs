@@ -74,10 +74,23 @@ pub(crate) async fn of(cluster: &Cluster, leadership: &Leadership) -> Result<wir
             reclaim_held_because: reclaim_held_because(&topology),
             damaged_versions: findings.damaged.iter().map(|version| version.get()).collect(),
             contradictions: findings.contradictions,
+            plan: repair_plan(leadership),
         }),
         balance: Some(balance(leadership, &topology, &said)),
         scrub_paused: counted.scrub_paused,
     })
+}
+
+fn repair_plan(leadership: &Leadership) -> Vec<wire::RepairStep> {
+    let plan = leadership.repairs.queue.lock().plan();
+    let steps = plan.into_iter().map(|step| wire::RepairStep {
+        copies: step.copies,
+        wanted: step.wanted,
+        chunks: step.chunks,
+        bytes: step.bytes,
+        blocked: step.is_blocked,
+    });
+    steps.collect()
 }
 
 /// Returns why space is not reclaimed everywhere, or an empty string if it is.
@@ -221,6 +234,7 @@ fn total(topology: &ClusterTopology, said: &BTreeMap<NodeId, NodeReport>) -> wir
         used_bytes: sum(|load| load.used_bytes),
         free_bytes: sum(|load| load.free_bytes),
         in_flight_bytes: sum(|load| load.in_flight_bytes),
+        requests_queued: sum(|load| load.requests_queued),
     }
 }
 

@@ -35,7 +35,7 @@ fn start(cluster: &Arc<Cluster>, leadership: &Arc<Leadership>) -> Loops<(Arc<Clu
     loops.start_own(|(cluster, leadership)| publish::run(cluster, leadership));
     loops.start(every(timings.registry_period.get(), "registry"), registry::round);
     loops.start_own(presence::run);
-    loops.start(every(Duration::from_millis(250), "drain"), drain::look);
+    loops.start(every(Duration::from_millis(200), "drain"), drain::look);
     loops.start_own(survey::run);
     loops.start_own(rebalance::run);
     loops.start_own(forget_disks::run);
@@ -45,7 +45,7 @@ fn start(cluster: &Arc<Cluster>, leadership: &Arc<Leadership>) -> Loops<(Arc<Clu
     let upload_expiry = every(upload_expiry::period(timings.upload_silence_max.get()), "upload_expiry");
     // The uploads that were active under the last leader have a period to show it.
     loops.start(upload_expiry.wait_first(), upload_expiry::expire);
-    loops.start(every(Duration::from_millis(250), "persist_uploads"), persist_uploads::record_all);
+    loops.start(every(Duration::from_millis(200), "persist_uploads"), persist_uploads::record_all);
     loops.start(every(timings.key_period.get() / 10, "keys"), keys::rotate_old);
     loops
 }

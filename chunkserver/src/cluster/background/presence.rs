@@ -45,6 +45,7 @@ async fn look(
     }
     let moves = due.iter().filter_map(|(node, event)| to_wire(*node, *event)).collect();
     cluster.commit(leadership.epoch, C::MoveNodes(MoveNodes { moves })).await?;
+    leadership.repairs.changed.notify_one();
     for (node, event) in due {
         tracing::warn!(%node, transition = %event, "node sends no heartbeats; its state changes");
         cluster.metrics.moves.with_label_values(&[event.transition()]).inc();

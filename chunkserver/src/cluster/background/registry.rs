@@ -12,7 +12,10 @@ use proto::cluster_log::v1::command::Command as C;
 use proto::cluster_log::v1::reply::Reply;
 use proto::error::RpcError;
 use proto::registry::v1 as wire;
+use proto::trace::TraceParent;
+use proto::trace_span;
 use service::background::Step;
+use tracing::{Instrument, Span};
 
 use crate::cluster::Cluster;
 use crate::cluster::api::status;
@@ -90,7 +93,9 @@ async fn execute(
     let Some(order) = order.filter(|order| order.number != leadership.last_order.lock().number) else {
         return Ok(false);
     };
-    let outcome = orders::execute(cluster, leadership, order).await?;
+    let trace = TraceParent::parse(&order.trace_parent).map(|trace| trace.child(&cluster.random));
+    let span = trace.map_or_else(Span::none, |trace| trace_span!(INFO, "order", trace));
+    let outcome = orders::execute(cluster, leadership, order).instrument(span).await?;
     *leadership.last_order.lock() = outcome;
     Ok(true)
 }

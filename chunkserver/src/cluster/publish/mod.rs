@@ -206,6 +206,7 @@ async fn ask(
         size: row.size,
         digest: row.digest.bytes().to_vec().into(),
         modified_wall_millis: row.modified.as_millis(),
+        trace_parent: row.trace.map(|trace| trace.to_string()).unwrap_or_default(),
     });
     let request = wire::PublishRequest {
         cluster_id: cluster.cluster_id().bytes().to_vec().into(),

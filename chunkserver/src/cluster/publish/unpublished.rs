@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::ids::{Digest, VersionId};
 use common::time::WallTime;
 use parking_lot::Mutex;
+use proto::trace::TraceParent;
 use tokio::sync::Notify;
 
 use crate::cluster::store::version::VersionRow;
@@ -26,11 +27,13 @@ pub(crate) struct Sealed {
     pub(crate) digest: Digest,
     /// Wall clock of the leader that sealed it.
     pub(crate) modified: WallTime,
+    /// The request that sealed it, if this leader handled that.
+    pub(crate) trace: Option<TraceParent>,
 }
 
 impl From<VersionRow> for Sealed {
     fn from(row: VersionRow) -> Self {
-        Self { version: row.version, size: row.size, digest: row.digest, modified: row.modified }
+        Self { version: row.version, size: row.size, digest: row.digest, modified: row.modified, trace: None }
     }
 }
 
@@ -111,6 +114,7 @@ mod tests {
             size: 1,
             digest: Digest::new([0; 32]),
             modified: WallTime::from_millis(0),
+            trace: None,
         }
     }
 

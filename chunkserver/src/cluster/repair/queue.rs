@@ -90,6 +90,18 @@ pub(crate) struct Backlog {
     pub(crate) needs_nodes: bool,
 }
 
+/// Chunks that have the same number of copies, and should have the same.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct PlanStep {
+    pub(crate) copies: u32,
+    pub(crate) wanted: u32,
+    pub(crate) chunks: u64,
+    /// Of all copies that are to be made.
+    pub(crate) bytes: u64,
+    /// No copy can be read, or no node can hold another.
+    pub(crate) is_blocked: bool,
+}
+
 impl RepairQueue {
     /// Whether the queue takes more chunks.
     pub(crate) fn has_room(&self) -> bool {
@@ -214,11 +226,35 @@ impl RepairQueue {
 
     /// Returns the copies whose leases have expired, by node.
     pub(crate) fn expired(&self, now: Instant) -> BTreeMap<NodeId, Vec<ReplicaId>> {
-        let mut expired: BTreeMap<NodeId, Vec<ReplicaId>> = BTreeMap::new();
-        for (copy, lease) in self.leases.iter().filter(|(_, lease)| lease.until <= now) {
-            expired.entry(lease.node).or_default().push(*copy);
+        self.leases_by_node(|lease| lease.until <= now)
+    }
+
+    /// Returns the copies that are being made, by node: all, or only those that move to emptier disks.
+    pub(crate) fn leased(&self, only_moves: bool) -> BTreeMap<NodeId, Vec<ReplicaId>> {
+        self.leases_by_node(|lease| !only_moves || lease.lack.missing == 0)
+    }
+
+    fn leases_by_node(&self, is_meant: impl Fn(&Lease) -> bool) -> BTreeMap<NodeId, Vec<ReplicaId>> {
+        let mut copies: BTreeMap<NodeId, Vec<ReplicaId>> = BTreeMap::new();
+        for (copy, lease) in self.leases.iter().filter(|(_, lease)| is_meant(lease)) {
+            copies.entry(lease.node).or_default().push(*copy);
         }
-        expired
+        copies
+    }
+
+    /// Groups the chunks by urgency, in the order in which they are copied. Those that cannot be copied come last.
+    pub(crate) fn plan(&self) -> Vec<PlanStep> {
+        let leased = self.leases.values().map(|lease| &lease.lack).filter(|lack| lack.missing > 0);
+        let possible = self.waiting.values().chain(leased).map(|lack| (false, lack));
+        let mut steps = BTreeMap::new();
+        for (is_blocked, lack) in possible.chain(self.stuck.values().map(|lack| (true, lack))) {
+            let Lack { copies, wanted, .. } = *lack;
+            let empty = PlanStep { copies, wanted, chunks: 0, bytes: 0, is_blocked };
+            let step = steps.entry((is_blocked, copies, wanted)).or_insert(empty);
+            step.chunks += 1;
+            step.bytes += lack.length * u64::from(lack.missing);
+        }
+        steps.into_values().collect()
     }
 
     pub(crate) fn backlog(&mut self, now: Instant) -> Backlog {
@@ -281,6 +317,8 @@ mod tests {
         let backlog = queue.backlog(now);
         assert_eq!(backlog, Backlog { chunks: 2, at_risk: 2, bytes: 40, ..Backlog::default() });
         assert_eq!(queue.unreadable(), [attempt(3)]);
+        let plan: Vec<_> = queue.plan().iter().map(|step| (step.copies, step.bytes, step.is_blocked)).collect();
+        assert_eq!(plan, [(1, 10, false), (2, 20, false), (0, 10, true)]);
         queue.forget_stuck();
         assert_eq!(queue.backlog(now).chunks, 1);
     }

@@ -31,6 +31,9 @@ const PERIOD: Duration = Duration::from_millis(500);
 const PAGE: u32 = 1000;
 /// Limit on versions that are reported as damaged.
 const DAMAGED_MAX: usize = 10_000;
+/// How often chunks that lack copies are looked for while the log counts more of them than the queue has. A seal records some
+/// without a word to the queue if its leader does not learn in time that it was committed.
+const SHORT_PERIOD: Duration = Duration::from_secs(2);
 /// How often surplus copies are looked for, whether something has changed or not: one that could not go may go later.
 const SURPLUS_PERIOD: Duration = Duration::from_secs(600);
 /// How long the survey leaves a disk alone that is being drained and still has replicas, once no chunk lacks copies. Uploads
@@ -71,6 +74,8 @@ struct Survey {
     lost: BTreeMap<i64, LostDisk>,
     /// Chunks that may lack copies for another reason.
     short: Walks,
+    /// When those that the queue has missed were looked for.
+    short_since: Instant,
     /// Chunks that may have copies to drop.
     surplus: Walks,
     /// When the last walk through those began.
@@ -134,6 +139,7 @@ pub(crate) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) 
         nodes: BTreeSet::new(),
         lost: BTreeMap::new(),
         short: Walks::short(),
+        short_since: cluster.clock.now(),
         surplus: Walks::through([Kind::Surplus, Kind::Damaged]),
         surplus_since: cluster.clock.now(),
         was_short: false,
@@ -170,7 +176,11 @@ impl Survey {
             false => outage(&nodes, accepted),
         };
         let is_held = held_because.is_some();
-        let known = leadership.repairs.queue.lock().len() as u64;
+        let (known, now) = (leadership.repairs.queue.lock().len() as u64, cluster.clock.now());
+        if short > known && self.short.current().is_none() && now.since(self.short_since) >= SHORT_PERIOD {
+            self.short = Walks::short();
+            self.short_since = now;
+        }
         {
             let mut findings = leadership.repairs.findings.lock();
             if held_because.is_some() && findings.held_because.is_none() {

@@ -33,7 +33,7 @@ const REPAIR_PAUSED: Counter = Counter("repair_paused");
 const REBALANCE_PAUSED: Counter = Counter("rebalance_paused");
 /// 1 while the regular verification of disks is paused.
 const SCRUB_PAUSED: Counter = Counter("scrub_paused");
-/// When the operator last ordered that everything be verified at once.
+/// When the operator last ordered that everything be verified at once; 0 if that order was cancelled.
 const SCRUB_ORDERED: Counter = Counter("scrub_ordered_millis");
 /// Up to when deaths of nodes are known to the operator as real losses.
 const LOSSES_ACCEPTED: Counter = Counter("losses_accepted_millis");
@@ -75,6 +75,9 @@ pub(super) fn set_repair(tables: &Connection, order: &log::SetRepair, now: Clust
     }
     if order.accept_unplanned {
         node::accept_unplanned(tables)?;
+    }
+    if order.scrub_cancel {
+        SCRUB_ORDERED.set(tables, 0)?;
     }
     if order.scrub_now {
         SCRUB_ORDERED.set(tables, now.as_millis())?;

@@ -47,6 +47,7 @@ async fn an_outcome_is_not_acknowledged_before_it_is_recorded() {
             size: 1,
             digest: Digest::new([0; 32]),
             modified: WallTime::from_millis(0),
+            trace: None,
         });
         member.names.said(|said| said.published.get(&11).is_some_and(|asked| *asked > 2))
     })

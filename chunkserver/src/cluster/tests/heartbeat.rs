@@ -53,6 +53,7 @@ fn beat(member: &Member, store: &Store) -> HeartbeatSender {
         load: LoadView::default(),
         scrubbed: ScrubProgress::default(),
         in_flight_bytes: prometheus::IntGauge::new("in_flight", "test").unwrap(),
+        transfers_queued: Box::new(|| 0),
         copies_wait: Arc::default(),
         inventory_wanted: Arc::default(),
         lost: Vec::new(),

@@ -8,4 +8,5 @@ mod heartbeat;
 mod inventory;
 mod names;
 mod orders;
+mod repair;
 mod support;

@@ -100,7 +100,8 @@ impl Names {
     pub(super) fn order(&self, node: wire::NodeOrder) -> u64 {
         let mut state = self.state.lock();
         let number = state.order.as_ref().map_or(1, |last| last.number + 1);
-        state.order = Some(wire::ClusterOrder { number, order: Some(Order::Node(node)) });
+        let order = Some(Order::Node(node));
+        state.order = Some(wire::ClusterOrder { number, order, ..wire::ClusterOrder::default() });
         number
     }
 

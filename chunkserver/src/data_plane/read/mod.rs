@@ -13,6 +13,9 @@ use proto::bulk::frame::RequestNumber;
 use proto::bulk::grant::{Grant, Operation};
 use proto::bulk::message::{Failure, GetEnd, GetRequest};
 use proto::ticket::Principal;
+use proto::trace::TraceParent;
+use proto::trace_span;
+use tracing::Span;
 
 use crate::data_plane::server::{BlocksOfGet, DataPlane, Peer, ResponseWriter, failure};
 
@@ -20,6 +23,7 @@ pub(crate) struct AdmittedGet {
     grant: Grant,
     offset: u64,
     end: u64,
+    trace: Option<TraceParent>,
 }
 
 pub(crate) fn admit(plane: &DataPlane, peer: Peer, get: &GetRequest) -> Result<AdmittedGet, Failure> {
@@ -33,7 +37,7 @@ pub(crate) fn admit(plane: &DataPlane, peer: Peer, get: &GetRequest) -> Result<A
     if end > grant.length_max {
         return Err(failure::malformed(me, "a range beyond the end of the chunk"));
     }
-    Ok(AdmittedGet { grant, offset: get.offset, end })
+    Ok(AdmittedGet { grant, offset: get.offset, end, trace: plane.step(get.trace) })
 }
 
 fn may_read(operation: Operation, peer: Peer) -> bool {
@@ -50,12 +54,19 @@ impl AdmittedGet {
         self.grant.principal
     }
 
+    /// The get in the trace of its operation.
+    pub(crate) fn span(&self) -> Span {
+        let in_trace = |trace: TraceParent| trace_span!(DEBUG, "get", trace, attempt = %self.attempt());
+        self.trace.map_or_else(Span::none, in_trace)
+    }
+
     /// Sends the blocks, then the result. May be dropped at any point.
     pub(crate) async fn run(self, plane: &DataPlane, request: RequestNumber, answers: &ResponseWriter) {
         match self.send(plane, request, answers).await {
             Ok(None) => {}
             Ok(Some(end)) => {
                 plane.counters().gets.inc();
+                tracing::debug!("chunk sent");
                 answers.get_end(request, end).await;
             }
             Err(failure) => {

@@ -13,6 +13,7 @@ use common::error::Kind;
 use common::ids::UserId;
 use common::net::Place;
 use common::shutdown::Shutdown;
+use common::time::Instant;
 use proto::bulk::activity::{Activity, while_moving};
 use proto::bulk::frame::{DATA_BYTES_MAX, DataHead, FrameType, Malformed, RequestNumber};
 use proto::bulk::grant;
@@ -22,6 +23,7 @@ use proto::ticket::Principal;
 use tokio::io::AsyncRead;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;
+use tracing::Instrument;
 
 use super::awaited_peers::Awaiting;
 use super::failure;
@@ -49,6 +51,7 @@ pub(super) struct ServedConnection<'a, R> {
     gets: HashMap<RequestNumber, AbortHandle>,
     /// Limits the requests in progress.
     slots: Arc<Semaphore>,
+    opened: Instant,
     /// Whose put began last, and how far its peer is behind with it.
     writer: (UserId, Duration),
 }
@@ -94,6 +97,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         // A transfer may take minutes, so its start says little about the use of the connection.
         place.busy_while(move || free.available_permits() < requests_max || motion.is_writing());
         Self {
+            opened: plane.clock().now(),
             plane,
             peer,
             claim,
@@ -209,6 +213,9 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
     }
 
     async fn take(&mut self, frame: Frame) -> Result<(), End> {
+        if matches!(frame.frame_type, FrameType::PutBegin | FrameType::Get) {
+            self.check_age()?;
+        }
         match frame.frame_type {
             FrameType::PutBegin => self.begin_put(frame.request, frame.decode()?).await,
             FrameType::Data => self.take_blocks(&frame).await,
@@ -226,6 +233,20 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
                 Err(Malformed::Unexpected(frame.frame_type).into())
             }
         }
+    }
+
+    /// Fails if the connection is so old that the certificate of its peer may be worth nothing any more. Clients open
+    /// another one earlier than that.
+    fn check_age(&self) -> Result<(), End> {
+        let most = self.plane.settings().connection_age_max.get();
+        if self.plane.clock().now().since(self.opened) <= most {
+            return Ok(());
+        }
+        Err(End::Goodbye(Goodbye::new(
+            Kind::Retry,
+            "E_OLD_CONNECTION",
+            format!("the connection is older than {most:?}"),
+        )))
     }
 
     /// Checks the claim of the peer again: this node may have heard of another one only after their connection began,
@@ -329,10 +350,12 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
             Ok((slot, get)) => {
                 self.belongs_to(get.principal())?;
                 let (plane, responses) = (self.plane.clone(), self.responses.clone());
-                let task = tokio::spawn(async move {
+                let span = get.span();
+                let sending = async move {
                     get.run(&plane, request, &responses).await;
                     drop(slot);
-                });
+                };
+                let task = tokio::spawn(sending.instrument(span));
                 self.gets.insert(request, task.abort_handle());
             }
             Err(failure) => self.fail(request, failure).await,

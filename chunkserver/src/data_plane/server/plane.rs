@@ -6,8 +6,9 @@ use common::disk::buffer::BufferSize;
 use common::error::Kind;
 use common::ids::{Digest, NodeId, UserId};
 use common::net::{Network, PlaceCounts, limit_by_descriptors};
+use common::random::Random;
 use common::time::Clock;
-use common::tls::{self, Role};
+use common::tls::{self, Reloadable, Role};
 use common::units::ByteCount;
 use prometheus::Registry;
 use proto::bulk::dial::{Deadlines, Dialer, Target};
@@ -16,6 +17,7 @@ use proto::bulk::message::{Failure, Goodbye};
 use proto::bulk::pipeline::PIPELINED_BYTES_MAX;
 use proto::bulk::pool::{Limits, Pool};
 use proto::ticket::Principal;
+use proto::trace::TraceParent;
 use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -54,8 +56,9 @@ pub struct Parts {
     pub cluster: String,
     pub network: Network,
     /// This node's certificate and trust, for connections to delegates ([`tls::ALPN_BULK`]).
-    pub client_tls: Arc<ClientConfig>,
+    pub client_tls: Reloadable<ClientConfig>,
     pub clock: Clock,
+    pub random: Random,
     /// Bounds and deadlines, validated.
     pub settings: DataPlaneSettings,
     pub counters: DataPlaneCounters,
@@ -71,9 +74,9 @@ struct Inner {
     is_node: NodeCheck,
     names: NamesView,
     role: Role,
-    dialer: Dialer,
     peers: Pool,
     clock: Clock,
+    random: Random,
     settings: DataPlaneSettings,
     counters: DataPlaneCounters,
     from_clients: MemoryBudget,
@@ -87,7 +90,8 @@ struct Inner {
 impl DataPlane {
     /// Builds the data plane; it serves nothing yet. Fails if the cluster's name is not valid in a certificate.
     pub fn new(parts: Parts) -> Result<Self, tls::Error> {
-        let Parts { store, context, is_node, names, cluster, network, client_tls, clock, settings, counters } = parts;
+        let Parts { store, context, is_node, names, cluster, network, client_tls, clock, random, settings, counters } =
+            parts;
         let dialer =
             Dialer::new(network, client_tls, &cluster, context.cluster_id(), Some(context.node_id()), clock.clone())?
                 .with_deadlines(Deadlines {
@@ -107,8 +111,7 @@ impl DataPlane {
             MemoryBudget::new(half, share, counters.in_flight_bytes.clone(), writers)
         };
         Ok(Self(Arc::new(Inner {
-            peers: Pool::new(dialer.clone(), limits),
-            dialer,
+            peers: Pool::new(dialer, limits),
             role: Role::Chunkserver(cluster),
             from_clients: for_puts(),
             from_nodes: for_puts(),
@@ -126,6 +129,7 @@ impl DataPlane {
             is_node,
             names,
             clock,
+            random,
             settings,
             counters,
         })))
@@ -149,9 +153,9 @@ impl DataPlane {
         register_queue(registry, "gets", move || gets.0.gets.usage())
     }
 
-    /// Replaces certificate and trust for future connections to delegates.
-    pub fn replace_client_tls(&self, tls: Arc<ClientConfig>) {
-        self.0.dialer.replace_tls(tls);
+    /// How many puts and gets wait for memory or for their turn.
+    pub(crate) fn queued(&self) -> u64 {
+        self.0.from_clients.usage().used + self.0.from_nodes.usage().used + self.0.gets.usage().used
     }
 
     pub(crate) fn me(&self) -> NodeId {
@@ -176,6 +180,11 @@ impl DataPlane {
 
     pub(crate) fn clock(&self) -> &Clock {
         &self.0.clock
+    }
+
+    /// The step that this node takes in the trace of a request.
+    pub(crate) fn step(&self, caller: Option<TraceParent>) -> Option<TraceParent> {
+        caller.map(|caller| caller.child(&self.0.random))
     }
 
     pub(crate) fn settings(&self) -> &DataPlaneSettings {

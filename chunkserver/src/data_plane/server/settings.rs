@@ -37,6 +37,8 @@ common::settings! {
         pub finish_timeout: Span = Span::seconds(15),
         /// Requests in progress on one connection.
         pub requests_per_connection_max: u32 = 512,
+        /// How long a connection takes new requests. Then its peer opens another one with the certificates of that time.
+        pub connection_age_max: Span = Span::seconds(3600),
         /// Memory for bytes that are being received: half for clients, half for other nodes, so that two nodes that
         /// forward to each other cannot deadlock.
         pub write_in_flight_bytes_max: ByteCount = ByteCount::mib(128),
@@ -93,6 +95,7 @@ impl DataPlaneSettings {
         let spans = [
             ("handshake_timeout", self.handshake_timeout),
             ("idle_timeout", self.idle_timeout),
+            ("connection_age_max", self.connection_age_max),
             ("progress_timeout", self.progress_timeout),
             ("progress_period", self.progress_period),
             ("transfer_grace", self.transfer_grace),

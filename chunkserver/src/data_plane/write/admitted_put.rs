@@ -10,7 +10,10 @@ use proto::bulk::grant::{Grant, Operation};
 use proto::bulk::message::{Failure, PutBegin};
 use proto::bulk::pipeline::PIPELINED_BYTES_MAX;
 use proto::ticket::Principal;
+use proto::trace::TraceParent;
+use proto::trace_span;
 use tokio::sync::OwnedSemaphorePermit;
+use tracing::Span;
 
 use crate::data_plane::server::{BufferReservation, DataPlane, Peer, RequestProgress, failure};
 
@@ -68,6 +71,7 @@ pub(crate) fn check(plane: &DataPlane, peer: Peer, begin: PutBegin) -> Result<Pe
         return Err(failure::over_grant(me));
     }
     let delegate = delegate.map(|node| plane.target(node)).transpose()?;
+    let begin = PutBegin { trace: plane.step(begin.trace), ..begin };
     Ok(Permit { grant, begin, delegate, role })
 }
 
@@ -97,6 +101,12 @@ impl Permit {
 }
 
 impl AdmittedPut {
+    /// The put in the trace of its operation.
+    pub(super) fn span(&self) -> Span {
+        let in_trace = |trace: TraceParent| trace_span!(DEBUG, "put", trace, attempt = %self.begin.attempt);
+        self.begin.trace.map_or_else(Span::none, in_trace)
+    }
+
     /// Time limit for the whole put.
     pub(super) fn allowance(&self, plane: &DataPlane) -> std::time::Duration {
         let length = self.begin.length_hint.unwrap_or(self.grant.length_max);

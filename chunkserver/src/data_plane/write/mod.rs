@@ -65,6 +65,7 @@ async fn report(plane: &DataPlane, answers: &ResponseWriter, request: RequestNum
     match outcome {
         Ok(receipt) => {
             plane.counters().puts.inc();
+            tracing::debug!("chunk stored");
             answers.stored(request, receipt).await;
         }
         Err(Ended::Failed(failure)) => {

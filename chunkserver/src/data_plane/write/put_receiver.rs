@@ -7,6 +7,7 @@ use common::time::Instant;
 use proto::bulk::frame::RequestNumber;
 use proto::bulk::message::{Failure, PutEnd};
 use tokio::sync::mpsc;
+use tracing::Instrument;
 
 use super::admitted_put::AdmittedPut;
 use super::blocks::{Blocks, Part};
@@ -43,7 +44,8 @@ impl AdmittedPut {
         let (inbox, parts) = mpsc::channel(plane.settings().put_buffers_max as usize + 1);
         let window = self.window.watch();
         let (plane, responses) = (plane.clone(), responses.clone());
-        tokio::spawn(async move {
+        let span = self.span();
+        let receiving = async move {
             let limit = self.allowance(&plane);
             let running = Box::pin(stream::run(&plane, &self, parts, responses.motion()));
             let outcome = plane.clock().timeout(limit, running).await;
@@ -52,7 +54,8 @@ impl AdmittedPut {
                 Err(Ended::Failed(failure::too_slow(plane.me(), message)))
             });
             report(&plane, &responses, request, outcome).await;
-        });
+        };
+        tokio::spawn(receiving.instrument(span));
         PutReceiver::Streamed { window, inbox }
     }
 }
@@ -121,11 +124,13 @@ impl PutReceiver {
                 let wrong = "a small chunk with another length than its hint";
                 let blocks = whole.ok_or_else(|| failure::malformed(plane.me(), wrong))?;
                 let (plane, responses) = (plane.clone(), responses.clone());
-                tokio::spawn(async move {
+                let span = admitted.span();
+                let storing = async move {
                     let running = small::run(&plane, &admitted, blocks, end, responses.motion());
                     let outcome = Box::pin(running).await;
                     report(&plane, &responses, request, outcome.map_err(Ended::Failed)).await;
-                });
+                };
+                tokio::spawn(storing.instrument(span));
                 Ok(())
             }
         }

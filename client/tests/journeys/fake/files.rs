@@ -119,6 +119,7 @@ fn seal(world: &World, state: &mut State, asked: &SealRequest) -> Result<SealRep
             size: asked.size,
             digest: Digest::try_from(asked.digest.as_ref()).unwrap(),
             receipts,
+            content: None,
         });
     }
     if state.publish_after_asked == 0 {

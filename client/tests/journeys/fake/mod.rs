@@ -3,6 +3,7 @@
 //! It speaks the real protocols over real TLS: supernodes, and one cluster with control and data planes. It fakes
 //! only the servers' contracts; nothing in it is durable or replicated.
 
+pub(crate) mod accounts;
 pub(crate) mod data;
 mod files;
 mod names;

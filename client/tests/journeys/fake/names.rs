@@ -7,15 +7,17 @@ use prost::Message;
 use proto::error::RpcError;
 use proto::names::v1::names_server::Names;
 use proto::names::v1::{
-    AbortUploadRequest, Bucket, CreateUserRequest, DeleteReply, DeleteRequest, Endpoint, Entry, GetUploadRequest,
+    AbortUploadRequest, BatchDeleteReply, BatchDeleteRequest, BatchResolveReply, BatchResolveRequest, BatchStatReply,
+    BatchStatRequest, Bucket, CreateUserRequest, DeleteReply, DeleteRequest, Endpoint, Entry, GetUploadRequest,
     GroupMember, GroupStatus, HelloReply, HelloRequest, ListBucketsReply, ListBucketsRequest, ListReply, ListRequest,
     ListUsersReply, ListUsersRequest, LoginReply, LoginRequest, LogoutRequest, MakeDirectoryRequest, OpenUploadRequest,
     RenameRequest, ResolveReply, ResolveRequest, SearchReply, SearchRequest, SetBucketRequest, SetPasswordRequest,
-    SetUserEnabledRequest, StatRequest, StatusReply, StatusRequest, UploadSession, UploadState, UploadStatus, User,
-    UserRole, WhoAmIRequest,
+    SetQuotaRequest, SetRoleRequest, SetUserEnabledRequest, StatRequest, StatusReply, StatusRequest, UploadSession,
+    UploadState, UploadStatus, User, WhoAmIRequest,
 };
 use tonic::{Request, Response, Status};
 
+use super::accounts::Account;
 use super::world::{State, Upload, World, key_of, not_found};
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -62,22 +64,18 @@ impl Supernode {
             self.world.state().calls.push("redirect");
             return Err(RpcError::not_leader(leader).into());
         }
-        // Upload requests carry their own key.
-        let key = (!call.ends_with("upload")).then(|| key_of(call, request.metadata()));
+        // Upload requests carry their own keys.
+        let key = (!call.ends_with("upload") && call != "put files").then(|| key_of(call, request.metadata()));
         let once = |state: &mut State, asked| state.once(key, |state| work(state, asked));
         self.any(call, request, once).await
     }
 }
 
-fn bucket(copies: u32) -> Bucket {
-    Bucket { name: "me".to_owned(), owner: "me".to_owned(), copies, ..Bucket::default() }
-}
-
-fn user() -> User {
-    User { user_id: 1, name: "me".to_owned(), role: UserRole::Admin.into(), enabled: true, ..User::default() }
-}
-
-fn session(state: &State, id: u64) -> Result<UploadSession, RpcError> {
+fn session(state: &mut State, id: u64) -> Result<UploadSession, RpcError> {
+    let is_inline = state.version(id).is_some_and(|version| version.content.is_some());
+    if is_inline {
+        return Ok(UploadSession { upload_id: id, status: Some(state.status_of(id)?), ..UploadSession::default() });
+    }
     Ok(UploadSession {
         upload_id: id,
         cluster: Some(state.location()),
@@ -105,6 +103,8 @@ impl Names for Supernode {
                 names_time_millis: 5_000 + me as u64,
                 supernodes: state.supernodes.iter().enumerate().map(endpoint).collect(),
                 dedupe_window_millis: 1 << 30,
+                inline_file_bytes_max: state.inline_file_bytes_max,
+                takes_batches: false,
             })
         };
         self.world.answer("hello", hello).await
@@ -112,53 +112,76 @@ impl Names for Supernode {
 
     async fn login(&self, request: Request<LoginRequest>) -> Answer<LoginReply> {
         let request = request.into_inner();
-        let login = |_: &mut State| {
+        let login = |state: &mut State| {
             if request.password != "secret" {
                 return Err(RpcError::new(Kind::Denied, "E_LOGIN", "user and password do not fit"));
             }
-            Ok(LoginReply { token: "sesame".to_owned(), expires_in_millis: 1_000, user: Some(user()) })
+            Ok(LoginReply {
+                token: "sesame".to_owned(),
+                expires_in_millis: 1_000,
+                user: Some(state.account("")?.user.clone()),
+            })
         };
         self.world.answer("login", login).await
     }
 
     async fn who_am_i(&self, request: Request<WhoAmIRequest>) -> Answer<User> {
-        self.any("whoami", request, |_, _| Ok(user())).await
+        self.any("whoami", request, |state, _| Ok(state.account("")?.user.clone())).await
     }
 
     async fn create_user(&self, request: Request<CreateUserRequest>) -> Answer<User> {
-        self.leader("create user", request, |state, asked| {
-            if state.users.contains(&asked.name) {
-                let message = format!("there is a user {} already", asked.name);
-                return Err(RpcError::new(Kind::Conflict, "E_EXISTS", message));
-            }
-            state.users.push(asked.name.clone());
-            Ok(User { name: asked.name, ..user() })
+        self.leader("create user", request, State::create_user).await
+    }
+
+    async fn list_users(&self, request: Request<ListUsersRequest>) -> Answer<ListUsersReply> {
+        let users = |state: &mut State| state.accounts.iter().map(|account| account.user.clone()).collect();
+        self.any("list users", request, |state, _| Ok(ListUsersReply { users: users(state) })).await
+    }
+
+    async fn set_password(&self, request: Request<SetPasswordRequest>) -> Answer<User> {
+        self.leader("set password", request, |state, asked| {
+            state.change_user(&asked.user, |account| account.password = asked.password)
         })
         .await
     }
 
-    async fn list_users(&self, request: Request<ListUsersRequest>) -> Answer<ListUsersReply> {
-        self.any("list users", request, |_, _| Ok(ListUsersReply { users: vec![user()] })).await
-    }
-
-    async fn set_password(&self, request: Request<SetPasswordRequest>) -> Answer<User> {
-        self.leader("set password", request, |_, _| Ok(user())).await
-    }
-
     async fn set_user_enabled(&self, request: Request<SetUserEnabledRequest>) -> Answer<User> {
-        self.leader("enable user", request, |_, _| Ok(user())).await
+        self.leader("enable user", request, |state, asked| {
+            state.change_user(&asked.user, |account| account.user.enabled = asked.enabled)
+        })
+        .await
+    }
+
+    async fn set_role(&self, request: Request<SetRoleRequest>) -> Answer<User> {
+        self.leader("set role", request, |state, asked| {
+            state.change_user(&asked.user, |account| account.user.role = asked.role)
+        })
+        .await
+    }
+
+    async fn set_quota(&self, request: Request<SetQuotaRequest>) -> Answer<User> {
+        self.leader("set quota", request, |state, asked| {
+            state.change_user(&asked.user, |account| account.user.quota_bytes = asked.quota_bytes)
+        })
+        .await
     }
 
     async fn list_buckets(&self, request: Request<ListBucketsRequest>) -> Answer<ListBucketsReply> {
-        self.any("list buckets", request, |_, _| Ok(ListBucketsReply { buckets: vec![bucket(2)] })).await
+        let buckets = |state: &mut State| state.accounts.iter().map(Account::bucket).collect();
+        self.any("list buckets", request, |state, _| Ok(ListBucketsReply { buckets: buckets(state) })).await
     }
 
     async fn set_bucket(&self, request: Request<SetBucketRequest>) -> Answer<Bucket> {
-        self.leader("set bucket", request, |_, asked| Ok(bucket(asked.copies))).await
+        self.leader("set bucket", request, |state, asked| {
+            let account = state.account(&asked.name)?;
+            account.copies = asked.copies;
+            Ok(account.bucket())
+        })
+        .await
     }
 
     async fn logout(&self, request: Request<LogoutRequest>) -> Answer<User> {
-        self.leader("logout", request, |_, _| Ok(user())).await
+        self.leader("logout", request, |state, asked| Ok(state.account(&asked.user)?.user.clone())).await
     }
 
     async fn open_upload(&self, request: Request<OpenUploadRequest>) -> Answer<UploadSession> {
@@ -187,6 +210,13 @@ impl Names for Supernode {
         self.leader("open upload", request, open).await
     }
 
+    async fn put_files(
+        &self,
+        request: Request<proto::names::v1::PutFilesRequest>,
+    ) -> Answer<proto::names::v1::PutFilesReply> {
+        self.leader("put files", request, State::put_files).await
+    }
+
     async fn get_upload(&self, request: Request<GetUploadRequest>) -> Answer<UploadStatus> {
         self.any("get upload", request, |state, asked| state.status_of(asked.upload_id)).await
     }
@@ -205,11 +235,15 @@ impl Names for Supernode {
     async fn resolve(&self, request: Request<ResolveRequest>) -> Answer<ResolveReply> {
         let resolve = |state: &mut State, asked: ResolveRequest| {
             let entry = state.entry_of(&asked.path, asked.version)?;
+            if let Some(content) = state.version(entry.version).and_then(|version| version.content.clone()) {
+                return Ok(ResolveReply { entry: Some(entry), content: Some(content), ..ResolveReply::default() });
+            }
             Ok(ResolveReply {
                 clusters: vec![state.location()],
                 ticket: format!("read {}", entry.version).into_bytes().into(),
                 ticket_expires_in_millis: state.ticket_life.as_millis() as u64,
                 entry: Some(entry),
+                content: None,
             })
         };
         self.any("resolve", request, resolve).await
@@ -217,6 +251,18 @@ impl Names for Supernode {
 
     async fn stat(&self, request: Request<StatRequest>) -> Answer<Entry> {
         self.any("stat", request, |state, asked| state.entry(&asked.path)).await
+    }
+
+    async fn batch_stat(&self, _: Request<BatchStatRequest>) -> Answer<BatchStatReply> {
+        Err(Status::unimplemented("as at an older supernode"))
+    }
+
+    async fn batch_resolve(&self, _: Request<BatchResolveRequest>) -> Answer<BatchResolveReply> {
+        Err(Status::unimplemented("as at an older supernode"))
+    }
+
+    async fn batch_delete(&self, _: Request<BatchDeleteRequest>) -> Answer<BatchDeleteReply> {
+        Err(Status::unimplemented("as at an older supernode"))
     }
 
     /// Returns pages of two entries.

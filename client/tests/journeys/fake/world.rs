@@ -17,6 +17,7 @@ use proto::{IDEMPOTENCY_BORN_HEADER, IDEMPOTENCY_KEY_HEADER};
 use tonic::metadata::MetadataMap;
 use tonic::{Response, Status};
 
+use super::accounts::Account;
 use super::data::Node;
 
 pub(crate) const CLUSTER: ClusterId = ClusterId::new([7; 16]);
@@ -32,6 +33,8 @@ pub(crate) struct State {
     pub(crate) protocol_version: u32,
     pub(crate) supernodes: Vec<String>,
     pub(crate) names_leader: usize,
+    /// How often the supernodes still return control addresses that the cluster no longer has.
+    pub(crate) old_addresses: u32,
     /// The control addresses of the cluster's nodes. `data` has their data addresses.
     pub(crate) members: Vec<String>,
     pub(crate) data: Vec<String>,
@@ -62,6 +65,8 @@ pub(crate) struct State {
     pub(crate) grants_valid_from: u64,
     pub(crate) grant_number: u64,
     pub(crate) grant_life: Duration,
+    /// Files of up to this size are kept by the supernodes.
+    pub(crate) inline_file_bytes_max: u64,
     /// Whether aborts are answered although the upload stays open.
     pub(crate) aborts_in_vain: bool,
     /// The lifetime of tickets.
@@ -72,7 +77,7 @@ pub(crate) struct State {
     pub(crate) manifest_lie: Option<fn(&mut GetManifestReply)>,
     /// The grants of the copies that clients reported as unreadable.
     pub(crate) reported: Vec<bytes::Bytes>,
-    pub(crate) users: Vec<String>,
+    pub(crate) accounts: Vec<Account>,
     /// Whether each rename allowed the replacement of a file.
     pub(crate) renames: Vec<bool>,
     /// The encoded answers to changes, by idempotency key.
@@ -89,6 +94,7 @@ impl Default for State {
             protocol_version: proto::PROTOCOL_VERSION,
             supernodes: Vec::new(),
             names_leader: 0,
+            old_addresses: 0,
             members: Vec::new(),
             data: Vec::new(),
             cluster_leader: 0,
@@ -109,12 +115,13 @@ impl Default for State {
             grants_valid_from: 0,
             grant_number: 1,
             grant_life: Duration::from_secs(60),
+            inline_file_bytes_max: 0,
             aborts_in_vain: false,
             ticket_life: Duration::from_secs(60),
             forgets_versions: false,
             manifest_lie: None,
             reported: Vec::new(),
-            users: Vec::new(),
+            accounts: vec![Account::me()],
             renames: Vec::new(),
             answered: BTreeMap::new(),
             script: BTreeMap::new(),
@@ -143,6 +150,8 @@ pub(crate) struct Version {
     pub(crate) size: u64,
     pub(crate) digest: Digest,
     pub(crate) receipts: Vec<Receipt>,
+    /// The whole content, if the supernodes keep it.
+    pub(crate) content: Option<bytes::Bytes>,
 }
 
 /// A fault in one call.
@@ -251,7 +260,9 @@ impl State {
         self.grant_number.to_be_bytes().to_vec()
     }
 
-    pub(crate) fn location(&self) -> names::ClusterLocation {
+    pub(crate) fn location(&mut self) -> names::ClusterLocation {
+        let is_old = self.old_addresses > 0;
+        self.old_addresses = self.old_addresses.saturating_sub(1);
         let members = self.members.iter().zip(&self.data).enumerate();
         names::ClusterLocation {
             cluster_id: CLUSTER.bytes().to_vec().into(),
@@ -260,7 +271,7 @@ impl State {
             members: members
                 .map(|(at, (control, data))| names::Endpoint {
                     node_id: at as u64 + 1,
-                    control: control.clone(),
+                    control: if is_old { "127.0.0.1:1".to_owned() } else { control.clone() },
                     data: data.clone(),
                     leader: false,
                 })
@@ -324,6 +335,55 @@ impl State {
             refused_code: upload.refused.0.clone(),
             refused_message: upload.refused.1.clone(),
         })
+    }
+
+    pub(crate) fn put_files(&mut self, asked: names::PutFilesRequest) -> Result<names::PutFilesReply, RpcError> {
+        let outcomes: Result<_, RpcError> = asked.files.into_iter().map(|file| self.put_file(file)).collect();
+        let place = |node_id| names::GroupPlace { node_id, node: format!("s{node_id}"), ..Default::default() };
+        let durability = Some(names::Durability { copies: 2, reduced: false, hosts: 1, zones: 1 });
+        Ok(names::PutFilesReply { outcomes: outcomes?, durability, places: (1..=3).map(place).collect() })
+    }
+
+    fn put_file(&mut self, file: names::FilePut) -> Result<names::PutOutcome, RpcError> {
+        let refused = |code: &str| names::PutOutcome {
+            status: None,
+            refusal: Some(RpcError::new(Kind::Conflict, code, "as the test asked").into()),
+        };
+        let known = self.uploads.iter().find(|(_, upload)| upload.key == file.idempotency_key).map(|(id, _)| *id);
+        if let Some(id) = known {
+            return Ok(names::PutOutcome { status: Some(self.status_of(id)?), ..Default::default() });
+        }
+        if file.content.len() as u64 > self.inline_file_bytes_max {
+            return Ok(refused("E_NOT_INLINE"));
+        }
+        if file.condition.unwrap_or_default().if_absent && self.files.contains_key(&file.path) {
+            return Ok(refused("E_EXISTS"));
+        }
+        let id = self.uploads.len() as u64 + 101;
+        let upload = Upload {
+            key: file.idempotency_key.to_vec(),
+            path: file.path,
+            condition: names::Condition::default(),
+            metadata: file.metadata,
+            state: names::UploadState::Open,
+            refused: Default::default(),
+            repeatable: false,
+            version: Some(Version {
+                version: id,
+                size: file.content.len() as u64,
+                digest: Digest::try_from(file.digest.as_ref()).unwrap(),
+                receipts: Vec::new(),
+                content: Some(file.content),
+            }),
+        };
+        self.uploads.insert(id, upload);
+        self.publish(id);
+        let status = names::UploadStatus {
+            upload_id: id,
+            state: names::UploadState::Published.into(),
+            ..names::UploadStatus::default()
+        };
+        Ok(names::PutOutcome { status: Some(status), ..Default::default() })
     }
 
     /// Publishes a sealed version, or refuses it: the only moment at which a path changes its version.

@@ -1,8 +1,10 @@
-//! Checks what the schemas of Kubernetes do not: that the objects fit together, and that DBFS understands its arguments
+//! Checks what the schemas of Kubernetes (`schemas.rs`) do not: that the objects fit together, and that DBFS understands its arguments
 //! and its configuration.
 
+mod compose;
 mod podman;
 mod pods;
+mod schemas;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -10,6 +12,7 @@ use std::process::Command as Program;
 
 use cli::options::Environment;
 use common::units::ByteCount;
+use dbfs_tests::skip;
 use serde_json::Value;
 
 use super::manifests::{documents, render, to_text};
@@ -28,7 +31,7 @@ fn repository() -> PathBuf {
 fn kustomize(overlay: &str) -> Option<Vec<Value>> {
     let place = repository().join("k8s/overlays").join(overlay);
     let Ok(output) = Program::new("kubectl").arg("kustomize").arg(&place).output() else {
-        eprintln!("skipped, because kubectl is not installed: kubectl kustomize {}", place.display());
+        skip(&format!("kubectl is not installed; when it is, run: kubectl kustomize {}", place.display()));
         return None;
     };
     let complaints = String::from_utf8_lossy(&output.stderr);
@@ -82,6 +85,7 @@ fn the_objects_of_each_installation_fit_together() {
                     assert_eq!(document["spec"]["maxUnavailable"], 1);
                 }
                 "StatefulSet" => check_stateful_set(document, &all),
+                "Certificate" => check_authority(document, &all, &pods),
                 _ => {}
             }
         }
@@ -98,6 +102,41 @@ fn each_process_understands_its_arguments_and_its_configuration() {
         let pods = pods(&all);
         pods.iter().for_each(|pod| check_process(pod, &pods, &all));
     }
+}
+
+#[test]
+fn the_overlay_for_monitoring_has_all_rules_and_dashboards() {
+    let Some(all) = kustomize("monitoring") else { return };
+    let files = |folder: &str| {
+        let paths = std::fs::read_dir(repository().join(folder)).unwrap().map(|entry| entry.unwrap().path());
+        paths.map(|path| (path.file_stem().unwrap().display().to_string(), std::fs::read_to_string(path).unwrap()))
+    };
+    for (name, rules) in files("monitoring/rules") {
+        assert_eq!(named(&all, "PrometheusRule", &format!("dbfs-{name}"))["spec"], documents(&rules)[0]);
+    }
+    for (name, dashboard) in files("monitoring/dashboards") {
+        let map = named(&all, "ConfigMap", &format!("dbfs-dashboard-{name}"));
+        assert_eq!(map["data"][format!("dbfs-{name}.json")], dashboard);
+        assert_eq!(map["metadata"]["labels"]["grafana_dashboard"], "1");
+    }
+}
+
+/// The jobs that the documentation shows.
+#[test]
+fn documented_jobs_understand_their_arguments() {
+    let page = std::fs::read_to_string(repository().join("docs/kubernetes.md")).unwrap();
+    let blocks = page.split("```yaml\n").skip(1).map(|rest| rest.split("```").next().unwrap());
+    let jobs: Vec<Value> = blocks.flat_map(documents).filter(|document| document["kind"] == "Job").collect();
+    let run = |job: &Value| command_of(&job["spec"]["template"]["spec"]["containers"][0]);
+    let commands: Vec<Command> = jobs.iter().map(run).collect();
+    assert!(
+        matches!(
+            commands.as_slice(),
+            [Command::Client(cli::Command::Apply(_)), Command::Client(cli::Command::Upload(_))]
+        ),
+        "{commands:?}"
+    );
+    assert!(jobs.iter().all(|job| job["spec"]["template"]["metadata"]["labels"]["dbfs-client"] == "true"));
 }
 
 /// The pods with these labels.
@@ -140,6 +179,20 @@ fn check_stateful_set(set: &Value, all: &[Value]) {
     assert_eq!(spec["podManagementPolicy"], "Parallel", "the first pod waits for the others");
     for claim in list(&spec["volumeClaimTemplates"]) {
         quantity(&claim["spec"]["resources"]["requests"]["storage"]);
+    }
+}
+
+/// cert-manager writes the secret from which the pods get their certificates, under its own names.
+fn check_authority(certificate: &Value, all: &[Value], pods: &[Pod]) {
+    let spec = &certificate["spec"];
+    named(all, "Issuer", &text(&spec["issuerRef"]["name"]));
+    assert!(spec["isCA"] == true && spec["privateKey"]["rotationPolicy"] == "Never");
+    for pod in pods {
+        let volume = list(&pod.spec["volumes"]).iter().find(|volume| volume["name"] == "ca").unwrap();
+        assert_eq!(volume["secret"]["secretName"], spec["secretName"]);
+        let items = list(&volume["secret"]["items"]).iter().map(|item| (text(&item["key"]), text(&item["path"])));
+        let files = [("tls.crt", "ca.pem"), ("tls.key", "ca.key")].map(|(key, path)| (key.to_owned(), path.to_owned()));
+        assert_eq!(items.collect::<Vec<_>>(), files);
     }
 }
 

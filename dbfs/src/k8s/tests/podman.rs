@@ -9,11 +9,11 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use dbfs_tests::{dbfs_binary, http_get, until};
+use dbfs_tests::{dbfs_binary, http_get, skip, until};
 use serde_json::{Value, json};
 
 use super::pods::{Pod, pods, text};
-use super::{kustomize, list, named, port_of, to_text};
+use super::{kustomize, list, named, port_of, repository, to_text};
 
 const IMAGE: &str = "localhost/dbfs-test:latest";
 const NETWORK: &str = "dbfs-test";
@@ -40,7 +40,10 @@ impl Podman {
         let engine = "cgroup_manager = \"cgroupfs\"\nruntime = \"runc\"";
         fs::write(&settings, format!("[containers]\n{limits}\n[engine]\n{engine}\n")).unwrap();
         let podman = Self { disk, memory, settings, pods: pods(&documents), documents };
-        podman.build_image();
+        match std::env::var_os("DBFS_STATIC") {
+            Some(program) => podman.build_last_stage(program.as_ref()),
+            None => podman.build_image(),
+        }
         // One that an interrupted test left.
         let _ = podman.try_run(&["network", "rm", "-f", NETWORK], b"");
         podman.run(&["network", "create", "--subnet", &format!("{SUBNET}.0/24"), NETWORK]);
@@ -71,6 +74,16 @@ impl Podman {
             true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
             false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
         }
+    }
+
+    /// Builds the last stage of the Dockerfile. The static `program` stands in for the first one, which needs a registry.
+    fn build_last_stage(&self, program: &Path) {
+        let whole = fs::read_to_string(repository().join("packaging/Dockerfile")).unwrap();
+        let last = &whole[whole.rfind("\nFROM ").unwrap()..];
+        let context = tempfile::tempdir().unwrap();
+        fs::copy(program, context.path().join("dbfs")).unwrap();
+        fs::write(context.path().join("Dockerfile"), format!("FROM scratch AS build\nCOPY dbfs /dbfs{last}")).unwrap();
+        self.run(&["build", "--isolation=chroot", "--layers=false", "--tag", IMAGE, context.path().to_str().unwrap()]);
     }
 
     /// Makes an image of this build and the libraries that it needs, from nothing: it takes no other image.
@@ -218,8 +231,13 @@ impl Drop for Podman {
 }
 
 #[test]
-#[ignore = "needs root, podman, runc and kubectl; run: cargo test -p dbfs --bin dbfs podman -- --ignored"]
 fn the_pods_of_dev_keep_a_file_through_the_loss_of_each() {
+    if std::env::var_os("DBFS_PODMAN").is_none() {
+        return skip(
+            "no pod is started; as root, with podman, runc and kubectl, run: \
+             DBFS_PODMAN=1 cargo test -p dbfs --bin dbfs podman",
+        );
+    }
     let podman = Podman::start(kustomize("dev").expect("kubectl"));
     podman.wait_until_ready();
     let login = ["login", "supernode-0.supernodes:7001", "--user", "admin", "--password-stdin"];

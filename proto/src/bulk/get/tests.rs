@@ -80,7 +80,8 @@ async fn read_on(
     runs: Vec<Run>,
     chunk_length: u64,
 ) -> Result<Vec<u8>, Error> {
-    let request = GetRequest { grant: Vec::new(), attempt: attempt(), offset: 0, length: content().len() as u64 };
+    let request =
+        GetRequest { grant: Vec::new(), attempt: attempt(), offset: 0, length: content().len() as u64, trace: None };
     let serving = async {
         let asked = node.reader.next().await.unwrap().unwrap();
         if let Some((request, receipt)) = earlier {
@@ -175,6 +176,7 @@ fn begin() -> PutBegin {
         attempt: attempt(),
         length_hint: None,
         path_hint: String::new(),
+        trace: None,
     }
 }
 

@@ -2,7 +2,9 @@
 //! retries.
 //!
 //! Invariant: a call is retried only after errors that may pass, with growing waits and within a deadline (P10). A busy
-//! answer is a sign of life: it has a longer deadline of its own, and the other one begins anew.
+//! answer is a sign of life: it has a longer deadline of its own, and the other one begins anew. So is the answer that a
+//! request was not finished in time, which a server sends only while its group works. A member that takes new connections
+//! and does not answer has more work than it can do: the first deadline is then as long as the other one.
 //! Consecutive calls to one group share the deadline, so that a caller without a quorum fails in time however many
 //! calls it makes. A silent process delays a call by at most `FIRST_TRY_MAX` before the next one is asked. What is known
 //! of a group ([`RemoteGroup`]) consists of hints only.
@@ -15,19 +17,20 @@ mod retry;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use common::error::{Kind, chain};
 use common::net::Network;
 use common::random::Random;
 use common::time::Clock;
+use common::tls::Reloadable;
 use rustls::ClientConfig;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
 use super::ChannelPool;
-use crate::error::{E_TICKET_KEY, E_TRANSPORT, E_UNTRUSTED, RpcError};
+use crate::error::{E_DEADLINE, E_TICKET_KEY, E_TRANSPORT, E_UNTRUSTED, RpcError};
+use crate::trace::{TRACE_PARENT_HEADER, TraceParent};
 pub use group::RemoteGroup;
 pub use retry::CallError;
 use retry::{FIRST_TRY_MAX, RetryState};
@@ -116,10 +119,13 @@ pub struct MemberChannel {
 }
 
 impl MemberChannel {
-    /// Adds the deadline of the attempt to `message`.
+    /// Adds the deadline of the attempt to `message`, and the trace of the request on whose behalf it is sent.
     pub fn request<M>(&self, message: M) -> Request<M> {
         let mut request = Request::new(message);
         request.set_timeout(self.time_limit);
+        if let Some(trace) = TraceParent::handled() {
+            request.metadata_mut().insert(TRACE_PARENT_HEADER, trace.header());
+        }
         request
     }
 }
@@ -134,7 +140,7 @@ pub struct GroupClient {
 
 impl GroupClient {
     /// A client with connections of its own. `tls` is as for [`super::connect`].
-    pub fn new(network: Network, tls: Arc<ClientConfig>, clock: Clock, random: Random) -> Self {
+    pub fn new(network: Network, tls: impl Into<Reloadable<ClientConfig>>, clock: Clock, random: Random) -> Self {
         Self { channels: ChannelPool::new(network, tls), clock, random }
     }
 
@@ -155,23 +161,29 @@ impl GroupClient {
         let shares_deadline = ask.of_group && ask.give_up_after.is_none();
         let mut since = if shares_deadline { ask.group.unanswered_since(begun) } else { begun };
         let mut retries = RetryState::new();
+        // Whether a member took a new connection and did not answer, and none has said since what is wrong.
+        let mut is_slow = false;
         loop {
             let Some(address) = retries.pick(&ask.group.order(ask.of_leader)) else {
                 let nobody = RpcError::new(Kind::Retry, E_TRANSPORT, "no address is known");
                 return Err(retries.end(nobody));
             };
-            let left = patience().limit(ask, false).saturating_sub(self.clock.now().since(since));
+            let left = patience().limit(ask, is_slow).saturating_sub(self.clock.now().since(since));
             let time_limit = retries.time_limit(patience().call_timeout, left) + ask.server_wait;
             let error = match self.try_once(ask, &address, time_limit, &send).await {
-                Some(Ok(value)) => {
+                Ok(value) => {
                     ask.group.answered(&address, ask.of_leader);
                     if ask.of_group {
                         ask.group.works();
                     }
                     return Ok(value);
                 }
-                Some(Err(error)) => error,
-                None => {
+                Err(Failure::Error(error)) => {
+                    is_slow &= error.code == E_TRANSPORT;
+                    error
+                }
+                Err(Failure::Silence { lives }) => {
+                    is_slow |= lives;
                     self.channels.forget(&address, &ask.group.role);
                     retries.silent(&address, self.clock.now());
                     RpcError::new(Kind::Retry, E_TRANSPORT, format!("{address} does not answer"))
@@ -183,9 +195,13 @@ impl GroupClient {
             if matches!(error.kind, Kind::NotLeader | Kind::Retry) || error.code == E_UNTRUSTED {
                 ask.group.failed(&address, leader);
             }
+            if error.code == E_DEADLINE {
+                // It needs more time than it had.
+                retries.silent(&address, now);
+            }
             // A member that works but cannot decide now, as it is busy or does not know the key of the ticket.
-            let is_busy = error.kind == Kind::Busy || error.code == E_TICKET_KEY;
-            let limit = patience().limit(ask, is_busy);
+            let is_busy = error.kind == Kind::Busy || matches!(error.code.as_str(), E_TICKET_KEY | E_DEADLINE);
+            let limit = patience().limit(ask, is_busy || is_slow);
             let counted_from = if is_busy { begun } else { since };
             // The wait counts too: no attempt begins after the limit. Except that a redirect is followed at once even
             // then, because it shows that the group has a leader again.
@@ -205,28 +221,37 @@ impl GroupClient {
         }
     }
 
-    /// Makes one attempt. Returns `None` if the member does not answer in time.
     async fn try_once<T, F, A>(
         &self,
         ask: CallSpec<'_>,
         address: &str,
         time_limit: Duration,
         send: &F,
-    ) -> Option<Result<T, RpcError>>
+    ) -> Result<T, Failure>
     where
         F: Fn(MemberChannel) -> A,
         A: Future<Output = Result<Response<T>, Status>>,
     {
-        let channel = match self.channels.shared(address, &ask.group.role) {
-            Ok(channel) => channel,
-            Err(error) => return Some(Err(RpcError::new(Kind::Fatal, "E_TLS", chain(&error)))),
-        };
-        let member = MemberChannel { address: address.to_owned(), channel, time_limit };
-        match self.clock.timeout(time_limit, send(member)).await? {
-            Ok(response) => Some(Ok(response.into_inner())),
-            // The server or the transport noticed the request's deadline first.
-            Err(status) if matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled) => None,
-            Err(status) => Some(Err(status.into())),
+        let pooled = self.channels.shared(address, &ask.group.role);
+        let pooled = pooled.map_err(|error| Failure::Error(RpcError::new(Kind::Fatal, "E_TLS", chain(&error))))?;
+        let connections = pooled.connections();
+        let member = MemberChannel { address: address.to_owned(), channel: pooled.channel.clone(), time_limit };
+        match self.clock.timeout(time_limit, send(member)).await {
+            Some(Ok(response)) => Ok(response.into_inner()),
+            // The server or the transport may have noticed the request's deadline first.
+            Some(Err(status)) if !matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled) => {
+                Err(Failure::Error(status.into()))
+            }
+            _ => Err(Failure::Silence { lives: pooled.connections() > connections }),
         }
     }
+}
+
+/// Why an attempt failed.
+enum Failure {
+    Error(RpcError),
+    /// The member did not answer in time. It `lives` if it has completed a handshake in the meantime.
+    Silence {
+        lives: bool,
+    },
 }

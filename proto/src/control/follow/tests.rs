@@ -1,6 +1,7 @@
 //! One table of situations: what the members of a group answer; which of them is asked when, and what the caller gets.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use common::tls::{self, Role};
 use parking_lot::Mutex;
@@ -19,8 +20,12 @@ enum Says {
     /// Come back after so many milliseconds.
     Busy(u64),
     Refuses,
+    /// It works, but has no time for the request, and says so shortly before the caller gives up.
+    Late,
     /// No answer within any time.
     Nothing,
+    /// The same, on a connection that it has just accepted.
+    Slow,
     /// Nobody listens at the address.
     Down,
     /// The certificate there has another role.
@@ -29,19 +34,20 @@ enum Says {
     Lost,
 }
 
-use Says::{Busy, Down, Leads, Lost, NoLeader, Nothing, Refuses, Stranger, Yes};
+use Says::{Busy, Down, Late, Leads, Lost, NoLeader, Nothing, Refuses, Slow, Stranger, Yes};
 
 impl Says {
     async fn answer(self) -> Result<Response<()>, Status> {
         let error = match self {
             Yes => return Ok(Response::new(())),
-            Nothing => return std::future::pending().await,
+            Nothing | Slow => return std::future::pending().await,
             Down => return Err(Status::unavailable("connection refused")),
             Stranger => return Err(Status::unavailable("invalid peer certificate")),
             Lost => return Err(Status::unknown("connection reset")),
             Leads(leader) => RpcError::not_leader(Some(leader.to_owned())),
             NoLeader => RpcError::not_leader(None),
             Busy(millis) => RpcError::new(Kind::Busy, "E_BUSY", "later").retry_after(Duration::from_millis(millis)),
+            Late => RpcError::new(Kind::Retry, E_DEADLINE, "later"),
             Refuses => RpcError::new(Kind::Denied, "E_DENIED", "no"),
         };
         Err(error.into())
@@ -85,6 +91,24 @@ const SITUATIONS: &[Situation] = &[
         Some("b"),
         [&[Down], &[Busy(6000), Busy(6000), Nothing], &[Down]],
         &["b@0, b@6, b@12, a@13.5, c@13.5, .., E_TRANSPORT after 19 s"],
+    ),
+    (
+        "all work, and have more to do than they can: an answer is waited for",
+        None,
+        [&[Late], &[Late], &[Late, Yes]],
+        &["a@0, b@1, c@3, a@7, b@11.5, .., ok"],
+    ),
+    (
+        "all take connections and do not answer: an answer is waited for as long as if they said that they are busy",
+        None,
+        [&[Slow, Yes], &[Slow], &[Slow]],
+        &["a@0, b@1.5, c@4.5, a@10.5, ok"],
+    ),
+    (
+        "no quorum, which a member notices only later",
+        Some("a"),
+        [&[Slow, NoLeader], &[Down], &[Down]],
+        &["a@0, b@1.5, c@1.5, a@1.5, b@1.5, .., E_NO_LEADER after 6 s"],
     ),
     ("the leader refuses", Some("b"), [&[], &[Refuses], &[]], &["b@0, E_DENIED after 0 s"]),
     (
@@ -161,7 +185,17 @@ impl Installation {
         let send = |member: MemberChannel| {
             let halves = clock.now().since(begun).as_millis() / 500;
             asked.lock().push(format!("{}@{}", member.address, halves as f64 / 2.0));
-            self.next(&member.address).answer()
+            let says = self.next(&member.address);
+            if matches!(says, Slow) {
+                let pooled = self.client.channels.shared(&member.address, &self.group.role).unwrap();
+                pooled.connections.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+            }
+            async move {
+                if matches!(says, Late) {
+                    clock.sleep(member.time_limit * 2 / 3).await;
+                }
+                says.answer().await
+            }
         };
         let outcome = self.client.ask(CallSpec::leader("test", &self.group), || patience, send).await;
         let after = clock.now().since(begun).as_secs();

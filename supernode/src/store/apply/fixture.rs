@@ -32,7 +32,7 @@ impl TestGroup {
     /// With an administrator `root`, users `ada` and `bob`, and the cluster `alpha`.
     pub(crate) fn new() -> Self {
         let tables = Connection::open_in_memory().unwrap();
-        schema::create(&tables).unwrap();
+        schema::create_latest(&tables).unwrap();
         let mut bench = Self { tables, now: 1_000, keys: 0 };
         bench.run(Command::CreateUser(user_command("root", true, true, None))).unwrap();
         let root = bench.caller("root");
@@ -136,6 +136,29 @@ impl TestGroup {
             }],
             outcomes_recorded: Vec::new(),
             trash_keep_millis: KEEP_MILLIS,
+        }
+    }
+
+    /// The command that stores `content` at `path` without a cluster.
+    pub(crate) fn putting(&mut self, user: &str, path: &str, content: &[u8]) -> log::PutFile {
+        let upload = log::OpenUpload { cluster_id: Vec::new().into(), ..self.opening(user, path) };
+        log::PutFile {
+            upload: Some(upload),
+            content: content.to_vec().into(),
+            digest: blake3::hash(content).as_bytes().to_vec().into(),
+            modified_wall_millis: self.now,
+            trash_keep_millis: KEEP_MILLIS,
+            copies: 2,
+            inline_bytes_max: 1 << 30,
+        }
+    }
+
+    /// Stores a small file without a cluster.
+    pub(crate) fn put_small(&mut self, user: &str, path: &str, content: &[u8]) -> VersionId {
+        let command = self.putting(user, path, content);
+        match self.run(Command::PutFile(command)).unwrap() {
+            Reply::Upload(upload) => UploadId::new(upload.upload_id).version(),
+            other => panic!("{other:?}"),
         }
     }
 
@@ -260,6 +283,11 @@ impl TestGroup {
                       JOIN buckets b USING (bucket_id) WHERE b.owner = u.user_id)
                 OR replies_bytes != (SELECT coalesce(sum(200 + length(reply)), 0) FROM requests r
                                      WHERE r.user_id = u.user_id))
+                + (SELECT count(*) FROM versions v LEFT JOIN contents c USING (version_id)
+                   WHERE (v.cluster = 0) != (c.version_id IS NOT NULL) OR v.size_bytes != coalesce(length(c.content), v.size_bytes))
+                + (SELECT count(*) FROM contents WHERE version_id NOT IN (SELECT version_id FROM versions))
+                + (SELECT coalesce(sum(length(content)), 0) FROM contents)
+                - (SELECT coalesce(max(value), 0) FROM counters WHERE name = 'inline_bytes')
                 + (SELECT count(*) FROM clusters c WHERE releases_made - releases_recorded
                    != (SELECT count(*) FROM outbox o WHERE o.cluster = c.cluster))",
                 [],

@@ -7,8 +7,9 @@
 //! | command | file | moves |
 //! |---|---|---|
 //! | CreateUser, SetPassword, SetUserEnabled, Logout | `create_user` `set_password` `set_user_enabled` `logout` | |
-//! | SetBucket | `set_bucket` | |
+//! | SetQuota, SetBucket | `set_quota` `set_bucket` | |
 //! | OpenUpload | `open_upload` | -> session open |
+//! | PutFile | `put_file` | -> session.published, version.published, version.trashed |
 //! | CloseUploads, ReserveUploads, RecordUploads | `opening` | -> session open |
 //! | AbortUpload, AbandonedUploads, ExpireSessions | `abort_upload` `abandoned_uploads` `expire_sessions` | session.aborted |
 //! | Publish | `publish` | session.published, session.refused, version.published, version.trashed |
@@ -41,6 +42,7 @@ mod numbers;
 mod open_upload;
 mod opening;
 mod publish;
+mod put_file;
 mod register_cluster;
 mod releases_recorded;
 mod rename;
@@ -50,6 +52,8 @@ mod retire_cluster;
 mod rotate_signing_key;
 mod set_bucket;
 mod set_password;
+mod set_quota;
+mod set_role;
 mod set_user_enabled;
 
 use context::reply;
@@ -86,11 +90,14 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
     Ok(match body {
         Command::CreateUser(command) => Reply::UserMade(create_user::apply(at, &command)?),
         Command::SetPassword(command) => Reply::Done(set_password::apply(at, &command)?),
+        Command::SetRole(command) => Reply::Done(set_role::apply(at, &command)?),
         Command::SetUserEnabled(command) => Reply::Done(set_user_enabled::apply(at, &command)?),
+        Command::SetQuota(command) => Reply::Done(set_quota::apply(at, &command)?),
         Command::Logout(command) => Reply::Done(logout::apply(at, &command)?),
         Command::SetBucket(command) => Reply::Done(set_bucket::apply(at, &command)?),
         Command::OpenUpload(command) => Reply::Upload(open_upload::apply(at, command)?),
         Command::AbortUpload(command) => Reply::Upload(abort_upload::apply(at, &command)?),
+        Command::PutFile(command) => Reply::Upload(put_file::apply(at, &command)?),
         Command::Publish(command) => Reply::Outcomes(publish::apply(at, &command)?),
         Command::AbandonedUploads(command) => Reply::Recorded(abandoned_uploads::apply(at, command)?),
         Command::ExpireSessions(command) => Reply::Worked(expire_sessions::apply(at, &command)?),

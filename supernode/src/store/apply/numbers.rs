@@ -86,11 +86,25 @@ impl Largest {
         match body {
             Command::CreateUser(_)
             | Command::SetPassword(_)
+            | Command::SetRole(_)
             | Command::SetUserEnabled(_)
+            | Command::SetQuota(_)
             | Command::Logout(_)
             | Command::SetBucket(_)
             | Command::RotateSigningKey(_) => self.account(body),
             Command::OpenUpload(upload) => self.open_upload(upload),
+            Command::PutFile(log::PutFile {
+                upload,
+                content: _,
+                digest: _,
+                modified_wall_millis,
+                trash_keep_millis: _,
+                copies: _,
+                inline_bytes_max: _,
+            }) => {
+                self.see(None, &[*modified_wall_millis]);
+                upload.iter().for_each(|upload| self.open_upload(upload));
+            }
             Command::Publish(publish) => self.publish(publish),
             Command::AbortUpload(log::AbortUpload { caller, upload_id, opening }) => {
                 self.see(*caller, &[*upload_id]);
@@ -151,8 +165,12 @@ impl Largest {
                 bootstrap: _,
             }) => self.see(*caller, &[quota_bytes.unwrap_or(0), *wall_millis]),
             Command::SetPassword(log::SetPassword { caller, user_id, password_hash: _ })
+            | Command::SetRole(log::SetRole { caller, user_id, admin: _ })
             | Command::SetUserEnabled(log::SetUserEnabled { caller, user_id, enabled: _ }) => {
                 self.see(*caller, &[*user_id])
+            }
+            Command::SetQuota(log::SetQuota { caller, user_id, quota_bytes }) => {
+                self.see(*caller, &[*user_id, quota_bytes.unwrap_or(0)])
             }
             Command::Logout(log::Logout { caller, user_id, login_id, expires_millis }) => {
                 self.see(*caller, &[*user_id, login_id.unwrap_or(0), *expires_millis])

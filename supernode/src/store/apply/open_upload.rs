@@ -4,7 +4,7 @@
 //! known session is returned to the same command however old its key is, because returning it applies nothing.
 
 use common::error::Kind;
-use common::ids::{ClusterGeneration, ClusterId, IdempotencyKey, UploadId, UserId, VersionId};
+use common::ids::{ClusterGeneration, IdempotencyKey, UploadId, UserId, VersionId};
 use common::lifecycle::Session as State;
 use common::time::ClusterTime;
 use proto::names_log::v1 as log;
@@ -31,18 +31,24 @@ pub(super) fn apply(at: ApplyContext<'_>, command: log::OpenUpload) -> Result<lo
     admit_key(at, &command)??;
     let owner = check_opening(at, &caller, &command)?;
     let cluster = chosen_cluster(at, &command)?;
-    let id = UploadId::new(counter::UPLOAD.next(at.tables)?);
-    // The new row closes its number, if all lower numbers are closed.
-    if counter::UPLOADS_CLOSED.get(at.tables)? + 1 == id.get() {
-        counter::UPLOADS_CLOSED.raise(at.tables, id.get())?;
-    }
+    let id = next_id(at)?;
     let session = UploadSession {
         charged_to: owner.id,
         reserved_bytes: reservation(&command),
         ..new_session(at, id, caller.id, key, (cluster.number, cluster.generation), &command)
     };
     session::insert(at.tables, &session)?;
-    Ok(session.reply(cluster.id, terms(at, &command.path, owner.quota(0))?, true))
+    Ok(session.reply(Some(cluster.id), terms(at, &command.path, owner.quota(0))?, true))
+}
+
+/// Assigns the number of an upload that gets its row in this command.
+pub(super) fn next_id(at: ApplyContext<'_>) -> rusqlite::Result<UploadId> {
+    let id = UploadId::new(counter::UPLOAD.next(at.tables)?);
+    // The new row closes its number, if all lower numbers are closed.
+    if counter::UPLOADS_CLOSED.get(at.tables)? + 1 == id.get() {
+        counter::UPLOADS_CLOSED.raise(at.tables, id.get())?;
+    }
+    Ok(id)
 }
 
 /// The open session that `upload` asks for, without a reservation. `cluster` is the cluster that receives the data,
@@ -170,7 +176,7 @@ fn chosen_cluster(at: ApplyContext<'_>, command: &log::OpenUpload) -> Result<Clu
 }
 
 /// The reply to a command whose key has opened `found` before.
-fn repeat(
+pub(super) fn repeat(
     at: ApplyContext<'_>,
     found: &UploadSession,
     command: &log::OpenUpload,
@@ -188,8 +194,7 @@ pub(super) fn reply(at: ApplyContext<'_>, session: &UploadSession) -> Result<log
     let owner = user::by_id(at.tables, session.charged_to)?;
     let size_max = owner.map_or(Some(0), |owner| owner.quota(session.reserved_bytes).room());
     let terms = UploadTerms { size_max, copies: bucket::copies_at(at.tables, &session.path)? };
-    let id = cluster.map_or_else(|| ClusterId::new([0; 16]), |cluster| cluster.id);
-    Ok(session.reply(id, terms, false))
+    Ok(session.reply(cluster.map(|cluster| cluster.id), terms, false))
 }
 
 /// Bytes that an upload reserves: the expected size, or none if that is unknown.

@@ -133,7 +133,7 @@ fn decide(
     match plan_publication(at, session, cluster, item) {
         Ok(plan) => {
             publish_version(at, session, item, &plan, retention)?;
-            end(&End::Published)?;
+            end(&End::Published { recorded: false })?;
             Ok(published(item.upload_id))
         }
         Err(ApplyError::Refused(refusal)) => {
@@ -146,8 +146,8 @@ fn decide(
 }
 
 /// What an accepted publication will write.
-struct Plan {
-    bucket: Bucket,
+pub(super) struct Plan {
+    pub(super) bucket: Bucket,
     path: RemotePath,
     target: PathLookup,
     replaced: Option<VersionId>,
@@ -163,6 +163,11 @@ fn plan_publication(
     if session.generation != cluster.generation {
         return Err(Refusal::stale_generation(&cluster.name, cluster.generation, session.generation).into());
     }
+    plan(at, session, item)
+}
+
+/// Decides whether `session` may publish the version that `item` describes. Writes nothing.
+pub(super) fn plan(at: ApplyContext<'_>, session: &UploadSession, item: &log::PublishItem) -> Result<Plan, ApplyError> {
     if item.modified_wall_millis > NUMBER_MAX {
         return Err(Refusal::number(item.modified_wall_millis).into());
     }
@@ -198,7 +203,8 @@ fn owner(at: ApplyContext<'_>, bucket: &Bucket, uploader: User) -> Result<User, 
     })
 }
 
-fn publish_version(
+/// Makes the path point at the version of `session`, and moves the version that it replaces to the trash.
+pub(super) fn publish_version(
     at: ApplyContext<'_>,
     session: &UploadSession,
     item: &log::PublishItem,

@@ -8,7 +8,8 @@ use service::row::{self, sql};
 use super::{ApplyContext, ApplyError, caller};
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
-use crate::store::{revocation, user};
+use crate::store::revocation;
+use crate::store::user::{self, User};
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::SetUserEnabled) -> Result<log::Done, ApplyError> {
     check(caller(at, command.caller)?, Action::Administer("enable or disable users"))?;
@@ -18,18 +19,22 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::SetUserEnabled) -> Resu
     if target.enabled == command.enabled {
         return Ok(log::Done {});
     }
-    if !command.enabled && target.admin && enabled_administrators(at)? <= 1 {
-        return Err(Refusal::new(
-            Kind::Conflict,
-            "E_LAST_ADMIN",
-            format!("'{}' is the last enabled administrator", target.name),
-        )
-        .hint("create or enable another administrator first")
-        .into());
+    if !command.enabled {
+        check_others_administer(at, &target)?;
     }
     row::execute(at.tables, "UPDATE users SET enabled = ?2 WHERE user_id = ?1", (sql(target.id), command.enabled))?;
     revocation::end_all(at.tables, target.id)?;
     Ok(log::Done {})
+}
+
+/// Refuses to take the last enabled administrator from the installation.
+pub(super) fn check_others_administer(at: ApplyContext<'_>, target: &User) -> Result<(), ApplyError> {
+    if !target.admin || !target.enabled || enabled_administrators(at)? > 1 {
+        return Ok(());
+    }
+    let message = format!("'{}' is the last enabled administrator", target.name);
+    let refusal = Refusal::new(Kind::Conflict, "E_LAST_ADMIN", message);
+    Err(refusal.hint("create or enable another administrator first").into())
 }
 
 /// Their number, counted up to 2.

@@ -7,4 +7,5 @@ mod damage;
 mod directories;
 mod model;
 mod openings;
+mod small_files;
 mod uploads;

@@ -40,15 +40,16 @@ pub(crate) struct File {
     pub(crate) size_bytes: u64,
     /// BLAKE3 of its content.
     pub(crate) digest: Digest,
-    /// Name of the cluster that holds it.
-    pub(crate) cluster: String,
+    /// Name of the cluster that holds it; `None` if the names group keeps its content.
+    pub(crate) cluster: Option<String>,
 }
 
 /// The columns that [`Entry::read_file`] reads, from `versions v`, `users u` and `clusters c`.
 pub(super) const FILE_COLUMNS: &str =
     "v.version_id, v.size_bytes, v.digest, c.name, u.name, v.modified_wall_millis, v.metadata";
 /// The joins that [`FILE_COLUMNS`] needs after the table `versions v`.
-pub(super) const FILE_JOINS: &str = "JOIN users u ON u.user_id = v.user_id JOIN clusters c ON c.cluster = v.cluster";
+pub(super) const FILE_JOINS: &str =
+    "JOIN users u ON u.user_id = v.user_id LEFT JOIN clusters c ON c.cluster = v.cluster";
 
 /// The columns of the entry of a directory or bucket, from `directories d` and `users u`.
 pub(super) const DIRECTORY_COLUMNS: &str = "d.name, d.parent_id, u.name, d.created_wall_millis, d.metadata";

@@ -44,19 +44,24 @@ pub(crate) struct Page {
 
 impl Page {
     /// Whether another entry fits into a page of at most `limit` entries.
-    fn has_room(&self, limit: usize) -> bool {
+    pub(super) fn has_room(&self, limit: usize) -> bool {
         self.entries.len() < limit && self.weight_bytes < PAGE_BYTES_MAX
     }
 
-    fn push(&mut self, entry: Entry) {
+    pub(super) fn push(&mut self, entry: Entry) {
         self.weight_bytes += entry.weight_bytes();
         self.entries.push(entry);
+    }
+
+    /// Sets where the next page begins; `None` if this is the last one.
+    pub(super) fn continued_after(self, position: Option<&str>) -> Self {
+        Self { token: position.map(page::token).unwrap_or_default(), ..self }
     }
 }
 
 /// Where a listing of `path` begins, if `caller` may see it.
 /// Errors: `NotFound`: nothing is there, or nothing that the caller may see. `Conflict`: a file is there.
-fn start(connection: &Connection, caller: Caller, path: &RemotePath) -> Result<Start, ApplyError> {
+pub(super) fn start(connection: &Connection, caller: Caller, path: &RemotePath) -> Result<Start, ApplyError> {
     if path.is_root() {
         return Ok(match caller.admin {
             true => Start::Directory(DirectoryId::new(ROOT)),
@@ -73,22 +78,24 @@ fn start(connection: &Connection, caller: Caller, path: &RemotePath) -> Result<S
 
 /// Lists all files below the path, and the directories if asked for, in order of their whole paths.
 pub(crate) fn recursive(connection: &Connection, caller: Caller, asked: &Listing<'_>) -> Result<Page, ApplyError> {
-    matching(connection, caller, asked, |_| true)
+    let mut page = Page::default();
+    let position = walk_into(&mut page, connection, start(connection, caller, asked.path)?, asked, |_| true)?;
+    Ok(page.continued_after(position.as_deref()))
 }
 
-/// As [`recursive`], but only the files for which `matches` returns true. It gets their paths below the start.
-pub(super) fn matching(
+/// Adds the files of a walk for which `matches` returns true to `page`. It gets their paths below `start`. Returns the position of
+/// the walk, unless that has ended.
+pub(super) fn walk_into(
+    page: &mut Page,
     connection: &Connection,
-    caller: Caller,
+    start: Start,
     asked: &Listing<'_>,
     matches: impl Fn(&Entry) -> bool,
-) -> Result<Page, ApplyError> {
-    let start = start(connection, caller, asked.path)?;
+) -> Result<Option<String>, ApplyError> {
     let mut walk = Walk::new(connection, start, asked.prefix, asked.position, asked.budget.clone())?;
     if asked.directories {
         walk = walk.with_directories();
     }
-    let mut page = Page::default();
     while page.has_room(asked.limit) {
         match walk.step()? {
             Step::File(file) if matches(&file) => {
@@ -103,15 +110,14 @@ pub(super) fn matching(
                 return Err(Refusal::path_too_long_below(&join(asked.path, &below)).into());
             }
             Step::Paused => break,
-            Step::End => return Ok(page),
+            Step::End => return Ok(None),
         }
     }
-    page.token = page::token(walk.position());
-    Ok(page)
+    Ok(Some(walk.position().to_owned()))
 }
 
 /// The absolute path of `below`, a path relative to the directory at `path`.
-fn join(path: &RemotePath, below: &str) -> String {
+pub(super) fn join(path: &RemotePath, below: &str) -> String {
     if path.is_root() { format!("/{below}") } else { format!("{path}/{below}") }
 }
 

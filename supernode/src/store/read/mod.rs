@@ -4,6 +4,7 @@
 
 pub(crate) mod entry;
 pub(crate) mod list;
+pub(crate) mod ranges;
 pub(crate) mod resolve;
 pub(crate) mod search;
 pub(crate) mod totals;

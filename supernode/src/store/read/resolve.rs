@@ -8,9 +8,9 @@ use super::entry::{Entry, of_version};
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::store::apply::ApplyError;
-use crate::store::cluster::{self, Cluster};
+use crate::store::cluster::{self, Cluster, ClusterNumber};
 use crate::store::tree::{self, PathLookup};
-use crate::store::{bucket, trash, version};
+use crate::store::{bucket, content, trash, version};
 
 /// A version that the caller may read.
 #[derive(Clone, Debug)]
@@ -18,7 +18,15 @@ pub(crate) struct Resolved {
     /// The path with the content of this version.
     pub(crate) entry: Entry,
     pub(crate) version: VersionId,
-    pub(crate) cluster: Cluster,
+    pub(crate) holder: Holder,
+}
+
+/// Who holds the content of a version.
+#[derive(Clone, Debug)]
+pub(crate) enum Holder {
+    Cluster(Cluster),
+    /// The names group keeps it itself: this is the content.
+    Names(Vec<u8>),
 }
 
 /// Resolves `path` to its current version, or to the version `wanted` of it.
@@ -46,9 +54,12 @@ pub(crate) fn resolve(
         Some(_) => return Err(absent()),
     };
     let row = version::by_id(connection, id)?.ok_or_else(absent)?;
-    let cluster = cluster::by_number(connection, row.cluster)?.ok_or_else(absent)?;
+    let holder = match row.cluster {
+        ClusterNumber::NONE => Holder::Names(content::of(connection, id, row.size_bytes)?),
+        number => Holder::Cluster(cluster::by_number(connection, number)?.ok_or_else(absent)?),
+    };
     let entry = of_version(connection, path.as_str().to_owned(), id)?.ok_or_else(absent)?;
-    Ok(Resolved { entry, version: id, cluster })
+    Ok(Resolved { entry, version: id, holder })
 }
 
 /// Whether `wanted` is in the trash and was at this path before.

@@ -1,13 +1,27 @@
 //! Finds files whose name or path matches a pattern. A page reads a bounded number of rows. So it may be short, or
 //! even empty, and still have a next page.
+//!
+//! A page begins with a short walk, which is enough for a small tree or a common pattern. It continues in the ranges that the search
+//! index names, or else with a longer walk.
 
 use common::glob::Pattern;
+use common::ids::{BucketId, DirectoryId};
 use rusqlite::Connection;
+use service::row::{self, sql};
 
-use super::entry::Entry;
-use super::list::{Listing, Page, matching};
+use super::entry::{Entry, of_version};
+use super::list::{Listing, Page, join, start, walk_into};
+use super::ranges::{NameRange, RangeWalk, Scope};
+use super::walk::Start;
 use crate::core::permission::Caller;
 use crate::store::apply::ApplyError;
+use crate::store::schema::ROOT;
+use crate::store::{bucket, tree};
+
+/// Rows of the walk with which a page begins.
+const FIRST_WALK_ROWS: u32 = if cfg!(test) { 1 } else { 1200 };
+/// Most buckets for which the index is asked, one after the other.
+const INDEXED_BUCKETS_MAX: u32 = 1000;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Filter<'a> {
@@ -31,12 +45,53 @@ impl Filter<'_> {
     }
 }
 
-/// Returns the files of a recursive listing that `filter` matches.
+/// Returns the files of a recursive listing that `filter` matches. `index` returns the ranges with all names of some buckets that
+/// contain some texts, if it can.
 pub(crate) fn search(
     connection: &Connection,
     caller: Caller,
     asked: &Listing<'_>,
     filter: &Filter<'_>,
+    index: impl FnOnce(&[BucketId], &[String]) -> rusqlite::Result<Option<Vec<NameRange>>>,
 ) -> Result<Page, ApplyError> {
-    matching(connection, caller, asked, |entry| filter.matches(entry))
+    let (start, mut page) = (start(connection, caller, asked.path)?, Page::default());
+    let first = Listing { budget: asked.budget.at_most(FIRST_WALK_ROWS), ..*asked };
+    let position = match walk_into(&mut page, connection, start, &first, |entry| filter.matches(entry))? {
+        Some(position) if page.has_room(asked.limit) => position,
+        position => return Ok(page.continued_after(position.as_deref())),
+    };
+    let texts = filter.pattern.texts_in_name();
+    if let Some(text) = texts.first()
+        && let Some(scope) = scope(connection, start)?
+        && let Some(ranges) = index(&scope.buckets, &texts)?
+        && let Some(mut walk) = RangeWalk::new(connection, &scope, (ranges, text), &position, asked.budget.clone())?
+    {
+        while page.has_room(asked.limit)
+            && let Some((path, version)) = walk.next_file()?
+        {
+            if let Some(entry) = of_version(connection, path, version)?.filter(|entry| filter.matches(entry)) {
+                page.push(Entry { path: join(asked.path, &entry.path), ..entry });
+            }
+        }
+        return Ok(page.continued_after(walk.position()));
+    }
+    let rest = Listing { position: Some(&position), ..asked.clone() };
+    let position = walk_into(&mut page, connection, start, &rest, |entry| filter.matches(entry))?;
+    Ok(page.continued_after(position.as_deref()))
+}
+
+/// What a walk from `start` covers; `None` if that is too many buckets.
+fn scope(connection: &Connection, start: Start) -> rusqlite::Result<Option<Scope>> {
+    let (root, limit) = (DirectoryId::new(ROOT), INDEXED_BUCKETS_MAX + 1);
+    let (directory, buckets) = match start {
+        Start::Buckets(owner) => (
+            root,
+            row::all(connection, "SELECT bucket_id FROM buckets WHERE owner = ?1 LIMIT ?2", (sql(owner), limit))?,
+        ),
+        Start::Directory(id) if id == root => {
+            (root, bucket::all(connection, limit)?.iter().map(|one| one.id).collect())
+        }
+        Start::Directory(id) => (id, vec![tree::bucket_and_weight(connection, id)?.0]),
+    };
+    Ok((buckets.len() < limit as usize).then_some(Scope { directory, buckets }))
 }

@@ -227,7 +227,7 @@ fn only_visible_buckets_are_listed_searched_or_guessed() {
         let filter = Filter { pattern: &everything, size_min: None, size_max: None, newer_wall_millis: None };
         assert_eq!(hidden, refusal(flat(&bench.tables, ada, &asked)));
         assert_eq!(hidden, refusal(recursive(&bench.tables, ada, &asked)));
-        assert_eq!(hidden, refusal(search(&bench.tables, ada, &asked, &filter)));
+        assert_eq!(hidden, refusal(search(&bench.tables, ada, &asked, &filter, |_, _| Ok(None))));
     }
     // A caller who may see the file learns that it exists but lacks that version.
     let secret = path("/bob/secret");
@@ -251,7 +251,7 @@ fn search_all(bench: &TestGroup, user: &str, at: &str, pattern: &str, rows_max: 
             directories: false,
         };
         let filter = Filter { pattern: &pattern, size_min: None, size_max: None, newer_wall_millis: None };
-        let page = search(&bench.tables, bench.as_caller(user), &asked, &filter).unwrap();
+        let page = search(&bench.tables, bench.as_caller(user), &asked, &filter, |_, _| Ok(None)).unwrap();
         all.extend(page.entries.into_iter().map(|entry| entry.path));
         position = page::position(&page.token).unwrap();
         if position.is_none() {
@@ -302,7 +302,7 @@ fn searches_know_size_and_time() {
         let asked =
             Listing { path: &at, prefix: "", position: None, limit: 10, budget: Budget::rows(100), directories: false };
         let filter = Filter { pattern: &pattern, size_min, size_max, newer_wall_millis };
-        let page = search(&bench.tables, bench.as_caller("ada"), &asked, &filter).unwrap();
+        let page = search(&bench.tables, bench.as_caller("ada"), &asked, &filter, |_, _| Ok(None)).unwrap();
         page.entries.into_iter().map(|entry| entry.path).collect::<Vec<_>>()
     };
     assert_eq!(found(Some(11), None, None), ["/ada/large"]);
@@ -324,7 +324,7 @@ fn entries_say_what_they_are() {
     assert_eq!(kind("/ada/a"), Kind::File);
     let entry = stat(&bench.tables, caller, &path("/ada/a")).unwrap();
     let file = entry.file.unwrap();
-    assert_eq!((file.size_bytes, file.cluster.as_str(), entry.owner.as_str()), (100, "alpha", "ada"));
+    assert_eq!((file.size_bytes, file.cluster.as_deref(), entry.owner.as_str()), (100, Some("alpha"), "ada"));
 }
 
 #[test]

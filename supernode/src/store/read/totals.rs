@@ -10,7 +10,7 @@ use crate::store::apply::ApplyError;
 use crate::store::read::uploads::open_count;
 use crate::store::tree::{self, PathLookup};
 use crate::store::user::{self, User};
-use crate::store::{bucket, subtree_totals, version};
+use crate::store::{bucket, counter, subtree_totals, version};
 
 /// Open uploads are counted up to this number.
 pub(crate) const UPLOADS_COUNTED_MAX: u64 = 100_000;
@@ -38,6 +38,8 @@ pub(crate) fn installation(connection: &Connection) -> rusqlite::Result<Total> {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Census {
     pub(crate) total: Total,
+    /// Of small files that the names group keeps itself.
+    pub(crate) inline_bytes: u64,
     pub(crate) uploads_open: u64,
     pub(crate) users: u64,
     /// Those who have used more than 90 % of their quota.
@@ -51,6 +53,7 @@ pub(crate) fn census(connection: &Connection) -> rusqlite::Result<Census> {
     let near_quota = "SELECT count(*) FROM users WHERE quota_bytes > 0 AND used_bytes > quota_bytes / 10 * 9";
     Ok(Census {
         total: installation(connection)?,
+        inline_bytes: counter::INLINE_BYTES.get(connection)?,
         uploads_open: open_count(connection, UPLOADS_COUNTED_MAX)?,
         users: row::one(connection, "SELECT count(*) FROM users", [])?,
         users_near_quota: row::one(connection, near_quota, [])?,

@@ -66,6 +66,18 @@ impl Budget {
         Self { rows: u32::MAX, deadline: Some((Clock::real(), Instant::default())) }
     }
 
+    /// The same time, and no more than `rows` rows.
+    pub(super) fn at_most(&self, rows: u32) -> Self {
+        Self { rows: self.rows.min(rows), deadline: self.deadline.clone() }
+    }
+
+    /// Charges one row. Returns whether there was room and time for it.
+    pub(super) fn take_row(&mut self) -> bool {
+        let had_room = self.rows > 0;
+        self.rows = self.rows.saturating_sub(1);
+        had_room && !self.is_over()
+    }
+
     fn is_over(&self) -> bool {
         let deadline = self.deadline.as_ref();
         deadline.is_some_and(|(clock, until)| clock.now() >= *until)

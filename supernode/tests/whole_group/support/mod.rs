@@ -201,8 +201,11 @@ calls! {
     set_bucket: SetBucketRequest -> Bucket,
     set_password: SetPasswordRequest -> User,
     set_user_enabled: SetUserEnabledRequest -> User,
+    set_role: SetRoleRequest -> User,
+    set_quota: SetQuotaRequest -> User,
     logout: LogoutRequest -> User,
     open_upload: OpenUploadRequest -> UploadSession,
+    put_files: PutFilesRequest -> PutFilesReply,
     get_upload: GetUploadRequest -> UploadStatus,
     abort_upload: AbortUploadRequest -> UploadStatus,
     resolve: ResolveRequest -> ResolveReply,
@@ -212,6 +215,9 @@ calls! {
     make_directory: MakeDirectoryRequest -> Entry,
     rename: RenameRequest -> Entry,
     delete: DeleteRequest -> DeleteReply,
+    batch_stat: BatchStatRequest -> BatchStatReply,
+    batch_resolve: BatchResolveRequest -> BatchResolveReply,
+    batch_delete: BatchDeleteRequest -> BatchDeleteReply,
     status: StatusRequest -> StatusReply,
 }
 
@@ -266,6 +272,20 @@ impl Client {
             path: path.to_owned(),
             size_hint: Some(100),
             ..names::OpenUploadRequest::default()
+        }
+    }
+
+    /// A file with `content`, under a key of its own.
+    pub async fn small_file(&self, path: &str, content: &[u8]) -> names::FilePut {
+        let opening = self.opening(path).await;
+        names::FilePut {
+            idempotency_key: opening.idempotency_key,
+            key_born_millis: opening.key_born_millis,
+            path: opening.path,
+            condition: None,
+            metadata: opening.metadata,
+            content: content.to_vec().into(),
+            digest: blake3::hash(content).as_bytes().to_vec().into(),
         }
     }
 
@@ -409,6 +429,7 @@ impl Cluster {
             size: 100,
             digest: vec![*upload as u8; 32].into(),
             modified_wall_millis: 1_000,
+            trace_parent: String::new(),
         };
         registry::PublishRequest {
             cluster_id: self.id.to_vec().into(),

@@ -137,6 +137,7 @@ fn costs(size: u64) -> Vec<(&'static str, u64)> {
                 accept_unplanned: true,
                 scrub_paused: Some(true),
                 scrub_now: true,
+                scrub_cancel: true,
             }),
         ),
         (

@@ -33,7 +33,7 @@ fn a_range_is_equal_if_the_log_has_the_same_and_nothing_before_it() {
     assert_eq!(compare(None, &[&[5, 6], &[4000], &[9000]]), [0, 2], "another range is there in its place");
 }
 
-/// Prints what a new leader pays for a node with a million small chunks that has not changed.
+/// Prints what a new leader pays for a node with a million small chunks that has not changed, and a seal for that.
 #[test]
 #[ignore = "a measurement"]
 fn a_million_replicas_are_compared_in_one_go() {
@@ -74,4 +74,18 @@ fn a_million_replicas_are_compared_in_one_go() {
         }
     }
     timed("the leader reads their rows, which it did before for each of 100 pages", begun);
+
+    const SMALL: u64 = 5000;
+    let begun = clock.now();
+    for upload in 101..101 + SMALL {
+        let number = log.open(upload);
+        log.apply(seal(upload, number, vec![chunk(2_000_000 + upload, &[1, 2])]));
+    }
+    timed("5,000 uploads of one chunk", begun);
+    let begun = clock.now();
+    for sequence in 0..2 * SMALL {
+        let (first, one) = (range_of(attempt(sequence)), ReplicaSum::of(ReplicaId::first(attempt(sequence))));
+        replica_range::change(&log.connection, disk, first, |known| known + one).unwrap();
+    }
+    timed("of which the sums take", begun);
 }

@@ -236,7 +236,7 @@ fn a_chunk_that_nothing_names_is_not_copied_and_its_copies_go() {
             rebalance_paused,
             scrub_paused,
             scrub_now,
-            accept_unplanned: false,
+            ..wire::SetRepair::default()
         })
     };
     log.apply(set(Some(true), true, None));

@@ -86,6 +86,28 @@ fn administrators_say_how_many_copies_a_bucket_has() {
 }
 
 #[test]
+fn administrators_say_how_much_a_user_may_store() {
+    let mut bench = TestGroup::new();
+    let set = |bench: &TestGroup, caller: &str, user_id, quota_bytes| {
+        Command::SetQuota(log::SetQuota { caller: Some(bench.caller(caller)), user_id, quota_bytes })
+    };
+    let ada = id_of(&bench, "ada").get();
+    for (caller, user_id, quota, code) in [
+        ("ada", ada, None, "E_DENIED"),
+        ("root", 999, None, "E_USER_NOT_FOUND"),
+        ("root", ada, Some(10), "ok"),
+        ("root", ada, Some(0), "ok"),
+        ("root", ada, None, "ok"),
+    ] {
+        let before = bench.user("ada").quota_bytes;
+        let command = set(&bench, caller, user_id, quota);
+        assert_eq!(bench.code(command), code);
+        assert_eq!(bench.user("ada").quota_bytes, if code == "ok" { quota } else { before });
+    }
+    assert_eq!(bench.user("bob").quota_bytes, None);
+}
+
+#[test]
 fn the_first_administrator_is_made_once() {
     let mut bench = TestGroup::new();
     let again = bench.run(Command::CreateUser(user_command("other", true, true, None)));
@@ -111,6 +133,30 @@ fn a_new_password_ends_old_tokens() {
     assert_eq!(bench.code(by_root), "ok");
     let of_nobody = password(&bench, "root", 999);
     assert_eq!(bench.code(of_nobody), "E_USER_NOT_FOUND");
+}
+
+#[test]
+fn a_role_is_changed_and_someone_must_administer() {
+    let mut bench = TestGroup::new();
+    let set = |bench: &TestGroup, caller: &str, user: &str, admin| {
+        let (caller, user_id) = (Some(bench.caller(caller)), id_of(bench, user).get());
+        Command::SetRole(log::SetRole { caller, user_id, admin })
+    };
+    let by_ada = set(&bench, "ada", "ada", true);
+    assert_eq!(bench.code(by_ada), "E_DENIED");
+    let last = set(&bench, "root", "root", false);
+    assert_eq!(bench.code(last), "E_LAST_ADMIN");
+    let (ada, root) = (bench.caller("ada"), bench.caller("root"));
+    let promoted = set(&bench, "root", "ada", true);
+    assert_eq!(bench.code(promoted), "ok");
+    assert_eq!(bench.caller("ada"), ada, "the logins of an administrator have the new rights");
+    let demoted = set(&bench, "ada", "root", false);
+    assert_eq!(bench.code(demoted), "ok");
+    assert_ne!(bench.caller("root"), root, "the old logins have ended");
+    let by_root = set(&bench, "root", "bob", true);
+    assert_eq!(bench.code(by_root), "E_DENIED");
+    let disabled = enable(&bench, "ada", "ada", false);
+    assert_eq!(bench.code(disabled), "E_LAST_ADMIN");
 }
 
 #[test]

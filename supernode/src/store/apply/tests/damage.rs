@@ -9,12 +9,13 @@ use rusqlite::Connection;
 use crate::store::apply::ApplyError;
 use crate::store::apply::fixture::{ALPHA, TestGroup};
 use crate::store::apply::requests;
+use crate::store::cluster::ClusterNumber;
 use crate::store::counter;
 use crate::store::read::entry::stat;
 use crate::store::read::list::{Listing, recursive};
 use crate::store::read::totals::installation;
 use crate::store::read::walk::Budget;
-use crate::store::{bucket, cluster, key, lost, revocation, session, subtree_totals, trash, user, version};
+use crate::store::{bucket, cluster, content, key, lost, revocation, session, subtree_totals, trash, user, version};
 
 /// Columns that identify rows: with another value, the query finds another row, or none.
 const NAMES_OF_ROWS: [&str; 14] = [
@@ -42,6 +43,7 @@ fn full() -> TestGroup {
     opening.condition = Some(log::Condition { if_absent: true, ..log::Condition::default() });
     bench.open_with(opening).unwrap();
     bench.put("ada", "/ada/d/y");
+    bench.put_small("ada", "/ada/d/small", b"small");
     bench.put("ada", "/ada/z");
     bench.delete("ada", "/ada/z", false);
     bench.put("ada", "/ada/gone");
@@ -114,7 +116,10 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
         session::by_id(tables, UploadId::new(id))?;
     }
     for id in ids(tables, "SELECT version_id FROM versions") {
-        version::by_id(tables, VersionId::new(id))?;
+        let row = version::by_id(tables, VersionId::new(id))?;
+        if let Some(row) = row.filter(|row| row.cluster == ClusterNumber::NONE) {
+            content::of(tables, row.id, row.size_bytes)?;
+        }
     }
     for id in ids(tables, "SELECT directory_id FROM directories") {
         subtree_totals::of(tables, DirectoryId::new(id))?;
@@ -133,6 +138,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
         counter.get(tables)?;
     }
     counter::REVOCATION.get(tables)?;
+    counter::INLINE_BYTES.get(tables)?;
     for id in ids(tables, "SELECT first FROM uploads_lost") {
         lost::contains(tables, UploadId::new(id))?;
     }

@@ -1,0 +1,41 @@
+//! Starts other file systems with the scripts in `bench/peers/`, and ends them.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::Context;
+use bench::Peer;
+
+/// The exit code of a script whose file system this machine cannot run.
+const CANNOT_RUN: i32 = 77;
+
+pub(crate) struct RunningPeer {
+    script: PathBuf,
+    directory: PathBuf,
+    pub(crate) description: Peer,
+}
+
+impl RunningPeer {
+    /// `None`, and a line that says why, if this machine cannot run it.
+    pub(crate) fn start(name: &str, scratch: &Path) -> anyhow::Result<Option<Self>> {
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../bench/peers").join(name);
+        let directory = scratch.join(format!("{name}-{}", std::process::id()));
+        let started = Command::new(&script).arg("up").arg(&directory).output();
+        let started = started.with_context(|| format!("start {}", script.display()))?;
+        let said = String::from_utf8_lossy(&started.stderr);
+        if started.status.code() == Some(CANNOT_RUN) {
+            dbfs_tests::skip(said.trim());
+            return Ok(None);
+        }
+        anyhow::ensure!(started.status.success(), "{}: {said}", script.display());
+        let description = serde_json::from_slice(&started.stdout).context("the description of a peer")?;
+        Ok(Some(Self { script, directory, description }))
+    }
+}
+
+impl Drop for RunningPeer {
+    fn drop(&mut self) {
+        // The script says what it cannot end.
+        let _ = Command::new(&self.script).arg("down").arg(&self.directory).status();
+    }
+}

@@ -1,0 +1,185 @@
+//! Runs all workloads on all stores, round after round, and the machine's limits in each.
+//!
+//! What runs beside a measurement changes from minute to minute. So each round measures everything once, a task on one store
+//! right after the same task on the other, and ratios are formed within a round.
+
+use std::path::Path;
+use std::time::Duration;
+
+use client::Seams;
+use common::shutdown::Shutdown;
+use common::units::ByteCount;
+
+use crate::disk;
+use crate::error::Error;
+use crate::load::Load;
+use crate::machine::Machine;
+use crate::results::{Report, Results, StoreReport};
+use crate::store::{Files, Store};
+use crate::tasks::{Action, Task, Workload};
+
+/// Names are filled in and changed by as many clients at once.
+const NAMES_AT_ONCE: usize = 16;
+const FILL_AT_ONCE: usize = 256;
+const FILES_PER_DIRECTORY: u64 = 100;
+const NAMES_PER_DIRECTORY: u64 = 1000;
+
+/// How much is measured.
+#[derive(Clone, Debug)]
+pub struct Scale {
+    pub rounds: u32,
+    /// The size of large files, and how many are transferred at once.
+    pub large: Vec<(ByteCount, usize)>,
+    /// The sizes of small files.
+    pub small: Vec<ByteCount>,
+    /// The numbers of operations at once on small files.
+    pub clients: Vec<usize>,
+    /// How many names there are when names are measured.
+    pub names: Vec<u64>,
+    /// How long each task on small files or names runs.
+    pub lasting: Duration,
+    /// How much goes through disk and network for the machine's limits.
+    pub machine: ByteCount,
+}
+
+pub struct Comparison<'a> {
+    pub seams: &'a Seams,
+    pub shutdown: &'a Shutdown,
+    /// The first is compared with the others.
+    pub stores: &'a [Store],
+    /// A directory on the disk that the stores share.
+    pub scratch: &'a Path,
+    pub scale: Scale,
+    /// Hears what begins.
+    pub progress: &'a (dyn Fn(&str) + Sync),
+}
+
+impl Comparison<'_> {
+    /// # Errors
+    /// The first failure of any operation. Files may be left in the stores then.
+    pub async fn run(&self) -> Result<Report, Error> {
+        let idle: Vec<_> = self.stores.iter().map(StoreReport::idle).collect();
+        let mut results = Results::default();
+        let mut named = self.names();
+        for round in 1..=self.scale.rounds {
+            (self.progress)(&format!("round {round} of {}", self.scale.rounds));
+            results.machine(self.machine().await?);
+            for (size, at_once) in &self.scale.large {
+                for store in 0..self.stores.len() {
+                    self.large(&mut results, store, *size, *at_once).await?;
+                }
+            }
+            for size in &self.scale.small {
+                for at_once in &self.scale.clients {
+                    for store in 0..self.stores.len() {
+                        self.small(&mut results, store, *size, *at_once).await?;
+                    }
+                }
+            }
+            for (store, files) in &mut named {
+                self.named(&mut results, *store, files, round == 1).await?;
+            }
+        }
+        for (store, files) in named {
+            self.store(store).delete(&files.place).await?;
+        }
+        Ok(results.report(idle.into_iter().zip(self.stores).map(|(idle, store)| idle.used(store)).collect()))
+    }
+
+    fn store(&self, number: usize) -> &Store {
+        self.stores.get(number).expect("numbers are of the list")
+    }
+
+    async fn machine(&self) -> Result<Machine, Error> {
+        let mut at_once = self.scale.clients.clone();
+        at_once.extend([1, NAMES_AT_ONCE]);
+        at_once.sort_unstable();
+        at_once.dedup();
+        let small = (at_once.as_slice(), self.scale.lasting / 2);
+        let measured = Machine::measure(self.seams, self.scratch, self.scale.machine, small);
+        self.shutdown.guard(measured).await.unwrap_or(Err(Error::Interrupted))
+    }
+
+    async fn large(&self, results: &mut Results, store: usize, size: ByteCount, at_once: usize) -> Result<(), Error> {
+        let count = at_once as u64;
+        let files = files("large", size, count, FILES_PER_DIRECTORY);
+        let task = |action| Task { workload: Workload::Large, action, size, names: None, at_once };
+        let load = Load { operations: count, at_once, lasting: None };
+        for action in [Action::Create, Action::Read, Action::Save, Action::ReadCold] {
+            if action == Action::ReadCold {
+                disk::forget(self.store(store).disks.clone()).await?;
+            }
+            self.measure(results, store, &files, task(action), load).await?;
+        }
+        self.store(store).delete(&files.place).await
+    }
+
+    async fn small(&self, results: &mut Results, store: usize, size: ByteCount, at_once: usize) -> Result<(), Error> {
+        let mut files = files("small", size, 0, FILES_PER_DIRECTORY);
+        let task = |action| Task { workload: Workload::Small, action, size, names: None, at_once };
+        let load = Load { operations: u64::MAX, at_once, lasting: Some(self.scale.lasting) };
+        files.count = self.measure(results, store, &files, task(Action::Create), load).await?;
+        for action in [Action::Read, Action::Stat, Action::List, Action::Overwrite] {
+            self.measure(results, store, &files, task(action), load).await?;
+        }
+        let each = Load { operations: files.count, ..load };
+        self.measure(results, store, &files, task(Action::Delete), each).await?;
+        self.store(store).delete(&files.place).await
+    }
+
+    /// What there is to measure with names, for each store.
+    fn names(&self) -> Vec<(usize, Files)> {
+        let empty = ByteCount::new(0);
+        let of = |count: &u64| files(&format!("names-{count}"), empty, *count, NAMES_PER_DIRECTORY);
+        let counts = self.scale.names.iter();
+        counts.flat_map(|count| (0..self.stores.len()).map(move |store| (store, of(count)))).collect()
+    }
+
+    async fn named(&self, results: &mut Results, store: usize, files: &mut Files, fill: bool) -> Result<(), Error> {
+        let task = |action, at_once| Task {
+            workload: Workload::Names,
+            action,
+            size: files.size,
+            names: Some(files.count),
+            at_once,
+        };
+        if fill {
+            let load = Load { operations: files.count, at_once: FILL_AT_ONCE, lasting: None };
+            self.measure(results, store, files, task(Action::Create, FILL_AT_ONCE), load).await?;
+        }
+        for (action, at_once) in
+            [(Action::Stat, NAMES_AT_ONCE), (Action::List, 1), (Action::Search, 1), (Action::Rename, NAMES_AT_ONCE)]
+        {
+            let load = Load { operations: u64::MAX, at_once, lasting: Some(self.scale.lasting) };
+            let done = self.measure(results, store, files, task(action, at_once), load).await?;
+            if action == Action::Rename {
+                files.renames += done;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs a task, and returns how many operations it has done.
+    async fn measure(
+        &self,
+        results: &mut Results,
+        store: usize,
+        files: &Files,
+        task: Task,
+        load: Load,
+    ) -> Result<u64, Error> {
+        let measured = self.store(store);
+        (self.progress)(&format!("{}: {task}", measured.name));
+        let scratch = tempfile::tempdir_in(self.scratch);
+        let scratch = scratch.map_err(|error| Error::local("create a directory in", self.scratch, error))?;
+        let what = (task.action, files, scratch.path());
+        let sample = measured.run(&self.seams.clock, self.shutdown, load, what).await?;
+        let done = sample.spans.len() as u64;
+        results.add(task, store, sample);
+        Ok(done)
+    }
+}
+
+fn files(place: &str, size: ByteCount, count: u64, per_directory: u64) -> Files {
+    Files { place: place.to_owned(), size, count, per_directory, renames: 0 }
+}

@@ -1,0 +1,169 @@
+//! Measures a disk alone, through files that exist only meanwhile.
+
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use common::disk::sync_file;
+use common::shutdown::Shutdown;
+use common::time::Clock;
+use common::units::ByteCount;
+use rustix::fs::Advice;
+
+use crate::error::Error;
+use crate::load::{Load, Watch};
+use crate::processes::Processes;
+
+const WRITE_BYTES: usize = 1 << 20;
+const ALIGNMENT: usize = 4096;
+
+/// How bytes get to the disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Mode {
+    /// Past the page cache.
+    Direct,
+    /// Through the page cache.
+    Buffered,
+}
+
+/// Writes `bytes` in parts of 1 MiB to a file in `directory`, then one fsync; returns bytes per second.
+pub async fn writes(clock: &Clock, directory: &Path, bytes: ByteCount, mode: Mode) -> Result<f64, Error> {
+    blocking(clock, directory, move |clock, directory| {
+        let file = temporary(directory)?;
+        let mut out = opened(file.path(), mode)?;
+        let began = clock.now();
+        let written = write(&mut out, bytes)?;
+        Ok(written as f64 / clock.now().since(began).as_secs_f64().max(1e-9))
+    })
+    .await
+}
+
+/// Reads a file of `bytes` in `directory` past the page cache; returns bytes per second.
+pub async fn reads(clock: &Clock, directory: &Path, bytes: ByteCount) -> Result<f64, Error> {
+    blocking(clock, directory, move |clock, directory| {
+        let file = temporary(directory)?;
+        write(&mut opened(file.path(), Mode::Direct)?, bytes)?;
+        let mut input = opened(file.path(), Mode::Direct)?;
+        let mut buffer = Aligned::new();
+        let (began, mut read) = (clock.now(), 0);
+        loop {
+            match input.read(buffer.part())? {
+                0 => return Ok(read as f64 / clock.now().since(began).as_secs_f64().max(1e-9)),
+                more => read += more,
+            }
+        }
+    })
+    .await
+}
+
+/// Has `at_once` threads overwrite and fsync 4 KiB of a file each, again and again; returns fsyncs per second.
+pub async fn syncs(clock: &Clock, directory: &Path, at_once: usize, lasting: Duration) -> Result<f64, Error> {
+    blocking(clock, directory, move |clock, directory| {
+        let files = (0..at_once).map(|_| temporary(directory)).collect::<io::Result<Vec<_>>>()?;
+        let watch = Watch { clock, processes: &Processes::default() };
+        let load = Load { operations: u64::MAX, at_once, lasting: Some(lasting) };
+        let sample = watch.run_blocking(&Shutdown::new(), load, |number| {
+            // Threads that are one round ahead of others share a file with them for a moment.
+            let file = files.get(usize::try_from(number).unwrap_or(0) % at_once).expect("there is one for each thread");
+            file.as_file().write_all_at(&number.to_le_bytes().repeat(512), 0)?;
+            sync_file(file.as_file()).map(|()| 1)
+        })?;
+        Ok(sample.results as f64 / sample.elapsed.as_secs_f64().max(1e-9))
+    })
+    .await
+}
+
+/// Writes back what the page cache holds for the files in `directories`, and drops it, so that the next reads are cold.
+pub async fn forget(directories: Vec<PathBuf>) -> Result<(), Error> {
+    for directory in directories {
+        let work = move || {
+            let fail = |error: io::Error| Error::local("read", &directory, error);
+            File::open(&directory).and_then(|file| Ok(rustix::fs::syncfs(&file)?)).map_err(fail)?;
+            for found in
+                walkdir::WalkDir::new(&directory).into_iter().flatten().filter(|found| found.file_type().is_file())
+            {
+                // A file may be deleted meanwhile.
+                if let Ok(file) = File::open(found.path()) {
+                    rustix::fs::fadvise(&file, 0, None, Advice::DontNeed).map_err(|error| fail(error.into()))?;
+                }
+            }
+            Ok::<(), Error>(())
+        };
+        tokio::task::spawn_blocking(work).await.expect("nothing in it panics")?;
+    }
+    Ok(())
+}
+
+async fn blocking(
+    clock: &Clock,
+    directory: &Path,
+    work: impl FnOnce(&Clock, &Path) -> io::Result<f64> + Send + 'static,
+) -> Result<f64, Error> {
+    let (clock, place) = (clock.clone(), directory.to_owned());
+    let outcome = tokio::task::spawn_blocking(move || work(&clock, &place)).await;
+    outcome.map_err(io::Error::other).flatten().map_err(|error| Error::local("measure the disk at", directory, error))
+}
+
+fn temporary(directory: &Path) -> io::Result<tempfile::NamedTempFile> {
+    tempfile::Builder::new().prefix("bench-").suffix(".tmp").tempfile_in(directory)
+}
+
+/// Uses the page cache if the file system has no direct transfers (tmpfs).
+fn opened(path: &Path, mode: Mode) -> io::Result<File> {
+    let mut options = File::options();
+    options.read(true).write(true);
+    let direct = || options.clone().custom_flags(libc::O_DIRECT).open(path);
+    if mode == Mode::Direct { direct().or_else(|_| options.open(path)) } else { options.open(path) }
+}
+
+fn write(file: &mut File, bytes: ByteCount) -> io::Result<u64> {
+    let mut buffer = Aligned::new();
+    blake3::Hasher::new().finalize_xof().fill(buffer.part());
+    let count = bytes.get().div_ceil(WRITE_BYTES as u64);
+    for _ in 0..count {
+        file.write_all(buffer.part())?;
+    }
+    sync_file(file)?;
+    Ok(count * WRITE_BYTES as u64)
+}
+
+/// Memory for direct transfers.
+struct Aligned {
+    bytes: Vec<u8>,
+    start: usize,
+}
+
+impl Aligned {
+    fn new() -> Self {
+        let bytes = vec![0; WRITE_BYTES + ALIGNMENT];
+        let start = bytes.as_ptr().align_offset(ALIGNMENT);
+        Self { bytes, start }
+    }
+
+    fn part(&mut self) -> &mut [u8] {
+        self.bytes.get_mut(self.start..self.start + WRITE_BYTES).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_disk_is_measured_and_nothing_is_left() {
+        let (clock, directory) = (Clock::real(), tempfile::tempdir().unwrap());
+        let (place, little) = (directory.path(), ByteCount::mib(2));
+        for mode in [Mode::Direct, Mode::Buffered] {
+            assert!(writes(&clock, place, little, mode).await.unwrap() > 0.0);
+        }
+        assert!(reads(&clock, place, little).await.unwrap() > 0.0);
+        assert!(syncs(&clock, place, 2, Duration::from_millis(1)).await.unwrap() > 0.0);
+        assert_eq!(std::fs::read_dir(place).unwrap().count(), 0);
+        std::fs::write(place.join("f"), b"x").unwrap();
+        forget(vec![place.to_owned()]).await.unwrap();
+        let missing = writes(&clock, &place.join("missing"), little, Mode::Direct).await.unwrap_err();
+        assert!(missing.to_string().ends_with("missing"), "{missing}");
+    }
+}

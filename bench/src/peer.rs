@@ -1,0 +1,21 @@
+//! Another file system, as the scripts in `bench/peers/` describe it.
+
+use std::path::PathBuf;
+
+use serde::Deserialize;
+
+/// A mounted file system to compare with.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Peer {
+    /// Its name and version.
+    pub name: String,
+    /// An empty directory in it.
+    pub directory: PathBuf,
+    /// The process ids of its servers and of its mount.
+    pub processes: Vec<u32>,
+    /// The directories in which its servers keep the bytes.
+    pub disks: Vec<PathBuf>,
+    /// What is durable once a file was fsynced.
+    pub durable: String,
+}

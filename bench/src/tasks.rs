@@ -1,0 +1,98 @@
+//! What is measured: an action, on files of a size, by a number of clients at once.
+
+use common::units::ByteCount;
+use serde::Serialize;
+
+/// A group of tasks that share their files.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Workload {
+    Large,
+    Small,
+    Names,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Action {
+    /// Stores a new file, as durably as the file system promises: a file of a mount is fsynced.
+    Create,
+    Overwrite,
+    /// Reads a whole file and drops the bytes.
+    Read,
+    /// The same, after the servers' page caches were dropped.
+    ReadCold,
+    /// Copies a file to the local disk, fsync included.
+    Save,
+    Stat,
+    /// Lists a directory.
+    List,
+    /// Finds up to 100 names that contain four digits.
+    Search,
+    Rename,
+    Delete,
+}
+
+impl Action {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Create => "create",
+            Self::Overwrite => "overwrite",
+            Self::Read => "read",
+            Self::ReadCold => "read cold",
+            Self::Save => "read to a file",
+            Self::Stat => "stat",
+            Self::List => "list",
+            Self::Search => "search",
+            Self::Rename => "rename",
+            Self::Delete => "delete",
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+pub struct Task {
+    pub workload: Workload,
+    pub action: Action,
+    /// Of each file.
+    #[serde(serialize_with = "bytes")]
+    pub size: ByteCount,
+    /// How many files there are, if that matters.
+    pub names: Option<u64>,
+    /// Operations at once.
+    pub at_once: usize,
+}
+
+impl Task {
+    /// What a rate counts.
+    pub const fn unit(self) -> &'static str {
+        match (self.workload, self.action) {
+            (Workload::Large, _) => "MiB/s",
+            (_, Action::List) => "names/s",
+            _ => "/s",
+        }
+    }
+
+    /// For which amount of its unit the CPU time is told.
+    pub const fn cpu_unit(self) -> &'static str {
+        match self.workload {
+            Workload::Large => "s/GiB",
+            _ => "s/1000",
+        }
+    }
+}
+
+impl std::fmt::Display for Task {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.names {
+            Some(names) => write!(f, "{} of {names} names", self.action.name())?,
+            None => write!(f, "{} {}", self.action.name(), self.size)?,
+        }
+        write!(f, ", {} at once", self.at_once)
+    }
+}
+
+#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes references")]
+fn bytes<S: serde::Serializer>(size: &ByteCount, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_u64(size.get())
+}

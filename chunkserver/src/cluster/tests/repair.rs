@@ -1,0 +1,86 @@
+//! What the survey finds by itself, and how an administrator stops repair and verification.
+
+use std::time::Duration;
+
+use common::ids::{AttemptId, ReplicaId};
+use proto::files::v1::seal_reply::Outcome;
+use proto::nodes::v1::LeaseCopiesRequest;
+use proto::registry::v1::{ClusterOrder, RepairOrder, cluster_order::Order};
+
+use super::support::{DISK, Member, until};
+use crate::cluster::orders;
+use crate::cluster::repair::chunk_copies::suspect_copies;
+use crate::id_list;
+
+/// As after a seal that was committed while its leader no longer waited for it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn chunks_that_the_queue_has_missed_are_found() {
+    let member = Member::start().await;
+    let request = member.store(1, b"on one node").await;
+    let attempt = AttemptId::try_from(request.receipts[0].attempt.as_ref()).unwrap();
+    assert!(matches!(member.seal(request).await, Outcome::Published(_)));
+    let leadership = member.cluster.lead().unwrap();
+    let missing = || leadership.repairs.queue.lock().len();
+    until("the chunk lacks a copy", || missing() == 1).await;
+    // The first times it may be found because its node is new.
+    for _ in 0..3 {
+        leadership.repairs.queue.lock().remove(attempt);
+        assert_eq!(missing(), 0);
+        until("it is found again", || missing() == 1).await;
+    }
+}
+
+async fn order(member: &Member, repair: RepairOrder) {
+    let order = ClusterOrder { number: 1, order: Some(Order::Repair(repair)), ..ClusterOrder::default() };
+    let outcome = orders::execute(&member.cluster, &member.cluster.lead().unwrap(), order).await;
+    assert_eq!(outcome.unwrap().refused, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stop_cancels_the_copies_that_a_pause_lets_finish() {
+    let member = Member::start().await;
+    let request = member.store(1, b"damaged").await;
+    let first = ReplicaId::first(AttemptId::try_from(request.receipts[0].attempt.as_ref()).unwrap());
+    assert!(matches!(member.seal(request).await, Outcome::Published(_)));
+    let (cluster, beat) = (&member.cluster, member.heartbeat(&[DISK], &[]));
+    let damaged = id_list::encode([first.to_bytes()]);
+    suspect_copies(cluster, &cluster.lead().unwrap(), beat.node_id, &damaged).await.unwrap();
+    let request = LeaseCopiesRequest {
+        cluster_id: beat.cluster_id,
+        node_id: beat.node_id,
+        incarnation: beat.incarnation,
+        bytes_max: 1 << 20,
+        copies_max: 1,
+        ..LeaseCopiesRequest::default()
+    };
+    let leasing = async {
+        loop {
+            member.beat().await;
+            if let Some(copy) = member.nodes().lease_copies(request.clone()).await.unwrap().into_inner().copies.pop() {
+                return copy.replica;
+            }
+            cluster.clock.sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let copy = cluster.clock.timeout(Duration::from_secs(60), leasing).await.expect("a copy to make");
+
+    let (none, yes) = (RepairOrder::default(), Some(true));
+    order(&member, RepairOrder { paused: yes, ..none }).await;
+    order(&member, RepairOrder { rebalance_paused: yes, cancel_copies: true, ..none }).await;
+    assert!(member.beat().await.drop_replicas.is_empty(), "the copy is no move");
+    order(&member, RepairOrder { paused: yes, cancel_copies: true, ..none }).await;
+    assert_eq!(member.beat().await.drop_replicas, [copy]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nodes_hear_that_an_ordered_pass_is_cancelled() {
+    let member = Member::start().await;
+    member.beat().await;
+    until("the group works at the second level", || member.cluster.group.level() > consensus::FeatureLevel::FIRST)
+        .await;
+    order(&member, RepairOrder { scrub_now: true, ..RepairOrder::default() }).await;
+    assert!(member.beat().await.scrub_ordered_millis > 0);
+    order(&member, RepairOrder { scrub_cancel: true, ..RepairOrder::default() }).await;
+    let reply = member.beat().await;
+    assert_eq!((reply.scrub_ordered_millis, reply.scrub_paused), (0, false));
+}

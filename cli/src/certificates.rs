@@ -1,0 +1,65 @@
+//! Which servers have certificates that expire soon. Only a handshake with the server itself tells: it may have been given
+//! another one since it started.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::tls::{self, ALPN_CONTROL, Role, expiry_of};
+use futures::stream::{self, StreamExt};
+use rustls::pki_types::CertificateDer;
+use tokio_rustls::TlsConnector;
+
+use super::context::Context;
+use super::failure::Failure;
+use super::health::members;
+use super::human;
+use client::names::Installation;
+
+/// What expires within this time is shown.
+const SOON: Duration = Duration::from_secs(30 * 86_400);
+/// How long a server may take to show its certificate.
+const ANSWER_MAX: Duration = Duration::from_secs(2);
+/// Servers that are asked at the same time.
+const AT_ONCE: usize = 32;
+
+/// A sentence for each server whose certificate expires within 30 days. Leaves out who does not answer.
+pub async fn expiring(context: &Context, installation: &Installation) -> Result<Vec<String>, Failure> {
+    let config = Arc::new(tls::client_config(&context.target(None)?.ca_pem, ALPN_CONTROL)?);
+    let connector = TlsConnector::from(config);
+    let asked = members(installation).map(|(member, role)| {
+        let connector = &connector;
+        async move {
+            let shown = shown_certificate(context, connector, &member.control, &role, ANSWER_MAX).await;
+            expires_soon(context, &member.name, &shown.ok()?)
+        }
+    });
+    // Collected first: the stream would otherwise borrow the closure for every lifetime.
+    let asked: Vec<_> = asked.collect();
+    Ok(stream::iter(asked).buffered(AT_ONCE).filter_map(std::future::ready).collect().await)
+}
+
+/// Connects to the server of `role` at `address`, and returns its certificate, or why that failed.
+pub async fn shown_certificate(
+    context: &Context,
+    connector: &TlsConnector,
+    address: &str,
+    role: &Role,
+    time_max: Duration,
+) -> Result<CertificateDer<'static>, String> {
+    let name = tls::expected_name(role).map_err(|error| error.to_string())?;
+    let connecting = async {
+        let stream = context.seams.network.connect(address).await?;
+        connector.connect(name, stream).await
+    };
+    let connected = context.seams.clock.timeout(time_max, connecting).await;
+    let stream = connected.ok_or_else(|| "no answer".to_owned())?.map_err(|error| error.to_string())?;
+    let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+    shown.map(|certificate| certificate.clone().into_owned()).ok_or_else(|| "it shows no certificate".to_owned())
+}
+
+/// A sentence if the `certificate` of the server `name` expires within 30 days.
+pub fn expires_soon(context: &Context, name: &str, certificate: &CertificateDer<'_>) -> Option<String> {
+    let now = context.seams.clock.wall().as_millis();
+    let left = Duration::from_millis(expiry_of(certificate)?.as_millis().saturating_sub(now));
+    (left < SOON).then(|| format!("the certificate of {name} expires in {}", human::span(left)))
+}

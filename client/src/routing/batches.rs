@@ -1,0 +1,174 @@
+//! Calls to the supernodes that share a request if they are made at the same time: small files, look-ups and deletions. A request
+//! costs several times as much as one of them.
+//!
+//! Invariant (P2): an item goes with a request that is sent after its call began, and gets an outcome of its own.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use prost::Message;
+use proto::error::RpcError;
+use proto::names::v1 as names;
+use tokio::sync::oneshot;
+
+use super::call::{ChangeKey, rpc};
+use super::request_queue::{REQUEST_BYTES_MAX, RequestQueue, StoredFile};
+use super::{CallSpec, Router};
+use crate::error::Error;
+
+/// The outcome of a request, with that of each item.
+type Outcomes<R> = Result<Vec<Result<R, Error>>, Error>;
+
+/// A message of which one request carries several.
+trait Item: Message + Sized + 'static {
+    type Reply: Send;
+
+    fn queue(router: &Router) -> &RequestQueue<Self, Self::Reply>;
+
+    fn send(router: &Router, items: Vec<Self>) -> impl Future<Output = Outcomes<Self::Reply>> + Send;
+}
+
+impl Router {
+    /// The largest file that the supernodes keep themselves, as they said last.
+    pub(crate) fn small_file_bytes_max(&self) -> u64 {
+        self.queues.small_file_bytes_max.load(Ordering::Relaxed)
+    }
+
+    /// Records the limit of the supernodes. 0: ordinary uploads until they are asked again.
+    pub(crate) fn set_small_file_bytes_max(&self, bytes: u64) {
+        self.queues.small_file_bytes_max.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Whether `file` fits into a request.
+    pub(crate) fn is_small_enough(file: &names::FilePut) -> bool {
+        file.encoded_len() <= REQUEST_BYTES_MAX
+    }
+
+    /// Stores `file`. It may be stored although the future is dropped.
+    ///
+    /// # Errors
+    /// No supernode has answered, or the request was refused as a whole. The file may have been stored.
+    pub(crate) async fn put_file(self: &Arc<Self>, file: names::FilePut) -> Result<StoredFile, Error> {
+        self.enqueue(file).await
+    }
+
+    pub(crate) async fn stat(self: &Arc<Self>, request: names::StatRequest) -> Result<names::Entry, Error> {
+        match self.queues.call_alone() {
+            Some(_alone) => self.ask(CallSpec::any("stat", self.supernodes()), request, rpc!(names.stat)).await,
+            None => self.enqueue(request).await,
+        }
+    }
+
+    pub(crate) async fn resolve(
+        self: &Arc<Self>,
+        request: names::ResolveRequest,
+    ) -> Result<names::ResolveReply, Error> {
+        match self.queues.call_alone() {
+            Some(_alone) => self.ask(CallSpec::any("resolve", self.supernodes()), request, rpc!(names.resolve)).await,
+            None => self.enqueue(request).await,
+        }
+    }
+
+    pub(crate) async fn delete(self: &Arc<Self>, request: names::DeleteRequest) -> Result<names::DeleteReply, Error> {
+        let once @ ChangeKey { key, born } = self.once().await?;
+        if let Some(_alone) = self.queues.call_alone() {
+            let spec = CallSpec::leader("delete", self.supernodes());
+            return self
+                .ask_each(spec, |attempt| attempt.request_once(request.clone(), once), rpc!(names.delete))
+                .await;
+        }
+        let (idempotency_key, key_born_millis) = (key.bytes().to_vec().into(), born.as_millis());
+        self.enqueue(names::Deletion { request: Some(request), idempotency_key, key_born_millis }).await
+    }
+
+    async fn enqueue<I: Item>(self: &Arc<Self>, item: I) -> Result<I::Reply, Error> {
+        let (waiter, outcome) = oneshot::channel();
+        if I::queue(self).add(item, waiter) {
+            tokio::spawn(Arc::clone(self).send_queued::<I>());
+        }
+        outcome.await.unwrap_or(Err(Error::Interrupted))
+    }
+
+    async fn send_queued<I: Item>(self: Arc<Self>) {
+        let _busy = self.queues.begin_call();
+        while let Some((items, waiters)) = I::queue(&self).next_request() {
+            let all_fail = |error: Error| waiters.iter().map(|_| Err(error.shared())).collect();
+            let outcomes = match I::send(&self, items).await {
+                Ok(outcomes) if outcomes.len() == waiters.len() => outcomes,
+                Ok(_) => all_fail(Error::protocol("another number of outcomes than items")),
+                Err(error) => all_fail(error),
+            };
+            for (waiter, outcome) in waiters.into_iter().zip(outcomes) {
+                // The caller may have given up.
+                let _ = waiter.send(outcome);
+            }
+            // The callers that were just answered may have their next items ready.
+            tokio::task::yield_now().await;
+        }
+    }
+
+    fn outcome<R>(&self, call: &'static str, reply: Option<R>, refusal: Option<names::Refusal>) -> Result<R, Error> {
+        match refusal {
+            Some(refusal) => Err(Error::Call { call, source: self.traced(Box::new(RpcError::from(refusal))) }),
+            None => reply.ok_or_else(|| Error::protocol("an item without an outcome")),
+        }
+    }
+}
+
+impl Item for names::FilePut {
+    type Reply = StoredFile;
+
+    fn queue(router: &Router) -> &RequestQueue<Self, Self::Reply> {
+        &router.queues.files
+    }
+
+    async fn send(router: &Router, files: Vec<Self>) -> Outcomes<Self::Reply> {
+        let spec = CallSpec::leader("store small files", router.supernodes());
+        let reply = router.ask(spec, names::PutFilesRequest { files }, rpc!(names.put_files)).await?;
+        let (durability, places) = (reply.durability.unwrap_or_default(), Arc::from(reply.places));
+        let stored = |outcome| Ok(StoredFile { outcome, durability, places: Arc::clone(&places) });
+        Ok(reply.outcomes.into_iter().map(stored).collect())
+    }
+}
+
+impl Item for names::StatRequest {
+    type Reply = names::Entry;
+
+    fn queue(router: &Router) -> &RequestQueue<Self, Self::Reply> {
+        &router.queues.stats
+    }
+
+    async fn send(router: &Router, items: Vec<Self>) -> Outcomes<Self::Reply> {
+        let spec = CallSpec::any("stat", router.supernodes());
+        let reply = router.ask(spec, names::BatchStatRequest { items }, rpc!(names.batch_stat)).await?;
+        Ok(reply.outcomes.into_iter().map(|one| router.outcome("stat", one.reply, one.refusal)).collect())
+    }
+}
+
+impl Item for names::ResolveRequest {
+    type Reply = names::ResolveReply;
+
+    fn queue(router: &Router) -> &RequestQueue<Self, Self::Reply> {
+        &router.queues.resolves
+    }
+
+    async fn send(router: &Router, items: Vec<Self>) -> Outcomes<Self::Reply> {
+        let spec = CallSpec::any("resolve", router.supernodes());
+        let reply = router.ask(spec, names::BatchResolveRequest { items }, rpc!(names.batch_resolve)).await?;
+        Ok(reply.outcomes.into_iter().map(|one| router.outcome("resolve", one.reply, one.refusal)).collect())
+    }
+}
+
+impl Item for names::Deletion {
+    type Reply = names::DeleteReply;
+
+    fn queue(router: &Router) -> &RequestQueue<Self, Self::Reply> {
+        &router.queues.deletions
+    }
+
+    async fn send(router: &Router, items: Vec<Self>) -> Outcomes<Self::Reply> {
+        let spec = CallSpec::leader("delete", router.supernodes());
+        let reply = router.ask(spec, names::BatchDeleteRequest { items }, rpc!(names.batch_delete)).await?;
+        Ok(reply.outcomes.into_iter().map(|one| router.outcome("delete", one.reply, one.refusal)).collect())
+    }
+}

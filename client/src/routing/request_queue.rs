@@ -1,0 +1,123 @@
+//! Items of one kind that wait for a request to the supernodes.
+//!
+//! While requests are under way, further items wait, and the next request takes them all. So a lone item never waits, and many
+//! share the cost of a call.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use prost::Message;
+use proto::ITEMS_PER_REQUEST_MAX;
+use proto::names::v1 as names;
+use tokio::sync::oneshot;
+
+use crate::error::Error;
+
+/// The most requests under way at a time. With two, the servers have work while an answer is on its way.
+const REQUESTS_MAX: usize = 2;
+/// The most bytes in one request: the servers take 64 KiB from a client.
+pub(super) const REQUEST_BYTES_MAX: usize = 56 << 10;
+
+/// The outcome of one small file, with what the reply says about all of them.
+pub(crate) struct StoredFile {
+    pub(crate) outcome: names::PutOutcome,
+    pub(crate) durability: names::Durability,
+    pub(crate) places: Arc<[names::GroupPlace]>,
+}
+
+/// The queues of one client, and what the supernodes take.
+#[derive(Default)]
+pub(super) struct RequestQueues {
+    pub(super) files: RequestQueue<names::FilePut, StoredFile>,
+    pub(super) stats: RequestQueue<names::StatRequest, names::Entry>,
+    pub(super) resolves: RequestQueue<names::ResolveRequest, names::ResolveReply>,
+    pub(super) deletions: RequestQueue<names::Deletion, names::DeleteReply>,
+    /// 0: no small files at present.
+    pub(super) small_file_bytes_max: AtomicU64,
+    /// Whether the other queues may be used.
+    pub(super) takes_batches: AtomicBool,
+    /// Each call under way holds a clone.
+    calls: Arc<()>,
+}
+
+impl RequestQueues {
+    /// Counts a call as under way until the result is dropped.
+    pub(super) fn begin_call(&self) -> Arc<()> {
+        Arc::clone(&self.calls)
+    }
+
+    /// As [`RequestQueues::begin_call`], if the call needs no queue: no other is under way, or the supernodes take no batches.
+    pub(super) fn call_alone(&self) -> Option<Arc<()>> {
+        (Arc::strong_count(&self.calls) == 1 || !self.takes_batches.load(Ordering::Relaxed)).then(|| self.begin_call())
+    }
+}
+
+type Waiter<R> = oneshot::Sender<Result<R, Error>>;
+
+/// Items `Q`, each of which gets a reply `R`.
+pub(super) struct RequestQueue<Q, R>(Mutex<Waiting<Q, R>>);
+
+struct Waiting<Q, R> {
+    items: VecDeque<(Q, Waiter<R>)>,
+    /// Tasks that send requests until no item waits.
+    senders: usize,
+}
+
+impl<Q, R> Default for RequestQueue<Q, R> {
+    fn default() -> Self {
+        Self(Mutex::new(Waiting { items: VecDeque::new(), senders: 0 }))
+    }
+}
+
+impl<Q: Message, R> RequestQueue<Q, R> {
+    /// Adds an item. Returns whether the caller must start another task that sends requests.
+    pub(super) fn add(&self, item: Q, waiter: Waiter<R>) -> bool {
+        let mut waiting = self.0.lock();
+        waiting.items.push_back((item, waiter));
+        let needs_sender = waiting.senders < REQUESTS_MAX;
+        waiting.senders += usize::from(needs_sender);
+        needs_sender
+    }
+
+    /// The items of the next request, without those whose callers have given up. `None` ends the task that asks: none waits.
+    pub(super) fn next_request(&self) -> Option<(Vec<Q>, Vec<Waiter<R>>)> {
+        let mut waiting = self.0.lock();
+        let (mut items, mut bytes) = (Vec::new(), 0);
+        while let Some((item, _)) = waiting.items.front() {
+            bytes += item.encoded_len();
+            if !items.is_empty() && (bytes > REQUEST_BYTES_MAX || items.len() == ITEMS_PER_REQUEST_MAX) {
+                break;
+            }
+            items.extend(waiting.items.pop_front().filter(|(_, waiter)| !waiter.is_closed()));
+        }
+        if items.is_empty() {
+            waiting.senders -= 1;
+            return None;
+        }
+        Some(items.into_iter().unzip())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_keep_their_limits_and_leave_out_what_nobody_awaits() {
+        let queue = RequestQueue::<String, ()>::default();
+        let mut senders = 0;
+        let mut add = |bytes| {
+            let (waiter, outcome) = oneshot::channel();
+            senders += usize::from(queue.add("x".repeat(bytes), waiter));
+            outcome
+        };
+        drop(add(1));
+        let sizes = [1; ITEMS_PER_REQUEST_MAX + 1].into_iter().chain([REQUEST_BYTES_MAX / 2; 2]);
+        let _awaited: Vec<_> = sizes.map(add).collect();
+        assert_eq!(senders, REQUESTS_MAX);
+        let requests: Vec<_> = std::iter::from_fn(|| queue.next_request()).map(|(items, _)| items.len()).collect();
+        assert_eq!(requests, [ITEMS_PER_REQUEST_MAX, 2, 1]);
+    }
+}

@@ -1,0 +1,195 @@
+//! Stores a small file at the supernodes, which keep its content themselves: one request, one commit.
+//!
+//! Invariant (P1, P4): as for every upload, failure is reported only if the file will never appear. If the answer is lost, the key
+//! settles it: either it has stored the file, or an abort under it is committed.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use common::ids::{Digest, NodeId, UploadId};
+use common::path::RemotePath;
+use common::units::ByteCount;
+use proto::error::RpcError;
+use proto::names::v1 as names;
+
+use super::failed_upload::{abort_by_key, is_of_login, not_begun, other_bytes, proves_absence};
+use super::receipt::{CopyPlace, UploadReceipt};
+use super::session::UploadOutcome;
+use super::source::content::Content;
+use super::source::repeatable::Repeatable;
+use super::source::stamp::Change;
+use super::{UploadKey, UploadOptions};
+use crate::error::Error;
+use crate::names::Entry;
+use crate::routing::{Router, StoredFile};
+use crate::task::blocking;
+
+/// The supernodes do not keep the file; the client opens an ordinary upload with the same key.
+const NOT_INLINE: &str = "E_NOT_INLINE";
+
+/// Stores the file that `source` supplies, if it is small enough. Returns `None` if it needs an ordinary upload.
+pub(super) async fn store(
+    router: &Arc<Router>,
+    source: Arc<Repeatable>,
+    key: UploadKey,
+    path: &RemotePath,
+    options: &UploadOptions,
+) -> Result<Option<UploadReceipt>, Error> {
+    let bytes_max = router.small_file_bytes_max();
+    if bytes_max == 0 || source.size() > bytes_max {
+        return Ok(None);
+    }
+    let Some(bytes) = read(router, &source).await.map_err(|error| not_begun(path, error))? else {
+        return Ok(None);
+    };
+    let content = content_of(&bytes);
+    let file = names::FilePut {
+        idempotency_key: key.key.bytes().to_vec().into(),
+        key_born_millis: key.born.as_millis(),
+        path: path.to_string(),
+        condition: Some(options.condition.into()),
+        metadata: options.metadata.clone().into_iter().collect(),
+        content: bytes,
+        digest: content.digest.bytes().to_vec().into(),
+    };
+    if !Router::is_small_enough(&file) {
+        return Ok(None);
+    }
+    options.progress.set_total(content.size, 0);
+    let sending = async {
+        router.throttle.pass(content.size).await;
+        router.put_file(file).await
+    };
+    let stored = options.shutdown.guard(sending).await.unwrap_or(Err(Error::Interrupted));
+    let put = Put { router, key, path, options, content };
+    match stored {
+        Ok(stored) => put.receipt(stored),
+        Err(error) => put.settle(error).await.map(Some),
+    }
+}
+
+/// The result of an upload whose key has stored the small file `entry`: in a request that was taken for lost, or in an earlier run.
+pub(super) async fn known(
+    router: &Arc<Router>,
+    source: Option<Arc<Repeatable>>,
+    key: UploadKey,
+    entry: Entry,
+    options: &UploadOptions,
+) -> Result<UploadReceipt, Error> {
+    let path = &entry.path;
+    let bytes = match source.filter(|source| source.size() == entry.size().get()) {
+        Some(source) => read(router, &source).await.map_err(|error| not_begun(path, error))?,
+        None => None,
+    };
+    let content = bytes.map(|bytes| content_of(&bytes)).filter(|content| content.is_of(&entry));
+    let content = content.ok_or_else(|| not_begun(path, other_bytes()))?;
+    let version = entry.version().ok_or_else(|| Error::protocol("a file without a version"))?;
+    let put = Put { router, key, path, options, content };
+    let already_published = options.key.is_some();
+    Ok(UploadReceipt { already_published, ..put.receipt_of(UploadId::new(version.get())) })
+}
+
+fn content_of(bytes: &[u8]) -> Content {
+    Content { size: bytes.len() as u64, digest: Digest::new(*blake3::hash(bytes).as_bytes()), chunks: 0 }
+}
+
+/// The whole content of a small file that does not change. Everything else needs an ordinary upload, which follows changes.
+async fn read(router: &Arc<Router>, source: &Arc<Repeatable>) -> Result<Option<Bytes>, Error> {
+    let (reader, length) = (Arc::clone(source), usize::try_from(source.size()).unwrap_or(usize::MAX));
+    let buffers = router.buffers.clone();
+    let read = move || reader.frame(0, length, &buffers).map(|frame| Bytes::copy_from_slice(&frame));
+    let bytes = if source.is_on_disk() { blocking(read).await? } else { read()? };
+    let is_same = source.detect_change().await?.is_none_or(|(change, _)| change == Change::None);
+    Ok(is_same.then_some(bytes))
+}
+
+/// A small file on its way.
+struct Put<'a> {
+    router: &'a Arc<Router>,
+    key: UploadKey,
+    path: &'a RemotePath,
+    options: &'a UploadOptions,
+    content: Content,
+}
+
+impl Put<'_> {
+    /// The receipt for what the supernodes have answered; `None` if the file needs an ordinary upload.
+    fn receipt(&self, stored: StoredFile) -> Result<Option<UploadReceipt>, Error> {
+        let StoredFile { outcome, durability, places } = stored;
+        let Some(status) = outcome.status else {
+            let refusal = RpcError::from(outcome.refusal.unwrap_or_default());
+            if refusal.code == NOT_INLINE {
+                // Until the supernodes are asked again, other files would be refused as well.
+                self.router.set_small_file_bytes_max(0);
+                return Ok(None);
+            }
+            return Err(not_begun(self.path, Error::Call { call: "upload", source: Box::new(refusal) }));
+        };
+        if status.state() != names::UploadState::Published {
+            // An earlier call with this key has opened an ordinary upload.
+            return Ok(None);
+        }
+        let upload = UploadId::new(status.upload_id);
+        // The entry comes along only if the key was known.
+        let known = status.entry.map(Entry::try_from).transpose()?;
+        if known.as_ref().is_some_and(|entry| !self.content.is_of(entry)) {
+            let (path, source) = (self.path.clone(), Box::new(other_bytes()));
+            return Err(Error::UploadFailed { path, upload: Some(upload), source });
+        }
+        let receipt = self.receipt_of(upload);
+        let places = places.iter().cloned().map(CopyPlace::from).collect();
+        let already_published = known.is_some() && self.options.key.is_some();
+        Ok(Some(UploadReceipt { durability: Some(durability.into()), places, already_published, ..receipt }))
+    }
+
+    fn receipt_of(&self, upload: UploadId) -> UploadReceipt {
+        self.options.progress.moved(self.content.size);
+        UploadReceipt {
+            path: self.path.clone(),
+            version: upload.version(),
+            upload,
+            size: ByteCount::new(self.content.size),
+            digest: self.content.digest,
+            durability: None,
+            places: Vec::new(),
+            cluster: None,
+            chunks: 0,
+            chunks_sent: 0,
+            sent: ByteCount::new(self.content.size),
+            already_published: false,
+        }
+    }
+
+    /// Learns how a request ended that was interrupted or not answered, and prevents that it is applied later.
+    async fn settle(&self, cause: Error) -> Result<UploadReceipt, Error> {
+        if proves_absence(&cause) && !is_of_login(&cause) {
+            return Err(not_begun(self.path, cause));
+        }
+        let wait = self.router.settings.limits.outcome_wait_max;
+        let unknown = |source: Error| Error::OutcomeUnknown {
+            path: self.path.clone(),
+            upload: None,
+            key: self.key.key,
+            source: Box::new(source),
+        };
+        match abort_by_key(self.router, self.key, self.path, self.options, wait).await {
+            Ok(UploadOutcome::Published(entry)) if self.content.is_of(&entry) => {
+                let version = entry.version().ok_or_else(|| Error::protocol("a file without a version"))?;
+                Ok(self.receipt_of(UploadId::new(version.get())))
+            }
+            Ok(UploadOutcome::Published(_)) => Err(not_begun(self.path, other_bytes())),
+            Ok(UploadOutcome::Aborted | UploadOutcome::Refused { .. }) => Err(not_begun(self.path, cause)),
+            Ok(UploadOutcome::Open) => Err(unknown(cause)),
+            Err(error) => {
+                tracing::warn!(path = %self.path, %error, "cannot learn whether the file was stored");
+                Err(unknown(cause))
+            }
+        }
+    }
+}
+
+impl From<names::GroupPlace> for CopyPlace {
+    fn from(place: names::GroupPlace) -> Self {
+        Self { node: NodeId::new(place.node_id), name: place.node, host: place.host, zone: place.zone, chunks: 0 }
+    }
+}

@@ -1,0 +1,135 @@
+//! `dbfs apply` against the fake installation.
+
+use std::os::unix::fs::PermissionsExt;
+
+use common::error::Kind;
+use proto::error::RpcError;
+use proto::names::v1::UserRole;
+use serde_json::json;
+
+use crate::fake::world::Fault;
+use crate::user::User;
+
+const FILE: &str = "\
+users:
+  - name: ada
+    password_file: ada.password
+    quota: 1GiB
+    enabled: false
+  - {name: root, role: admin, password_file: new.password, generate_password: true}
+  - {name: me, quota: 5}
+buckets:
+  - {name: ada, copies: 3}
+  - {name: me}
+";
+
+/// The calls that change something.
+fn changes(user: &User) -> usize {
+    let world = &user.fake.world;
+    ["create user", "enable user", "set role", "set quota", "set bucket"].iter().map(|call| world.count(call)).sum()
+}
+
+fn secret(user: &User, name: &str, text: &[u8]) -> String {
+    let path = user.write(name, text);
+    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).unwrap();
+    path
+}
+
+#[tokio::test]
+async fn an_installation_becomes_what_a_file_says_and_stays_it() {
+    let user = User::new().await;
+    let file = user.write("installation.yaml", FILE.as_bytes());
+    secret(&user, "ada.password", b"good enough\n");
+    let plan = user.dbfs(&["apply", "-n", "-f", &file]).await.done();
+    let expected = "\
+create     user ada: quota 1 GiB, enabled false
+create     user root: role admin
+change     user me: quota none -> 5 B
+create     bucket ada: copies 3
+unchanged  bucket me
+";
+    assert_eq!(plan, expected);
+    let generated = std::path::PathBuf::from(user.local("new.password"));
+    assert!(changes(&user) == 0 && !generated.exists());
+    assert_eq!(user.dbfs(&["apply", "-f", &file]).await.done(), expected);
+    {
+        let mut state = user.fake.world.state();
+        let ada = state.account("ada").unwrap();
+        assert_eq!((ada.password.as_str(), ada.copies, ada.user.enabled), ("good enough", 3, false));
+        assert_eq!(ada.user.quota_bytes, Some(1 << 30));
+        let root = state.account("root").unwrap();
+        assert_eq!((root.user.role(), root.user.quota_bytes), (UserRole::Admin, None));
+        let written = std::fs::read_to_string(&generated).unwrap();
+        assert_eq!((root.password.len(), written), (24, format!("{}\n", root.password)));
+        assert_eq!(std::fs::metadata(&generated).unwrap().permissions().mode() & 0o777, 0o600);
+    }
+    // The second time nothing changes, and passwords are not needed any more.
+    std::fs::remove_file(&generated).unwrap();
+    std::fs::remove_file(user.local("ada.password")).unwrap();
+    let before = changes(&user);
+    let again = user.dbfs(&["apply", "--json", "-f", &file]).await.objects();
+    assert!(again.len() == 5 && again.iter().all(|step| step["action"] == "unchanged"), "{again:?}");
+    assert!(changes(&user) == before && !generated.exists());
+    user.write("installation.yaml", FILE.replace("1GiB", "none").replace("role: admin", "role: user").as_bytes());
+    let changed = user.dbfs(&["apply", "--json", "-f", &file]).await.objects();
+    let quota = json!([{ "field": "quota_bytes", "from": 1 << 30, "to": null }]);
+    assert_eq!((&changed[0]["action"], &changed[0]["changes"]), (&json!("change"), &quota));
+    let role = json!([{ "field": "role", "from": "admin", "to": "user" }]);
+    assert_eq!((&changed[1]["action"], &changed[1]["changes"]), (&json!("change"), &role));
+    assert_eq!(user.fake.world.state().account("root").unwrap().user.role(), UserRole::User);
+    assert_eq!(changes(&user), before + 2);
+    let promoted = user.dbfs(&["user", "set", "root", "--role", "admin", "--quota", "1GiB"]).await.done();
+    assert!(promoted.contains("admin") && promoted.contains("quota 1 GiB"), "{promoted}");
+    user.dbfs(&["user", "set", "root"]).await.fails(2, "E_USAGE");
+}
+
+#[tokio::test]
+async fn what_cannot_be_done_is_refused_before_anything_changes() {
+    let user = User::new().await;
+    let password = secret(&user, "password", b"good enough\n");
+    secret(&user, "empty", b"\n");
+    let open = user.write("open", b"good enough\n");
+    std::fs::set_permissions(&open, std::fs::Permissions::from_mode(0o644)).unwrap();
+    let add = format!("users:\n- {{name: ada, password_file: {password}}}\n");
+    for (more, exit, code, said) in [
+        ("- {name: eve}", 2, "E_CONFIG", "eve: the user does not exist yet, and needs a password_file at line 3"),
+        ("- {name: eve, password_file: none}", 3, "E_LOCAL_FILE", "none"),
+        ("- {name: eve, password_file: empty}", 2, "E_USAGE", "no password"),
+        ("- {name: eve, password_file: open}", 4, "E_EXPOSED", "chmod 600"),
+        (
+            "- {name: me, role: user}",
+            2,
+            "E_CONFIG",
+            "me: you apply the file as this user, who would be no administrator",
+        ),
+        ("- {name: me, enabled: false}", 2, "E_CONFIG", "me: you apply the file as this user"),
+        ("buckets: [{name: eve}]", 2, "E_CONFIG", "eve: there is no such bucket"),
+    ] {
+        let file = user.write("installation.yaml", format!("{add}{more}\n").as_bytes());
+        for arguments in [&["apply", "-f", &file][..], &["apply", "-n", "-f", &file]] {
+            let ended = user.dbfs(arguments).await;
+            ended.fails(exit, code);
+            let failure = ended.result.unwrap_err();
+            assert!(failure.message.contains(said), "{failure}");
+        }
+    }
+    user.fake.world.state().account("").unwrap().user.role = UserRole::User.into();
+    let file = user.write("installation.yaml", add.as_bytes());
+    user.dbfs(&["apply", "-f", &file]).await.fails(4, "E_DENIED");
+    assert_eq!(changes(&user), 0);
+}
+
+#[tokio::test]
+async fn the_next_run_does_the_rest() {
+    let user = User::new().await;
+    secret(&user, "ada.password", b"good enough\n");
+    let file = user.write("installation.yaml", FILE.as_bytes());
+    // The user is there, but not disabled yet.
+    user.fake.world.script("enable user", Fault::Refuse(RpcError::new(Kind::Full, "E_NO_SPACE", "no space")));
+    let ended = user.dbfs(&["apply", "-f", &file]).await;
+    ended.fails(9, "E_PARTIAL");
+    assert_eq!(ended.result.unwrap_err().sides.unwrap().not_done, ["user ada"]);
+    let rest = user.dbfs(&["apply", "-f", &file]).await.done();
+    assert!(rest.starts_with("change     user ada: enabled true -> false\nunchanged  user root\n"), "{rest}");
+    assert_eq!(user.fake.world.count("create user"), 2);
+}

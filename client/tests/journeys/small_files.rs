@@ -1,0 +1,135 @@
+//! Small files, which the supernodes keep themselves: one request stores one, and one reads it.
+
+use std::time::Duration;
+
+use client::download::{ByteRange, DownloadOptions, Sink};
+use client::upload::{Condition, Source, UploadOptions, UploadReceipt};
+use client::{Client, Error};
+use common::error::Kind;
+use common::shutdown::Shutdown;
+use futures::future::join_all;
+use proto::error::RpcError;
+
+use crate::fake::Fake;
+use crate::fake::world::Fault;
+use crate::{content, digest, path};
+
+const MAX: u64 = 4096;
+
+async fn start() -> (Fake, Client) {
+    let fake = Fake::start(1, 3).await;
+    fake.world.state().inline_file_bytes_max = MAX;
+    let client = fake.client().await;
+    (fake, client)
+}
+
+async fn put(client: &Client, name: &str, bytes: &[u8], options: UploadOptions) -> Result<UploadReceipt, Error> {
+    client.upload(Source::bytes(bytes.to_vec()), &path(name), options).await
+}
+
+#[tokio::test]
+async fn one_request_stores_one_and_one_reads_it() {
+    let (fake, client) = start().await;
+    let directory = fake.directory.path();
+    for length in [0, 1, MAX as usize] {
+        let bytes = content(length, length as u64);
+        let (source, target) = (directory.join("source"), directory.join("target"));
+        std::fs::write(&source, &bytes).unwrap();
+        let receipt = client.upload(Source::file(&source), &path("/me/f"), UploadOptions::default()).await.unwrap();
+        assert_eq!((receipt.digest, receipt.cluster), (digest(&bytes), None), "{length}");
+        assert_eq!((receipt.durability.unwrap().copies, receipt.places.len()), (2, 3));
+        let read = client.download(&path("/me/f"), Sink::file(&target), DownloadOptions::default()).await.unwrap();
+        assert!(read.digest_verified);
+        assert_eq!(std::fs::read(&target).unwrap(), bytes);
+    }
+    let bytes = content(MAX as usize, MAX);
+    let range: ByteRange = "10-19".parse().unwrap();
+    let options = DownloadOptions { range: Some(range), ..DownloadOptions::default() };
+    let target = directory.join("part");
+    client.download(&path("/me/f"), Sink::file(&target), options).await.unwrap();
+    assert_eq!(std::fs::read(&target).unwrap(), bytes[10..20]);
+    let calls = fake.world.state().calls.clone();
+    assert!(!calls.iter().any(|call| matches!(*call, "open upload" | "get manifest" | "seal")), "{calls:?}");
+    let larger = put(&client, "/me/g", &content(MAX as usize + 1, 1), UploadOptions::default()).await.unwrap();
+    assert!(larger.cluster.is_some());
+}
+
+#[tokio::test]
+async fn many_share_a_request() {
+    let (fake, client) = start().await;
+    let names: Vec<String> = (0..300).map(|at| format!("/me/f{at}")).collect();
+    let stored = join_all(names.iter().map(|name| put(&client, name, name.as_bytes(), UploadOptions::default()))).await;
+    for (name, receipt) in names.iter().zip(stored) {
+        assert_eq!(receipt.unwrap().digest, digest(name.as_bytes()));
+    }
+    assert!(fake.world.count("put files") <= 10, "{}", fake.world.count("put files"));
+}
+
+#[tokio::test]
+async fn a_lost_answer_stores_nothing_twice() {
+    let (fake, client) = start().await;
+    fake.world.script("put files", Fault::LoseAnswer);
+    let receipt = put(&client, "/me/f", b"once", UploadOptions::default()).await.unwrap();
+    assert!(!receipt.already_published);
+    assert_eq!(fake.world.state().uploads.len(), 1);
+}
+
+/// Nobody answers until the client gives up. The key then tells how it ended.
+#[tokio::test]
+async fn silence_is_settled_by_the_key() {
+    for (fault, is_stored) in
+        [(Fault::LoseAnswer, true), (Fault::Refuse(RpcError::new(Kind::Retry, "E_RETRY", "not now")), false)]
+    {
+        let fake = Fake::start(1, 3).await;
+        fake.world.state().inline_file_bytes_max = MAX;
+        let mut settings = fake.settings();
+        settings.limits.give_up_after = Duration::from_millis(300);
+        settings.limits.patient_give_up_after = Duration::from_millis(300);
+        let client = fake.client_with(settings).await;
+        for _ in 0..100 {
+            fake.world.script("put files", fault.clone());
+        }
+        let outcome = put(&client, "/me/f", b"x", UploadOptions::default()).await;
+        match outcome {
+            Ok(receipt) => assert!(is_stored && receipt.digest == digest(b"x")),
+            Err(error) => assert!(!is_stored && matches!(error, Error::UploadFailed { .. }), "{error:?}"),
+        }
+        assert_eq!(fake.world.state().files.contains_key("/me/f"), is_stored);
+    }
+}
+
+#[tokio::test]
+async fn an_interrupted_one_never_appears() {
+    let (fake, client) = start().await;
+    fake.world.script("put files", Fault::Silence(Duration::from_secs(60)));
+    let shutdown = Shutdown::new();
+    let options = UploadOptions { shutdown: shutdown.clone(), ..UploadOptions::default() };
+    let (outcome, ()) = tokio::join!(put(&client, "/me/f", b"x", options), async {
+        while fake.world.count("put files") == 0 {
+            tokio::task::yield_now().await;
+        }
+        shutdown.trigger();
+    });
+    assert!(matches!(outcome, Err(Error::UploadFailed { .. })), "{outcome:?}");
+    assert_eq!(fake.world.count("abort upload"), 1);
+}
+
+#[tokio::test]
+async fn what_the_supernodes_do_not_keep_goes_to_a_cluster() {
+    let (fake, client) = start().await;
+    fake.world.state().inline_file_bytes_max = 0;
+    for _ in 0..2 {
+        let receipt = put(&client, "/me/f", b"x", UploadOptions::default()).await.unwrap();
+        assert!(receipt.cluster.is_some());
+    }
+    assert_eq!(fake.world.count("put files"), 1, "asked once");
+}
+
+#[tokio::test]
+async fn a_refusal_is_final() {
+    let (_fake, client) = start().await;
+    put(&client, "/me/f", b"old", UploadOptions::default()).await.unwrap();
+    let options = UploadOptions { condition: Condition::Absent, ..UploadOptions::default() };
+    let error = put(&client, "/me/f", b"new", options).await.unwrap_err();
+    assert!(matches!(error, Error::UploadFailed { .. }) && error.code() == "E_EXISTS", "{error:?}");
+}

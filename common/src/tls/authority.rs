@@ -1,0 +1,506 @@
+//! The installation's certificate authority (CA): it issues the identities of processes, and is replaced by overlap.
+//!
+//! Its directory has two files. `ca.pem` holds the certificates that every process and client trusts; the first is that of
+//! the key which signs. `ca.key` holds that key, and while the CA is replaced both keys, the newer one last. So each step
+//! of a replacement is the atomic replacement of one file, and the next step finds in them how far the last one came:
+//!
+//! | step | `ca.pem` | `ca.key` |
+//! |---|---|---|
+//! | | old | old |
+//! | [`Authority::add_successor`] | old, new | old, new |
+//! | [`Authority::switch_to_successor`] | new, new signed by old, old | old, new |
+//! | [`Authority::drop_predecessor`] | new, new signed by old | old, new |
+//! | [`Authority::drop_old_keys`] | new, new signed by old | new |
+//!
+//! A process shows the certificate of the new CA that the old one signed, too. Clients that trust the old one alone
+//! therefore trust the new servers.
+//!
+//! Invariant: whenever a process ends, `node.key` holds the key of the certificate in `node.pem`. While a key is replaced
+//! the file holds both.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose, PublicKeyData,
+};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+
+use super::certificate::{
+    CertificateContent, Error, ROLES_DOMAIN, Role, certificates, digest_of_key, is_cluster_name, is_issued_by, key_of,
+    read_text, subject_of, to_pem, write_file,
+};
+use crate::disk::create_directories;
+use crate::ids::Digest;
+use crate::private::check_private;
+use crate::time::WallTime;
+
+const AUTHORITY_NAME: &str = "DBFS installation CA";
+
+/// The installation's certificate authority. Its own certificate has no role.
+#[derive(Debug)]
+pub struct Authority {
+    directory: PathBuf,
+    /// The certificates in `ca.pem`.
+    trusted: Vec<CertificateDer<'static>>,
+    certificate_pem: String,
+    /// The keys in `ca.key`.
+    keys: Vec<KeyPair>,
+}
+
+/// How far the replacement of an authority is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Replacement {
+    /// There is a single authority.
+    None,
+    /// There is a successor, which signs nothing yet.
+    Prepared,
+    /// The successor signs.
+    Switched,
+}
+
+impl Authority {
+    /// Reads `ca.pem` and `ca.key` in `directory`, or creates them where neither exists.
+    ///
+    /// # Errors
+    /// The files cannot be read or written, or hold no certificate or key.
+    pub fn open_or_create(directory: &Path) -> Result<Self, Error> {
+        let (certificate_path, key_path) = (directory.join("ca.pem"), directory.join("ca.key"));
+        if !certificate_path.exists() {
+            if !key_path.exists() {
+                write_keys(&key_path, &[KeyPair::generate()?])?;
+            }
+            // Without its certificate, the key was written by a process that ended then.
+            let keys = read_keys(&key_path)?;
+            let key = keys.first().ok_or_else(|| Error::Pem { path: key_path, what: "private key" })?;
+            write_file(&certificate_path, to_pem(&own_certificate(key)?).as_bytes(), 0o644)?;
+        }
+        Self::open(directory)
+    }
+
+    /// Reads `ca.pem` and `ca.key` in `directory`.
+    ///
+    /// # Errors
+    /// The files cannot be read, or hold no certificate and its key.
+    pub fn open(directory: &Path) -> Result<Self, Error> {
+        let (certificate_path, key_path) = (directory.join("ca.pem"), directory.join("ca.key"));
+        check_private(&key_path)?;
+        let certificate_pem = read_text(&certificate_path)?;
+        let trusted = certificates(&certificate_path, &certificate_pem)?;
+        let own = Self { directory: directory.to_owned(), trusted, certificate_pem, keys: read_keys(&key_path)? };
+        own.signing_key()?;
+        Ok(own)
+    }
+
+    /// The certificates that every process and client of the installation trusts.
+    pub fn certificate_pem(&self) -> &str {
+        &self.certificate_pem
+    }
+
+    /// The certificate of the key which signs, alone.
+    pub fn own_certificate_pem(&self) -> String {
+        self.own().map(to_pem).unwrap_or_default()
+    }
+
+    fn own(&self) -> Option<&CertificateDer<'static>> {
+        self.trusted.first()
+    }
+
+    /// The key of the first certificate.
+    fn signing_key(&self) -> Result<&KeyPair, Error> {
+        let wanted = self.own().and_then(key_of);
+        let found = self.keys.iter().find(|key| Some(digest_of(key)) == wanted);
+        let (key, certificate) = (self.directory.join("ca.key"), self.directory.join("ca.pem"));
+        found.ok_or(Error::OtherKey { key, certificate })
+    }
+
+    /// Issues an identity for `role` and writes it to `directory` (`ca.pem`, `node.pem`, `node.key`). Its certificate
+    /// is also valid for `hosts`. A key that is there already is kept: its certificate is renewed.
+    ///
+    /// # Errors
+    /// A host or cluster name is not valid in a certificate, or the files cannot be read or written.
+    pub fn issue(&self, role: &Role, hosts: &[String], directory: &Path) -> Result<(), Error> {
+        self.issue_with(&CertificateContent::new(role.clone(), hosts), false, directory)
+    }
+
+    /// As [`Authority::issue`], with this content, and with `new_key` for another key than the one that is there.
+    ///
+    /// # Errors
+    /// As [`Authority::issue`].
+    pub fn issue_with(&self, content: &CertificateContent, new_key: bool, directory: &Path) -> Result<(), Error> {
+        let params = params_of(content)?;
+        let key_path = directory.join("node.key");
+        let mut keys = if key_path.exists() { read_keys(&key_path)? } else { Vec::new() };
+        create_directories(directory, 0o700).map_err(|source| Error::File { path: directory.to_owned(), source })?;
+        // Two keys are there if a replacement was interrupted: it goes on with the new one.
+        if keys.is_empty() || (new_key && keys.len() == 1) {
+            keys.push(KeyPair::generate()?);
+            write_keys(&key_path, &keys)?;
+        }
+        let key = keys.last().ok_or_else(|| Error::Pem { path: key_path.clone(), what: "private key" })?;
+        let certificate = params.signed_by(key, &self.issuer()?)?;
+        if !self.own().is_some_and(|own| is_issued_by(certificate.der(), own)) {
+            return Err(Error::Subject(self.directory.clone()));
+        }
+        self.trust(directory)?;
+        let chain: String =
+            std::iter::once(certificate.der()).chain(self.issuers()).map(|shown| to_pem(shown)).collect();
+        write_file(&directory.join("node.pem"), chain.as_bytes(), 0o644)?;
+        write_keys(&key_path, std::slice::from_ref(key))
+    }
+
+    /// The key which signs, with the name in its certificate, which another program may have made.
+    fn issuer(&self) -> Result<Issuer<'static, &KeyPair>, Error> {
+        let subject = self.own().and_then(|own| subject_of(own).ok());
+        let mut params = authority_params();
+        params.distinguished_name = subject.ok_or_else(|| Error::Subject(self.directory.clone()))?;
+        Ok(Issuer::new(params, self.signing_key()?))
+    }
+
+    /// The certificates of the key which signs. The one that it signed itself is the last, so that a client can show its
+    /// fingerprint to a person on first contact and pin it.
+    fn issuers(&self) -> impl Iterator<Item = &CertificateDer<'static>> {
+        let signing = self.own().and_then(key_of);
+        let others = self.trusted.iter().skip(1).filter(move |other| key_of(other) == signing);
+        others.chain(self.own())
+    }
+
+    /// Has the identity in `directory` trust what this authority trusts, and nothing else.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn trust(&self, directory: &Path) -> Result<(), Error> {
+        let path = directory.join("ca.pem");
+        if std::fs::read(&path).is_ok_and(|there| there == self.certificate_pem.as_bytes()) {
+            return Ok(());
+        }
+        write_file(&path, self.certificate_pem.as_bytes(), 0o644)
+    }
+
+    /// Whether the identity in `directory` trusts all that this authority trusts.
+    ///
+    /// # Errors
+    /// `ca.pem` cannot be read, or holds no certificate.
+    pub fn is_trusted_in(&self, directory: &Path) -> Result<bool, Error> {
+        let path = directory.join("ca.pem");
+        let there: Vec<_> = certificates(&path, &read_text(&path)?)?.iter().map(key_of).collect();
+        Ok(self.trusted.iter().all(|own| there.contains(&key_of(own))))
+    }
+
+    /// Whether the key which signs now has signed the certificate in `directory`.
+    ///
+    /// # Errors
+    /// `node.pem` cannot be read, or holds no certificate.
+    pub fn has_issued(&self, directory: &Path) -> Result<bool, Error> {
+        let certificate = certificate_in(directory)?;
+        Ok(self.own().is_some_and(|own| is_issued_by(&certificate, own)))
+    }
+
+    /// How far the replacement of this authority is.
+    pub fn replacement(&self) -> Replacement {
+        match self.keys.as_slice() {
+            [] | [_] => Replacement::None,
+            [.., newest] if self.own().and_then(key_of) == Some(digest_of(newest)) => Replacement::Switched,
+            _ => Replacement::Prepared,
+        }
+    }
+
+    /// Creates a successor, unless there is one, which everybody has to trust from now on.
+    ///
+    /// # Errors
+    /// The files cannot be written.
+    pub fn add_successor(self) -> Result<Self, Error> {
+        let Self { directory, mut trusted, mut keys, .. } = self;
+        if keys.len() < 2 {
+            keys.push(KeyPair::generate()?);
+            write_keys(&directory.join("ca.key"), &keys)?;
+            trusted.truncate(1);
+        }
+        if let Some(successor) = keys.last()
+            && trusted.iter().all(|known| key_of(known) != Some(digest_of(successor)))
+        {
+            trusted.push(own_certificate(successor)?);
+        }
+        Self::write(&directory, &trusted)
+    }
+
+    /// Has the successor sign from now on.
+    ///
+    /// # Errors
+    /// The files cannot be written.
+    pub fn switch_to_successor(self) -> Result<Self, Error> {
+        let (Replacement::Prepared, [_, new]) = (self.replacement(), self.keys.as_slice()) else {
+            return Ok(self);
+        };
+        let of_new = |known: &&CertificateDer<'_>| key_of(known) == Some(digest_of(new));
+        let (own, others): (Vec<_>, Vec<_>) = self.trusted.iter().partition(of_new);
+        let crossed = authority_params().signed_by(new, &self.issuer()?)?;
+        let trusted: Vec<_> = own.into_iter().chain([crossed.der()]).chain(others).cloned().collect();
+        Self::write(&self.directory, &trusted)
+    }
+
+    /// Trusts the predecessor no longer. Its key stays in `ca.key`, as a sign that identities may still trust it.
+    ///
+    /// # Errors
+    /// The files cannot be written.
+    pub fn drop_predecessor(self) -> Result<Self, Error> {
+        let signing = self.own().and_then(key_of);
+        let trusted: Vec<_> = self.trusted.iter().filter(|known| key_of(known) == signing).cloned().collect();
+        Self::write(&self.directory, &trusted)
+    }
+
+    /// Deletes the key of the predecessor.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn drop_old_keys(self) -> Result<Self, Error> {
+        write_keys(&self.directory.join("ca.key"), std::slice::from_ref(self.signing_key()?))?;
+        Self::open(&self.directory)
+    }
+
+    fn write(directory: &Path, trusted: &[CertificateDer<'_>]) -> Result<Self, Error> {
+        let text: String = trusted.iter().map(to_pem).collect();
+        write_file(&directory.join("ca.pem"), text.as_bytes(), 0o644)?;
+        Self::open(directory)
+    }
+}
+
+/// The certificate of the identity in `directory`.
+///
+/// # Errors
+/// `node.pem` cannot be read, or holds no certificate.
+pub fn certificate_in(directory: &Path) -> Result<CertificateDer<'static>, Error> {
+    let path = directory.join("node.pem");
+    let chain = certificates(&path, &read_text(&path)?)?;
+    chain.into_iter().next().ok_or(Error::Pem { path, what: "certificate" })
+}
+
+fn params_of(content: &CertificateContent) -> Result<CertificateParams, Error> {
+    let CertificateContent { role, hosts, valid_from, valid_until } = content;
+    if let Role::Chunkserver(cluster) = role
+        && !is_cluster_name(cluster)
+    {
+        return Err(Error::Name(cluster.clone()));
+    }
+    hosts.iter().try_for_each(|host| check_host(host))?;
+    let mut names = vec![role.server_name()];
+    names.extend(hosts.iter().cloned());
+    let mut params = CertificateParams::new(names).map_err(|_| Error::Name(format!("{role:?} at {hosts:?}")))?;
+    params.distinguished_name = distinguished_name(&role.server_name());
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    set_validity(&mut params, *valid_from, *valid_until);
+    Ok(params)
+}
+
+/// Refuses host names that are malformed or could be taken for a role.
+fn check_host(host: &str) -> Result<(), Error> {
+    let name = host.trim_end_matches('.').to_ascii_lowercase();
+    let is_role = name.strip_suffix(ROLES_DOMAIN).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
+    if is_role || name.contains('*') {
+        return Err(Error::Reserved(host.to_owned()));
+    }
+    ServerName::try_from(name).map(drop).map_err(|_| Error::Name(host.to_owned()))
+}
+
+fn own_certificate(key: &KeyPair) -> Result<CertificateDer<'static>, Error> {
+    Ok(authority_params().self_signed(key)?.der().clone())
+}
+
+fn authority_params() -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = distinguished_name(AUTHORITY_NAME);
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    let (from, until) = CertificateContent::ALWAYS;
+    set_validity(&mut params, from, until);
+    params
+}
+
+fn distinguished_name(common_name: &str) -> DistinguishedName {
+    let mut name = DistinguishedName::new();
+    name.push(DnType::CommonName, common_name);
+    name
+}
+
+fn set_validity(params: &mut CertificateParams, from: WallTime, until: WallTime) {
+    let date = |time: WallTime| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(time.as_millis() / 1000);
+    params.not_before = date(from);
+    params.not_after = date(until);
+}
+
+/// As [`key_of`] for a certificate of this key.
+fn digest_of(key: &KeyPair) -> Digest {
+    digest_of_key(&key.subject_public_key_info())
+}
+
+fn read_keys(path: &Path) -> Result<Vec<KeyPair>, Error> {
+    let unusable = || Error::Pem { path: path.to_owned(), what: "private key" };
+    let text = read_text(path)?;
+    let read =
+        |key: Result<PrivateKeyDer<'_>, _>| KeyPair::try_from(&key.map_err(|_| unusable())?).map_err(|_| unusable());
+    let keys: Vec<_> = PrivateKeyDer::pem_slice_iter(text.as_bytes()).map(read).collect::<Result<_, _>>()?;
+    if keys.is_empty() { Err(unusable()) } else { Ok(keys) }
+}
+
+fn write_keys(path: &Path, keys: &[KeyPair]) -> Result<(), Error> {
+    let text: String = keys.iter().map(KeyPair::serialize_pem).collect();
+    write_file(path, text.as_bytes(), 0o600)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Identity, install_provider, peer_has_role};
+    use super::*;
+
+    /// The certificates that the process with the identity in `directory` shows.
+    fn shown_in(directory: &Path) -> Vec<CertificateDer<'static>> {
+        let path = directory.join("node.pem");
+        certificates(&path, &read_text(&path).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn no_host_name_makes_a_role() {
+        install_provider();
+        let directory = tempfile::tempdir().unwrap();
+        let authority = Authority::open_or_create(directory.path()).unwrap();
+        let own = directory.path().join("own");
+        let beta = Role::Chunkserver("beta".to_owned());
+        for host in [
+            "supernode.dbfs.internal",
+            "SuperNode.DBFS.Internal.",
+            "alpha.chunkserver.dbfs.internal",
+            "dbfs.internal",
+            "*.dbfs.internal",
+            "*.chunkserver.dbfs.internal",
+            "*",
+            "*.internal",
+        ] {
+            let refused = authority.issue(&beta, &[host.to_owned()], &own);
+            assert!(matches!(refused, Err(Error::Reserved(_))), "{host}: {refused:?}");
+        }
+        for host in ["", "a host", "a,b", "a\0b"] {
+            assert!(matches!(authority.issue(&beta, &[host.to_owned()], &own), Err(Error::Name(_))), "{host}");
+        }
+        for cluster in ["", "*", "Alpha", "a.b", "alpha.", "-a", &"a".repeat(64)] {
+            let role = Role::Chunkserver(cluster.to_owned());
+            assert!(matches!(authority.issue(&role, &[], &own), Err(Error::Name(_))), "{cluster}");
+        }
+        assert!(!own.exists());
+        let longest = Role::Chunkserver("a".repeat(63));
+        let hosts = ["notdbfs.internal", "n1.example.org", "10.0.0.1", "::1"].map(str::to_owned);
+        authority.issue(&longest, &hosts, &own).unwrap();
+        let shown = shown_in(&own);
+        assert!(peer_has_role(Some(&shown), &longest));
+        let stated = CertificateContent::read(&shown[0]).unwrap();
+        assert_eq!(stated, CertificateContent::new(longest, &hosts));
+        // A certificate that was issued for the host all the same: what counts is its subject.
+        let mut params = CertificateParams::new([Role::Supernode.server_name()]).unwrap();
+        params.distinguished_name = distinguished_name(&beta.server_name());
+        let key = KeyPair::generate().unwrap();
+        let forged =
+            params.signed_by(&key, &Issuer::new(authority_params(), authority.signing_key().unwrap())).unwrap();
+        assert!(!peer_has_role(Some(&[forged.der().clone()]), &Role::Supernode));
+        assert!(peer_has_role(Some(&[forged.der().clone()]), &beta));
+    }
+
+    #[test]
+    fn a_certificate_is_renewed_with_what_it_states() {
+        install_provider();
+        let directory = tempfile::tempdir().unwrap();
+        let authority = Authority::open_or_create(directory.path()).unwrap();
+        let own = directory.path().join("own");
+        let (day, now) = (Duration::from_secs(86_400), WallTime::from_millis(1_800_000_000_000));
+        let hosts = ["n1.example.org".to_owned(), "10.0.0.1".to_owned()];
+        let content = CertificateContent::new(Role::Supernode, &hosts).valid_for(90 * day, now);
+        authority.issue_with(&content, false, &own).unwrap();
+        let first = Identity::load(&own).unwrap();
+        assert_eq!(first.expires(), Some(WallTime::from_millis(1_800_000_000_000 + 90 * 86_400_000)));
+        let later = WallTime::from_millis(now.as_millis() + 80 * 86_400_000);
+        let stated = CertificateContent::read(&shown_in(&own)[0]).unwrap();
+        assert_eq!(stated, content);
+        authority.issue_with(&stated.renewed(later), true, &own).unwrap();
+        let second = Identity::load(&own).unwrap();
+        assert_ne!(second.public_key(), first.public_key());
+        assert_eq!(CertificateContent::read(&shown_in(&own)[0]), Some(content.valid_for(90 * day, later)));
+        let eternal = CertificateContent::new(Role::Supernode, &hosts);
+        assert_eq!(eternal.clone().renewed(now), eternal);
+    }
+
+    /// The files as they are when the process ends after each write.
+    #[test]
+    fn an_interrupted_renewal_leaves_a_certificate_with_its_key() {
+        install_provider();
+        let directory = tempfile::tempdir().unwrap();
+        let authority = Authority::open_or_create(directory.path()).unwrap();
+        let own = directory.path().join("own");
+        let content = CertificateContent::new(Role::Supernode, &[]);
+        authority.issue_with(&content, false, &own).unwrap();
+        let first = Identity::load(&own).unwrap();
+        let (key, old) = (own.join("node.key"), read_text(&own.join("node.key")).unwrap());
+        let new = KeyPair::generate().unwrap().serialize_pem();
+        std::fs::write(&key, [old.as_str(), &new].concat()).unwrap();
+        assert_eq!(Identity::load(&own).unwrap().public_key(), first.public_key());
+        authority.issue_with(&content, true, &own).unwrap();
+        let second = Identity::load(&own).unwrap();
+        assert_eq!(read_text(&key).unwrap(), KeyPair::from_pem(&new).unwrap().serialize_pem());
+        std::fs::write(&key, [old.as_str(), &new].concat()).unwrap();
+        assert_eq!(Identity::load(&own).unwrap().public_key(), second.public_key());
+    }
+
+    /// Whether a process with the identity in `from` trusts one with that in `to`.
+    fn trusts(from: &Path, to: &Path) -> bool {
+        use rustls::pki_types::UnixTime;
+        let (path, shown) = (from.join("ca.pem"), shown_in(to));
+        let trusted = certificates(&path, &read_text(&path).unwrap()).unwrap();
+        let anchors: Vec<_> = trusted.iter().map(|known| webpki::anchor_from_trusted_cert(known).unwrap()).collect();
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(1_800_000_000));
+        let (usage, algorithms) = (webpki::KeyUsage::client_auth(), webpki::ALL_VERIFICATION_ALGS);
+        let own = webpki::EndEntityCert::try_from(&shown[0]).unwrap();
+        own.verify_for_usage(algorithms, &anchors, &shown[1..], now, usage, None, None).is_ok()
+    }
+
+    #[test]
+    fn an_authority_is_replaced_by_overlap() {
+        install_provider();
+        let directory = tempfile::tempdir().unwrap();
+        let open = || Authority::open(directory.path()).unwrap();
+        let [first, second, client] = ["first", "second", "client"].map(|name| directory.path().join(name));
+        let old = Authority::open_or_create(directory.path()).unwrap();
+        for own in [&first, &second, &client] {
+            old.issue(&Role::Supernode, &[], own).unwrap();
+        }
+        let all_trust = || [(&first, &second), (&second, &first), (&client, &first)].map(|(from, to)| trusts(from, to));
+        assert_eq!(open().replacement(), Replacement::None);
+        let both = open().add_successor().unwrap();
+        assert_eq!((both.replacement(), both.is_trusted_in(&first).unwrap()), (Replacement::Prepared, false));
+        assert_eq!(open().add_successor().unwrap().certificate_pem(), both.certificate_pem());
+        for own in [&first, &second] {
+            both.trust(own).unwrap();
+            assert!(both.is_trusted_in(own).unwrap() && both.has_issued(own).unwrap());
+        }
+        let new = both.switch_to_successor().unwrap();
+        assert_eq!(new.replacement(), Replacement::Switched);
+        assert_eq!(open().switch_to_successor().unwrap().certificate_pem(), new.certificate_pem());
+        for own in [&first, &second] {
+            assert!(!new.has_issued(own).unwrap());
+            new.issue(&Role::Supernode, &[], own).unwrap();
+            assert!(new.has_issued(own).unwrap());
+            assert_eq!(all_trust(), [true; 3]);
+        }
+        let alone = new.drop_predecessor().unwrap();
+        assert_eq!(open().replacement(), Replacement::Switched);
+        for own in [&first, &second] {
+            alone.trust(own).unwrap();
+            assert_eq!(all_trust(), [true; 3], "a client that knows the old authority alone");
+        }
+        assert!(!trusts(&first, &client));
+        alone.drop_old_keys().unwrap();
+        assert_eq!(open().replacement(), Replacement::None);
+        // What the old authority signs now is worth nothing.
+        let shown = super::super::fingerprint(open().certificate_pem()).unwrap();
+        assert_eq!(super::super::fingerprint(&to_pem(shown_in(&first).last().unwrap())).unwrap(), shown);
+    }
+}

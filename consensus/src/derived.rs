@@ -1,0 +1,26 @@
+//! Databases that a member derives from its state machine and can build anew, such as an index. They are not replicated, and
+//! their pages carry checksums as those of the state machine do.
+
+use std::io;
+use std::path::Path;
+
+use rusqlite::Connection;
+
+use crate::sqlite::{self, Sync};
+use crate::state::{remove_if_there, with_suffix};
+
+/// Opens the database at `path` for writing, creating it if absent. A power cut may lose its latest commits.
+pub fn open_writer(path: &Path) -> io::Result<Connection> {
+    sqlite::open_writer(path, Sync::Normal)
+}
+
+/// Opens it for queries, which do not wait for the writer.
+pub fn open_reader(path: &Path) -> io::Result<Connection> {
+    sqlite::open_reader(path)
+}
+
+/// Removes all files of a database to which no connection is open.
+pub fn remove(path: &Path) -> io::Result<()> {
+    // SQLite discards a write-ahead log without a database, but would read a database that has lost its log.
+    ["", "-wal", "-shm"].iter().try_for_each(|suffix| remove_if_there(&with_suffix(path, suffix)))
+}

@@ -1,0 +1,79 @@
+//! Identities on disk, as `dbfs cert` and `dbfs node join` issue, find and check them.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use cli::failure::{Exit, Failure};
+use common::private::check_private;
+use common::tls::{Authority, CertificateContent, certificate_in, expected_name};
+use walkdir::WalkDir;
+
+use crate::local::provision::create_private;
+
+#[derive(Clone, Debug, clap::Args)]
+pub(super) struct CaDirectory {
+    /// The CA's directory
+    #[arg(id = "directory", long = "ca-dir", value_name = "DIR", env = "DBFS_CA_DIR")]
+    pub(super) path: PathBuf,
+}
+
+/// Opens the CA in `directory`.
+pub(super) fn open_authority(directory: &Path) -> Result<Authority, Failure> {
+    if !directory.join("ca.key").exists() {
+        let message = format!("there is no CA in {}", directory.display());
+        return Err(Failure::new(Exit::NotFound, "E_IDENTITY", message)
+            .hint("name the directory with ca.key, or create a CA with `dbfs cert init --ca-dir DIR`"));
+    }
+    Ok(Authority::open_or_create(directory)?)
+}
+
+/// Has the CA in `ca` issue an identity in `to`, which only this user can read.
+pub(crate) fn issue(ca: &Path, content: &CertificateContent, to: &Path) -> Result<(), Failure> {
+    let authority = open_authority(ca)?;
+    expected_name(&content.role)?;
+    create_private(to)?;
+    check_private(to)?;
+    Ok(authority.issue_with(content, false, to)?)
+}
+
+/// What the certificate of the identity in `directory` states.
+pub(super) fn read(directory: &Path) -> Result<CertificateContent, Failure> {
+    check_private(directory)?;
+    let certificate = certificate_in(directory)
+        .map_err(|error| Failure::new(Exit::NotFound, "E_IDENTITY", common::error::chain(&error)))?;
+    CertificateContent::read(&certificate).ok_or_else(|| {
+        let message = format!("the certificate in {} is not one of `dbfs cert issue`", directory.display());
+        Failure::of("E_IDENTITY", message).hint("issue another one: `dbfs cert issue`")
+    })
+}
+
+/// Fails unless the others trust what `authority` issues, as far as the identity in `directory` shows.
+pub(super) fn check_trust(authority: &Authority, directory: &Path) -> Result<(), Failure> {
+    if authority.has_issued(directory)? || authority.is_trusted_in(directory)? {
+        return Ok(());
+    }
+    let message = format!("{} does not trust this CA, so the other servers may not either", directory.display());
+    Err(Failure::of("E_ROTATION", message)
+        .hint("name the CA that issued it, or replace that: `dbfs cert rotate --help`"))
+}
+
+/// The identities in `directory` and below it, in the order of their names. Servers may change other files there meanwhile.
+pub(super) fn find_below(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let mut found = Vec::new();
+    for entry in WalkDir::new(directory).sort_by_file_name() {
+        let entry = match entry.map_err(|error| (error.depth(), std::io::Error::from(error))) {
+            Ok(entry) => entry,
+            Err((1.., error)) if error.kind() == ErrorKind::NotFound => continue,
+            Err((_, error)) => return Err(Failure::local("cannot search", directory, &error)),
+        };
+        if entry.file_name() == "node.pem" {
+            found.extend(entry.path().parent().map(Path::to_owned));
+        }
+    }
+    match found.is_empty() {
+        true => {
+            Err(Failure::new(Exit::NotFound, "E_IDENTITY", format!("no identity is below {}", directory.display())))
+        }
+        false => Ok(found),
+    }
+}

@@ -1,0 +1,183 @@
+//! `dbfs cert`: creates the installation's CA, issues and renews the identities of its processes, and replaces the CA.
+
+pub(crate) mod identity;
+mod rotate;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use cli::context::Context;
+use cli::failure::Failure;
+use cli::run_interruptible;
+use common::tls::{Authority, CertificateContent, Role, fingerprint};
+use common::units::Span;
+use serde_json::json;
+
+use crate::local::provision::create_private;
+use identity::CaDirectory;
+
+/// Creates the installation's CA and the identities of its processes, and replaces them.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "\
+Keep ca.key offline: whoever has it can impersonate any server of the installation. A server needs only its own
+directory with ca.pem, node.pem and node.key, and takes a new certificate within 5 s, without a restart.
+
+  dbfs cert init --ca-dir /secure/ca
+  dbfs cert issue --ca-dir /secure/ca --supernode --host s1.example.org /etc/dbfs/identity
+  dbfs cert issue --ca-dir /secure/ca --chunkserver alpha --host n1.example.org /etc/dbfs/identity
+  dbfs cert renew --ca-dir /secure/ca --all --before 30d /etc/dbfs")]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Clone, Debug, clap::Subcommand)]
+enum Verb {
+    /// Creates a CA: ca.pem and ca.key
+    Init(CaDirectory),
+    /// Issues an identity: ca.pem, node.pem and node.key
+    Issue(IssueArgs),
+    /// Renews the certificate of an identity: name, hosts, lifetime and key stay as they are
+    Renew(RenewArgs),
+    Rotate(rotate::Args),
+    /// Shows the fingerprint of a CA certificate, as `dbfs login` does
+    Fingerprint {
+        /// The CA certificate
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+    },
+}
+
+#[derive(Clone, Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("role").required(true).args(["supernode", "chunkserver"]))]
+struct IssueArgs {
+    #[command(flatten)]
+    ca: CaDirectory,
+    /// For a supernode
+    #[arg(long)]
+    supernode: bool,
+    /// For a chunkserver of this cluster
+    #[arg(long, value_name = "CLUSTER")]
+    chunkserver: Option<String>,
+    /// A host name or address that the identity is also valid for (repeatable)
+    #[arg(long, value_name = "HOST")]
+    host: Vec<String>,
+    /// How long it is valid, for example 365d. Default: until 2099
+    #[arg(long, value_name = "TIME")]
+    valid_for: Option<Span>,
+    /// Where to write the identity; a key that is there already is kept
+    #[arg(value_name = "DIR")]
+    to: PathBuf,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+struct RenewArgs {
+    #[command(flatten)]
+    ca: CaDirectory,
+    /// Renew every identity below DIR
+    #[arg(long, conflicts_with = "host")]
+    all: bool,
+    /// Renew only what expires within this time, for example 30d
+    #[arg(long, value_name = "TIME")]
+    before: Option<Span>,
+    /// The host names and addresses from now on (repeatable). Default: as before
+    #[arg(long, value_name = "HOST")]
+    host: Vec<String>,
+    /// How long it is valid from now on, for example 365d. Default: as long as before
+    #[arg(long, value_name = "TIME")]
+    valid_for: Option<Span>,
+    /// Create a new key, too. The server has its group learn it
+    #[arg(long)]
+    new_key: bool,
+    /// Print what would be renewed
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+    /// The identity, or with --all a directory with identities
+    #[arg(value_name = "DIR")]
+    identity: PathBuf,
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    let console = &context.console;
+    match args.verb {
+        Verb::Init(ca) => {
+            create_private(&ca.path)?;
+            let certificate = ca.path.join("ca.pem");
+            for path in [&certificate, &ca.path.join("ca.key")] {
+                if path.exists() {
+                    let message = format!("{} exists already; it was not changed", path.display());
+                    return Err(Failure::of("E_EXISTS", message).hint("use another directory for a new CA"));
+                }
+            }
+            let authority = Authority::open_or_create(&ca.path)?;
+            let fingerprint = fingerprint(authority.certificate_pem())?;
+            console
+                .answer(&to_json(&certificate, &fingerprint), || format!("{}\n  {fingerprint}", certificate.display()))
+        }
+        Verb::Issue(IssueArgs { ca, chunkserver, host, valid_for, to, .. }) => {
+            let role = chunkserver.map_or(Role::Supernode, Role::Chunkserver);
+            let mut content = CertificateContent::new(role, &host);
+            if let Some(lifetime) = valid_for {
+                content = content.valid_for(lifetime.get(), context.seams.clock.wall());
+            }
+            identity::issue(&ca.path, &content, &to)?;
+            let (directory, name) = (to.display().to_string(), content.role.server_name());
+            console.answer(&json!({ "identity": directory, "name": name }), || format!("{directory}  {name}"))
+        }
+        Verb::Renew(args) => renew(context, &args),
+        Verb::Rotate(args) => run_interruptible(context, Some(Duration::ZERO), rotate::run(context, args)).await,
+        Verb::Fingerprint { file } => {
+            let pem = std::fs::read_to_string(&file);
+            let pem = pem.map_err(|error| Failure::local("cannot read", &file, &error))?;
+            let fingerprint = fingerprint(&pem)?;
+            console.answer(&to_json(&file, &fingerprint), || fingerprint.clone())
+        }
+    }
+}
+
+fn renew(context: &Context, args: &RenewArgs) -> Result<(), Failure> {
+    let authority = identity::open_authority(&args.ca.path)?;
+    let now = context.seams.clock.wall();
+    let directories = if args.all { identity::find_below(&args.identity)? } else { vec![args.identity.clone()] };
+    // Everything is checked before anything is changed.
+    let mut renewals = Vec::new();
+    for directory in &directories {
+        let earlier = identity::read(directory)?;
+        let mut content = earlier.clone().renewed(now);
+        if !args.host.is_empty() {
+            content.hosts.clone_from(&args.host);
+        }
+        if let Some(lifetime) = args.valid_for {
+            content = content.valid_for(lifetime.get(), now);
+        }
+        let left = earlier.valid_until.as_millis().saturating_sub(now.as_millis());
+        let is_due = args.before.is_none_or(|before| left < before.as_millis());
+        if is_due {
+            identity::check_trust(&authority, directory)?;
+        }
+        renewals.push((directory, content, is_due));
+    }
+    let mut rows = Vec::new();
+    for (directory, content, is_due) in &renewals {
+        if *is_due && !args.dry_run {
+            authority.issue_with(content, args.new_key, directory)?;
+        }
+        let (directory, name) = (directory.display().to_string(), content.role.server_name());
+        rows.push(json!({ "identity": directory, "name": name, "renewed": is_due }));
+    }
+    context.console.answer(&json!({ "identities": rows, "dry_run": args.dry_run }), || {
+        let line = |(directory, content, is_due): &(&PathBuf, CertificateContent, bool)| {
+            let outcome = match (*is_due, args.dry_run) {
+                (true, false) => "renewed",
+                (true, true) => "would be renewed",
+                (false, _) => "kept",
+            };
+            format!("{}  {}  {outcome}", directory.display(), content.role.server_name())
+        };
+        renewals.iter().map(line).collect::<Vec<_>>().join("\n")
+    })
+}
+
+fn to_json(certificate: &Path, fingerprint: &str) -> serde_json::Value {
+    json!({ "ca": certificate.display().to_string(), "fingerprint": fingerprint })
+}

@@ -1,0 +1,323 @@
+//! `dbfs debug bundle`: collects what a report of a defect needs, without secrets.
+
+mod archive;
+mod redact;
+
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use cli::context::Context;
+use cli::failure::Failure;
+use cli::profile::Store;
+use cli::{health, human};
+use common::error::chain;
+use common::units::ByteCount;
+use serde_json::json;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::config::{self, Config};
+use crate::doctor;
+use crate::local::layout::{Plan, installation_dir};
+use archive::{Archive, Contents, Included, Missing};
+use redact::Redactor;
+
+/// How long a process may take to answer with its metrics.
+const METRICS_WAIT_MAX: Duration = Duration::from_secs(10);
+/// The end of each log that is included.
+const LOG_BYTES_MAX: u64 = 1 << 20;
+
+/// Collects what a report of a defect needs.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Clone, Debug, clap::Subcommand)]
+enum Command {
+    Bundle(BundleArgs),
+}
+
+/// Writes version, status, findings, configuration, metrics and logs to one file, without secrets.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "\
+Configurations, metrics and logs are those of the installation that `dbfs up` made on this machine. On the machine of
+another server, name its files:
+
+  dbfs debug bundle --config /etc/dbfs/s1.yaml --log s1.log
+
+Passwords, keys, tokens and tickets are taken out, and without --names the names of users and files, too.
+Look through the file before you publish it: names of nodes, addresses and directories stay.")]
+struct BundleArgs {
+    /// The file to write; it must not exist. Default: dbfs-bundle-TIME.tar.gz
+    #[arg(value_name = "FILE.tar.gz")]
+    file: Option<PathBuf>,
+    /// Keep the names of users and files
+    #[arg(long)]
+    names: bool,
+    /// The configuration file of a server on this machine; may be given several times
+    #[arg(long, value_name = "FILE")]
+    config: Vec<PathBuf>,
+    /// A log; may be given several times
+    #[arg(long, value_name = "FILE")]
+    log: Vec<PathBuf>,
+    /// The directory of the local installation. Default: $XDG_DATA_HOME/dbfs/local
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+}
+
+/// A file on this machine, and what it is called in the archive.
+struct Named {
+    name: String,
+    path: PathBuf,
+}
+
+/// What is read on this machine.
+struct Files {
+    configs: Vec<Named>,
+    logs: Vec<Named>,
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    let Command::Bundle(args) = args.command;
+    let now = context.seams.clock.wall();
+    let file = args.file.clone().unwrap_or_else(|| {
+        let time: String = human::date(now).chars().filter(char::is_ascii_digit).collect();
+        format!("dbfs-bundle-{time}.tar.gz").into()
+    });
+    let files = on_this_machine(context, &args)?;
+    let archive = Archive::create(&file, now)?;
+    let contents = match fill(context, archive, &files, args.names).await {
+        Ok(contents) => contents,
+        Err(failure) => {
+            // A part of it is of no use. The failure says why it could not be written.
+            let _ = std::fs::remove_file(&file);
+            return Err(failure);
+        }
+    };
+    let path = file.display().to_string();
+    context.console.answer(&json!({ "file": path, "contents": contents }), || {
+        let included = contents.included.iter();
+        let included = included.map(|Included { name, bytes }| format!("  {name}  {}", ByteCount::new(*bytes as u64)));
+        let missing = contents.missing.iter();
+        let missing = missing.map(|Missing { name, reason }| format!("  {name}  missing: {reason}"));
+        std::iter::once(path.clone()).chain(included).chain(missing).collect::<Vec<_>>().join("\n")
+    })
+}
+
+/// Adds everything that can be had.
+async fn fill(context: &Context, mut archive: Archive, files: &Files, names: bool) -> Result<Contents, Failure> {
+    let configs: Vec<Result<Config, Failure>> =
+        files.configs.iter().map(|file| config::load(&file.path, &context.environment, &[])).collect();
+    let mut redactor = Redactor { keeps_names: names, ..Redactor::default() };
+    know_secrets(context, &mut redactor, configs.iter().flatten());
+    archive.add("version.json", Ok(version()))?;
+    add_installation(context, &mut archive, &mut redactor).await?;
+    for (Named { name, path }, config) in files.configs.iter().zip(&configs) {
+        let text = read(path).map(|text| redactor.clean(&text));
+        archive.add(&format!("config/{name}.yaml"), text)?;
+        let metrics = match config {
+            Ok(config) => metrics(context, &config.metrics).await.map(|text| redactor.clean(&text)),
+            Err(failure) => Err(redactor.clean(&failure.message).trim_end().to_owned()),
+        };
+        archive.add(&format!("metrics/{name}.txt"), metrics)?;
+    }
+    for Named { name, path } in &files.logs {
+        let text = end_of(path).map(|text| redactor.clean_log(&text)).map_err(|error| error.to_string());
+        archive.add(&format!("logs/{name}"), text)?;
+    }
+    let missing: String =
+        archive.contents.missing.iter().map(|Missing { name, reason }| format!("{name}: {reason}\n")).collect();
+    archive.add("missing.txt", Ok(missing))?;
+    archive.finish()
+}
+
+/// The servers and the logs that the arguments name, or those of the local installation.
+fn on_this_machine(context: &Context, args: &BundleArgs) -> Result<Files, Failure> {
+    let named = |path: &PathBuf, name: Option<&OsStr>| Named {
+        name: name.unwrap_or(path.as_os_str()).to_string_lossy().into_owned(),
+        path: path.clone(),
+    };
+    let mut configs: Vec<Named> = args.config.iter().map(|path| named(path, path.file_stem())).collect();
+    let mut logs: Vec<Named> = args.log.iter().map(|path| named(path, path.file_name())).collect();
+    if configs.is_empty() && logs.is_empty() {
+        let home = installation_dir(context, args.data.clone())?;
+        for (process, ..) in home.plan()?.iter().flat_map(Plan::processes) {
+            configs.push(Named { name: process.name.clone(), path: home.config(&process.name) });
+            logs.push(Named { name: format!("{}.log", process.name), path: home.log(&process.name) });
+        }
+    }
+    Ok(Files { configs, logs })
+}
+
+/// Collects the secrets that are in the profiles, the environment and the `configs`, and the directories of the latter.
+fn know_secrets<'a>(context: &Context, redactor: &mut Redactor, configs: impl Iterator<Item = &'a Config>) {
+    // Without profiles there are no secrets in them.
+    let profiles = Store::of(&context.environment).and_then(|store| store.load()).unwrap_or_default();
+    let profiles = profiles.profiles.into_values().flat_map(|profile| [profile.token, profile.password]);
+    let variables = ["DBFS_PASSWORD", "DBFS_NEW_PASSWORD", "DBFS_TOKEN"];
+    let variables = variables.into_iter().map(|name| context.environment.get(name).map(str::to_owned));
+    redactor.secrets.extend(profiles.chain(variables).flatten());
+    for Config { metrics, supernode, chunkserver, .. } in configs {
+        redactor.secrets.push(metrics.token.clone());
+        let password = read(&supernode.admin.password_file).unwrap_or_default();
+        redactor.secrets.extend(password.lines().next().map(str::to_owned));
+        let disks = chunkserver.store.directories.iter().map(|disk| &disk.path);
+        let directories =
+            [&supernode.data_dir, &supernode.identity_dir, &chunkserver.data_dir, &chunkserver.identity_dir];
+        let all = directories.into_iter().chain(disks).filter(|path| path.is_absolute());
+        redactor.directories.extend(all.map(|path| path.display().to_string()));
+    }
+}
+
+fn version() -> String {
+    let system = rustix::system::uname();
+    let text = |part: &std::ffi::CStr| part.to_string_lossy().into_owned();
+    let version = json!({
+        "version": env!("CARGO_PKG_VERSION"),
+        "protocol": proto::PROTOCOL_VERSION,
+        "system": text(system.sysname()),
+        "release": text(system.release()),
+        "machine": text(system.machine()),
+    });
+    format!("{version:#}\n")
+}
+
+/// Adds what the installation says about itself, as far as this user may see it.
+async fn add_installation(context: &Context, archive: &mut Archive, redactor: &mut Redactor) -> Result<(), Failure> {
+    let status = async {
+        let client = context.connection_without_quorum().await?.client;
+        // Without them, fewer names are known that must not get out.
+        let users = client.list_users().await.into_iter().flatten().map(|user| user.name);
+        // The usual first administrator has the name of a key in configurations.
+        redactor.users.extend(users.filter(|user| user != "admin"));
+        let installation = client.status().await?;
+        let (health, problems) = health::assess(&installation);
+        Ok::<_, Failure>(json!({ "health": health, "problems": problems, "installation": installation }))
+    };
+    let status = status.await;
+    let findings = doctor::check(context, None).await.map(|findings| json!(findings));
+    for (name, answer) in [("status.json", status), ("doctor.json", findings)] {
+        let text = answer.map(|value| redactor.clean(&format!("{value:#}")));
+        archive.add(name, text.map_err(|failure| redactor.clean(&failure.message).trim_end().to_owned()))?;
+    }
+    Ok(())
+}
+
+fn read(path: &Path) -> Result<String, String> {
+    std::fs::read_to_string(path).map_err(|error| error.to_string())
+}
+
+/// The last [`LOG_BYTES_MAX`] bytes of a log.
+fn end_of(path: &Path) -> io::Result<String> {
+    let mut file = File::open(path)?;
+    let begin = file.metadata()?.len().saturating_sub(LOG_BYTES_MAX);
+    file.seek(SeekFrom::Start(begin))?;
+    let mut end = Vec::new();
+    file.take(LOG_BYTES_MAX).read_to_end(&mut end)?;
+    let text = String::from_utf8_lossy(&end);
+    // What is left of the first line may begin within a secret.
+    let whole = if begin == 0 { &text } else { text.split_once('\n').map_or("", |(_, whole)| whole) };
+    Ok(whole.to_owned())
+}
+
+/// Asks a process for its metrics.
+async fn metrics(context: &Context, config: &crate::metrics::Config) -> Result<String, String> {
+    let (address, token) = (&config.listen, &config.token);
+    if address.is_empty() {
+        return Err("the process has no address for metrics".to_owned());
+    }
+    let asking = async {
+        let mut stream = context.seams.network.connect(address).await?;
+        let request = format!(
+            "GET /metrics HTTP/1.1\r\nHost: {address}\r\nAuthorization: Bearer {token}\r\nConnection: close\r\n\r\n"
+        );
+        stream.write_all(request.as_bytes()).await?;
+        let mut answer = Vec::new();
+        stream.read_to_end(&mut answer).await?;
+        Ok::<_, io::Error>(String::from_utf8_lossy(&answer).into_owned())
+    };
+    let answer = context.seams.clock.timeout(METRICS_WAIT_MAX, asking).await;
+    let answer = answer.ok_or("no answer")?.map_err(|error| chain(&error))?;
+    match answer.split_once("\r\n\r\n") {
+        Some((head, body)) if head.contains(" 200 ") => Ok(body.to_owned()),
+        _ => Err(answer.lines().next().unwrap_or("no answer").to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use cli::console::Console;
+    use cli::options::{Environment, Options};
+    use cli::profile::Profile;
+    use common::shutdown::Shutdown;
+    use flate2::read::GzDecoder;
+
+    use super::*;
+
+    /// Every text of a bundle, after its name.
+    fn unpacked(file: &Path) -> String {
+        let mut text = String::new();
+        let mut archive = tar::Archive::new(GzDecoder::new(File::open(file).unwrap()));
+        for entry in archive.entries().unwrap() {
+            let mut entry = entry.unwrap();
+            text.push_str(&format!("\n== {}\n", entry.path().unwrap().display()));
+            entry.read_to_string(&mut text).unwrap();
+        }
+        text
+    }
+
+    #[tokio::test]
+    async fn no_secret_gets_into_the_file() {
+        let home = tempfile::tempdir().unwrap();
+        let write = |name: &str, text: &str| {
+            let path = home.path().join(name);
+            std::fs::write(&path, text).unwrap();
+            std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).unwrap();
+            path
+        };
+        let password = write("admin.password", "SEEDED first\n");
+        let config = format!(
+            "metrics: {{token: SEEDED-metrics}}\nsupernode:\n  name: s1\n  admin: {{user: lovelace, password_file: {}}}\n",
+            password.display()
+        );
+        let log = "started name=s1\nread SEEDED first, SEEDED-login, SEEDED-profile and SEEDED-metrics\n\
+                   -----BEGIN PRIVATE KEY-----\nSEEDED\n-----END PRIVATE KEY-----\nuser=lovelace ticket=SEEDED\nno /lovelace/file\n";
+        let environment = Environment::of([("HOME", home.path().to_str().unwrap())]);
+        let profile = Profile {
+            supernodes: vec!["127.0.0.1:1".to_owned()],
+            token: Some("SEEDED-login".to_owned()),
+            password: Some("SEEDED-profile".to_owned()),
+            ..Profile::default()
+        };
+        let store = Store::of(&environment).unwrap();
+        store.update(|all| drop(all.profiles.insert("lab".to_owned(), profile))).unwrap();
+        let mut context = Context::of_process(Options::default(), environment, Shutdown::new());
+        context.console = Console::to_writers(&context.options, Box::new(io::sink()), Box::new(io::sink()));
+        let file = home.path().join("bundle.tar.gz");
+        let bundle = |names| BundleArgs {
+            file: Some(file.clone()),
+            names,
+            config: vec![write("s1.yaml", &config)],
+            log: vec![write("s1.log", log)],
+            data: None,
+        };
+        run(&context, Args { command: Command::Bundle(bundle(false)) }).await.unwrap();
+        let text = unpacked(&file);
+        assert!(!text.contains("SEEDED") && !text.contains("lovelace"), "{text}");
+        for part in ["config/s1.yaml", "logs/s1.log", "started name=s1", "status.json: ", "metrics/s1.txt: "] {
+            assert!(text.contains(part), "{part} in {text}");
+        }
+        let again = run(&context, Args { command: Command::Bundle(bundle(true)) }).await.unwrap_err();
+        assert_eq!(again.code, "E_LOCAL_FILE", "it replaces no file");
+        std::fs::remove_file(&file).unwrap();
+        run(&context, Args { command: Command::Bundle(bundle(true)) }).await.unwrap();
+        let text = unpacked(&file);
+        assert!(!text.contains("SEEDED") && text.contains("no /lovelace/file"), "{text}");
+    }
+}

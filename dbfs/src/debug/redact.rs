@@ -1,0 +1,212 @@
+//! Takes secrets out of texts that leave the machine, and the names of users and files. Pure.
+//!
+//! It would rather take out too much: a line that says less can be asked for again, a password cannot be taken back.
+
+/// What is in the place of a secret.
+const SECRET: &str = "[redacted]";
+/// What is in the place of a user's or file's name.
+const NAME: &str = "[name]";
+
+/// Keys whose values are secrets end with one of these, in lower case.
+const SECRET_KEYS: [&str; 9] =
+    ["password", "passwd", "secret", "token", "ticket", "grant", "key", "authorization", "credentials"];
+/// Keys whose values are names of users.
+const NAME_KEYS: [&str; 4] = ["user", "owner", "bucket", "caller"];
+/// A word with letters of both cases and digits is taken for a key or a token from this length on.
+const RANDOM_LENGTH_MIN: usize = 32;
+
+/// What is known about the place that the texts come from.
+#[derive(Debug, Default)]
+pub(super) struct Redactor {
+    /// Secrets that this machine knows.
+    pub(super) secrets: Vec<String>,
+    /// Whether names of users and files stay.
+    pub(super) keeps_names: bool,
+    /// Users that this user can see.
+    pub(super) users: Vec<String>,
+    /// Local directories of the installation. Every other absolute path in a log may be that of a stored file.
+    pub(super) directories: Vec<String>,
+}
+
+impl Redactor {
+    /// `text` without secrets, and without names unless they are to stay.
+    pub(super) fn clean(&self, text: &str) -> String {
+        let mut text = without_pem(text);
+        for secret in self.secrets.iter().filter(|secret| !secret.is_empty()) {
+            text = text.replace(secret, SECRET);
+        }
+        let line = |line: &str| self.without_random_words(&self.without_values(line)) + "\n";
+        text.lines().map(line).collect()
+    }
+
+    /// As [`Redactor::clean`], for a log, which may name stored files.
+    pub(super) fn clean_log(&self, text: &str) -> String {
+        let text = self.clean(text);
+        if self.keeps_names { text } else { text.lines().map(|line| self.without_paths(line) + "\n").collect() }
+    }
+
+    /// Replaces the values of keys that say what they are: `key=value`, `key: value`, `"key": "value"`.
+    fn without_values(&self, line: &str) -> String {
+        let mut clean = String::new();
+        let mut rest = line;
+        while let Some(at) = rest.find(['=', ':']) {
+            let (before, after) = rest.split_at(at + 1);
+            clean.push_str(before);
+            rest = after;
+            let key = before.trim_end_matches(['=', ':', '"', '\\', ' ']);
+            let begin = key.rfind(|c: char| !c.is_alphanumeric() && c != '_' && c != '-').map_or(0, |at| at + 1);
+            let key = key.get(begin..).unwrap_or_default().to_ascii_lowercase();
+            let is_secret = SECRET_KEYS.iter().any(|secret| key.ends_with(secret));
+            let is_name = !self.keeps_names && NAME_KEYS.contains(&key.as_str());
+            if is_secret || is_name {
+                // Without quotes, a secret after a colon may have spaces.
+                let ends_with_line = is_secret && before.ends_with(':');
+                let (value, behind) = rest.split_at(value_length(rest, ends_with_line));
+                if !value.trim().is_empty() {
+                    clean.push_str(if value.starts_with(' ') { " " } else { "" });
+                    clean.push_str(if is_secret { SECRET } else { NAME });
+                    rest = behind;
+                }
+            }
+        }
+        clean + rest
+    }
+
+    /// Replaces words that look like keys or tokens, and known users.
+    fn without_random_words(&self, line: &str) -> String {
+        let is_inside = |c: char| c.is_ascii_alphanumeric() || "+/_=-.".contains(c);
+        replace_words(line, is_inside, |word| {
+            let has = |kind: fn(&char) -> bool| word.chars().any(|c| kind(&c));
+            let is_random = word.len() >= RANDOM_LENGTH_MIN
+                && has(char::is_ascii_lowercase)
+                && has(char::is_ascii_uppercase)
+                && has(char::is_ascii_digit);
+            let is_user = !self.keeps_names && self.users.iter().any(|user| user == word);
+            match (is_random && !word.starts_with('/'), is_user) {
+                (true, _) => Some(SECRET),
+                (false, true) => Some(NAME),
+                (false, false) => None,
+            }
+        })
+    }
+
+    /// Ends `line` before the first path that may be that of a stored file: such a path may have spaces.
+    fn without_paths(&self, line: &str) -> String {
+        let begins_path = |(at, _): &(usize, &str)| {
+            let (before, path) = line.split_at(*at);
+            let is_begin = before.chars().next_back().is_none_or(|c| !c.is_alphanumeric() && !"/.~_-]".contains(c));
+            let has_name = path.chars().nth(1).is_some_and(|c| !c.is_whitespace() && c != '/');
+            is_begin && has_name && !self.directories.iter().any(|directory| path.starts_with(directory))
+        };
+        match line.match_indices('/').find(begins_path) {
+            Some((at, _)) => format!("{}/{NAME}", line.split_at(at).0),
+            None => line.to_owned(),
+        }
+    }
+}
+
+/// The length of the value at the beginning of `text`, with the spaces before it.
+fn value_length(text: &str, ends_with_line: bool) -> usize {
+    let spaces = text.len() - text.trim_start_matches(' ').len();
+    let value = text.get(spaces..).unwrap_or_default();
+    let mut is_escaped = false;
+    let end = match value.chars().next().filter(|c| *c == '"' || *c == '\'') {
+        Some(quote) => value.char_indices().skip(1).find_map(|(at, c)| {
+            let is_end = c == quote && !is_escaped;
+            is_escaped = c == '\\' && !is_escaped;
+            is_end.then_some(at + 1)
+        }),
+        None if ends_with_line => None,
+        None => value.find(|c: char| c.is_whitespace() || c == ',' || c == '}'),
+    };
+    spaces + end.unwrap_or(value.len())
+}
+
+/// Replaces words, which consist of characters that are `inside`, where `replacement` has something else.
+fn replace_words(
+    line: &str,
+    inside: impl Fn(char) -> bool,
+    replacement: impl Fn(&str) -> Option<&'static str>,
+) -> String {
+    let mut clean = String::new();
+    let mut rest = line;
+    while let Some(begin) = rest.find(&inside) {
+        let (between, from) = rest.split_at(begin);
+        let (word, behind) = from.split_at(from.find(|c| !inside(c)).unwrap_or(from.len()));
+        clean.push_str(between);
+        clean.push_str(replacement(word).unwrap_or(word));
+        rest = behind;
+    }
+    clean + rest
+}
+
+/// Replaces keys and certificates in PEM, also where the ends of their lines are escaped. An unfinished one takes all that
+/// follows with it.
+fn without_pem(text: &str) -> String {
+    const BEGIN: &str = "-----BEGIN ";
+    const END: &str = "-----END ";
+    let mut clean = String::new();
+    let mut rest = text;
+    while let Some((before, pem)) = rest.split_once(BEGIN) {
+        clean.push_str(before);
+        clean.push_str(SECRET);
+        let behind = pem.split_once(END).and_then(|(_, end)| end.split_once("-----"));
+        rest = behind.map_or("", |(_, behind)| behind);
+    }
+    clean + rest
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_secret_is_left() {
+        let redactor = Redactor { secrets: vec!["hunter2 hunter2".to_owned()], ..Redactor::default() };
+        for text in [
+            "admin.password=SEEDED next=1",
+            "password: SEEDED with SEEDED spaces",
+            "{\"user\": 1, \"token\": \"a \\\" SEEDED\", \"n\": 2}",
+            "{\\\"token\\\":\\\"SEEDED\\\"}",
+            "  token: 'SEEDED SEEDED'",
+            "Authorization: Bearer SEEDED",
+            "DBFS_PASSWORD=SEEDED",
+            "signing_key=SEEDED upload_ticket=SEEDED, grant=SEEDED",
+            "it was hunter2 hunter2",
+            "sent eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9SEEDED to it",
+            "-----BEGIN PRIVATE KEY-----\nSEEDED\n-----END PRIVATE KEY-----\nafter",
+            "pem \"-----BEGIN PRIVATE KEY-----\\nSEEDED\\n-----END PRIVATE KEY-----\\n\"",
+            "-----BEGIN PRIVATE KEY-----\nSEEDED",
+        ] {
+            let clean = redactor.clean(text);
+            assert!(!clean.contains("SEEDED") && !clean.contains("hunter2"), "{text}: {clean}");
+            assert!(clean.contains(SECRET), "{text}: {clean}");
+        }
+    }
+
+    #[test]
+    fn what_helps_is_left() {
+        let redactor = Redactor { directories: vec!["/var/lib/dbfs".to_owned()], ..Redactor::default() };
+        for line in [
+            "  admin: {password_file: /var/lib/dbfs/admin.password}",
+            "2026-12-24T10:00:00Z INFO dbfs_supernode: leader elected term=3 node=alpha-1",
+            "dbfs_requests_total{call=\"OpenUpload\"} 12",
+            "digest 0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef",
+            "reads 3 MiB/s from https://10.0.0.1:7001 and /var/lib/dbfs/a1/disk",
+        ] {
+            assert_eq!(redactor.clean_log(line), format!("{line}\n"));
+        }
+    }
+
+    #[test]
+    fn names_are_left_only_where_they_are_wanted() {
+        let users = vec!["ada".to_owned()];
+        let mut redactor = Redactor { users, ..Redactor::default() };
+        let text =
+            "created user=ada\nstored{user=\"ada\"} 5\nthere is no user 'ada'\nno file /ada/my file\npath=\"/x/ada\"\n";
+        let clean = redactor.clean_log(text);
+        assert!(!clean.contains("ada") && !clean.contains("file\n") && clean.lines().count() == 5, "{clean}");
+        redactor.keeps_names = true;
+        assert_eq!(redactor.clean_log(text), text);
+    }
+}

@@ -1,0 +1,56 @@
+//! Checks that a server can listen at the addresses of its configuration.
+
+use std::fs::{File, TryLockError};
+use std::io::ErrorKind;
+use std::net::TcpListener;
+use std::path::Path;
+
+use super::finding::Finding;
+
+/// An address at which a server listens.
+pub(super) struct Port {
+    pub(super) key: &'static str,
+    pub(super) address: String,
+}
+
+/// Binds all `ports` at once, so that two keys with the same port are noticed. `group` is the directory of the server's Raft
+/// group, which is locked while the server runs.
+pub(super) fn check(ports: &[Port], group: &Path) -> Vec<Finding> {
+    let runs = || {
+        File::open(group.join("lock")).is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
+    };
+    let configured = ports.iter().filter(|port| !port.address.is_empty());
+    let bound: Vec<_> = configured.map(|port| (port, TcpListener::bind(&port.address))).collect();
+    let judged = bound.iter().map(|(Port { key, address }, listener)| match listener {
+        Ok(_) => Finding::ok(format!("{key} {address} is free")),
+        Err(error) if error.kind() != ErrorKind::AddrInUse => Finding::problem(
+            format!("{key} {address} cannot be listened at: {error}"),
+            "name an address of this machine, and a port from 1024 on",
+        ),
+        Err(_) if runs() => Finding::ok(format!("{key} {address} is in use, and the server runs")),
+        Err(_) => Finding::problem(
+            format!("{key} {address} is in use, and the server does not run"),
+            "give each key a port of its own; `ss -ltnp` shows the ports of other programs",
+        ),
+    });
+    judged.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::finding::State;
+    use super::*;
+
+    #[test]
+    fn a_port_is_free_or_belongs_to_the_running_server() {
+        let group = tempfile::tempdir().unwrap();
+        let state =
+            |address: &str| check(&[Port { key: "listen", address: address.to_owned() }], group.path())[0].state;
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let taken = listener.local_addr().unwrap().to_string();
+        assert_eq!(["127.0.0.1:0", &taken, "127.0.0.1"].map(state), [State::Ok, State::Problem, State::Problem]);
+        let lock = File::create(group.path().join("lock")).unwrap();
+        lock.lock().unwrap();
+        assert_eq!(state(&taken), State::Ok);
+    }
+}

@@ -1,0 +1,74 @@
+//! Checks `packaging/compose.yaml` with the real command line and the real configuration.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use cli::options::Environment;
+use dbfs_tests::skip;
+use serde_json::{Value, json};
+
+use super::pods::text;
+use super::{command_of, documents, repository};
+use crate::command_line::Command;
+use crate::config;
+
+/// What a container knows of its group.
+struct Member {
+    group: String,
+    address: String,
+    join: Vec<String>,
+    supernodes: Vec<String>,
+    founds: bool,
+}
+
+fn member(name: &str, service: &Value, file: &Path) -> Member {
+    let command = command_of(&json!({ "args": service["command"] }));
+    let (Command::Supernode(args) | Command::Chunkserver(args)) = &command else { panic!("{command:?}") };
+    assert_eq!(args.config, Path::new(&text(&service["configs"][0]["target"])));
+    let variables = service["environment"].as_object().unwrap();
+    let environment = Environment::of(variables.iter().map(|(key, value)| (key.as_str(), value.as_str().unwrap())));
+    let config = config::load(file, &environment, &args.set).unwrap_or_else(|failure| panic!("{name}: {failure}"));
+
+    assert_eq!(service["volumes"], json!([format!("./installation/{name}:/var/lib/dbfs")]));
+    let host = text(&service["networks"]["default"]["ipv4_address"]);
+    let founds = args.founds(name);
+    // In its container a process finds the address to announce by its routes; this machine may have none there.
+    let announced = |listen: &str| listen.replace("0.0.0.0", &host);
+    if matches!(command, Command::Supernode(_)) {
+        let mut own = config.supernode;
+        own.advertise = announced(&own.listen);
+        own.validate().unwrap();
+        assert!(own.name == name && own.data_dir.starts_with("/var/lib/dbfs"));
+        let (group, supernodes) = ("supernodes".to_owned(), own.join.clone());
+        return Member { group, address: own.advertise, join: own.join, supernodes, founds };
+    }
+    let mut own = config.chunkserver;
+    (own.advertise.control, own.advertise.data) = (announced(&own.listen.control), announced(&own.listen.data));
+    own.validate().unwrap();
+    assert!(own.node == name && own.data_dir.starts_with("/var/lib/dbfs"));
+    Member { group: own.cluster, address: own.advertise.control, join: own.join, supernodes: own.supernodes, founds }
+}
+
+#[test]
+fn the_containers_form_three_groups_with_one_founder_each() {
+    let packaging = repository().join("packaging");
+    let compose = documents(&std::fs::read_to_string(packaging.join("compose.yaml")).unwrap()).remove(0);
+    let file = packaging.join(text(&compose["configs"]["dbfs"]["file"]));
+    let mut groups: BTreeMap<String, Vec<Member>> = BTreeMap::new();
+    for (name, service) in compose["services"].as_object().unwrap() {
+        let member = member(name, service, &file);
+        groups.entry(member.group.clone()).or_default().push(member);
+    }
+    assert_eq!(groups.values().map(Vec::len).collect::<Vec<_>>(), [3, 3, 3]);
+    let addresses = |group: &str| groups[group].iter().map(|member| member.address.clone()).collect::<Vec<_>>();
+    for (group, members) in &groups {
+        assert_eq!(members.iter().filter(|member| member.founds).count(), 1, "{group}");
+        for member in members {
+            assert_eq!((&member.join, &member.supernodes), (&addresses(group), &addresses("supernodes")));
+        }
+    }
+    skip(
+        "the containers of compose.yaml are not started; run: docker build --file packaging/Dockerfile --tag dbfs . \
+         && packaging/setup.sh && docker compose --file packaging/compose.yaml up",
+    );
+}

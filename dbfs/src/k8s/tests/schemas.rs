@@ -1,0 +1,41 @@
+//! Checks all objects against the schemas of every version of Kubernetes that docs/kubernetes.md names. They allow no unknown
+//! field.
+
+use std::collections::BTreeMap;
+use std::process::Command;
+
+use dbfs_tests::skip;
+use serde_json::Value;
+
+use super::{installations, to_text};
+
+/// The oldest version is 1.27.
+const OLDEST: u32 = 27;
+/// Of the Prometheus operator and of cert-manager, for which Kubernetes has no schema.
+const FOREIGN: [&str; 2] = ["with api version monitoring.coreos.com/v1", "with api version cert-manager.io/v1"];
+
+#[test]
+fn every_version_of_kubernetes_accepts_all_objects() {
+    let Ok(version) = Command::new("kubernetes-validate").arg("--version").output() else {
+        skip("kubernetes-validate is not installed: pip install kubernetes-validate");
+        return;
+    };
+    // The validator has the version of the newest schemas.
+    let version = String::from_utf8(version.stdout).unwrap();
+    let newest: u32 = version.trim().split('.').nth(1).unwrap().parse().unwrap();
+    let versions = (OLDEST..=newest).map(|minor| format!("--kubernetes-version=1.{minor}"));
+
+    // Installations have most objects in common.
+    let all = installations().into_iter().flat_map(|(_, all)| all);
+    let distinct: BTreeMap<String, Value> = all.map(|object| (object.to_string(), object)).collect();
+    let distinct: Vec<Value> = distinct.into_values().collect();
+    let place = tempfile::tempdir().unwrap();
+    let file = place.path().join("all.yaml");
+    std::fs::write(&file, to_text(&distinct).unwrap()).unwrap();
+
+    let output =
+        Command::new("kubernetes-validate").args(["--strict", "--quiet"]).args(versions).arg(file).output().unwrap();
+    let said = String::from_utf8(output.stdout).unwrap();
+    let complaints: Vec<&str> = said.lines().filter(|line| !FOREIGN.iter().any(|kind| line.contains(kind))).collect();
+    assert!(output.status.success() && complaints.is_empty(), "{complaints:#?}");
+}

@@ -1,0 +1,266 @@
+//! `dbfs node disk`: adds, removes and replaces the disks of a running node, on its machine.
+//!
+//! The configuration file stays the only list of the disks: the commands edit it, ask the node to read it, and wait for the
+//! node (decision 0027). Invariant: they delete nothing on a disk, and an interrupted command can be repeated.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use chunkstore::Mounts;
+use chunkstore::config::DirectoryConfig;
+use chunkstore::disk_identity::owner_at;
+use cli::context::Context;
+use cli::failure::Failure;
+use client::names::{NodeInfo, NodeState};
+use common::disk::write_durably;
+use common::units::ByteCount;
+use serde_json::json;
+
+use super::disk_list;
+use crate::{config, role};
+
+/// How long the node may take to open a disk, or to report its disks.
+const ANSWER_MAX: Duration = Duration::from_secs(60);
+const POLL_PERIOD: Duration = Duration::from_millis(500);
+
+/// Adds, removes and replaces the disks of a running node.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "\
+Run it on the machine of the node, as a user who may write its configuration file and its data_dir. `add` and `remove`
+change store.directories in that file. No command deletes anything on a disk.
+
+  dbfs node disk add /disks/3 --config /etc/dbfs/config.yaml")]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Clone, Debug, clap::Subcommand)]
+enum Verb {
+    /// Adds a disk, and waits until the node uses it
+    Add {
+        #[command(flatten)]
+        target: Target,
+        /// Use at most this much of it. Default: the whole file system
+        #[arg(long, value_name = "SIZE")]
+        capacity: Option<ByteCount>,
+    },
+    /// Moves the chunks of a disk elsewhere, and waits until it may be unmounted (admin)
+    Remove(Target),
+    /// Gives up a lost disk, and has the node use the empty directory in its place as a new one
+    Replace(Target),
+}
+
+#[derive(Clone, Debug, clap::Args)]
+struct Target {
+    /// The directory of the disk
+    path: PathBuf,
+    /// The configuration file of the node
+    #[arg(long, value_name = "FILE")]
+    config: PathBuf,
+    /// Print what would be done
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+}
+
+/// A change of one disk of the node on this machine.
+struct DiskChange<'a> {
+    context: &'a Context,
+    target: &'a Target,
+    node: chunkserver::Config,
+    mounts: Mounts,
+    /// The directory as the configuration spells it; absolute if that does not name it.
+    path: PathBuf,
+    is_configured: bool,
+}
+
+pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    let (Verb::Add { target, .. } | Verb::Remove(target) | Verb::Replace(target)) = &args.verb;
+    let change = DiskChange::prepare(context, target)?;
+    let done = match args.verb {
+        Verb::Add { capacity, .. } => change.add(capacity).await.map(|()| "added"),
+        Verb::Remove(_) => change.remove().await.map(|()| "removed"),
+        Verb::Replace(_) => change.replace().await.map(|()| "replaced"),
+    };
+    let path = target.path.display().to_string();
+    let done = done.map_err(|failure| failure.at(&path))?;
+    let json = json!({ "disk": path, "done": done, "dry_run": target.dry_run });
+    context.console.answer(&json, || format!("disk {path} {} {done}", if target.dry_run { "would be" } else { "is" }))
+}
+
+fn is_same(one: &Path, other: &Path) -> bool {
+    std::path::absolute(one).ok() == std::path::absolute(other).ok()
+}
+
+impl<'a> DiskChange<'a> {
+    fn prepare(context: &'a Context, target: &'a Target) -> Result<Self, Failure> {
+        let node = config::load(&target.config, &context.environment, &[])?.chunkserver;
+        std::fs::read_dir(&node.data_dir).map_err(|error| {
+            let failure = Failure::local("cannot read the data_dir", &node.data_dir, &error);
+            failure.hint("run the command on the machine of the node, as its user or as root")
+        })?;
+        let given =
+            std::path::absolute(&target.path).map_err(|error| Failure::local("cannot use", &target.path, &error))?;
+        let entry = node.store.directories.iter().find(|entry| is_same(&entry.path, &given));
+        let (is_configured, path) = (entry.is_some(), entry.map_or(given, |entry| entry.path.clone()));
+        Ok(Self { context, target, mounts: Mounts::new(node.mounts_dir()), node, path, is_configured })
+    }
+
+    async fn add(&self, capacity_bytes: Option<ByteCount>) -> Result<(), Failure> {
+        if self.is_configured {
+            self.context.console.note("the configuration names this directory already, and stays as it is");
+        } else {
+            if self.path.exists() {
+                owner_at(&self.path).await.map_err(|error| Failure::of("E_DATA_DIR", error.to_string()))?;
+            }
+            let text = self.edit(|list| list.push(DirectoryConfig { path: self.path.clone(), capacity_bytes }))?;
+            if !self.target.dry_run {
+                self.mounts.forget(&self.path).map_err(|error| self.cannot_write(&error))?;
+                self.write(&text)?;
+            }
+        }
+        if self.target.dry_run { Ok(()) } else { self.attach().await }
+    }
+
+    async fn replace(&self) -> Result<(), Failure> {
+        if !self.is_configured {
+            return Err(self.not_found());
+        }
+        let entries = match std::fs::read_dir(&self.path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            entries => Some(entries.map_err(|error| Failure::local("cannot read", &self.path, &error))?),
+        };
+        // A new file system has the directory `lost+found`.
+        if entries.into_iter().flatten().any(|entry| !entry.is_ok_and(|entry| entry.path().is_dir())) {
+            let failure = Failure::of("E_EXISTS", format!("{} is not empty", self.path.display()));
+            return Err(
+                failure.hint("mount the new disk there first; `dbfs node disk remove` drains a disk that works")
+            );
+        }
+        if self.target.dry_run {
+            return Ok(());
+        }
+        self.mounts.replace(&self.path).map_err(|error| self.cannot_write(&error))?;
+        self.attach().await
+    }
+
+    async fn remove(&self) -> Result<(), Failure> {
+        let without = || self.edit(|list| list.retain(|entry| entry.path != self.path));
+        if self.is_configured {
+            without()?;
+        }
+        let node = self.reported_node().await?;
+        let disk = node.disks.iter().find(|disk| is_same(disk.path.as_ref(), &self.path));
+        let disk = disk.ok_or_else(|| self.not_found())?;
+        let console = &self.context.console;
+        // The chunks of a disk that is offline are repaired without an order.
+        if disk.id.is_some() {
+            console.message(&format!("disk {} holds {} to move (copies: {})", disk.path, disk.used, disk.copies));
+            let name = format!("{}/{}", self.node.cluster, node.member.node);
+            cli::node::drain_disk(self.context, &name, &disk.path, self.target.dry_run).await?;
+        }
+        if self.target.dry_run {
+            return Ok(());
+        }
+        if self.is_configured {
+            // Read again: a drain may take hours.
+            self.write(&without()?)?;
+        }
+        self.reload().await?;
+        let delay = self.node.timings.drop_delay;
+        console
+            .message(&format!("waiting: the node closes the disk once it has dropped the moved copies, after {delay}"));
+        while self.mounts.has_disk(disk.path.as_ref()) {
+            self.context.seams.clock.sleep(POLL_PERIOD).await;
+        }
+        Ok(())
+    }
+
+    /// Waits until the status of the installation shows this node with its disks, and returns it.
+    async fn reported_node(&self) -> Result<NodeInfo, Failure> {
+        let (connection, own) = (self.context.connection(None).await?, &self.node);
+        let is_own = |node: &NodeInfo| match own.node.is_empty() {
+            true => [&own.advertise.control, &own.listen.control].contains(&&node.member.control),
+            false => node.member.name == own.node,
+        };
+        // The report of a disk that was just added takes a moment.
+        let is_current = |node: &NodeInfo| match node.disks.iter().find(|disk| is_same(disk.path.as_ref(), &self.path))
+        {
+            Some(disk) => disk.id.is_some() || !is_locked(&self.path),
+            None => !self.is_configured && !node.disks.is_empty(),
+        };
+        self.wait_for("report the disk, or you are no administrator", || async {
+            let clusters = connection.client.status().await?.clusters.into_iter();
+            let nodes = clusters.filter(|cluster| cluster.name == own.cluster).flat_map(|cluster| cluster.nodes);
+            let newest = nodes.filter(is_own).max_by_key(|node| node.member.node);
+            Ok(newest.filter(|node| node.state != NodeState::Dead && is_current(node)))
+        })
+        .await
+    }
+
+    /// Returns the text of the configuration file after `change` of its disks.
+    fn edit(&self, change: impl FnOnce(&mut Vec<DirectoryConfig>)) -> Result<String, Failure> {
+        let (file, mut store) = (&self.target.config, self.node.store.clone());
+        change(&mut store.directories);
+        if store.directories.is_empty() {
+            let failure = Failure::of("E_CONFIG", "this is the only disk of the node");
+            return Err(failure.hint("add another one first, or drain the node"));
+        }
+        store.validate().map_err(|error| Failure::of("E_CONFIG", error.to_string()))?;
+        let text = std::fs::read_to_string(file).map_err(|error| Failure::local("cannot read", file, &error))?;
+        disk_list::edit(&text, &self.node.store.directories, &store.directories).ok_or_else(|| {
+            let failure = Failure::of("E_CONFIG", format!("cannot change store.directories in {}", file.display()));
+            failure.hint("change the list where it is set, and send the node SIGHUP")
+        })
+    }
+
+    fn write(&self, text: &str) -> Result<(), Failure> {
+        let file = &self.target.config;
+        disk_list::write(file, text).map_err(|error| Failure::local("cannot write", file, &error))
+    }
+
+    /// Has the node read its configuration.
+    async fn reload(&self) -> Result<(), Failure> {
+        let request = self.node.data_dir.join(role::RELOAD_FILE);
+        write_durably(&request, &[], 0o600).map_err(|error| self.cannot_write(&error))?;
+        let expected = "answer; if it is stopped, the change takes effect at its next start";
+        self.wait_for(expected, || async { Ok((!request.exists()).then_some(())) }).await
+    }
+
+    /// Has the node open the disk.
+    async fn attach(&self) -> Result<(), Failure> {
+        self.reload().await?;
+        let is_open = || self.mounts.has_disk(&self.path) && is_locked(&self.path);
+        self.wait_for("use the disk", || async { Ok(is_open().then_some(())) }).await
+    }
+
+    async fn wait_for<T, F: Future<Output = Result<Option<T>, Failure>>>(
+        &self,
+        expected: &str,
+        poll: impl Fn() -> F,
+    ) -> Result<T, Failure> {
+        let clock = &self.context.seams.clock;
+        let begun = clock.now();
+        while clock.now().since(begun) < ANSWER_MAX {
+            if let Some(found) = poll().await? {
+                return Ok(found);
+            }
+            clock.sleep(POLL_PERIOD).await;
+        }
+        Err(Failure::of("E_DISK_PENDING", format!("the node does not {expected}")))
+    }
+
+    fn not_found(&self) -> Failure {
+        Failure::of("E_DISK_NOT_FOUND", format!("the node has no disk {}", self.path.display()))
+    }
+
+    fn cannot_write(&self, error: &std::io::Error) -> Failure {
+        Failure::local("cannot write to", &self.node.data_dir, error)
+    }
+}
+
+/// Whether a process has the disk open: it locks the directory for that time.
+fn is_locked(directory: &Path) -> bool {
+    std::fs::File::open(directory).is_ok_and(|opened| opened.try_lock().is_err())
+}

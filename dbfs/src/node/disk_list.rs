@@ -1,0 +1,85 @@
+//! Changes `store.directories` in a configuration file, and keeps the rest of its text, its owner and its mode.
+//!
+//! Invariant: a new text is used only if it parses to the old configuration with the new list.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::{MetadataExt, fchown};
+use std::path::Path;
+
+use chunkstore::config::DirectoryConfig;
+use common::disk::{rename_durably, sync_file, write_with};
+use serde_json::json;
+
+use crate::config::Config;
+
+const KEY: &str = "directories:";
+
+/// Returns `text` with the list `new` in place of `old`; `None` if it has another list, or one that cannot be found.
+pub(super) fn edit(text: &str, old: &[DirectoryConfig], new: &[DirectoryConfig]) -> Option<String> {
+    let mut wanted: Config = common::config::parse(text).ok()?;
+    if std::mem::replace(&mut wanted.chunkserver.store.directories, new.to_vec()) != old {
+        return None;
+    }
+    let entries = new.iter().map(entry).collect::<Option<Vec<_>>>()?;
+    let mut candidates = text.match_indices(KEY).flat_map(|(at, _)| {
+        let (head, tail) = text.split_at(at + KEY.len());
+        candidates(head, tail, &entries)
+    });
+    candidates.find(|text| common::config::parse::<Config>(text).is_ok_and(|found| found == wanted))
+}
+
+/// The texts for each place at which the list that begins `tail` may end, the nearest first.
+fn candidates(head: &str, tail: &str, entries: &[String]) -> Vec<String> {
+    let (list, ends): (String, Vec<usize>) = if tail.trim_start().starts_with('[') {
+        (format!(" [{}]", entries.join(", ")), tail.match_indices(']').map(|(at, _)| at + 1).collect())
+    } else {
+        let indent = head.lines().next_back().unwrap_or_default().trim_end_matches(KEY);
+        let list = entries.iter().map(|entry| format!("\n{indent}  - {entry}")).collect();
+        (list, tail.match_indices('\n').map(|(at, _)| at).chain([tail.len()]).collect())
+    };
+    ends.into_iter().map(|end| format!("{head}{list}{}", tail.split_at(end).1)).collect()
+}
+
+fn entry(directory: &DirectoryConfig) -> Option<String> {
+    let capacity = directory.capacity_bytes.map(|bytes| format!(", capacity_bytes: {}", json!(bytes)));
+    Some(format!("{{path: {}{}}}", json!(directory.path.to_str()?), capacity.unwrap_or_default()))
+}
+
+/// Replaces the content of `file` atomically.
+pub(super) fn write(file: &Path, text: &str) -> io::Result<()> {
+    let file = file.canonicalize()?;
+    let old = file.metadata()?;
+    let finish = |new: &File| {
+        fchown(new, Some(old.uid()), Some(old.gid()))?;
+        new.set_permissions(old.permissions())?;
+        sync_file(new)
+    };
+    write_with(&file, text.as_bytes(), 0o600, finish, rename_durably)
+}
+
+#[cfg(test)]
+mod tests {
+    use common::units::ByteCount;
+
+    use super::*;
+
+    #[test]
+    fn only_the_list_changes() {
+        let old = [DirectoryConfig { path: "/a".into(), capacity_bytes: None }];
+        let added = DirectoryConfig { path: "/b: [#]".into(), capacity_bytes: Some(ByteCount::new(1_234_567_891)) };
+        let new = [old[0].clone(), added];
+        for store in [
+            " {directories: [{path: /a}], direct_io: false}",
+            "\n    directories:\n    - path: /a\n    direct_io: false",
+            "\n    directories:\n      - {path: /a}",
+        ] {
+            let (head, tail) = ("# directories: [x]\nchunkserver:\n  store:", "\n  # Its name.\n  node: a1\n");
+            let text = format!("{head}{store}{tail}");
+            let longer = edit(&text, &old, &new).unwrap();
+            let shorter = edit(&longer, &new, &new[1..]).unwrap();
+            assert!(shorter.starts_with(head) && shorter.ends_with(tail) && !shorter.contains("/a"), "{shorter}");
+            assert_eq!(edit(&text, &new, &old), None, "the list in force is not that of the file");
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! The Debian package of this build: it installs and upgrades itself, and the files of users outlive it.
+//! `tests/real/pages/machines.rs` starts its servers.
+
+// Tests may panic: an unexpected value has to fail the test.
+#![allow(clippy::unwrap_used)]
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+
+use dbfs_tests::skip;
+use tempfile::TempDir;
+
+/// What the units may have of `systemd-analyze security`, in tenths; docs/machines.md says so, too.
+const EXPOSURE_MAX: &str = "12";
+
+fn run(command: &mut Command) -> Output {
+    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    assert!(output.status.success(), "{command:?}: {output:?}");
+    output
+}
+
+/// Whether these programs are there. Says which test is skipped if one is not.
+fn are_installed(programs: &[&str]) -> bool {
+    let missing = programs.iter().find(|program| Command::new(program).arg("--version").output().is_err());
+    if let Some(program) = missing {
+        skip(&format!("{program} is not installed; when it is, run: cargo test -p dbfs --test package"));
+    }
+    missing.is_none()
+}
+
+/// Builds the package in `directory`. It is not compressed, which would take most of the time.
+fn build(directory: &Path) -> PathBuf {
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("packaging/deb/build");
+    let mut command = Command::new(script);
+    command.arg(env!("CARGO_BIN_EXE_dbfs")).arg(directory).env("DPKG_DEB_COMPRESSOR_TYPE", "none");
+    String::from_utf8(run(&mut command).stdout).unwrap().trim_end().into()
+}
+
+/// Runs dpkg on the packages below `root`. Their scripts run outside of it, so that nothing else has to be installed there.
+fn dpkg(root: &Path, action: &str, package: &Path) -> String {
+    let options = ["--force-script-chrootless", "--force-depends", "--log=/dev/null"];
+    let mut command = Command::new("dpkg");
+    command.arg("--root").arg(root).args(options).arg(action).arg(package);
+    String::from_utf8(run(&mut command).stdout).unwrap()
+}
+
+#[test]
+fn the_package_comes_and_goes_and_files_of_users_stay() {
+    if !are_installed(&["dpkg", "dpkg-shlibdeps", "strip", "systemd-sysusers", "systemd-tmpfiles"]) {
+        return;
+    }
+    let place = TempDir::new().unwrap();
+    let package = build(place.path());
+    if !rustix::process::geteuid().is_root() {
+        skip(
+            "only root can install the package; packaging/deb/build makes it, and sudo apt install ./FILE installs it",
+        );
+        return;
+    }
+    let root = place.path().join("root");
+    for directory in ["etc", "var/lib/dpkg/info", "var/lib/dpkg/updates"] {
+        fs::create_dir_all(root.join(directory)).unwrap();
+    }
+    fs::write(root.join("var/lib/dpkg/status"), "").unwrap();
+
+    dpkg(&root, "--install", &package);
+    run(Command::new(root.join("usr/bin/dbfs")).arg("version"));
+    let (data, configuration) = (root.join("var/lib/dbfs"), root.join("etc/dbfs"));
+    let users = fs::read_to_string(root.join("etc/passwd")).unwrap();
+    let user = fs::metadata(&data).unwrap().uid();
+    assert!(users.contains(&format!("dbfs:x:{user}:")), "{users}");
+    assert_eq!(fs::metadata(&data).unwrap().mode() & 0o777, 0o700);
+    assert_eq!(fs::metadata(&configuration).unwrap().mode() & 0o777, 0o750);
+
+    fs::write(data.join("segment"), "a file").unwrap();
+    fs::write(configuration.join("a1.yaml"), "chunkserver:").unwrap();
+    fs::write(configuration.join("supernode.yaml"), "# edited").unwrap();
+    dpkg(&root, "--install", &package);
+    assert_eq!(fs::read_to_string(configuration.join("supernode.yaml")).unwrap(), "# edited");
+    dpkg(&root, "--remove", Path::new("dbfs"));
+    assert!(!root.join("usr/bin/dbfs").exists());
+    assert_eq!(fs::read_to_string(configuration.join("a1.yaml")).unwrap(), "chunkserver:");
+
+    let said = dpkg(&root, "--purge", Path::new("dbfs"));
+    assert!(said.contains("/var/lib/dbfs is not empty, and stays"), "{said}");
+    assert!(!configuration.exists());
+    assert_eq!(fs::read_to_string(data.join("segment")).unwrap(), "a file");
+}
+
+#[test]
+fn lintian_finds_nothing() {
+    let Some(package) = std::env::var_os("DBFS_PACKAGE") else {
+        return skip(
+            "lintian checks the package of a release; install it, then run: \
+             DBFS_PACKAGE=$PWD/$(packaging/deb/build) cargo test -p dbfs --test package lintian",
+        );
+    };
+    run(Command::new("lintian").args(["--fail-on", "error,warning"]).arg(package));
+}
+
+#[test]
+fn the_units_leave_the_servers_little_to_do_harm_with() {
+    if !are_installed(&["systemd-analyze"]) {
+        return;
+    }
+    let units = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("packaging/systemd");
+    for unit in ["dbfs-supernode@.service", "dbfs-chunkserver@.service"] {
+        let mut command = Command::new("systemd-analyze");
+        command.args(["security", "--offline=true", "--threshold", EXPOSURE_MAX]).arg(units.join(unit));
+        let complaints = String::from_utf8(run(&mut command).stderr).unwrap();
+        assert_eq!(complaints, "", "{unit}");
+    }
+}

@@ -1,0 +1,21 @@
+apiVersion: cert-manager.io/v1
+kind: Issuer
+metadata:
+  name: dbfs-self-signed
+  labels: {app.kubernetes.io/name: dbfs}
+spec:
+  selfSigned: {}
+---
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  name: dbfs-ca
+  labels: {app.kubernetes.io/name: dbfs}
+spec:
+  secretName: dbfs-ca
+  isCA: true
+  commonName: DBFS installation CA
+  # The key stays when the certificate is renewed: what it has signed stays valid, and no pod has to restart.
+  privateKey: {algorithm: ECDSA, size: 256, encoding: PKCS8, rotationPolicy: Never}
+  duration: 87600h
+  issuerRef: {group: cert-manager.io, kind: Issuer, name: dbfs-self-signed}

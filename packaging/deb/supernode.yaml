@@ -1,0 +1,12 @@
+# The configuration of dbfs-supernode@supernode: the only supernode of an installation on this machine alone.
+# /usr/share/doc/dbfs/docs/machines.md says how to start it, and how to install DBFS on several machines.
+# `dbfs config-defaults` explains every key.
+supernode:
+  name: supernode
+  listen: 127.0.0.1:7001
+  found: true
+  voters: 1
+  data_dir: /var/lib/dbfs/supernode/data
+  identity_dir: /var/lib/dbfs/supernode/identity
+  admin: {user: admin, password_file: /var/lib/dbfs/supernode/admin.password}
+metrics: {listen: "127.0.0.1:9101"}

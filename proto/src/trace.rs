@@ -1,0 +1,150 @@
+//! The trace of an operation: its id, which a client sends with each of its requests, under which servers log them, and which
+//! they pass on to each other. In the form of a W3C Trace Context (<https://www.w3.org/TR/trace-context/>), so that callers can
+//! bring one of their own.
+
+use std::future::Future;
+
+use common::ids::RequestId;
+use common::random::Random;
+use tokio::task::futures::TaskLocalFuture;
+use tonic::metadata::{Ascii, MetadataValue};
+
+/// Metadata key of a [`TraceParent`] in a request.
+pub const TRACE_PARENT_HEADER: &str = "traceparent";
+/// Metadata key of the request id in a reply: the id of the trace.
+pub const REQUEST_ID_HEADER: &str = "x-request-id";
+
+tokio::task_local! {
+    /// The request that this task handles.
+    static HANDLED: TraceParent;
+}
+
+/// A step of a trace. The next process gets it as `00-TRACE-SPAN-FLAGS`, in lower-case hexadecimal digits.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TraceParent {
+    id: RequestId,
+    span: u64,
+    flags: u8,
+    /// The span of the caller.
+    parent: Option<u64>,
+}
+
+impl TraceParent {
+    /// Begins a new trace. It is marked as sampled, so that the servers decide what they export.
+    pub fn new(random: &Random) -> Self {
+        Self { id: RequestId::new(random.bytes()), span: span_id(random), flags: 1, parent: None }
+    }
+
+    /// Reads a value of the header. `None` if it is invalid, or of a later version of the standard.
+    pub fn parse(text: &str) -> Option<Self> {
+        let fields: Vec<&str> = text.split('-').collect();
+        let &["00", trace, span, flags] = fields.as_slice() else { return None };
+        let is_number = |field: &str, digits| {
+            field.len() == digits && field.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+        };
+        let is_valid = is_number(trace, 32) && is_number(span, 16) && is_number(flags, 2);
+        let id = trace.parse().ok().filter(|id: &RequestId| is_valid && *id.bytes() != [0; 16])?;
+        let span = u64::from_str_radix(span, 16).ok().filter(|span| *span != 0)?;
+        Some(Self { id, span, flags: u8::from_str_radix(flags, 16).ok()?, parent: None })
+    }
+
+    /// The step that this process takes on behalf of its caller, which sent `self`.
+    #[must_use]
+    pub fn child(self, random: &Random) -> Self {
+        Self { span: span_id(random), parent: Some(self.span), ..self }
+    }
+
+    /// The id of the trace.
+    pub const fn id(self) -> RequestId {
+        self.id
+    }
+
+    /// The id of this step.
+    pub const fn span(self) -> u64 {
+        self.span
+    }
+
+    /// The id of the caller's step, if this one is that of a callee.
+    pub const fn parent(self) -> Option<u64> {
+        self.parent
+    }
+
+    /// Whether a tracing system may want this trace.
+    pub const fn is_sampled(self) -> bool {
+        self.flags & 1 == 1
+    }
+
+    /// The value of the header, for the next process.
+    pub fn header(self) -> MetadataValue<Ascii> {
+        self.to_string().parse().expect("digits and hyphens are valid in a header")
+    }
+
+    /// Runs `work`, which handles the request of this trace: [`TraceParent::handled`] returns it there.
+    pub fn handle<F: Future>(self, work: F) -> TaskLocalFuture<Self, F> {
+        HANDLED.scope(self, work)
+    }
+
+    /// The trace of the request that the current task handles.
+    pub fn handled() -> Option<Self> {
+        HANDLED.try_with(|trace| *trace).ok()
+    }
+}
+
+impl std::fmt::Display for TraceParent {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "00-{}-{:016x}-{:02x}", self.id, self.span, self.flags)
+    }
+}
+
+/// No span has the id 0.
+fn span_id(random: &Random) -> u64 {
+    random.number() | 1
+}
+
+/// Opens a span for a step of a trace: `trace_span!(DEBUG, "put", trace, attempt = ...)`. The log shows its id, and only exporters the
+/// fields that begin with `trace.`.
+#[macro_export]
+macro_rules! trace_span {
+    ($level:ident, $name:literal, $trace:expr $(, $($field:tt)+)?) => {
+        ::tracing::span!(
+            ::tracing::Level::$level,
+            $name,
+            $($($field)+,)?
+            id = %$trace.id(),
+            trace.span = $trace.span(),
+            trace.parent = $trace.parent(),
+            trace.sampled = $trace.is_sampled(),
+        )
+    };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_valid_values_are_taken() {
+        let valid = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+        let parsed = TraceParent::parse(valid).unwrap();
+        assert_eq!((parsed.id().to_string().as_str(), parsed.to_string().as_str()), (&valid[3..35], valid));
+        let [no_trace, no_span] = [&valid[3..35], &valid[36..52]].map(|id| valid.replace(id, &"0".repeat(id.len())));
+        let (upper, longer) = (valid.replace('b', "B"), format!("{valid}-1"));
+        let other_version = valid.replacen("00", "01", 1);
+        for invalid in ["", "x\n", &valid[1..], &valid[..54], &no_trace, &no_span, &upper, &longer, &other_version] {
+            assert_eq!(TraceParent::parse(invalid), None, "{invalid}");
+        }
+        let new = TraceParent::new(&Random::seeded(1));
+        assert_eq!(TraceParent::parse(new.header().to_str().unwrap()), Some(new));
+    }
+
+    #[tokio::test]
+    async fn a_callee_takes_a_step_of_its_own() {
+        let random = Random::seeded(1);
+        let caller = TraceParent::new(&random);
+        let own = caller.child(&random);
+        assert_eq!((own.id(), own.parent(), own.flags), (caller.id(), Some(caller.span()), caller.flags));
+        assert_ne!(own.span(), caller.span());
+        assert_eq!(own.handle(async { TraceParent::handled() }).await, Some(own));
+        assert_eq!(TraceParent::handled(), None);
+    }
+}

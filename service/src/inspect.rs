@@ -1,0 +1,33 @@
+//! The call `Inspect`, which every server answers for itself: its version, its feature levels and its clock.
+
+use consensus::{Group, Machine};
+use proto::server::v1::server_server::Server;
+use proto::server::v1::{InspectReply, InspectRequest};
+use tonic::{Request, Response, Status};
+
+use crate::admission::Admission;
+use crate::dispatch::Dispatcher;
+
+pub struct InspectService<M: Machine> {
+    pub group: Group<M>,
+    pub dispatcher: Dispatcher,
+    /// Admits the requests of clients.
+    pub lane: Admission,
+}
+
+#[tonic::async_trait]
+impl<M: Machine> Server for InspectService<M> {
+    async fn inspect(&self, request: Request<InspectRequest>) -> Result<Response<InspectReply>, Status> {
+        let (group, clock) = (self.group.clone(), self.dispatcher.clock.clone());
+        let handler = |_| async move {
+            let status = group.status();
+            Ok(InspectReply {
+                version: env!("CARGO_PKG_VERSION").to_owned(),
+                feature_level: status.level.get(),
+                feature_level_known: status.member(status.node_id).map_or(0, |own| own.level.get()),
+                wall_time_millis: clock.wall().as_millis(),
+            })
+        };
+        self.dispatcher.serve(&self.lane, "Inspect", request, handler).await
+    }
+}

@@ -1,0 +1,26 @@
+//! Deletes several paths, each by a command and under a key of its own. The commands share log entries.
+
+use futures::future::try_join_all;
+use proto::error::RpcError;
+use proto::names::v1 as wire;
+
+use super::serve::{Call, RequestKey};
+use super::session::LoginSession;
+use super::{batch, delete};
+
+pub(super) async fn handle(call: Call, request: wire::BatchDeleteRequest) -> Result<wire::BatchDeleteReply, RpcError> {
+    let context = &call.context;
+    let session = LoginSession::of(&call).await?;
+    context.leading()?;
+    batch::check_count(&request.items)?;
+    let mut items = Vec::new();
+    for item in request.items {
+        items.push((item.request.unwrap_or_default(), RequestKey::new(&item.idempotency_key, item.key_born_millis)?));
+    }
+    let query = session.query_each(items, |tables, caller, (request, _)| delete::count(tables, caller, request));
+    let deletions = context.read_local(query).await?.into_iter().map(|((request, key), total)| async move {
+        let (reply, refusal) = batch::outcome(delete::commit(context, session, &request, Some(key), total).await)?;
+        Ok::<_, RpcError>(wire::DeleteOutcome { reply, refusal })
+    });
+    Ok(wire::BatchDeleteReply { outcomes: try_join_all(deletions).await? })
+}

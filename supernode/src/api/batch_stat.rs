@@ -1,0 +1,22 @@
+//! Returns the entries at several paths, by one linearizable read.
+
+use proto::error::RpcError;
+use proto::names::v1 as wire;
+
+use super::serve::Call;
+use super::session::LoginSession;
+use super::{batch, show};
+use crate::store::read::entry;
+
+pub(super) async fn handle(call: Call, request: wire::BatchStatRequest) -> Result<wire::BatchStatReply, RpcError> {
+    let session = LoginSession::of(&call).await?;
+    batch::check_count(&request.items)?;
+    let query =
+        session.query_each(request.items, |tables, caller, item| entry::stat(tables, caller, &show::path(&item.path)?));
+    let mut outcomes = Vec::new();
+    for (_, found) in call.context.read(query).await? {
+        let (reply, refusal) = batch::outcome(found.map(show::entry))?;
+        outcomes.push(wire::StatOutcome { reply, refusal });
+    }
+    Ok(wire::BatchStatReply { outcomes })
+}

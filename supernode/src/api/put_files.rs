@@ -1,0 +1,133 @@
+//! Stores small files with their content, each by one command. The commands of all callers share log entries.
+
+use std::collections::BTreeMap;
+
+use common::ids::{IdempotencyKey, UploadId};
+use common::units::ByteCount;
+use consensus::Member;
+use futures::future::try_join_all;
+use proto::error::RpcError;
+use proto::names::v1 as wire;
+use proto::names_log::v1 as log;
+use proto::names_log::v1::command::Body as Command;
+use proto::names_log::v1::reply::Body as Reply;
+
+use super::open_upload::{status_of, upload_of};
+use super::serve::Call;
+use super::session::LoginSession;
+use super::{batch, show};
+use crate::context::Context;
+use crate::core::refusal::Refusal;
+use crate::names_group::unexpected;
+
+pub(super) async fn handle(call: Call, request: wire::PutFilesRequest) -> Result<wire::PutFilesReply, RpcError> {
+    let context = &call.context;
+    let session = LoginSession::of(&call).await?;
+    context.leading()?;
+    batch::check_count(&request.files)?;
+    session.check(context).await?;
+    let (bytes_max, copies) = (context.inline_file_bytes_max(), context.group.copies());
+    let put = |file| async move {
+        let (status, refusal) = batch::outcome(put(context, session, file, (bytes_max, copies)).await)?;
+        Ok::<_, RpcError>(wire::PutOutcome { status, refusal })
+    };
+    let outcomes = try_join_all(request.files.into_iter().map(put)).await?;
+    let status = context.group.status();
+    let voters = || status.members.iter().filter(|member| member.voter);
+    Ok(wire::PutFilesReply {
+        outcomes,
+        durability: Some(wire::Durability {
+            copies: u32::try_from(copies).unwrap_or(u32::MAX),
+            reduced: copies < 2,
+            hosts: least_spread(voters().map(|member| &member.host), copies),
+            zones: least_spread(voters().map(|member| &member.zone), copies),
+        }),
+        places: voters().map(place).collect(),
+    })
+}
+
+async fn put(
+    context: &Context,
+    session: LoginSession,
+    file: wire::FilePut,
+    (bytes_max, copies): (ByteCount, usize),
+) -> Result<wire::UploadStatus, RpcError> {
+    let size = ByteCount::new(file.content.len() as u64);
+    if size > bytes_max {
+        return Err(Refusal::not_inline("it is larger than what the supernodes keep").into());
+    }
+    if blake3::hash(&file.content).as_bytes() != file.digest.as_ref() {
+        return Err(Refusal::invalid("E_DIGEST", "the content does not have the digest that the request states").into());
+    }
+    let path = show::path(&file.path)?;
+    IdempotencyKey::try_from(file.idempotency_key.as_ref()).map_err(|error| Refusal::invalid("E_KEY", error))?;
+    let opening = wire::OpenUploadRequest {
+        idempotency_key: file.idempotency_key,
+        key_born_millis: file.key_born_millis,
+        path: file.path,
+        size_hint: Some(size.get()),
+        condition: file.condition,
+        metadata: file.metadata,
+        repeatable: true,
+    };
+    let command = log::PutFile {
+        upload: Some(upload_of(context, session, &path, opening)?),
+        content: file.content,
+        digest: file.digest,
+        modified_wall_millis: context.clock.wall().as_millis(),
+        trash_keep_millis: context.config.timings.trash_keep.as_millis(),
+        copies: u32::try_from(copies).unwrap_or(u32::MAX),
+        inline_bytes_max: context.config.limits.inline_total_bytes_max.get(),
+    };
+    match context.propose(Command::PutFile(command), None).await? {
+        Reply::Upload(stored) if stored.made => Ok(wire::UploadStatus {
+            upload_id: stored.upload_id,
+            state: wire::UploadState::Published.into(),
+            ..wire::UploadStatus::default()
+        }),
+        // The key came before: with this request, or with another that opened an upload.
+        Reply::Upload(known) => status_of(context, session.user_id(), UploadId::new(known.upload_id)).await,
+        _ => Err(unexpected()),
+    }
+}
+
+fn place(member: &Member) -> wire::GroupPlace {
+    wire::GroupPlace {
+        node_id: member.node_id.get(),
+        node: member.name.clone(),
+        host: member.host.clone(),
+        zone: member.zone.clone(),
+    }
+}
+
+/// On how many different `places` any `copies` of the voters are at least.
+fn least_spread<'a>(places: impl Iterator<Item = &'a String>, copies: usize) -> u32 {
+    let mut voters: BTreeMap<&String, usize> = BTreeMap::new();
+    places.for_each(|place| *voters.entry(place).or_default() += 1);
+    let mut counts: Vec<usize> = voters.into_values().collect();
+    counts.sort_unstable_by(|one, other| other.cmp(one));
+    let mut left = copies;
+    let needed = counts.iter().take_while(|count| {
+        let needs = left > 0;
+        left = left.saturating_sub(**count);
+        needs
+    });
+    u32::try_from(needed.count()).unwrap_or(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_copies_are_on_as_many_machines_as_is_certain() {
+        let spread = |places: &[&str], copies| {
+            let places: Vec<String> = places.iter().map(|place| (*place).to_owned()).collect();
+            least_spread(places.iter(), copies)
+        };
+        assert_eq!(spread(&["a", "b", "c"], 2), 2);
+        assert_eq!(spread(&["a", "a", "c"], 2), 1);
+        assert_eq!(spread(&["a", "a", "b", "b", "c"], 3), 2);
+        assert_eq!(spread(&["a"], 1), 1);
+    }
+}

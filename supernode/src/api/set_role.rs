@@ -1,0 +1,30 @@
+//! Sets the role of a user.
+
+use common::error::Kind;
+use common::ids::UserId;
+use proto::error::RpcError;
+use proto::names::v1 as wire;
+use proto::names_log::v1 as log;
+use proto::names_log::v1::command::Body as Command;
+
+use super::account;
+use super::create_user::user_named;
+use super::serve::Call;
+use super::session::LoginSession;
+
+pub(super) async fn handle(call: Call, request: wire::SetRoleRequest) -> Result<wire::User, RpcError> {
+    let session = LoginSession::of(&call).await?;
+    let role = request.role();
+    let admin = role == wire::UserRole::Admin;
+    let command = move |user: UserId| {
+        let caller = Some(session.claim());
+        Command::SetRole(log::SetRole { caller, user_id: user.get(), admin })
+    };
+    let account = account::find(&call, session, request.user, Some("set roles"), command).await?;
+    if role == wire::UserRole::Unspecified {
+        return Err(RpcError::new(Kind::Invalid, "E_INVALID", "this build does not know the role"));
+    }
+    session.propose(&call, command(account.id)).await?;
+    tracing::info!(user = account.name, admin, "role set");
+    user_named(&call, account.name).await
+}

@@ -1,0 +1,31 @@
+//! Has the search index follow the tables, on every supernode.
+
+use std::sync::Arc;
+
+use common::error::Kind;
+use proto::error::RpcError;
+use service::background::Step;
+
+use crate::context::Context;
+use crate::search_index::{Error, Progress};
+use crate::store::schema;
+
+pub(super) async fn update(context: Arc<Context>) -> Result<Step, RpcError> {
+    // The reserve of the disk is for the log (P11).
+    if context.group.level() < schema::SECOND || context.group.check_space().is_err() {
+        return Ok(Step::Idle);
+    }
+    let index = Arc::clone(&context.search_index);
+    let outcome = context
+        .scan_local(move |tables| match index.update(tables) {
+            Err(Error::Tables(error)) => Err(error.into()),
+            outcome => Ok(outcome),
+        })
+        .await?;
+    context.metrics.search_index_ready.set(matches!(outcome, Ok(Progress::Behind | Progress::Current)).into());
+    match outcome {
+        Ok(Progress::Building | Progress::Behind) => Ok(Step::More),
+        Ok(Progress::Current) => Ok(Step::Idle),
+        Err(error) => Err(RpcError::new(Kind::Retry, "E_INTERNAL", format!("{error}; building it anew"))),
+    }
+}

@@ -1,0 +1,106 @@
+//! The search index: finds the ranges of file names that may contain a text (decision 0025).
+//!
+//! Each supernode derives its own from its tables, behind the log and in a database of its own. Searches only get faster by it: while
+//! it is missing, damaged or being built, they walk the tree.
+//!
+//! Invariant: every file is in a block that has all n-grams of its name, or its name has changed after the position of the index.
+//! Blocks may promise more than there is.
+//!
+//! Read `schema.rs` first, then `terms.rs`, `update.rs` and `lookup.rs`. This file owns the database's file.
+
+mod schema;
+mod terms;
+
+mod lookup;
+mod update;
+
+#[cfg(test)]
+mod tests;
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use common::ids::BucketId;
+use consensus::derived;
+use parking_lot::Mutex;
+use rusqlite::Connection;
+pub(crate) use schema::Error;
+#[cfg(test)]
+pub(crate) use schema::TABLES;
+pub(crate) use update::Progress;
+
+use crate::store::read::ranges::NameRange;
+
+pub(crate) struct SearchIndex {
+    path: PathBuf,
+    /// Guards the connection that updates the index, and the existence of the file.
+    writer: Mutex<Option<Connection>>,
+    /// Guards the connection of searches, which is open while the writer is.
+    reader: Mutex<Option<Connection>>,
+    /// Whether the next update has to begin anew.
+    unusable: AtomicBool,
+}
+
+impl SearchIndex {
+    /// The index in a member's data directory. The first update opens it.
+    pub(crate) fn new(data_dir: &Path) -> Self {
+        let path = data_dir.join("search.db");
+        Self { path, writer: Mutex::default(), reader: Mutex::default(), unusable: AtomicBool::new(false) }
+    }
+
+    /// Brings the index a bounded step nearer to `tables`. Blocks. After any error but [`Error::Tables`] it is built anew.
+    pub(crate) fn update(&self, tables: &Connection) -> Result<Progress, Error> {
+        let outcome = self.open_and_update(tables);
+        if !matches!(outcome, Ok(_) | Err(Error::Tables(_))) {
+            self.unusable.store(true, Ordering::SeqCst);
+        }
+        outcome
+    }
+
+    fn open_and_update(&self, tables: &Connection) -> Result<Progress, Error> {
+        let mut writer = self.writer.lock();
+        if self.unusable.swap(false, Ordering::SeqCst) {
+            (*self.reader.lock(), *writer) = (None, None);
+            derived::remove(&self.path)?;
+        }
+        let index = match &mut *writer {
+            Some(index) => index,
+            closed @ None => {
+                let index = closed.insert(derived::open_writer(&self.path)?);
+                schema::create_or_check(index, tables)?;
+                *self.reader.lock() = Some(derived::open_reader(&self.path)?);
+                index
+            }
+        };
+        let transaction = index.transaction()?;
+        let progress = update::step(&transaction, tables)?;
+        transaction.commit()?;
+        Ok(progress)
+    }
+
+    /// Ranges that hold every file of `buckets` in `tables` whose name contains all of `texts`. Returns `None` if the index cannot
+    /// tell, or if there are too many. Blocks.
+    /// Errors: `tables` cannot be read.
+    pub(crate) fn ranges(
+        &self,
+        tables: &Connection,
+        buckets: &[BucketId],
+        texts: &[String],
+    ) -> rusqlite::Result<Option<Vec<NameRange>>> {
+        let mut reader = self.reader.lock();
+        let Some(index) = reader.as_mut() else {
+            return Ok(None);
+        };
+        let snapshot = index.transaction().map_err(Error::from);
+        match snapshot.and_then(|index| lookup::ranges(&index, tables, buckets, texts)) {
+            Ok(ranges) => Ok(ranges),
+            Err(Error::Tables(error)) => Err(error),
+            Err(error) => {
+                if !self.unusable.swap(true, Ordering::SeqCst) {
+                    tracing::warn!(%error, "a search could not read the search index; building it anew");
+                }
+                Ok(None)
+            }
+        }
+    }
+}

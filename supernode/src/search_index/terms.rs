@@ -1,0 +1,36 @@
+//! The terms of the inverted index: sequences of one to three bytes of a name, as in Russ Cox's code search.
+//!
+//! Each bucket has terms of its own, so that the names of others change neither the pages of a search nor its cost (P9).
+
+use std::fmt::Write;
+
+use common::ids::BucketId;
+
+const GRAM_BYTES_MAX: usize = 3;
+/// Most terms of a query. Further ones exclude few blocks more.
+const QUERY_TERMS_MAX: usize = 32;
+
+/// The terms of a document with these `names`.
+pub(super) fn of_names(bucket: BucketId, names: &[String]) -> String {
+    let grams = names.iter().flat_map(|name| (1..=GRAM_BYTES_MAX).flat_map(|bytes| name.as_bytes().windows(bytes)));
+    spell(bucket, grams, usize::MAX)
+}
+
+/// A query for the documents with names that contain all of `texts`.
+pub(super) fn of_query(bucket: BucketId, texts: &[String]) -> String {
+    let grams = texts.iter().flat_map(|text| text.as_bytes().windows(text.len().clamp(1, GRAM_BYTES_MAX)));
+    spell(bucket, grams, QUERY_TERMS_MAX)
+}
+
+/// Writes each different n-gram as a word of letters and digits, which means nothing else to FTS5.
+fn spell<'a>(bucket: BucketId, grams: impl Iterator<Item = &'a [u8]>, terms_max: usize) -> String {
+    let number = |gram: &[u8]| gram.iter().fold(0, |number, byte| number << 8 | u32::from(*byte));
+    let mut numbers: Vec<u32> = grams.map(number).collect();
+    numbers.sort_unstable();
+    numbers.dedup();
+    let mut terms = String::new();
+    for number in numbers.into_iter().take(terms_max) {
+        write!(terms, "{}x{number:x} ", bucket.get()).expect("a string takes any text");
+    }
+    terms
+}

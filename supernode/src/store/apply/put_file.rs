@@ -1,0 +1,59 @@
+//! Stores a small file with its content: opens and publishes an upload in one command.
+//!
+//! Invariant (P4): the key leads to one session, as with `open_upload.rs`. A refused file leaves nothing under its key, so that the
+//! client can open an ordinary upload with it.
+
+use std::time::Duration;
+
+use common::ids::{ClusterGeneration, UploadId};
+use common::lifecycle::Session as State;
+use proto::names_log::v1 as log;
+
+use super::open_upload::{admit_key, new_session, next_id, repeat};
+use super::publish::{plan, publish_version};
+use super::{ApplyContext, ApplyError, key};
+use crate::core::refusal::Refusal;
+use crate::store::cluster::ClusterNumber;
+use crate::store::session::{self, End, UploadSession, UploadTerms};
+use crate::store::trash::TrashRetention;
+use crate::store::{content, counter, user};
+
+pub(super) fn apply(at: ApplyContext<'_>, command: &log::PutFile) -> Result<log::UploadState, ApplyError> {
+    let upload = command.upload.as_ref().ok_or_else(|| Refusal::invalid("E_KEY", "a file without an upload"))?;
+    let caller = user::caller(at.tables, upload.caller)?;
+    let key = key(&upload.idempotency_key)?;
+    if let Some(found) = session::by_key(at.tables, caller.id, key)? {
+        return repeat(at, &found, upload);
+    }
+    admit_key(at, upload)??;
+    let no_cluster = (ClusterNumber::NONE, ClusterGeneration::default());
+    let session = new_session(at, UploadId::new(0), caller.id, key, no_cluster, upload);
+    let item = log::PublishItem {
+        upload_id: 0,
+        size: command.content.len() as u64,
+        digest: command.digest.clone(),
+        modified_wall_millis: command.modified_wall_millis,
+        opening: None,
+    };
+    let plan = plan(at, &session, &item)?;
+    check_inline(at, command, plan.bucket.copies)?;
+    let session = UploadSession { id: next_id(at)?, charged_to: plan.bucket.owner, ..session };
+    let retention = TrashRetention { now: at.now, keep: Duration::from_millis(command.trash_keep_millis) };
+    publish_version(at, &session, &item, &plan, retention)?;
+    content::insert(at.tables, session.id.version(), &command.content)?;
+    session::insert_ended(at.tables, &session, &End::Published { recorded: true }, at.now)?;
+    let terms = UploadTerms { size_max: None, copies: plan.bucket.copies };
+    Ok(log::UploadState { state: u32::from(State::Published.code()), ..session.reply(None, terms, true) })
+}
+
+/// Checks whether the names group may keep the content itself, in a bucket that wants so many `copies`.
+fn check_inline(at: ApplyContext<'_>, command: &log::PutFile, copies: u32) -> Result<(), ApplyError> {
+    if copies > command.copies {
+        return Err(Refusal::not_inline("the bucket wants more copies than the supernodes are sure to have").into());
+    }
+    let kept = counter::INLINE_BYTES.get(at.tables)?;
+    if kept.saturating_add(command.content.len() as u64) > command.inline_bytes_max {
+        return Err(Refusal::not_inline("the supernodes keep as many bytes of small files as they may").into());
+    }
+    Ok(())
+}

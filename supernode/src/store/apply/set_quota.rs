@@ -1,0 +1,23 @@
+//! Sets how much a user may store. What the user stores already stays, also where it is more.
+
+use common::ids::UserId;
+use proto::names_log::v1 as log;
+use service::row::{self, sql};
+
+use super::{ApplyContext, ApplyError, caller};
+use crate::core::permission::{Action, check};
+use crate::core::refusal::Refusal;
+use crate::store::user;
+
+pub(super) fn apply(at: ApplyContext<'_>, command: &log::SetQuota) -> Result<log::Done, ApplyError> {
+    check(caller(at, command.caller)?, Action::Administer("set quotas"))?;
+    let Some(target) = user::by_id(at.tables, UserId::new(command.user_id))? else {
+        return Err(Refusal::no_user("").into());
+    };
+    row::execute(
+        at.tables,
+        "UPDATE users SET quota_bytes = ?2 WHERE user_id = ?1",
+        (sql(target.id), command.quota_bytes.map(sql)),
+    )?;
+    Ok(log::Done {})
+}

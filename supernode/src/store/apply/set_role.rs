@@ -1,0 +1,27 @@
+//! Sets the role of a user. All logins end of one who is no administrator any more, and with them what they were shown of others.
+
+use common::ids::UserId;
+use proto::names_log::v1 as log;
+use service::row::{self, sql};
+
+use super::set_user_enabled::check_others_administer;
+use super::{ApplyContext, ApplyError, caller};
+use crate::core::permission::{Action, check};
+use crate::core::refusal::Refusal;
+use crate::store::{revocation, user};
+
+pub(super) fn apply(at: ApplyContext<'_>, command: &log::SetRole) -> Result<log::Done, ApplyError> {
+    check(caller(at, command.caller)?, Action::Administer("set roles"))?;
+    let Some(target) = user::by_id(at.tables, UserId::new(command.user_id))? else {
+        return Err(Refusal::no_user("").into());
+    };
+    if target.admin == command.admin {
+        return Ok(log::Done {});
+    }
+    if !command.admin {
+        check_others_administer(at, &target)?;
+        revocation::end_all(at.tables, target.id)?;
+    }
+    row::execute(at.tables, "UPDATE users SET admin = ?2 WHERE user_id = ?1", (sql(target.id), command.admin))?;
+    Ok(log::Done {})
+}

@@ -1,0 +1,33 @@
+//! The content of small files, which the names group keeps itself (HopsFS and Lustre do the same: such a file is smaller than its
+//! own metadata in a cluster).
+//!
+//! Invariant: a version has a row here exactly if its cluster is [`ClusterNumber::NONE`]. `counter::INLINE_BYTES` is the length of
+//! all content.
+
+use common::ids::VersionId;
+use rusqlite::Connection;
+use service::row::{self, amount, sql, unreadable};
+
+use super::counter;
+
+pub(crate) fn insert(connection: &Connection, version: VersionId, content: &[u8]) -> rusqlite::Result<()> {
+    let statement = "INSERT INTO contents (version_id, content) VALUES (?1, ?2)";
+    row::execute(connection, statement, (sql(version), content))?;
+    counter::INLINE_BYTES.add(connection, amount(content.len() as u64)?).map(drop)
+}
+
+/// The content of a version of `size_bytes`, which the names group keeps.
+pub(crate) fn of(connection: &Connection, version: VersionId, size_bytes: u64) -> rusqlite::Result<Vec<u8>> {
+    let query = "SELECT content FROM contents WHERE version_id = ?1";
+    let content: Vec<u8> = row::one(connection, query, [sql(version)])?;
+    if content.len() as u64 == size_bytes {
+        return Ok(content);
+    }
+    Err(unreadable(format!("version {version} has {} bytes of content, not {size_bytes}", content.len())))
+}
+
+pub(crate) fn remove(connection: &Connection, version: VersionId) -> rusqlite::Result<()> {
+    let statement = "DELETE FROM contents WHERE version_id = ?1 RETURNING length(content)";
+    let bytes: u64 = row::one(connection, statement, [sql(version)])?;
+    counter::INLINE_BYTES.add(connection, -amount(bytes)?).map(drop)
+}

@@ -1,0 +1,152 @@
+//! Walks over the files in some ranges of names, in order of their whole paths: a search reads only these if the search index
+//! says that all of its results are there.
+//!
+//! Invariant: order and positions are those of `walk.rs`, so that each page of a search may come from either. Ranges may overlap,
+//! be empty, or lie outside of the search: the tables alone say what exists and who may see it (P9).
+
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, HashMap};
+use std::rc::Rc;
+
+use common::ids::{BucketId, DirectoryId, VersionId};
+use rusqlite::Connection;
+use service::row::{self, sql};
+
+use super::walk::{Bound, Budget};
+
+/// Memory for the paths of the ranges and of the directories above them.
+const PATHS_BYTES_MAX: usize = 8 << 20;
+/// What a path takes besides its text.
+const PATH_OVERHEAD_BYTES: usize = 128;
+
+/// The names from `first` to `last`, both included, in one directory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct NameRange {
+    pub(crate) directory: DirectoryId,
+    pub(crate) first: String,
+    pub(crate) last: String,
+}
+
+/// What a search covers: everything of `buckets` below `directory`.
+pub(super) struct Scope {
+    pub(super) directory: DirectoryId,
+    pub(super) buckets: Vec<BucketId>,
+}
+
+/// Merges the ranges, and reads each only when its turn has come.
+pub(super) struct RangeWalk<'a> {
+    connection: &'a Connection,
+    /// Files without this text in their names are skipped.
+    text: &'a str,
+    cursors: BinaryHeap<Reverse<Cursor>>,
+    budget: Budget,
+    position: String,
+    /// Whether the position has advanced. A walk does not pause before that, so that every page makes progress.
+    moved: bool,
+}
+
+/// The rest of a range. Cursors are ordered by their paths.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Cursor {
+    /// Relative to the directory of the search.
+    path: String,
+    /// The file at `path`; `None` if the range begins there and was not read yet.
+    version: Option<VersionId>,
+    directory: DirectoryId,
+    last: String,
+}
+
+impl<'a> RangeWalk<'a> {
+    /// Begins after `position`. Returns `None` if the paths of the ranges would take too much memory.
+    pub(super) fn new(
+        connection: &'a Connection,
+        scope: &Scope,
+        (ranges, text): (Vec<NameRange>, &'a str),
+        position: &str,
+        budget: Budget,
+    ) -> rusqlite::Result<Option<Self>> {
+        let known = HashMap::from([(scope.directory, Some(Rc::from("")))]);
+        let mut paths = DirectoryPaths { connection, scope, known, bytes: 0 };
+        let mut cursors = BinaryHeap::new();
+        for NameRange { directory, first, last } in ranges {
+            if let Some(base) = paths.of(directory)?
+                && base.bytes().chain(last.bytes()).gt(position.bytes())
+            {
+                paths.bytes += PATH_OVERHEAD_BYTES + base.len() + first.len();
+                cursors.push(Reverse(Cursor { path: format!("{base}{first}"), version: None, directory, last }));
+            }
+            if paths.bytes > PATHS_BYTES_MAX {
+                return Ok(None);
+            }
+        }
+        Ok(Some(Self { connection, text, cursors, budget, position: position.to_owned(), moved: false }))
+    }
+
+    /// The last path that this walk has processed; `None` if nothing is left.
+    pub(super) fn position(&self) -> Option<&str> {
+        (!self.cursors.is_empty()).then_some(&self.position)
+    }
+
+    /// The next file with its relative path; `None` at the end, or when the budget is used up.
+    pub(super) fn next_file(&mut self) -> rusqlite::Result<Option<(String, VersionId)>> {
+        while (self.budget.take_row() || !self.moved)
+            && let Some(Reverse(cursor)) = self.cursors.pop()
+        {
+            let (path, version) = (cursor.path.clone(), cursor.version);
+            self.advance(cursor)?;
+            // Of the cursors at one path, one with the file comes last.
+            let comes_again = self.cursors.peek().is_some_and(|Reverse(next)| next.path == path);
+            if comes_again || path <= self.position {
+                continue;
+            }
+            (self.position, self.moved) = (path, true);
+            if let Some(version) = version {
+                return Ok(Some((self.position.clone(), version)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Queues `cursor` again at the next file of its range, if there is one.
+    fn advance(&mut self, mut cursor: Cursor) -> rusqlite::Result<()> {
+        let name = cursor.path.split_off(cursor.path.rfind('/').map_or(0, |slash| slash + 1));
+        let bound = if cursor.version.is_some() { Bound::After(name) } else { Bound::From(name) };
+        let operator = bound.operator();
+        let query = format!(
+            "SELECT name, version_id FROM files WHERE directory_id = ?1 AND name {operator} ?2 AND name <= ?3
+             AND instr(name, ?4) ORDER BY name LIMIT 1"
+        );
+        let parameters = (sql(cursor.directory), bound.text(), &cursor.last, self.text);
+        if let Some((name, version)) = row::first::<(String, VersionId)>(self.connection, &query, parameters)? {
+            cursor.path.push_str(&name);
+            self.cursors.push(Reverse(Cursor { version: Some(version), ..cursor }));
+        }
+        Ok(())
+    }
+}
+
+/// Finds and remembers the paths of directories.
+struct DirectoryPaths<'a> {
+    connection: &'a Connection,
+    scope: &'a Scope,
+    known: HashMap<DirectoryId, Option<Rc<str>>>,
+    bytes: usize,
+}
+
+impl DirectoryPaths<'_> {
+    /// The path of `directory` within the scope, with its slash; `None` if it is elsewhere, in the trash, or gone.
+    fn of(&mut self, directory: DirectoryId) -> rusqlite::Result<Option<Rc<str>>> {
+        if let Some(known) = self.known.get(&directory) {
+            return Ok(known.clone());
+        }
+        let query = "SELECT bucket_id, parent_id, name FROM directories WHERE directory_id = ?1";
+        let found: Option<(BucketId, DirectoryId, String)> = row::first(self.connection, query, [sql(directory)])?;
+        let Some((_, parent, name)) = found.filter(|(bucket, ..)| self.scope.buckets.contains(bucket)) else {
+            return Ok(None);
+        };
+        let path: Option<Rc<str>> = self.of(parent)?.map(|above| format!("{above}{name}/").into());
+        self.bytes += PATH_OVERHEAD_BYTES + path.as_deref().map_or(0, str::len);
+        self.known.insert(directory, path.clone());
+        Ok(path)
+    }
+}

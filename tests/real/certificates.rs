@@ -1,0 +1,147 @@
+//! Certificates are renewed and the CA is replaced while people work. No command of theirs fails. The first CA is another one than
+//! that of `dbfs cert`, as cert-manager makes it.
+
+use std::path::Path;
+use std::sync::atomic::AtomicBool;
+
+use dbfs_tests::{Installation, Ran, Shape, dbfs_binary, until};
+use rcgen::string::PrintableString;
+use rcgen::{
+    BasicConstraints, Certificate, CertificateParams, DnType, DnValue, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose,
+};
+
+use crate::restart::{Ending, work};
+
+/// The metric of `docs/metrics.md`.
+const EXPIRY: &str = "dbfs_certificate_expiry_timestamp_seconds";
+
+#[test]
+fn the_ca_is_replaced_while_people_work() {
+    let mut installation = Installation::nothing_yet(&[]);
+    let data = installation.data();
+    let ca = data.join("ca").display().to_string();
+    let foreign = ForeignCa::new();
+    std::fs::create_dir_all(&ca).unwrap();
+    foreign.write(ca.as_ref());
+    // An installation whose files are not complete: `dbfs up` keeps the CA.
+    std::fs::write(data.join("dbfs-local.lock"), "").unwrap();
+    Ran::from(installation.up(&dbfs_binary(), Shape::ONE_CLUSTER).arg("--detach").output().unwrap()).ok();
+    installation.adopt();
+    a_node_gets_a_foreign_certificate(&mut installation, &foreign);
+    let (caller, is_over) = (installation.caller(), AtomicBool::new(false));
+    let scratch = installation.scratch().to_owned();
+    let rounds = std::thread::scope(|scope| {
+        let load = scope.spawn(|| work(&caller, &scratch, &is_over));
+        let ending = Ending(&is_over);
+        let data = data.to_str().unwrap();
+        let rotate = |step: &str| installation.run(["cert", "rotate", step, "--ca-dir", &ca, data]);
+        let missing = |step: &str, earlier: &str| {
+            let ran = rotate(step);
+            assert!(ran.code == 6 && ran.err.contains(&format!("rotate {earlier}")), "{ran:?}");
+        };
+        missing("renew", "start");
+        rotate("start").ok();
+        missing("finish", "renew");
+        for step in ["start", "renew", "renew"] {
+            rotate(step).ok();
+        }
+        for _ in 0..2 {
+            rotate("finish").ok();
+        }
+        // Each of them connects to all others with the new CA alone.
+        for name in ["supernode-1", "alpha-1", "alpha-2"] {
+            installation.process(name).kill();
+            installation.restart(name, &[]);
+            installation.wait_until_whole();
+        }
+        drop(ending);
+        load.join().unwrap()
+    });
+    assert!(rounds > 0);
+    certificates_are_renewed(&installation, &ca);
+}
+
+/// A CA with the names and the usages that cert-manager gives it.
+struct ForeignCa {
+    certificate: Certificate,
+    issuer: Issuer<'static, KeyPair>,
+}
+
+/// Go writes names as printable strings where it can, and `dbfs cert` as UTF-8.
+fn named(parts: &[(DnType, &str)], alternatives: Vec<String>) -> CertificateParams {
+    let mut params = CertificateParams::new(alternatives).unwrap();
+    params.distinguished_name = rcgen::DistinguishedName::new();
+    for (kind, text) in parts {
+        let text = PrintableString::try_from(*text).unwrap();
+        params.distinguished_name.push(kind.clone(), DnValue::PrintableString(text));
+    }
+    params.use_authority_key_identifier_extension = true;
+    params
+}
+
+impl ForeignCa {
+    fn new() -> Self {
+        let parts = [(DnType::OrganizationName, "Example"), (DnType::CommonName, "Example installation CA")];
+        let mut params = named(&parts, Vec::new());
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.key_usages =
+            vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment, KeyUsagePurpose::KeyCertSign];
+        let key = KeyPair::generate().unwrap();
+        Self { certificate: params.self_signed(&key).unwrap(), issuer: Issuer::new(params, key) }
+    }
+
+    /// Writes the files of a directory for `dbfs cert`.
+    fn write(&self, directory: &Path) {
+        std::fs::write(directory.join("ca.pem"), self.certificate.pem()).unwrap();
+        write_key(&directory.join("ca.key"), self.issuer.key());
+    }
+
+    /// Writes an identity for `role` as the secret of a Certificate has it: `tls.crt` does not hold the CA.
+    fn issue(&self, role: &str, directory: &Path) {
+        let mut params = named(&[(DnType::CommonName, role)], vec![role.to_owned(), "127.0.0.1".to_owned()]);
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        let key = KeyPair::generate().unwrap();
+        let certificate = params.signed_by(&key, &self.issuer).unwrap();
+        write_key(&directory.join("node.key"), &key);
+        std::fs::write(directory.join("node.pem"), certificate.pem()).unwrap();
+        std::fs::write(directory.join("ca.pem"), self.certificate.pem()).unwrap();
+    }
+}
+
+fn write_key(path: &Path, key: &KeyPair) {
+    std::fs::write(path, key.serialize_pem()).unwrap();
+    std::fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
+}
+
+/// The node takes the certificate and its new key while it runs, and works with them after a restart.
+fn a_node_gets_a_foreign_certificate(installation: &mut Installation, foreign: &ForeignCa) {
+    let identity = installation.process("alpha-2").config.with_file_name("identity");
+    foreign.issue("alpha.chunkserver.dbfs.internal", &identity);
+    let log = installation.process("alpha-2").log.clone();
+    until("the node to use it", || std::fs::read_to_string(&log).unwrap().contains("identity read anew").then_some(()));
+    installation.restart("alpha-2", &[]);
+    installation.wait_until_whole();
+}
+
+fn certificates_are_renewed(installation: &Installation, ca: &str) {
+    let data = installation.data();
+    let renew = |more: &[&str]| {
+        let all = ["cert", "renew", "--json", "--ca-dir", ca, "--all", data.to_str().unwrap()];
+        let identities = installation.run(all.iter().chain(more)).ok().json()["identities"].clone();
+        identities.as_array().unwrap().iter().filter(|identity| identity["renewed"] == true).count()
+    };
+    let before = installation.metric("alpha-1", EXPIRY);
+    assert_eq!(renew(&["--before", "30d"]), 0);
+    assert_eq!(renew(&["--valid-for", "10d"]), installation.processes.len());
+    until("the new certificates to be used", || {
+        let is_new = |name: &str| installation.metric(name, EXPIRY) < before;
+        installation.processes.iter().all(|process| is_new(&process.name)).then_some(())
+    });
+    for command in ["status", "doctor"] {
+        let shown = installation.run([command]);
+        assert!(shown.out.contains("the certificate of alpha-1 expires in 9d"), "{command}: {shown:?}");
+    }
+    assert_eq!(renew(&["--before", "30d"]), installation.processes.len());
+}

@@ -1,0 +1,187 @@
+//! Disks fail, vanish and are exchanged, and whole machines are replaced. The stored file keeps its copies.
+
+use std::path::{Path, PathBuf};
+
+use dbfs_tests::{DiskFault, DiskFaults, Installation, Ran, Shape, digest_of, until, write_generated};
+use serde_json::Value;
+
+use crate::paused_upload::nodes;
+use crate::repair::holders;
+
+const NODES: [&str; 3] = ["alpha-1", "alpha-2", "alpha-3"];
+const FILE: &str = "/admin/f";
+const FAST: [(&str, &str); 4] = [
+    ("DBFS__CHUNKSERVER__STORE__SEGMENT_BYTES", "64MiB"),
+    ("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "3s"),
+    ("DBFS__CHUNKSERVER__TIMINGS__GRANT_LIFETIME", "5s"),
+    ("DBFS__CHUNKSERVER__TIMINGS__DROP_DELAY", "5s"),
+];
+
+/// An installation with one file of one chunk.
+struct WithFile {
+    installation: Installation,
+    digest: String,
+}
+
+impl WithFile {
+    fn start() -> Self {
+        let installation = Installation::start_with(Shape::ONE_CLUSTER, &FAST);
+        let digest = write_generated(&installation.scratch().join("source"), 300_000, 1);
+        let this = Self { installation, digest };
+        this.upload(FILE).ok();
+        this
+    }
+
+    fn upload(&self, path: &str) -> Ran {
+        self.installation.run(["upload", self.installation.scratch().join("source").to_str().unwrap(), path])
+    }
+
+    fn check_file(&self) {
+        let back = self.installation.scratch().join("back");
+        self.installation.run(["download", FILE, back.to_str().unwrap()]).ok();
+        assert_eq!(digest_of(&back), self.digest);
+        std::fs::remove_file(back).unwrap();
+    }
+
+    /// Waits until the file is on exactly two live nodes other than `without`, and returns them.
+    fn two_holders(&self, without: &str) -> Vec<String> {
+        until(&format!("two copies without '{without}'"), || {
+            let mut nodes = holders(&self.installation, FILE)?.concat();
+            nodes.retain(|node| node != without);
+            (nodes.len() == 2).then_some(nodes)
+        })
+    }
+
+    fn live_node(&self, name: &str) -> Option<Value> {
+        nodes(&self.installation)?.into_iter().find(|node| node["name"] == name && node["state"] == "live")
+    }
+
+    fn first_disk(&self, node: &str) -> PathBuf {
+        self.installation.data().join(node).join("data/chunks")
+    }
+
+    /// Whether `dbfs status` has a row for the first disk of `node` with all of `words`.
+    fn shows_disk(&self, node: &str, words: &[&str]) -> bool {
+        let (status, start) =
+            (self.installation.run(["status"]).out, format!("    {} ", self.first_disk(node).display()));
+        status
+            .lines()
+            .filter_map(|line| line.strip_prefix(&start))
+            .any(|row| words.iter().all(|word| row.contains(word)))
+    }
+
+    fn change_disk(&self, node: &str, verb: &str, path: &Path) -> Ran {
+        let config = self.installation.data().join(node).join("config.yaml");
+        self.installation.run(["node", "disk", verb, path.to_str().unwrap(), "--config", config.to_str().unwrap()])
+    }
+}
+
+#[test]
+fn an_emptied_directory_is_a_missing_disk_until_it_is_replaced() {
+    let mut stored = WithFile::start();
+    let victim = stored.two_holders("").remove(0);
+    let disk = stored.first_disk(&victim);
+    assert!(stored.change_disk(&victim, "replace", &disk).err.contains("is not empty"));
+    stored.installation.run(["heal", "stop"]).ok();
+    stored.installation.process(&victim).kill();
+    std::fs::remove_dir_all(&disk).unwrap();
+    std::fs::create_dir(&disk).unwrap();
+    stored.installation.restart(&victim, &[]);
+    until("the disk to be missed", || stored.shows_disk(&victim, &["offline", "is missing"]).then_some(()));
+    until("its repair to be planned", || {
+        stored.installation.run(["heal", "plan"]).out.contains("1 chunk with 1 of 2 copies: copy").then_some(())
+    });
+    until("repair to start", || (stored.installation.run(["heal", "start"]).code == 0).then_some(()));
+    stored.two_holders(&victim);
+    assert_eq!(std::fs::read_dir(&disk).unwrap().count(), 0, "the node leaves the directory alone");
+
+    stored.change_disk(&victim, "replace", &disk).ok();
+    until("the new disk to work", || stored.shows_disk(&victim, &[" ok ", "free", "fsync"]).then_some(()));
+    stored.installation.wait_until_whole();
+    stored.check_file();
+}
+
+#[test]
+fn commands_exchange_the_disk_of_a_running_node() {
+    let stored = WithFile::start();
+    let node = stored.two_holders("").remove(0);
+    let (old, new) = (stored.first_disk(&node), stored.installation.scratch().join("second disk"));
+    assert!(stored.change_disk(&node, "remove", &old).err.contains("the only disk"));
+    assert!(stored.change_disk(&node, "add", stored.installation.scratch()).err.contains("holds files"));
+    stored.change_disk(&node, "add", &new).ok();
+    // A drain is refused while another node is silent.
+    until("the disk to be removed", || (stored.change_disk(&node, "remove", &old).code == 0).then_some(()));
+    std::fs::remove_dir_all(&old).unwrap();
+    until("the node to have only the new disk", || {
+        (stored.live_node(&node)?["disks"][0]["path"] == new.to_str().unwrap()).then_some(())
+    });
+
+    // As after `umount --lazy` of a disk that the node still has open.
+    common::disk::rename_durably(&new, &stored.installation.scratch().join("pulled")).unwrap();
+    stored.change_disk(&node, "replace", &new).ok();
+    assert!(new.join("identity").exists());
+    stored.check_file();
+}
+
+#[test]
+fn an_io_error_at_read_write_or_fsync_takes_out_the_disk_alone() {
+    let mut stored = WithFile::start();
+    let faults = DiskFaults::prepare(&stored.installation.scratch().join("faults"));
+    for node in NODES {
+        stored.installation.process(node).environment.extend(faults.environment());
+        stored.installation.restart(node, &[]);
+    }
+    let mut paths = (0..).map(|number| format!("/admin/{number}"));
+    // The last one lasts until the node is restarted.
+    for fault in [DiskFault::Read, DiskFault::Write, DiskFault::Sync] {
+        stored.installation.wait_until_whole();
+        let victim = stored.two_holders("").remove(0);
+        faults.begin(fault, &stored.first_disk(&victim));
+        until(&format!("{fault:?} to fail the disk of {victim}"), || {
+            match fault {
+                DiskFault::Read => drop(stored.installation.run(["scrub", "start"])),
+                _ => drop(stored.upload(&paths.next()?).ok()),
+            }
+            stored.check_file();
+            stored.shows_disk(&victim, &["failing"]).then_some(())
+        });
+        stored.two_holders(&victim);
+        until("the node to live and vote", || (stored.live_node(&victim)?["voter"] == true).then_some(()));
+        faults.end();
+    }
+    stored.check_file();
+}
+
+/// Each time a machine with a copy loses everything and returns as a new node. `DBFS_REPLACEMENTS` says how often.
+#[test]
+fn machines_are_replaced_one_after_the_other() {
+    let rounds = std::env::var("DBFS_REPLACEMENTS").map_or(2, |text| text.parse::<usize>().unwrap());
+    let mut stored = WithFile::start();
+    stored.installation.wait_until_whole();
+    let mut survivor = stored.two_holders("").remove(0);
+    for round in 1..=rounds {
+        // The older copy goes, so that the file depends on the one that the last round has made.
+        let mut pair = stored.two_holders("");
+        pair.sort_by_key(|node| *node != survivor);
+        let victim = pair.remove(0);
+        survivor = pair.remove(0);
+        let old = until("the node to live", || stored.live_node(&victim))["node"].clone();
+        stored.installation.process(&victim).kill();
+        std::fs::remove_dir_all(stored.installation.data().join(&victim).join("data")).unwrap();
+        stored.installation.restart(&victim, &[]);
+        until("the new node to live", || {
+            let is_new = |node: &Value| node["name"] == victim && node["node"] != old && node["state"] == "live";
+            nodes(&stored.installation)?.into_iter().find(is_new)
+        });
+        until("the old node to be retired", || {
+            stored.installation.run(["node", "decommission", "--force", "--yes", &format!("alpha/{old}")]);
+            let nodes = nodes(&stored.installation)?;
+            (nodes.len() == NODES.len() && nodes.iter().all(|node| node["node"] != old && node["voter"] == true))
+                .then_some(())
+        });
+        stored.installation.wait_until_whole();
+        stored.two_holders("");
+        stored.check_file();
+        eprintln!("replacement {round}: {victim}, which was node {old}");
+    }
+}

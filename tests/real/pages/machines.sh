@@ -1,0 +1,101 @@
+# Machines for the commands of docs/machines.md, with stand-ins for apt, ssh, sudo and systemctl.
+#
+# `machines.rs` reads this file into a shell that has namespaces of its own for the network, mounts and processes, so that
+# everything ends with that shell. Machine N has the address 10.0.0.N, a host name, and the files below $MACHINES/N as its /etc
+# and /var/lib. All machines share the working directory.
+
+export MACHINES=$HOME/machines PATH=$PATH:/usr/sbin:/sbin
+
+create_network() (
+  set -e
+  ip link set lo up
+  ip link add name switch up type bridge
+  ip address add 10.0.0.100/24 dev switch
+)
+
+create_machine() ( # N
+  set -e
+  root=$MACHINES/$1
+  mkdir -p "$root"/{etc,usr/bin,home,units,var/lib/dpkg/{info,updates}}
+  touch "$root/var/lib/dpkg/status"
+  echo 'root:x:0:0::/:/bin/sh' > "$root/etc/passwd"
+  echo 'root:x:0:' > "$root/etc/group"
+  # This process keeps the namespaces. The user dbfs cannot enter $HOME, so the installed program appears in /run.
+  read -r keeper < <(unshare --net --mount --uts sh -ec "
+    hostname machine$1
+    mount -n --bind $root/usr/bin /run
+    mount -n --bind $root/var/lib /var/lib
+    mount -n --bind $root/etc /etc
+    echo \$\$
+    exec sleep infinity")
+  echo "$keeper" > "$root/keeper"
+  ip link add name "port$1" type veth peer name eth0 netns "$keeper"
+  ip link set "port$1" master switch up
+  on "$1" "ip link set lo up; ip address add 10.0.0.$1/24 dev eth0; ip link set eth0 up"
+)
+
+on() { # N COMMANDS
+  ROOT=$MACHINES/$1 HOME=$MACHINES/$1/home PATH=/run:$PATH \
+    nsenter --target "$(< "$MACHINES/$1/keeper")" --net --mount --uts bash -ec "cd '$PWD'; $2"
+}
+
+# Nobody is told: the link goes first.
+switch_off() { # N
+  ip link set "port$1" down && on "$1" 'for unit in $(< "$ROOT/enabled"); do stop_unit "$unit" KILL; done'
+}
+
+switch_on() { # N
+  ip link set "port$1" up && on "$1" 'systemctl start $(< "$ROOT/enabled")'
+}
+
+ssh() { on "${1##*.}" "$2"; }
+
+sudo() {
+  if [ "$1" = -u ]; then
+    HOME=/var/lib/$2 setpriv --reuid "$2" --regid "$2" --clear-groups "${@:3}"
+  else
+    "$@"
+  fi
+}
+
+apt() { dpkg --root "$ROOT" --force-script-chrootless --force-depends --force-unsafe-io --log=/dev/null "--$1" "$2"; }
+
+systemctl() { # enable --now | start | restart, UNIT...
+  local unit
+  for unit in "${@:2}"; do
+    case "$1 $unit" in
+      "enable --now") continue ;;
+      enable*) echo "$unit" >> "$ROOT/enabled" ;;
+      restart*) stop_unit "$unit" TERM ;;
+      start*) ;;
+      *) return 1 ;;
+    esac
+    start_unit "$unit"
+  done
+}
+
+setting() { # UNIT KEY
+  sed -n "s/%i/${1#*@}/g; s/^$2=//p" "$ROOT/usr/lib/systemd/system/${1%@*}@.service"
+}
+
+# Runs the command of the installed unit as its user. The sandbox of systemd is not applied.
+start_unit() (
+  test -e "$(setting "$1" ConditionPathExists)"
+  command=$(setting "$1" ExecStart)
+  umask "$(setting "$1" UMask)"
+  cd /
+  # The disk of a machine for tests may be nearly full.
+  HOME=/var/lib/dbfs DBFS__SUPERNODE__PLACEMENT__HIGH_WATER_PERCENT=100 \
+    setpriv --reuid "$(setting "$1" User)" --regid "$(setting "$1" Group)" --clear-groups --no-new-privs \
+    /run/${command#/usr/bin/} >> "$ROOT/units/$1.log" 2>&1 &
+  echo $! > "$ROOT/units/$1.pid"
+)
+
+stop_unit() { # UNIT SIGNAL
+  local pid
+  pid=$(< "$ROOT/units/$1.pid")
+  kill "-$2" "$pid"
+  while [ -e "/proc/$pid" ]; do sleep 0.1; done
+}
+
+export -f sudo apt systemctl setting start_unit stop_unit

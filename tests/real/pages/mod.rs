@@ -1,0 +1,189 @@
+//! The documentation's commands, run as they are written, in a shell and in the order of the pages.
+//!
+//! A page with commands is in one of the lists below. [`page`] says how a page is read, and how its blocks are marked.
+
+mod machines;
+mod page;
+mod shell;
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use dbfs_tests::{own_ports, skip, until};
+
+use page::{Block, Command, blocks};
+use shell::Shell;
+
+/// An installation of `dbfs up`, and what a user does with it.
+const FOR_USERS: [&str; 3] = ["README.md", "docs/using.md", "docs/first-steps.md"];
+
+/// An installation by hand, and what its operator does with it.
+const FOR_OPERATORS: [&str; 3] = [BY_HAND, "docs/operating.md", "docs/servers.md"];
+const BY_HAND: &str = "docs/by-hand.md";
+
+/// A page for each alert.
+const ALERTS: &str = "docs/runbooks";
+
+/// Pages whose commands are not run, with the reason.
+const NOT_RUN: [(&str, &str); 5] = [
+    ("docs/contributing.md", "builds and tests the sources"),
+    ("docs/kubernetes.md", "needs a cluster of Kubernetes"),
+    ("docs/measurements.md", "takes hours"),
+    ("docs/performance.md", "takes ten minutes, and needs root for the other file system"),
+    ("docs/monitoring.md", "needs Prometheus and Grafana; `monitoring.rs` has Prometheus watch an installation"),
+];
+
+/// Commands that are not run wherever they are: programs that are not on every machine or need its administrator, and what
+/// needs a node without a vote.
+const LEFT_OUT: [&str; 9] = [
+    "curl",
+    "dbfs cluster remove-voter GROUP",
+    "dmesg",
+    "grep -h ERROR LOG",
+    "iostat",
+    "nc",
+    "openssl",
+    "systemctl",
+    "timedatectl",
+];
+
+/// What the pages of alerts leave open, and its value in the installation by hand.
+const OPEN: [(&str, &str); 7] = [
+    ("--ca-dir CA ", "--ca-dir ca "),
+    ("CLUSTER", "alpha"),
+    ("GROUP", "alpha"),
+    ("NODE", "a2"),
+    ("HOST", "127.0.0.1"),
+    ("DATA_DIR", "a2/data"),
+    ("IDENTITY_DIR", "a2/identity"),
+];
+
+#[test]
+fn what_the_pages_for_users_say_works() {
+    let mut reader = Reader::new(&[]);
+    for page in FOR_USERS {
+        reader.follow(page);
+    }
+}
+
+#[test]
+fn what_the_pages_for_operators_say_works() {
+    let mut reader = Reader::new(&ports());
+    for page in FOR_OPERATORS {
+        reader.follow(page);
+    }
+}
+
+#[test]
+fn what_the_pages_of_alerts_say_works() {
+    let mut reader = Reader::new(&ports());
+    reader.follow(BY_HAND);
+    reader.replaced.extend(OPEN.map(|(word, value)| (word.to_owned(), value.to_owned())));
+    for page in pages_in(ALERTS) {
+        reader.follow(&page);
+    }
+}
+
+/// The beginnings of the ports in the pages, and of free ones, which come in blocks of ten.
+fn ports() -> [(&'static str, String); 3] {
+    let first = own_ports(39).div_ceil(10);
+    [("700", first), ("710", first + 1), ("720", first + 2)].map(|(page, own)| (page, own.to_string()))
+}
+
+#[test]
+fn every_page_with_commands_is_run_or_says_why_not() {
+    let known: BTreeSet<&str> = FOR_USERS
+        .into_iter()
+        .chain(FOR_OPERATORS)
+        .chain([machines::PAGE])
+        .chain(NOT_RUN.map(|(page, _)| page))
+        .collect();
+    let all = pages_in("docs").into_iter().chain(pages_in(".").into_iter().map(|page| page.replace("./", "")));
+    for page in all.filter(|page| !known.contains(page.as_str())) {
+        assert!(blocks(&read(&page)).is_empty(), "{page} has commands: name it in tests/real/pages/mod.rs");
+    }
+    for (page, reason) in NOT_RUN {
+        skip(&format!("type the commands of {page} by hand: it {reason}"));
+    }
+}
+
+#[test]
+fn the_book_is_built() {
+    let book = tempfile::tempdir().unwrap();
+    let mut mdbook = std::process::Command::new("mdbook");
+    let Ok(built) = mdbook.args(["build", "--dest-dir"]).arg(book.path()).current_dir(root()).output() else {
+        return skip("mdbook is not installed; when it is, run: mdbook build");
+    };
+    assert!(built.status.success() && book.path().join("docs/machines.html").is_file(), "{built:?}");
+}
+
+/// Somebody who types the commands of pages.
+struct Reader {
+    shell: Shell,
+    /// Texts in the commands, and what is typed in their place.
+    replaced: Vec<(String, String)>,
+}
+
+impl Reader {
+    fn new(replaced: &[(&str, String)]) -> Self {
+        let replaced = replaced.iter().map(|(text, by)| ((*text).to_owned(), by.clone())).collect();
+        Self { shell: Shell::open(), replaced }
+    }
+
+    /// Runs the commands of `page`.
+    ///
+    /// # Panics
+    /// One of them does something else than the page shows.
+    fn follow(&mut self, page: &str) {
+        for block in blocks(&read(page)) {
+            match block {
+                Block::Run(commands) => {
+                    let (others, commands): (Vec<_>, Vec<_>) = commands.into_iter().partition(is_left_out);
+                    for command in others {
+                        skip(&format!("{page}: type this on a real server: {}", command.text));
+                    }
+                    commands.into_iter().for_each(|command| self.type_in(page, command));
+                }
+                Block::Left(reason) => skip(&format!("{page}: type a block by hand: {reason}")),
+            }
+        }
+    }
+
+    fn type_in(&mut self, page: &str, mut command: Command) {
+        for (text, by) in &self.replaced {
+            command.text = command.text.replace(text, by);
+        }
+        let mut attempt = || {
+            let (printed, code) = self.shell.run(&command.text);
+            println!("$ {}\n{printed}", command.text);
+            command.fits(&printed, code).then_some(())
+        };
+        if command.takes_a_moment() {
+            until(&command.text, attempt);
+        } else {
+            assert!(attempt().is_some(), "{page} shows something else for: {}\n{}", command.text, command.shown);
+        }
+    }
+}
+
+fn is_left_out(command: &Command) -> bool {
+    LEFT_OUT.iter().any(|start| command.text.starts_with(start))
+}
+
+fn read(page: &str) -> String {
+    std::fs::read_to_string(root().join(page)).unwrap()
+}
+
+/// The pages in a directory, by name.
+fn pages_in(directory: &str) -> Vec<String> {
+    let entries = std::fs::read_dir(root().join(directory)).unwrap();
+    let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    let mut pages: Vec<String> =
+        names.filter(|name| name.ends_with(".md")).map(|name| format!("{directory}/{name}")).collect();
+    pages.sort();
+    pages
+}
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}

@@ -1,0 +1,83 @@
+//! A shell in which a reader types the commands of a page: variables, jobs and the directory last from one to the next.
+
+use std::io::Write;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use dbfs_tests::{dbfs_binary, within};
+use rustix::process::{Pid, Signal, kill_process_group};
+use tempfile::TempDir;
+
+/// The longest time that one command may take.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// Dropping it ends all that was started in it, and deletes all files.
+pub(super) struct Shell {
+    /// A new user's home.
+    home: TempDir,
+    bash: Child,
+    /// The number of commands so far.
+    count: usize,
+}
+
+impl Shell {
+    /// Opens a shell in an empty directory, with the `dbfs` under test on the path.
+    pub(super) fn open() -> Self {
+        Self::open_in(&["env"])
+    }
+
+    /// As [`Shell::open`], as the last argument of the command `wrapper`.
+    pub(super) fn open_in(wrapper: &[&str]) -> Self {
+        let home = tempfile::tempdir().unwrap();
+        std::fs::create_dir(home.path().join("here")).unwrap();
+        let mut bash = Command::new(wrapper[0]);
+        bash.args(&wrapper[1..]).arg("bash");
+        bash.args(["--noprofile", "--norc"]).process_group(0).current_dir(home.path().join("here"));
+        bash.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::inherit());
+        let bash = as_new_user(&mut bash, &home).spawn().unwrap();
+        Self { home, bash, count: 0 }
+    }
+
+    /// Runs `command` and returns what it printed to a terminal, and its exit code.
+    ///
+    /// # Panics
+    /// It does not end in time.
+    pub(super) fn run(&mut self, command: &str) -> (String, i32) {
+        self.count += 1;
+        let (output, code) = (self.file("output"), self.file("code"));
+        let (shown, ended) = (output.display(), code.display());
+        let script =
+            format!("{{ {command}\n}} > {shown} 2>&1 < /dev/null\necho $? > {ended}.new && mv {ended}.new {ended}\n");
+        self.bash.stdin.as_mut().unwrap().write_all(script.as_bytes()).unwrap();
+        let code = within(PATIENCE, command, || std::fs::read_to_string(&code).ok());
+        (std::fs::read_to_string(output).unwrap(), code.trim().parse().unwrap())
+    }
+
+    pub(super) fn home(&self) -> &Path {
+        self.home.path()
+    }
+
+    fn file(&self, kind: &str) -> PathBuf {
+        self.home.path().join(format!("{}.{kind}", self.count))
+    }
+}
+
+/// Sets the environment of somebody who has never used DBFS.
+fn as_new_user<'a>(command: &'a mut Command, home: &TempDir) -> &'a mut Command {
+    let binaries = dbfs_binary().parent().unwrap().display().to_string();
+    let path = std::env::var("PATH").unwrap_or_default();
+    command.env_clear().env("HOME", home.path()).env("PATH", format!("{binaries}:{path}"))
+}
+
+impl Drop for Shell {
+    fn drop(&mut self) {
+        // Jobs are in the group of the shell. What `dbfs up --detach` started is not.
+        let _ = kill_process_group(Pid::from_child(&self.bash), Signal::KILL);
+        let _ = self.bash.wait();
+        let mut down = Command::new(dbfs_binary());
+        down.args(["down", "--purge", "--yes"]).stdout(Stdio::null()).stderr(Stdio::null());
+        let _ = as_new_user(&mut down, &self.home).status();
+    }
+}

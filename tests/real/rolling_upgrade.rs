@@ -1,0 +1,108 @@
+//! An installation of the previous release is upgraded, one process after the other, while people work with both commands.
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
+
+use dbfs_tests::{Installation, Process, Ran, Shape, dbfs_binary, digest_of, signal, skip, until, write_generated};
+
+use crate::restart::{Ending, work};
+
+/// The program of the previous release.
+const PREVIOUS: &str = "DBFS_PREVIOUS";
+/// The feature level at which a group works, and the highest one that a build knows (`docs/decisions/0012`).
+const LEVEL: &str = "dbfs_raft_feature_level";
+const LEVEL_KNOWN: &str = "dbfs_raft_feature_level_known";
+
+#[test]
+fn each_process_is_upgraded_while_people_work() {
+    let Some(previous) = std::env::var_os(PREVIOUS).map(PathBuf::from) else {
+        return skip(&format!(
+            "{PREVIOUS} is not set, so no upgrade from the previous release was tried; build it, then run \
+             {PREVIOUS}=/path/to/its/dbfs cargo test -p dbfs --test real rolling_upgrade"
+        ));
+    };
+    let mut installation = Installation::nothing_yet(&[]);
+    Ran::from(installation.up(&previous, Shape::ONE_CLUSTER).arg("--detach").output().unwrap()).ok();
+    installation.adopt();
+    let kept = keep_files(&installation, &previous);
+    let names: Vec<String> = installation.processes.iter().map(|process| process.name.clone()).collect();
+    // A build without this metric knows the first level.
+    let known = names.iter().map(|name| installation.metric(name, LEVEL_KNOWN).max(1.0)).fold(1.0, f64::max);
+
+    let is_over = AtomicBool::new(false);
+    let callers = [("new", dbfs_binary()), ("old", previous.clone())].map(|(name, program)| {
+        let scratch = installation.scratch().join(name);
+        std::fs::create_dir(&scratch).unwrap();
+        (installation.caller().with_program(&program), scratch)
+    });
+    let rounds = std::thread::scope(|scope| {
+        let load = callers.each_ref().map(|(caller, scratch)| scope.spawn(|| work(caller, scratch, &is_over)));
+        let ending = Ending(&is_over);
+        for name in &names {
+            end(&mut installation, name);
+            installation.restart(name, &[]);
+            installation.wait_until_whole();
+        }
+        until("the groups to work at the level of the new release", || {
+            let is_raised = |name: &String| {
+                let level = installation.metric(name, LEVEL);
+                level > 0.0 && level == installation.metric(name, LEVEL_KNOWN)
+            };
+            names.iter().all(is_raised).then_some(())
+        });
+        drop(ending);
+        load.map(|load| load.join().unwrap())
+    });
+    assert!(rounds.iter().all(|rounds| *rounds > 0), "{rounds:?}");
+    for (path, digest) in kept {
+        let copy = installation.scratch().join("copy");
+        installation.run(["download", &path, copy.to_str().unwrap()]).ok();
+        assert_eq!(digest_of(&copy), digest, "{path}");
+    }
+    for name in ["supernode-2", "alpha-2"] {
+        go_back(&mut installation, name, &previous, known);
+    }
+}
+
+/// Uploads a file of each layout with the program `previous`. Returns their paths and digests.
+fn keep_files(installation: &Installation, previous: &Path) -> Vec<(String, String)> {
+    let (caller, source) = (installation.caller().with_program(previous), installation.scratch().join("source"));
+    let keep = |length: u64| {
+        let (digest, path) = (write_generated(&source, length, length), format!("/admin/kept/{length}"));
+        caller.run(["upload", source.to_str().unwrap(), &path]).ok();
+        (path, digest)
+    };
+    [0, 100, 70_000, 5 << 20].map(keep).into()
+}
+
+/// Has the process `name` end as for a restart.
+fn end(installation: &mut Installation, name: &str) {
+    signal(installation.process(name).pid.unwrap(), "TERM");
+    until(&format!("{name} to end"), || is_over(installation.process(name)).then_some(()));
+}
+
+fn is_over(process: &mut Process) -> bool {
+    process.reap();
+    !process.is_running()
+}
+
+/// Starts the process `name` with the program `previous`, which knows the feature level `known`. It works again if the group is at
+/// this level, and is refused with a line that says what to do if the level has risen.
+fn go_back(installation: &mut Installation, name: &str, previous: &Path, known: f64) {
+    let level = installation.metric(name, LEVEL);
+    end(installation, name);
+    let log = installation.process(name).log.clone();
+    let before = std::fs::read_to_string(&log).unwrap().len();
+    previous.clone_into(&mut installation.process(name).program);
+    installation.restart(name, &[]);
+    if level <= known {
+        installation.wait_until_whole();
+        return;
+    }
+    until(&format!("{name} to refuse newer data"), || is_over(installation.process(name)).then_some(()));
+    let said = std::fs::read_to_string(&log).unwrap().split_off(before);
+    assert!(said.contains("upgrade this member"), "{said}");
+    installation.process(name).program = dbfs_binary();
+    installation.restart(name, &[]);
+    installation.wait_until_whole();
+}

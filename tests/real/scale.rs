@@ -1,0 +1,134 @@
+//! Measures servers with very many names or chunks. It asserts nothing about speed. Run it by hand, one test at a time:
+//! `cargo test --release -p dbfs --test real -- --ignored --nocapture --test-threads 1 scale::`. `docs/scaling.md` keeps the results.
+
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use client::Client;
+use client::names::{ListOptions, SearchQuery};
+use common::path::RemotePath;
+use common::time::Clock;
+use dbfs_tests::{Installation, Shape, until, within};
+
+use crate::many_names::{for_each, store};
+use crate::measurements::resident_bytes;
+use crate::stalls::connect;
+
+const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
+
+/// Kills a process, starts it after `meanwhile`, and prints when it is ready.
+fn restart(installation: &mut Installation, name: &str, meanwhile: impl FnOnce()) {
+    installation.process(name).kill();
+    meanwhile();
+    let clock = Clock::real();
+    let begun = clock.now();
+    installation.restart(name, &[]);
+    let address = &installation.process(name).metrics;
+    until("it to be ready", || dbfs_tests::http_get(address, "/readyz").ok().filter(|reply| reply.contains(" 200 ")));
+    eprintln!("ready {:.2?} after a restart", clock.now().since(begun));
+}
+
+fn print_memory(installation: &mut Installation, name: &str) {
+    eprintln!("{} MiB resident", resident_bytes(installation.process(name).pid.unwrap()) >> 20);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "a measurement"]
+async fn a_node_with_a_million_chunks() {
+    common::tls::install_provider();
+    let mut installation = Installation::start(SHAPE);
+    let client = &connect(&installation).await;
+    let path = |number: usize| format!("/admin/{}/{number}", number / 1000).parse().unwrap();
+    for_each(0..1_000_000, async |number| store(client, &path(number), 1024).await).await;
+    print_memory(&mut installation, "alpha-1");
+    for _ in 0..3 {
+        restart(&mut installation, "alpha-1", || ());
+        Clock::real().sleep(Duration::from_secs(20)).await;
+        print_memory(&mut installation, "alpha-1");
+        let metrics = installation.metrics("alpha-1");
+        let inventories = metrics.lines().filter(|line| line.contains("ReportInventory") && !line.contains("_bucket"));
+        inventories.for_each(|line| eprintln!("{line}"));
+    }
+}
+
+/// Rows for `NAMES` files in directories of 1000, each a copy of the one file that is there. It takes a hundredth of the time
+/// that uploads take, and is good for reading names only.
+const GENERATE: &str = "
+BEGIN;
+CREATE TEMP VIEW numbers AS WITH RECURSIVE all_(n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM all_ LIMIT NAMES) SELECT n FROM all_;
+CREATE TEMP TABLE first AS SELECT * FROM versions;
+INSERT INTO directories SELECT 1000 + n / 1000, bucket_id, directory_id, format('%05d', n / 1000), 0, x'', 1000, 0, 20, 1
+    FROM buckets, numbers WHERE n % 1000 = 0;
+INSERT INTO versions SELECT 1000000 + n, state, bucket_id, user_id, cluster, size_bytes, digest, modified_wall_millis, metadata, 0
+    FROM first, numbers;
+INSERT INTO files SELECT 1000 + n / 1000, format('IMG_%08d.jpg', n), 1000000 + n FROM numbers;
+COMMIT;
+";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "a measurement"]
+async fn a_supernode_with_ten_million_names() {
+    common::tls::install_provider();
+    for names in ["1000000", "10000000"] {
+        eprintln!("{names} names");
+        let (mut installation, clock) = (Installation::start(SHAPE), Clock::real());
+        let name = &installation.processes[0].name.clone();
+        let has_index = |it: &Installation| (it.metric(name, "dbfs_search_index_ready") > 0.0).then_some(());
+        until("the index", || has_index(&installation));
+        let (client, first) = (connect(&installation).await, "/admin/zebra".parse().unwrap());
+        store(&client, &first, 1).await;
+        client.stat(&first).await.unwrap();
+        let files = walkdir::WalkDir::new(installation.data().join(name)).into_iter().flatten();
+        let is_state = |name: &str| name.starts_with("state-") && name.ends_with(".db");
+        let state = files.into_iter().find(|file| file.file_name().to_str().is_some_and(is_state)).unwrap().into_path();
+        restart(&mut installation, name, || {
+            consensus::derived::open_writer(&state).unwrap().execute_batch(&GENERATE.replace("NAMES", names)).unwrap();
+        });
+        let begun = clock.now();
+        within(Duration::from_secs(600), "the index", || has_index(&installation));
+        let sizes = [state.with_file_name("search.db"), state].map(|file| file.metadata().unwrap().len() >> 20);
+        eprintln!("index built in {:.1?}; MiB of index and tables: {sizes:?}", clock.now().since(begun));
+        measure_reads(&connect(&installation).await).await;
+        print_memory(&mut installation, name);
+        restart(&mut installation, name, || ());
+    }
+}
+
+async fn measure_reads(client: &Client) {
+    for pattern in ["zebra", "z", "none", "0765432", "4711", "471", ".jpg", "IMG_009*7.jpg"] {
+        let query = SearchQuery {
+            pattern: pattern.to_owned(),
+            page_entries_max: NonZeroU32::new(100),
+            ..SearchQuery::default()
+        };
+        print_median(&format!("first 100 files with {pattern}"), async || {
+            let (mut pages, mut found) = (client.search(&RemotePath::root(), query.clone()), 0);
+            while found < 100
+                && let Some(page) = pages.next_page().await.unwrap()
+            {
+                found += page.len();
+            }
+        })
+        .await;
+    }
+    for count in [1, 100] {
+        print_median(&format!("{count} pages of 1000 names"), async || {
+            let mut pages = client.list(&RemotePath::root(), ListOptions { recursive: true, ..ListOptions::default() });
+            for _ in 0..count {
+                pages.next_page().await.unwrap();
+            }
+        })
+        .await;
+    }
+}
+
+async fn print_median(what: &str, work: impl AsyncFn()) {
+    let (clock, mut times) = (Clock::real(), Vec::new());
+    for _ in 0..9 {
+        let begun = clock.now();
+        work().await;
+        times.push(clock.now().since(begun));
+    }
+    times.sort();
+    eprintln!("{what:40} {:.1?}", times[4]);
+}
