@@ -53,7 +53,6 @@ fn a_full_disk_takes_no_chunks_until_there_is_room() {
         write_generated(&many.join(number.to_string()), 40_000, number);
     }
     let upload_many = || drop(installation.run(["upload", "-r", many.to_str().unwrap(), "/admin/many"]).ok());
-    let mut paths = (0..).map(|number| format!("/admin/{number}"));
     until("the small disk to have a copy", || {
         upload_many();
         copies().filter(|count| *count > 0)
@@ -62,13 +61,18 @@ fn a_full_disk_takes_no_chunks_until_there_is_room() {
     let filler = disk.0.join("filler");
     fill(&filler);
     // Other nodes take what this one refuses, also before anybody has heard of it.
-    paths.by_ref().take(6).for_each(|path| upload(&path));
+    (0..6).for_each(|number| upload(&format!("/admin/{number}")));
     until("the full disk to show", || {
         installation.run(["status"]).out.contains("alpha-3 takes no new data").then_some(())
     });
+    // Its count of copies says nothing: rebalancing moves them off a full disk.
+    upload_many();
+    for number in 0..32 {
+        let placement = installation.run(["placement", "--json", &format!("/admin/many/{number}")]).ok().json();
+        let holders = placement["chunks"][0]["copies"].as_array().unwrap();
+        assert!(holders.len() == 2 && holders.iter().all(|copy| copy["name"] != "alpha-3"), "{placement}");
+    }
     let before = copies();
-    paths.by_ref().take(6).for_each(|path| upload(&path));
-    assert_eq!(copies(), before);
     // A deletion needs no room.
     installation.run(["delete", "/admin/0"]).ok();
 

@@ -10,6 +10,7 @@ use common::path::RemotePath;
 use common::time::Clock;
 use dbfs_tests::{Installation, Shape, until, within};
 
+use crate::damage::is_ready;
 use crate::many_names::{for_each, store};
 use crate::measurements::resident_bytes;
 use crate::stalls::connect;
@@ -24,7 +25,7 @@ fn restart(installation: &mut Installation, name: &str, meanwhile: impl FnOnce()
     let begun = clock.now();
     installation.restart(name, &[]);
     let address = &installation.process(name).metrics;
-    until("it to be ready", || dbfs_tests::http_get(address, "/readyz").ok().filter(|reply| reply.contains(" 200 ")));
+    until("it to be ready", || is_ready(address).then_some(()));
     eprintln!("ready {:.2?} after a restart", clock.now().since(begun));
 }
 

@@ -265,9 +265,9 @@ impl Torture {
     }
 }
 
-/// Changes some bytes at random places.
+/// Changes some bytes at random places, unless the server has deleted the file meanwhile.
 fn overwrite(path: &Path, random: &Random) {
-    let file = std::fs::File::options().write(true).open(path).unwrap();
+    let Ok(file) = std::fs::File::options().write(true).open(path) else { return };
     let length = file.metadata().unwrap().len().max(1);
     for _ in 0..20 {
         let (at, byte) = (random.below(length), random.bytes::<1>());

@@ -57,10 +57,10 @@ impl DiskFaults {
         [("LD_PRELOAD".to_owned(), text(&self.library)), ("DISK_FAULTS".to_owned(), text(&self.control))]
     }
 
-    /// From now on, operations on the files below `directory` fail.
+    /// From now on, operations on the files below `directory` fail. The server may not have created it yet.
     ///
     /// # Panics
-    /// The directory does not exist.
+    /// The scratch directory is gone.
     pub fn begin(&self, fault: DiskFault, directory: &Path) {
         let (operations, error) = match fault {
             DiskFault::Read => ("r", libc::EIO),
@@ -69,7 +69,7 @@ impl DiskFaults {
             DiskFault::Full => ("w", libc::ENOSPC),
             DiskFault::Hang => ("rws", 0),
         };
-        let directory = directory.canonicalize().expect("the directory exists");
+        let directory = resolve_links(directory);
         let line = format!("{operations} {error} {}/\n", directory.display());
         common::disk::write_durably(&self.control, line.as_bytes(), 0o600).expect("the control file can be written");
     }
@@ -77,5 +77,14 @@ impl DiskFaults {
     /// The disk works again.
     pub fn end(&self) {
         let _ = std::fs::remove_file(&self.control);
+    }
+}
+
+/// `path` as the kernel names it, even if its end does not exist.
+fn resolve_links(path: &Path) -> PathBuf {
+    match (path.canonicalize(), path.parent().zip(path.file_name())) {
+        (Ok(resolved), _) => resolved,
+        (Err(_), Some((parent, name))) => resolve_links(parent).join(name),
+        (Err(_), None) => path.to_owned(),
     }
 }
