@@ -23,6 +23,8 @@ const SHARE_PERCENT: u32 = 75;
 #[derive(Clone, Debug)]
 pub struct Admission {
     permits: FairQueue<Option<Holder>>,
+    /// How many permits one request takes.
+    weight: u64,
     wait_max: Duration,
     clock: Clock,
 }
@@ -50,7 +52,13 @@ impl Admission {
     }
 
     fn with(places_max: u32, share: u32, waiting_max: u32, wait_max: Duration, clock: Clock) -> Self {
-        Self { permits: FairQueue::new(places_max.into(), share, waiting_max as usize), wait_max, clock }
+        Self { permits: FairQueue::new(places_max.into(), share, waiting_max as usize), weight: 1, wait_max, clock }
+    }
+
+    /// The same permits, for a request that does the work of `weight` others. It must not exceed their number.
+    #[must_use]
+    pub fn weighted(&self, weight: u64) -> Self {
+        Self { weight: weight.max(1), ..self.clone() }
     }
 
     pub async fn admit(&self) -> Result<RequestPermit, RpcError> {
@@ -60,7 +68,7 @@ impl Admission {
     /// Waits for a permit for a request of `holder`, if that is known. Fails with `Busy` and a retry delay if too many
     /// requests wait, or this one waited too long.
     pub async fn admit_for(&self, holder: Option<Holder>) -> Result<RequestPermit, RpcError> {
-        let permit = self.clock.timeout(self.wait_max, self.permits.take(holder, 1)).await;
+        let permit = self.clock.timeout(self.wait_max, self.permits.take(holder, self.weight)).await;
         permit.flatten().map(|permit| RequestPermit { _permit: permit }).ok_or_else(|| busy(TAKEN))
     }
 
@@ -81,7 +89,7 @@ impl Admission {
 
     /// Returns a permit if one is free now.
     pub fn try_admit(&self) -> Option<RequestPermit> {
-        Some(RequestPermit { _permit: self.permits.try_take(&None, 1)? })
+        Some(RequestPermit { _permit: self.permits.try_take(&None, self.weight)? })
     }
 }
 
@@ -110,6 +118,16 @@ mod tests {
         let second = waiter.await.unwrap().unwrap();
         drop(second);
         assert!(admission.try_admit().is_some());
+    }
+
+    #[tokio::test]
+    async fn a_batch_counts_as_several_requests() {
+        let admission = Admission::shared(8, 0, Duration::from_secs(60), Clock::real());
+        let of = |user| Some(Holder::Principal(common::ids::UserId::new(user)));
+        let batches = admission.weighted(4);
+        let _first = batches.admit_for(of(1)).await.unwrap();
+        assert!(batches.admit_for(of(1)).await.is_err(), "two are more than a share");
+        assert!(batches.admit_for(of(2)).await.is_ok() && admission.admit_for(of(1)).await.is_ok());
     }
 
     #[tokio::test]

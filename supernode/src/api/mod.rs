@@ -68,6 +68,7 @@ mod get_ticket_rules;
 mod heartbeat;
 mod publish;
 
+use batch::{CHANGES_PER_PERMIT, LOOKUPS_PER_PERMIT};
 use serve::serve;
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -83,14 +84,17 @@ pub(crate) struct TrashService(pub(crate) Arc<Context>);
 pub(crate) struct RegistryService(pub(crate) Arc<Context>);
 
 /// Implements a service: each call is counted under its name, admitted to a lane, and answered by `handle` of a module.
+/// A batch takes one permit of its lane for every `$per_permit` of its `$items`.
 macro_rules! calls {
     ($service:ident for $server:ident {
-        $($call:ident($request:ty) -> $reply:ty = $name:literal $module:ident in $lane:ident;)+
+        $($call:ident($request:ty) -> $reply:ty = $name:literal $module:ident in $lane:ident $(, $items:ident / $per_permit:ident)?;)+
     }) => {
         #[tonic::async_trait]
         impl $service for $server {
             $(async fn $call(&self, request: Request<$request>) -> Answer<$reply> {
-                serve(&self.0, &self.0.$lane, $name, request, $module::handle).await
+                let lane = &self.0.$lane;
+                $(let lane = &lane.weighted(batch::weight(&request.get_ref().$items, $per_permit));)?
+                serve(&self.0, lane, $name, request, $module::handle).await
             })+
         }
     };
@@ -113,7 +117,7 @@ calls! { Names for NamesService {
     set_repair(wire::SetRepairRequest) -> wire::SetRepairReply = "SetRepair" set_repair in clients;
     order_node(wire::OrderNodeRequest) -> wire::OrderNodeReply = "OrderNode" order_node in clients;
     open_upload(wire::OpenUploadRequest) -> wire::UploadSession = "OpenUpload" open_upload in changes;
-    put_files(wire::PutFilesRequest) -> wire::PutFilesReply = "PutFiles" put_files in changes;
+    put_files(wire::PutFilesRequest) -> wire::PutFilesReply = "PutFiles" put_files in changes, files / CHANGES_PER_PERMIT;
     get_upload(wire::GetUploadRequest) -> wire::UploadStatus = "GetUpload" get_upload in clients;
     abort_upload(wire::AbortUploadRequest) -> wire::UploadStatus = "AbortUpload" abort_upload in changes;
     resolve(wire::ResolveRequest) -> wire::ResolveReply = "Resolve" resolve in lookups;
@@ -123,9 +127,9 @@ calls! { Names for NamesService {
     make_directory(wire::MakeDirectoryRequest) -> wire::Entry = "MakeDirectory" make_directory in changes;
     rename(wire::RenameRequest) -> wire::Entry = "Rename" rename in changes;
     delete(wire::DeleteRequest) -> wire::DeleteReply = "Delete" delete in changes;
-    batch_stat(wire::BatchStatRequest) -> wire::BatchStatReply = "BatchStat" batch_stat in lookups;
-    batch_resolve(wire::BatchResolveRequest) -> wire::BatchResolveReply = "BatchResolve" batch_resolve in lookups;
-    batch_delete(wire::BatchDeleteRequest) -> wire::BatchDeleteReply = "BatchDelete" batch_delete in changes;
+    batch_stat(wire::BatchStatRequest) -> wire::BatchStatReply = "BatchStat" batch_stat in lookups, items / LOOKUPS_PER_PERMIT;
+    batch_resolve(wire::BatchResolveRequest) -> wire::BatchResolveReply = "BatchResolve" batch_resolve in lookups, items / LOOKUPS_PER_PERMIT;
+    batch_delete(wire::BatchDeleteRequest) -> wire::BatchDeleteReply = "BatchDelete" batch_delete in changes, items / CHANGES_PER_PERMIT;
     status(wire::StatusRequest) -> wire::StatusReply = "Status" status in clients;
 } }
 
