@@ -129,7 +129,8 @@ async fn reread_disks(
 ) -> Infallible {
     let mut requests = context.reload.requests();
     loop {
-        let is_signalled = context.seams.clock.timeout(RELOAD_PERIOD, requests.changed()).await.is_some();
+        let clock = &context.seams.clock;
+        let is_signalled = clock.timeout(clock.until_tick(RELOAD_PERIOD), requests.changed()).await.is_some();
         if !is_signalled && tokio::fs::remove_file(&request).await.is_err() {
             continue;
         }

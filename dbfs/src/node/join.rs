@@ -19,7 +19,7 @@ use crate::local::provision::{create_private, write_config};
 
 const SUPERNODE_PORT: u16 = 7001;
 const CONTROL_PORT: u16 = 7101;
-const DATA_PORT: u16 = 7201;
+const DATA_PORT: u16 = 7102;
 
 /// Writes the identity and the configuration of a new node or supernode, which then only has to be started.
 #[derive(Clone, Debug, clap::Args)]
@@ -47,7 +47,7 @@ pub(crate) struct Args {
     /// The port of its control plane. Default: 7101, for a supernode 7001
     #[arg(long, value_name = "PORT")]
     control: Option<u16>,
-    /// The port of its data plane. Default: 7201
+    /// The port of its data plane. Default: 7102
     #[arg(long, value_name = "PORT")]
     data: Option<u16>,
     /// A directory for chunks, one for each disk (repeatable). Default: DIR/disk
