@@ -276,7 +276,7 @@ chunkserver:
     quota_spare_bytes: 8 MiB
     # Memory for cached manifests. They are immutable, so cached ones are always valid.
     manifest_cache_bytes_max: 64 MiB
-    # Threads for Raft and control requests.
+    # Threads for Raft and the requests of other nodes. The control requests of clients have as many of their own.
     control_threads: 2
     # Threads for the data plane.
     data_threads: 2

@@ -152,7 +152,7 @@ common::settings! {
         pub quota_spare_bytes: ByteCount = ByteCount::mib(8),
         /// Memory for cached manifests, which are immutable and therefore always right.
         pub manifest_cache_bytes_max: ByteCount = ByteCount::mib(64),
-        /// Threads for Raft and the control plane.
+        /// Threads for Raft and the requests of other nodes. The control requests of clients have as many of their own.
         pub control_threads: u32 = 2,
         /// Threads for the data plane.
         pub data_threads: u32 = 2,

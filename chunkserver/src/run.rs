@@ -1,12 +1,11 @@
 //! The chunkserver process: what it is made of, in the order in which that starts. `service::process` runs and stops it.
 //!
-//! Two things are special here. Raft and the control plane run on threads of their own (`run/threads.rs`). And a node is
+//! Two things are special here. The data plane and the control plane each have their own threads. And a node is
 //! a member of its cluster before its disks are open, which may take long; it receives no data until then
 //! (`run/disks.rs`).
 
 mod disks;
 mod restore;
-mod threads;
 
 use std::sync::Arc;
 
@@ -23,6 +22,7 @@ use service::inspect::InspectService;
 use service::metrics::MetricTable;
 use service::process::{Error, Process, bind, member_record};
 use service::seams::Seams;
+use service::threads::Threads;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
@@ -37,7 +37,6 @@ use crate::metrics::Metrics;
 use crate::node::{NamesView, NodeContext};
 use disks::Node;
 pub use restore::{RestoredNode, restore};
-use threads::Threads;
 
 /// Limit on one command of the Raft log, in bytes. The seal of the largest version fits.
 const COMMAND_BYTES_MAX: usize = CONTROL_MESSAGE_BYTES_MAX / 2;
@@ -47,8 +46,8 @@ const COMMAND_BYTES_MAX: usize = CONTROL_MESSAGE_BYTES_MAX / 2;
 pub async fn run(config: Config, disks: watch::Receiver<StoreConfig>, seams: Seams) -> Result<(), Error> {
     config.validate()?;
     let mut threads = Threads::default();
-    let data = threads.start("dbfs-data", config.limits.data_threads)?;
-    let control = threads.start("dbfs-control", config.limits.control_threads)?;
+    let data = threads.start("dbfs-data", config.limits.data_threads as usize)?;
+    let control = threads.start("dbfs-control", config.limits.control_threads as usize)?;
     let outcome = control.spawn(run_on_control(Arc::new(config), disks, seams, data)).await;
     threads.end().await?;
     outcome.map_err(Error::part("the process"))?

@@ -3,6 +3,7 @@
 //! Invariant: every TCP socket has TCP_NODELAY set (a delayed acknowledgement costs 44 ms per small request), and
 //! every connection attempt has a time limit.
 
+use std::any::Any;
 use std::fs::File;
 use std::future::Future;
 use std::io;
@@ -15,6 +16,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Handle;
 
 use crate::time::Clock;
 
@@ -41,11 +43,26 @@ pub const TASKS_PER_EVENT_CHECK: u32 = 4;
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// A byte stream in both directions.
-pub trait Duplex: AsyncRead + AsyncWrite + Unpin + Send {}
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Duplex for T {}
+pub trait Duplex: AsyncRead + AsyncWrite + Unpin + Send + Any {}
+impl<T: AsyncRead + AsyncWrite + Unpin + Send + Any> Duplex for T {}
 
 /// One connection, over any transport.
 pub type Connection = Box<dyn Duplex>;
+
+/// Moves a TCP connection to `runtime`, whose threads then poll its socket. Leaves other connections as they are.
+///
+/// # Errors
+/// The socket cannot be registered there. The connection is closed.
+pub fn move_to_runtime(connection: &mut Connection, runtime: &Handle) -> io::Result<()> {
+    if !(connection.as_ref() as &dyn Any).is::<TcpStream>() {
+        return Ok(());
+    }
+    let taken = std::mem::replace(connection, Box::new(tokio::io::empty()));
+    let stream = (taken as Box<dyn Any>).downcast::<TcpStream>().expect("the type was checked").into_std()?;
+    let _entered = runtime.enter();
+    *connection = Box::new(TcpStream::from_std(stream)?);
+    Ok(())
+}
 
 /// A bound address that accepts connections.
 pub trait Listen: Send {

@@ -76,6 +76,7 @@ async fn start(root: &Path, identity: &Arc<Identity>, name: &str, join: Vec<Stri
         listener,
         Reloadable::new(identity.server_config(ALPN_CONTROL).unwrap()),
         group.routes(Routes::new()),
+        tokio::runtime::Handle::current(),
         Shutdown::new(),
         Clock::real(),
         ServerLimits::default(),

@@ -1,6 +1,6 @@
 //! What the servers of both tiers do in the same way, above their replicated state machines.
 //!
-//! **Owns**: the life of a process (start, watch, stop), the path of a request (admission, metrics, a task and a time
+//! **Owns**: the life of a process (start, threads, watch, stop), the path of a request (admission, metrics, a task and a time
 //! limit), the errors that callers get from a group, background loops, fail points around commands, and how the tables
 //! store numbers and messages.
 //!
@@ -12,6 +12,7 @@ pub mod process;
 
 pub mod config;
 pub mod seams;
+pub mod threads;
 
 pub mod dispatch;
 pub mod inspect;

@@ -24,6 +24,7 @@ use tokio::task::JoinSet;
 use crate::config::Invalid;
 use crate::metrics::{CertificateState, register_certificate, register_connections, register_group};
 use crate::seams::Seams;
+use crate::threads::Threads;
 
 /// Longest time to hand over leadership at shutdown.
 const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(5);
@@ -91,6 +92,7 @@ pub struct Process<M: Machine> {
     role: &'static str,
     seams: Seams,
     parts: JoinSet<Result<&'static str, Error>>,
+    threads: Threads,
 }
 
 impl<M: Machine> Process<M> {
@@ -117,15 +119,18 @@ impl<M: Machine> Process<M> {
             group = %status.cluster_id, node = %status.node_id, control = record.control, data = record.data,
             "{role} started"
         );
-        Ok(Some(Self { group, ending: Shutdown::new(), role, seams, parts: JoinSet::new() }))
+        let (parts, threads) = (JoinSet::new(), Threads::default());
+        Ok(Some(Self { group, ending: Shutdown::new(), role, seams, parts, threads }))
     }
 
-    /// Serves `routes` and the calls of the other members.
+    /// Serves `routes` and the calls of the other members. Clients get a runtime of their own, as large as the current one, so that
+    /// no crowd of them delays Raft or a heartbeat (P10).
     pub fn serve(&mut self, listener: Box<dyn Listen>, tls: Reloadable, routes: Routes) -> Result<(), Error> {
         let limits = Limits::default();
         register_connections(&self.seams.metrics, "control", &limits.counts)?;
         let (routes, clock) = (self.group.routes(routes), self.seams.clock.clone());
-        let serving = serve(listener, tls, routes, self.ending.clone(), clock, limits);
+        let clients = self.threads.start("dbfs-clients", Handle::current().metrics().num_workers())?;
+        let serving = serve(listener, tls, routes, clients, self.ending.clone(), clock, limits);
         let part = "the control server";
         self.parts.spawn(async move { serving.await.map(|()| part).map_err(Error::part(part)) });
         Ok(())
@@ -204,7 +209,7 @@ impl<M: Machine> Process<M> {
                 Err(error) => tracing::error!(%error, "part panicked"),
             }
         }
-        outcome
+        outcome.and(self.threads.end().await)
     }
 
     /// Returns when shutdown is requested, or when the member or a part ends by itself.

@@ -14,6 +14,7 @@ use common::time::Clock;
 use common::tls::Role;
 use dbfs_tests::{Installation, Process, Shape, until, write_generated};
 use futures::future::BoxFuture;
+use proto::ITEMS_PER_REQUEST_MAX;
 use proto::bulk::blocks;
 use proto::bulk::dial::{Connection, Dialer, Target};
 use proto::bulk::frame::DATA_BYTES_MAX;
@@ -28,7 +29,7 @@ use tokio::runtime::Handle;
 use tonic::transport::Channel;
 
 use crate::rights::callers::Caller;
-use crate::rights::calls::{PASSWORD, hello, login, open};
+use crate::rights::calls::{PASSWORD, hello, login, open, small_file};
 
 mod latency;
 mod messages;
@@ -115,6 +116,25 @@ impl Known {
             let abort = names::AbortUploadRequest { upload_id };
             let _ = names.abort_upload(self.user.request(abort)).await;
         }
+    }
+
+    /// Stores as many empty files as one request takes, and deletes them with another.
+    async fn store_and_delete(&self, mut names: NamesClient<Channel>) {
+        let key = || common::random::Random::system().bytes::<16>();
+        let paths = || (0..ITEMS_PER_REQUEST_MAX).map(|number| format!("/{}/small-{number}", self.user.name));
+        let files = paths().map(|path| small_file(self.time, &path, key())).collect();
+        let _ = names.put_files(self.user.request(names::PutFilesRequest { files })).await;
+        let deletion = |path| names::Deletion {
+            request: Some(names::DeleteRequest { path, ..names::DeleteRequest::default() }),
+            idempotency_key: key().to_vec().into(),
+            key_born_millis: self.time,
+        };
+        let items = paths().map(deletion).collect();
+        let _ = names.batch_delete(self.user.request(names::BatchDeleteRequest { items })).await;
+    }
+
+    fn look_up(&self) -> names::ResolveRequest {
+        names::ResolveRequest { path: format!("/{}/large", self.user.name), ..names::ResolveRequest::default() }
     }
 
     /// A request for the plans of 64 chunks.
@@ -206,12 +226,6 @@ fn users(known: &Arc<Known>) -> Vec<Crowd> {
         let known = Arc::clone(known);
         crowd(what, count, move |number| act(Arc::clone(&known), number))
     };
-    // On one connection to each server, so that the servers have most of the work.
-    let (to_names, to_files, here) = (known.names(), known.files(), Arc::clone(known));
-    let requests = |what, act: fn(Arc<Known>, NamesClient<Channel>, FilesClient<Channel>) -> BoxFuture<'static, ()>| {
-        let (to_names, to_files, here) = (to_names.clone(), to_files.clone(), Arc::clone(&here));
-        crowd(what, REQUESTS, move |_| act(Arc::clone(&here), to_names.clone(), to_files.clone()))
-    };
     vec![
         act("plans", CALLERS, |known, _| Box::pin(async move { drop(known.plan().await) })),
         act("uploads that are opened and aborted", CALLERS, |known, _| {
@@ -273,12 +287,20 @@ fn users(known: &Arc<Known>) -> Vec<Crowd> {
                 }
             })
         }),
-        requests("many look-ups", |known, mut to_names, _| {
-            Box::pin(async move {
-                let path = format!("/{}/large", known.user.name);
-                let path = names::ResolveRequest { path, ..names::ResolveRequest::default() };
-                let _ = to_names.resolve(known.user.request(path)).await;
-            })
+    ]
+}
+
+/// A user with many requests under way.
+fn floods(known: &Arc<Known>) -> Vec<Crowd> {
+    // On one connection to each server, so that the servers have most of the work.
+    let (to_names, to_files, here) = (known.names(), known.files(), Arc::clone(known));
+    let requests = |what, act: fn(Arc<Known>, NamesClient<Channel>, FilesClient<Channel>) -> BoxFuture<'static, ()>| {
+        let (to_names, to_files, here) = (to_names.clone(), to_files.clone(), Arc::clone(&here));
+        crowd(what, REQUESTS, move |_| act(Arc::clone(&here), to_names.clone(), to_files.clone()))
+    };
+    vec![
+        requests("many look-ups", |known, mut names, _| {
+            Box::pin(async move { drop(names.resolve(known.user.request(known.look_up())).await) })
         }),
         requests("many plans", |known, _, mut files| {
             Box::pin(async move { drop(files.plan_chunks(known.plans()).await) })
@@ -286,21 +308,25 @@ fn users(known: &Arc<Known>) -> Vec<Crowd> {
         requests("many uploads that are opened and aborted", |known, names, _| {
             Box::pin(async move { known.open_and_abort(names).await })
         }),
+        requests("many batches of look-ups", |known, mut names, _| {
+            let batch = names::BatchResolveRequest { items: vec![known.look_up(); ITEMS_PER_REQUEST_MAX] };
+            Box::pin(async move { drop(names.batch_resolve(known.user.request(batch)).await) })
+        }),
+        requests("many batches of changes", |known, names, _| {
+            Box::pin(async move { known.store_and_delete(names).await })
+        }),
     ]
 }
 
-/// Serves the honest client while `crowds` act. Returns how often each has acted.
-async fn besiege(installation: &Arc<Installation>, source: &str, crowds: Vec<Crowd>) -> Vec<(&'static str, usize)> {
-    besiege_and(installation, source, crowds, || {}).await
-}
-
-/// As [`besiege`], and runs `check` after each round.
-async fn besiege_and(
+/// Serves the honest client while `crowds` act, and runs `check` after each round. The crowds continue until `has_effect` is content
+/// with how often each has acted.
+async fn besiege(
     installation: &Arc<Installation>,
     source: &str,
     crowds: Vec<Crowd>,
     check: impl Fn(),
-) -> Vec<(&'static str, usize)> {
+    has_effect: impl Fn(&dyn Fn(&str) -> usize) -> bool,
+) {
     let stop = Shutdown::new();
     let (mut running, mut acts) = (Vec::new(), Vec::new());
     for crowd in crowds {
@@ -310,6 +336,10 @@ async fn besiege_and(
             running.push(tokio::spawn(async move { stop.guard(caller).await }));
         }
     }
+    let acts_of = |wanted: &str| {
+        let of_kind = acts.iter().filter(|(what, _)| *what == wanted);
+        of_kind.map(|(_, acts)| acts.load(Ordering::Relaxed)).min().unwrap()
+    };
     for round in 0..ROUNDS {
         let (installation, source) = (Arc::clone(installation), source.to_owned());
         let served = tokio::task::spawn_blocking(move || {
@@ -322,11 +352,11 @@ async fn besiege_and(
         assert!(served.iter().all(|(code, _)| *code == 0), "round {round} is served: {served:#?}");
         check();
     }
+    tokio::task::block_in_place(|| until("the crowds to have an effect", || has_effect(&acts_of).then_some(())));
     stop.trigger();
     for caller in running {
         caller.await.unwrap();
     }
-    acts.into_iter().map(|(what, acts)| (what, acts.load(Ordering::Relaxed))).collect()
 }
 
 /// Makes the hostile user `name` with a file and an open upload.
@@ -402,14 +432,16 @@ async fn an_honest_client_is_served_in_every_crowd() {
         let log_in = || async { known.names().login(login(known.user.name, PASSWORD)).await.ok() };
         tokio::task::block_in_place(|| until("the login", || Handle::current().block_on(log_in())));
     };
-    let acts = besiege_and(&installation, &source, strangers(&known), log_in).await;
-    assert!(acts.last().is_some_and(|(_, logins)| *logins > 0), "{acts:?}");
     let evicted = |process: &Process| installation.metric(&process.name, "dbfs_connections_evicted_total") > 0.0;
-    assert!(installation.processes[1..].iter().all(evicted), "there were more than places");
+    besiege(&installation, &source, strangers(&known), log_in, |acts| {
+        acts("logins with wrong passwords") > 0 && installation.processes[1..].iter().all(evicted)
+    })
+    .await;
     until("the memory to be as before", || has_recovered(MEMORY_KEPT_MAX));
 
-    let both = [users(&known), users(&accomplice)].into_iter().flatten().collect();
-    let acts = besiege(&installation, &source, both).await;
-    assert!(acts[..2].iter().all(|(_, acts)| *acts > CALLERS), "{acts:?}");
+    let both = [&known, &accomplice].into_iter().flat_map(|known| [users(known), floods(known)]).flatten().collect();
+    let is_busy =
+        |acts: &dyn Fn(&str) -> usize| acts("plans") > CALLERS && acts("uploads that are opened and aborted") > CALLERS;
+    besiege(&installation, &source, both, || {}, is_busy).await;
     until("the memory to be as before", || has_recovered(BUFFERS_KEPT_MAX));
 }

@@ -1,7 +1,8 @@
 //! The accept loop of the control plane.
 //!
 //! Invariant (P10): a peer that is slow, silent or hostile never delays the next connection, and connections of
-//! clients take no places of the nodes ([`Places`]).
+//! clients take no places of the nodes ([`Places`]). Handshakes and the connections of clients run on a runtime of their own:
+//! tasks of one runtime wait in one queue, where a heartbeat would wait behind every request of a crowd.
 
 use std::io;
 use std::pin::Pin;
@@ -9,13 +10,16 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use common::net::{Connection, Listen, Place, PlaceCounts, PlaceLimits, Places, Refused};
+use common::net::{Connection, Listen, Place, PlaceCounts, PlaceLimits, Places, Refused, move_to_runtime};
 use common::shutdown::Shutdown;
 use common::time::{Clock, Instant};
 use common::tls::{self, Reloadable};
+use futures::stream::{self, StreamExt};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::{Connected, Server};
 
@@ -62,7 +66,8 @@ common::settings! {
 }
 
 /// Serves `routes` on `listener` until `shutdown` is triggered; then running calls have `shutdown_grace` to end.
-/// Requests carry their [`Peer`] among their extensions.
+/// Requests carry their [`Peer`] among their extensions. Callers with a certificate of the installation are served on the
+/// current runtime, all others on `clients`.
 ///
 /// # Errors
 /// The server failed; the listener is closed.
@@ -70,32 +75,34 @@ pub async fn serve(
     listener: Box<dyn Listen>,
     tls: Reloadable,
     routes: Routes,
+    clients: Handle,
     shutdown: Shutdown,
     clock: Clock,
     limits: Limits,
 ) -> Result<(), tonic::transport::Error> {
-    let (ready, accepted) = mpsc::channel(ACCEPTED_WAITING_MAX);
-    let places = Places::new("control", limits.connections, limits.counts, clock.clone());
+    let mut servers = JoinSet::new();
+    let mut start_server = |runtime: &Handle| {
+        let (ready, accepted) = mpsc::channel(ACCEPTED_WAITING_MAX);
+        servers.spawn_on(serve_accepted(accepted, routes.clone(), shutdown.clone(), limits.clone()), runtime);
+        ready
+    };
     let acceptor = Acceptor {
         tls,
         clock: clock.clone(),
         handshake_timeout: limits.handshake_timeout,
-        ready,
+        clients: start_server(&clients),
+        members: start_server(&Handle::current()),
+        members_runtime: Handle::current(),
         untrusted_logged: Mutex::default(),
     };
-    let accepting = tokio::spawn(accept_until(listener, places.clone(), acceptor, shutdown.clone()));
-    let incoming = futures::stream::unfold(accepted, |mut accepted| async move {
-        let next = accepted.recv().await?;
-        Some((Ok::<Accepted, io::Error>(next), accepted))
-    });
-    let serving = Server::builder()
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .max_concurrent_streams(limits.calls_per_connection_max)
-        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-        .max_connection_age(limits.connection_age_max)
-        .serve_with_incoming_shutdown(routes, incoming, shutdown.triggered());
+    let places = Places::new("control", limits.connections, limits.counts, clock.clone());
+    let accepting = clients.spawn(accept_until(listener, places.clone(), acceptor, shutdown.clone()));
+    let serving = async {
+        while let Some(Ok(ended)) = servers.join_next().await {
+            ended?;
+        }
+        Ok(())
+    };
     let overdue = async {
         shutdown.triggered().await;
         clock.sleep(limits.shutdown_grace).await;
@@ -111,11 +118,32 @@ pub async fn serve(
     outcome
 }
 
+/// Runs a gRPC server for the `accepted` connections.
+async fn serve_accepted(
+    mut accepted: mpsc::Receiver<Accepted>,
+    routes: Routes,
+    shutdown: Shutdown,
+    limits: Limits,
+) -> Result<(), tonic::transport::Error> {
+    let incoming = stream::poll_fn(move |context| accepted.poll_recv(context)).map(Ok::<_, io::Error>);
+    Server::builder()
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_concurrent_streams(limits.calls_per_connection_max)
+        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
+        .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
+        .max_connection_age(limits.connection_age_max)
+        .serve_with_incoming_shutdown(routes, incoming, shutdown.triggered())
+        .await
+}
+
 struct Acceptor {
     tls: Reloadable,
     clock: Clock,
     handshake_timeout: Duration,
-    ready: mpsc::Sender<Accepted>,
+    clients: mpsc::Sender<Accepted>,
+    members: mpsc::Sender<Accepted>,
+    members_runtime: Handle,
     /// When a caller with an untrusted certificate was logged.
     untrusted_logged: Mutex<Option<Instant>>,
 }
@@ -134,14 +162,20 @@ impl Acceptor {
             let accepted = place.accept_tls(self.tls.current(), stream).await;
             accepted.inspect_err(|error| self.log_untrusted(place.address(), error))
         };
-        let Some(stream) = place.handshake(self.handshake_timeout, handshake).await else {
+        let Some(mut stream) = place.handshake(self.handshake_timeout, handshake).await else {
             return;
         };
         let shown = stream.get_ref().1.peer_certificates().unwrap_or_default();
         let certificates: Arc<[_]> = shown.iter().map(|shown| shown.clone().into_owned()).collect();
-        if certificates.first().is_some_and(|own| !place.admit_member(own)) {
-            return;
-        }
+        let server = match certificates.first() {
+            None => &self.clients,
+            Some(own) => {
+                if !place.admit_member(own) || move_to_runtime(stream.get_mut().0, &self.members_runtime).is_err() {
+                    return;
+                }
+                &self.members
+            }
+        };
         let place = Arc::new(place);
         let accepted = Accepted {
             stream: CoalescingWriter::new(stream),
@@ -149,7 +183,7 @@ impl Acceptor {
             peer: Peer::new(certificates, place),
         };
         // The receiver is dropped when the server has ended.
-        let _ = self.ready.send(accepted).await;
+        let _ = server.send(accepted).await;
     }
 
     /// Warns of a caller whose certificate is of another installation.

@@ -11,6 +11,7 @@ use common::shutdown::Shutdown;
 use common::time::Clock;
 use common::tls::{self, ALPN_CONTROL, Authority, Identity, Reloadable, Role};
 use futures::stream::{self, StreamExt};
+use tokio::runtime::Handle;
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Response};
 use tonic::codegen::{BoxFuture, Service};
@@ -84,6 +85,10 @@ struct Fixture {
 
 impl Fixture {
     async fn start(limits: Limits) -> Self {
+        Self::start_with(limits, Handle::current()).await
+    }
+
+    async fn start_with(limits: Limits, clients: Handle) -> Self {
         tls::install_provider();
         let directory = tempfile::tempdir().unwrap();
         let authority = Authority::open_or_create(directory.path()).unwrap();
@@ -96,6 +101,7 @@ impl Fixture {
             listener,
             Reloadable::new(identity.server_config(ALPN_CONTROL).unwrap()),
             Routes::new().with(WhoAmI::<false>).with_internal(WhoAmI::<true>).with(Echo),
+            clients,
             shutdown.clone(),
             Clock::real(),
             limits,
@@ -125,6 +131,31 @@ async fn call(channel: &Channel, path: &str) -> tonic::Status {
     let path = path.parse().unwrap();
     let answer = grpc.unary(tonic::Request::new(()), path, codec).await;
     answer.map(|_| ()).unwrap_err()
+}
+
+#[tokio::test]
+async fn members_are_served_while_the_threads_of_clients_are_busy() {
+    let clients = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let fixture = Fixture::start_with(Limits::default(), clients.handle().clone()).await;
+    let (member, client) = (fixture.channel(true, &Role::Supernode), fixture.channel(false, &Role::Supernode));
+    assert_eq!(call(&member, "/test.WhoAmI/Ask").await.message(), "supernode");
+    assert_eq!(call(&client, "/test.WhoAmI/Ask").await.message(), "client");
+
+    let (release, released) = std::sync::mpsc::sync_channel::<()>(0);
+    let (blocks, is_blocked) = tokio::sync::oneshot::channel();
+    clients.spawn(async move { (blocks.send(()), released.recv()) });
+    is_blocked.await.unwrap();
+    let waiting = tokio::spawn(async move { call(&client, "/test.WhoAmI/Ask").await });
+    let mut answers = Vec::new();
+    for _ in 0..10 {
+        answers.push(call(&member, "/test.WhoAmI/Ask").await.message().to_owned());
+    }
+    let client_waited = !waiting.is_finished();
+    drop(release);
+    let answer = waiting.await.unwrap();
+    clients.shutdown_background();
+    assert_eq!(answers, ["supernode"; 10]);
+    assert_eq!((client_waited, answer.message()), (true, "client"));
 }
 
 #[tokio::test]

@@ -114,7 +114,7 @@ fn idlers() -> Crowd {
 /// All crowds, those of one kind together.
 fn crowds(known: &Arc<Known>) -> BTreeMap<&'static str, Vec<Crowd>> {
     let mut crowds: BTreeMap<_, Vec<Crowd>> = BTreeMap::new();
-    for crowd in strangers(known).into_iter().chain(users(known)) {
+    for crowd in strangers(known).into_iter().chain(users(known)).chain(floods(known)) {
         crowds.entry(crowd.what).or_default().push(crowd);
     }
     crowds

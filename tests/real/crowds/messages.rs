@@ -114,7 +114,7 @@ async fn no_message_takes_a_servers_memory() {
     };
     for crowd in strangers(&known).into_iter().chain(users(&known)) {
         let what = crowd.what;
-        besiege_and(&installation, &source, vec![crowd], || check(what)).await;
+        besiege(&installation, &source, vec![crowd], || check(what), |_| true).await;
     }
     let refused = |process: &Process| installation.metric(&process.name, "dbfs_refused_total") > 0.0;
     assert!(refused(&installation.processes[0]), "the supernode has refused some");

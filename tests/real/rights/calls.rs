@@ -332,7 +332,7 @@ pub(crate) fn open(time: u64, path: &str, key: [u8; 16]) -> names::OpenUploadReq
     }
 }
 
-fn small_file(time: u64, path: &str, key: [u8; 16]) -> names::FilePut {
+pub(crate) fn small_file(time: u64, path: &str, key: [u8; 16]) -> names::FilePut {
     names::FilePut {
         idempotency_key: key.to_vec().into(),
         key_born_millis: time,

@@ -14,6 +14,7 @@ use proto::registry::v1 as wire;
 use proto::registry::v1::cluster_order::Order;
 use proto::registry::v1::registry_server::{Registry, RegistryServer};
 use proto::ticket::{Body, Purpose, SigningKey, v1 as ticket};
+use tokio::runtime::Handle;
 use tonic::{Request, Response, Status};
 
 const NOW: u64 = 1_000_000;
@@ -60,7 +61,7 @@ impl Names {
         let address = listener.address();
         let config = Reloadable::new(tls.server_config(ALPN_CONTROL).unwrap());
         let routes = Routes::new().with(RegistryServer::new(names.clone()));
-        tokio::spawn(serve(listener, config, routes, shutdown, Clock::real(), Limits::default()));
+        tokio::spawn(serve(listener, config, routes, Handle::current(), shutdown, Clock::real(), Limits::default()));
         (names, address)
     }
 

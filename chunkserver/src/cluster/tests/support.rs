@@ -23,6 +23,7 @@ use proto::files::v1::files_server::FilesServer;
 use proto::nodes::v1 as nodes;
 use proto::nodes::v1::nodes_client::NodesClient;
 use proto::nodes::v1::nodes_server::NodesServer;
+use tokio::runtime::Handle;
 use tonic::transport::Channel;
 
 use service::metrics::MetricTable;
@@ -148,7 +149,15 @@ impl Member {
             .with(FilesServer::new(FilesService(Arc::clone(&cluster))))
             .with(NodesServer::new(NodesService(Arc::clone(&cluster))));
         let server_tls = Reloadable::new(identity.server_config(ALPN_CONTROL).unwrap());
-        tokio::spawn(serve(listener, server_tls, routes, shutdown.clone(), clock, Limits::default()));
+        tokio::spawn(serve(
+            listener,
+            server_tls,
+            routes,
+            Handle::current(),
+            shutdown.clone(),
+            clock,
+            Limits::default(),
+        ));
         tokio::spawn(lead::run(Arc::clone(&cluster), shutdown.clone()));
         let (rules, ending) = (ticket_rules::run(Arc::clone(&cluster)), shutdown.clone());
         tokio::spawn(async move { ending.guard(rules).await });

@@ -130,6 +130,6 @@ async fn control(identity: &Identity, routes: Routes, all: &Shutdown) -> (String
     let address = listener.address();
     let stop = all.child();
     let limits = Limits { shutdown_grace: Duration::from_millis(1), ..Limits::default() };
-    tokio::spawn(serve(listener, tls, routes, stop.clone(), Clock::real(), limits));
+    tokio::spawn(serve(listener, tls, routes, tokio::runtime::Handle::current(), stop.clone(), Clock::real(), limits));
     (address, stop)
 }

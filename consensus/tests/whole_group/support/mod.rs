@@ -215,6 +215,7 @@ impl Node {
             self.listener.take().unwrap(),
             Reloadable::new(group.identity().server_config(ALPN_CONTROL).unwrap()),
             group.routes(Routes::new()),
+            Handle::current(),
             shutdown.clone(),
             self.settings.clock.clone(),
             limits,

@@ -1,25 +1,27 @@
-//! The threads of a chunkserver: two runtimes, so that a saturated data plane delays neither Raft nor heartbeats.
+//! The runtimes of a server. Work that can saturate one runs apart from Raft and heartbeats: the requests of clients, and the data
+//! plane of a chunkserver.
 
 use std::time::Duration;
 
 use common::net::TASKS_PER_EVENT_CHECK;
-use service::process::Error;
 use tokio::runtime::{Builder, Handle, Runtime};
+
+use crate::process::Error;
 
 /// How long each runtime waits for its tasks when the process stops.
 const END_GRACE: Duration = Duration::from_secs(10);
 
-/// The runtimes, in the order in which they end. Dropping them, as when `run` is cancelled, ends their tasks without
+/// The runtimes, in the order in which they end. Dropping them, as when a server is cancelled, ends their tasks without
 /// waiting: tokio panics if async code drops a runtime that has to wait.
 #[derive(Default)]
-pub(super) struct Threads(Vec<Runtime>);
+pub struct Threads(Vec<Runtime>);
 
 impl Threads {
     /// Starts a runtime with `count` threads.
-    pub(super) fn start(&mut self, name: &str, count: u32) -> Result<Handle, Error> {
+    pub fn start(&mut self, name: &str, count: usize) -> Result<Handle, Error> {
         let mut builder = Builder::new_multi_thread();
         builder.event_interval(TASKS_PER_EVENT_CHECK).global_queue_interval(TASKS_PER_EVENT_CHECK);
-        let runtime = builder.worker_threads(count as usize).thread_name(name).enable_all().build();
+        let runtime = builder.worker_threads(count).thread_name(name).enable_all().build();
         let runtime = runtime.map_err(Error::part("the start of threads"))?;
         let handle = runtime.handle().clone();
         self.0.push(runtime);
@@ -27,7 +29,7 @@ impl Threads {
     }
 
     /// Waits up to `END_GRACE` for the tasks of each runtime.
-    pub(super) async fn end(mut self) -> Result<(), Error> {
+    pub async fn end(mut self) -> Result<(), Error> {
         let runtimes = std::mem::take(&mut self.0);
         let ending = tokio::task::spawn_blocking(move || {
             for runtime in runtimes {
