@@ -45,6 +45,7 @@ pub struct Reader {
     record: Record,
     next_block: u32,
     end_block: u32,
+    from: ReadFrom,
 }
 
 impl std::fmt::Debug for Reader {
@@ -70,6 +71,12 @@ impl Reader {
         self.record.stored()
     }
 
+    /// Bypasses the page cache from now on, for blocks that nobody will read again: they would displace those of users, and
+    /// cost a copy in memory.
+    pub const fn bypass_cache(&mut self) {
+        self.from = ReadFrom::Medium;
+    }
+
     /// Returns the next blocks, at most [`BLOCKS_PER_PART_MAX`], or `None` at the end of the range. Waits while all
     /// read buffers are in use.
     /// Errors: [`Error::Corrupt`] (the record is then marked suspect), [`Error::Dropped`] if the record was dropped in the
@@ -80,7 +87,7 @@ impl Reader {
             return Ok(None);
         }
         let first_block = self.next_block;
-        let bytes = self.inner.read_blocks(&self.record, first_block, count).await?;
+        let bytes = self.inner.read_blocks(&self.record, first_block, count, self.from).await?;
         self.next_block += count;
         let range = first_block as usize..(first_block + count) as usize;
         let checksums = self.record.trailer.checksums.get(range).unwrap_or_default();
@@ -128,6 +135,7 @@ impl StoreState {
             record,
             next_block: (range.start / BLOCK) as u32,
             end_block: range.end.div_ceil(BLOCK) as u32,
+            from: ReadFrom::Cache,
         })
     }
 
@@ -210,8 +218,8 @@ impl StoreState {
     }
 
     /// Returns `count` verified blocks, starting at `first`.
-    async fn read_blocks(&self, record: &Record, first: u32, count: u32) -> Result<Bytes, Error> {
-        let (bytes, bad) = match self.try_blocks(record, first, count, ReadFrom::Cache).await {
+    async fn read_blocks(&self, record: &Record, first: u32, count: u32, from: ReadFrom) -> Result<Bytes, Error> {
+        let (bytes, bad) = match self.try_blocks(record, first, count, from).await {
             Ok((bytes, None)) => return Ok(bytes),
             // The cached copy or the transfer may have been corrupted: the medium decides.
             Ok(_) | Err(Error::Disk(_)) => self.try_blocks(record, first, count, ReadFrom::Medium).await?,

@@ -95,6 +95,15 @@ impl Writer {
         outcome
     }
 
+    /// Waits until the disk has taken the writes that [`Writer::append`] began. Nothing is synced.
+    /// Errors: [`Error::Disk`], after which the writer can only be dropped.
+    pub async fn flush(&mut self) -> Result<(), Error> {
+        let open = self.open.as_mut().ok_or(Error::Closed)?;
+        let outcome = open.let_writes_end(1).await;
+        open.progress.failed |= outcome.is_err();
+        outcome
+    }
+
     /// Payload bytes appended so far.
     pub fn length(&self) -> u64 {
         self.open.as_ref().map_or(0, |open| open.progress.length)

@@ -6,9 +6,8 @@
 use std::time::Duration;
 
 use common::time::Clock;
+use common::units::CHUNK_BYTES_MAX;
 use dbfs_tests::{Installation, Process, Shape, peak_memory_of, write_generated};
-
-use crate::paused_upload::nodes;
 
 const GIB: u64 = 1 << 30;
 
@@ -22,16 +21,19 @@ async fn how_long_lost_redundancy_takes_to_return() {
     let mut installation = Installation::start_with(shape, &soon);
     let (clock, source) = (Clock::real(), installation.scratch().join("source"));
     write_generated(&source, GIB / 4, 1);
-    let begun = clock.now();
-    // Two copies on four nodes: each node has half of what is stored.
-    for number in 0..8 {
-        installation.run(["upload", source.to_str().unwrap(), &format!("/admin/{number}")]).ok();
-    }
-    let rate = 4.0 * GIB as f64 / clock.now().since(begun).as_secs_f64();
     let leader = installation.leader_of("alpha");
     let victim = ["alpha-1", "alpha-2", "alpha-3", "alpha-4"].into_iter().find(|name| *name != leader).unwrap();
-    let held = nodes(&installation).unwrap().iter().find(|node| node["name"] == victim).unwrap()["load"].clone();
-    let held = held["used_bytes"].as_u64().unwrap();
+    let (begun, mut uploaded, mut held) = (clock.now(), 0, 0);
+    while held < GIB {
+        let path = format!("/admin/{uploaded}");
+        installation.run(["upload", source.to_str().unwrap(), &path]).ok();
+        let placement = installation.run(["placement", "--json", &path]).ok().json();
+        let copies =
+            placement["chunks"].as_array().unwrap().iter().flat_map(|chunk| chunk["copies"].as_array().unwrap());
+        held += copies.filter(|copy| copy["name"] == victim).count() as u64 * CHUNK_BYTES_MAX;
+        uploaded += GIB / 4;
+    }
+    let rate = 2.0 * uploaded as f64 / clock.now().since(begun).as_secs_f64();
     installation.process(victim).kill();
     let killed = clock.now();
     let mut missed = None;

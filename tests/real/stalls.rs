@@ -84,25 +84,39 @@ async fn how_long_stalls_are() {
     }
 }
 
-/// Uploads and downloads in turns with the repair of a dead node's chunks paused and running, as long as there is something to
-/// copy.
+/// Repeats `work` for some seconds, and returns how often it ran per second.
+async fn rate(work: impl AsyncFn(usize)) -> f64 {
+    let clock = Clock::real();
+    let (begun, mut count) = (clock.now(), 0);
+    while clock.now().since(begun) < Duration::from_secs(2) {
+        work(count).await;
+        count += 1;
+    }
+    count as f64 / clock.now().since(begun).as_secs_f64()
+}
+
+/// Uploads and downloads as fast as one client can, in turns without and with background work: first the repair of a dead node's
+/// chunks, then the scrubber.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a measurement"]
 async fn what_repair_costs_users() {
     const SIZE: usize = 64 << 20;
+    const ROUNDS: usize = 4;
     common::tls::install_provider();
-    let soon = [("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "3s")];
+    let soon = [("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "3s"), ("DBFS__CHUNKSERVER__TIMINGS__SCRUB_PERIOD", "20s")];
     let shape = Shape { supernodes: 1, clusters: 1, nodes: 4 };
     let mut installation = Installation::start_with(shape, &soon);
     let (client, clock) = (connect(&installation).await, Clock::real());
+    let content = bytes::Bytes::from(vec![1; SIZE]);
     let upload = async |number: usize| {
-        let source = Source::bytes(vec![number as u8; SIZE]);
-        client.upload(source, &path(number), UploadOptions::default()).await.unwrap();
+        client.upload(Source::bytes(content.clone()), &path(number), UploadOptions::default()).await.unwrap();
     };
-    for number in 0..48 {
+    let caller = installation.caller();
+    let order = |work: &str, what: &str| drop(caller.run([work, what]).ok());
+    ["rebalance", "heal", "scrub"].into_iter().for_each(|work| order(work, "pause"));
+    for number in 0..128 {
         upload(number).await;
     }
-    client.set_repair("alpha", true, false).await.unwrap();
     let leader = installation.leader_of("alpha");
     let victim = ["alpha-1", "alpha-2", "alpha-3"].into_iter().find(|name| *name != leader).unwrap();
     installation.process(victim).kill();
@@ -110,31 +124,26 @@ async fn what_repair_costs_users() {
     while repair().await.left.get() == 0 {
         clock.sleep(Duration::from_millis(100)).await;
     }
-    let mut sums = [[Duration::ZERO; 2]; 2];
-    let mut round = 0;
-    while repair().await.left.get() > 0 {
-        round += 1;
-        for runs in [false, true] {
-            client.set_repair("alpha", !runs, false).await.unwrap();
-            clock.sleep(Duration::from_millis(500)).await;
-            // What was begun before a pause is ended.
+    let (writes, reads) = (
+        async || rate(async |n| upload(1000 + n).await).await,
+        async || rate(async |n| read(&client, n % 4).await).await,
+    );
+    for work in ["heal", "scrub"] {
+        let mut sums = [[0.0; 2]; 2];
+        for runs in [false, true].repeat(ROUNDS) {
+            order(work, if runs { "start" } else { "pause" });
+            // Users are active before the work begins. After a pause, the copies that were begun have to end.
+            reads().await;
             while !runs && repair().await.copying > 0 {
                 clock.sleep(Duration::from_millis(100)).await;
             }
-            let (before, begun) = (repair().await.left.get(), clock.now());
-            upload(100 + round).await;
-            upload(200 + round).await;
-            let written = clock.now();
-            for number in 0..4 {
-                read(&client, number).await;
-            }
-            let (wrote, read) = (written.since(begun), clock.now().since(written));
-            let copied = before.saturating_sub(repair().await.left.get()) >> 20;
-            eprintln!("repair {runs:5}: write {wrote:>7.1?}  read {read:>7.1?}  copied {copied} MiB");
-            sums[usize::from(runs)][0] += wrote;
-            sums[usize::from(runs)][1] += read;
+            let rates = [writes().await, reads().await].map(|rate| rate * (SIZE >> 20) as f64);
+            let left = repair().await.left.get() >> 20;
+            eprintln!("{work} {runs:5}: write and read {rates:4.0?} MiB/s, {left} MiB lack a copy");
+            (0..2).for_each(|at| sums[usize::from(runs)][at] += rates[at]);
         }
+        order(work, "pause");
+        let [writes, reads] = [0, 1].map(|at| 100.0 * sums[1][at] / sums[0][at]);
+        eprintln!("{work} leaves writes {writes:.0} % and reads {reads:.0} % of their throughput");
     }
-    let [without, with] = sums.map(|sums| sums.map(|sum| sum.as_secs_f64()));
-    eprintln!("repair makes writes {:.2} and reads {:.2} times as long", with[0] / without[0], with[1] / without[1]);
 }

@@ -14,6 +14,7 @@ use proto::bulk::error::Error as PeerError;
 use proto::bulk::frame::DATA_BYTES_MAX;
 use proto::bulk::message::{Failure, GetRequest};
 
+use super::copy_pace::Work;
 use super::server::{BufferReservation, DataPlane, failure};
 use super::write::in_time;
 use chunkstore::record::{RecordMeta, Stored};
@@ -68,7 +69,7 @@ async fn copy_chunk(plane: &DataPlane, copy: &PlannedCopy) -> Result<Stored, Fai
     let finishing = async { writer.finish(copy.digest).await.map_err(of_store) };
     let stored = in_time(plane, plane.me(), finishing).await?;
     let verifying = plane.store().verify(copy.meta.replica);
-    plane.copy_pace().step(plane.clock(), copy.disk, verifying).await.map_err(of_store)?;
+    plane.copy_pace().step(plane.clock(), copy.disk, Work::Other, verifying).await.map_err(of_store)?;
     plane.counters().copied_bytes.inc_by(stored.length);
     Ok(stored)
 }
@@ -101,16 +102,23 @@ async fn fetch(
     // The store may keep every buffer until the last block has arrived.
     while writer.length() < copy.length {
         let mut buffer = window.take().await;
+        let kind = if copy.length - writer.length() >= DATA_BYTES_MAX as u64 { Work::FullFrame } else { Work::Other };
         let step = async {
             let room = buffer.room(frame_bytes).ok_or_else(|| failure::malformed(me, "a buffer without room"))?;
             let Some(received) = get.next(room).await.map_err(of_peer)? else {
                 return Err(failure::malformed(node, "a chunk that is shorter than the leader knows"));
             };
-            let appending = writer.append(buffer.freeze(received.length), &received.checksums);
-            let appending = async { appending.await.map_err(|error| failure::of_store(me, &error)) };
-            in_time(plane, me, appending).await
+            let storing = async {
+                writer.append(buffer.freeze(received.length), &received.checksums).await?;
+                // The pause after this step follows from its time, of which the disk's is a part.
+                if plane.copy_pace().are_users_active(plane.clock().now()) {
+                    writer.flush().await?;
+                }
+                Ok(())
+            };
+            in_time(plane, me, async { storing.await.map_err(|error| failure::of_store(me, &error)) }).await
         };
-        plane.copy_pace().step(plane.clock(), copy.disk, step).await?;
+        plane.copy_pace().step(plane.clock(), copy.disk, kind, step).await?;
     }
     match get.next(&mut []).await.map_err(of_peer)? {
         None => Ok(()),

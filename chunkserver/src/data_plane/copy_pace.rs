@@ -1,9 +1,11 @@
 //! Has copies between nodes, and the verification of disks, give way to users.
 //!
 //! While users read or write at this node, one copy to each disk works at a time, and after each step it pauses for a multiple of the
-//! time that the step took. So does each read of a copy from it, and each record that the scrubber verifies, on their own. So copies take
-//! a small share of the time of each disk, and continue whatever the load is. Steps that take longer, because users keep the hardware
-//! busy, are followed by longer pauses. Without users, copies are as fast as they can be.
+//! time that the step took. So does each read of a copy from it, and each record that the scrubber verifies, on their own. Without
+//! users, copies are as fast as they can be.
+//!
+//! The multiple grows with the latency of users. Frames of copies wait in the same queues as theirs (processors, network, disk), so
+//! a frame that takes longer than the fastest one shows by how much everybody is delayed (as LEDBAT does, RFC 6817).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,6 +17,8 @@ use parking_lot::Mutex;
 
 /// How long a copy pauses, as a multiple of the time that it worked.
 const PAUSE_SHARE: u32 = 6;
+/// By how many times a rising latency lengthens the pauses at most: copies continue whatever the load is.
+const BACK_OFF_MAX: f64 = 3.0;
 /// Limit on one pause: the other end of a copy expects progress.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Limit on the wait for a turn: the copy that works may wait for a disk that hangs.
@@ -26,10 +30,46 @@ const BLOCKS_MIN: u64 = 4;
 
 #[derive(Debug, Default)]
 pub(crate) struct CopyPace {
-    /// Guards the turn of each disk, which the one copy holds that works there while users are active.
-    turns: Mutex<BTreeMap<DiskId, Arc<tokio::sync::Mutex<()>>>>,
+    /// Guards the list of disks.
+    disks: Mutex<BTreeMap<DiskId, Arc<DiskPace>>>,
     /// Guards what users did lately.
     users: Mutex<UserActivity>,
+}
+
+/// What a step of a copy does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Work {
+    /// Receives and writes one full frame. Only these steps are alike, and measure the latency.
+    FullFrame,
+    Other,
+}
+
+#[derive(Debug, Default)]
+struct DiskPace {
+    /// Held by the one copy that works while users are active.
+    turn: tokio::sync::Mutex<()>,
+    /// Guards the times of full frames.
+    frames: Mutex<Option<FrameTimes>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct FrameTimes {
+    fastest: Duration,
+    /// A moving average.
+    recent: Duration,
+}
+
+impl DiskPace {
+    /// Records a step, and returns by how many times the pause after it is lengthened.
+    fn back_off(&self, work: Work, took: Duration) -> f64 {
+        let mut frames = self.frames.lock();
+        if work == Work::FullFrame {
+            let before = frames.unwrap_or(FrameTimes { fastest: took, recent: took });
+            *frames = Some(FrameTimes { fastest: before.fastest.min(took), recent: (before.recent * 7 + took) / 8 });
+        }
+        let frames = frames.filter(|frames| !frames.fastest.is_zero());
+        frames.map_or(1.0, |frames| frames.recent.div_duration_f64(frames.fastest).min(BACK_OFF_MAX))
+    }
 }
 
 #[derive(Debug, Default)]
@@ -59,29 +99,34 @@ impl CopyPace {
         users.blocks += 1;
     }
 
-    fn are_users_active(&self, now: Instant) -> bool {
+    pub(crate) fn are_users_active(&self, now: Instant) -> bool {
         let mut users = self.users.lock();
         users.follow(now);
         users.were_active || users.blocks >= BLOCKS_MIN
     }
 
     /// Runs one step of a copy to `disk`, then pauses if users are active.
-    pub(crate) async fn step<T>(&self, clock: &Clock, disk: DiskId, work: impl Future<Output = T>) -> T {
+    pub(crate) async fn step<T>(&self, clock: &Clock, disk: DiskId, kind: Work, work: impl Future<Output = T>) -> T {
         if !self.are_users_active(clock.now()) {
             return work.await;
         }
-        let turn = Arc::clone(self.turns.lock().entry(disk).or_default());
-        let _turn = clock.timeout(TURN_WAIT_MAX, turn.lock()).await;
-        self.step_of_disk(clock, work).await
+        let disk = Arc::clone(self.disks.lock().entry(disk).or_default());
+        let _turn = clock.timeout(TURN_WAIT_MAX, disk.turn.lock()).await;
+        self.paced(clock, work, |took| disk.back_off(kind, took)).await
     }
 
     /// Like [`CopyPace::step`], for work that only reads from one disk: it waits for no turn.
     pub(crate) async fn step_of_disk<T>(&self, clock: &Clock, work: impl Future<Output = T>) -> T {
+        self.paced(clock, work, |_| 1.0).await
+    }
+
+    async fn paced<T>(&self, clock: &Clock, work: impl Future<Output = T>, back_off: impl Fn(Duration) -> f64) -> T {
         let begun = clock.now();
         let outcome = work.await;
         let now = clock.now();
         if self.are_users_active(now) {
-            clock.sleep((now.since(begun) * PAUSE_SHARE).min(PAUSE_MAX)).await;
+            let took = now.since(begun);
+            clock.sleep((took * PAUSE_SHARE).mul_f64(back_off(took)).min(PAUSE_MAX)).await;
         }
         outcome
     }
@@ -104,10 +149,10 @@ mod tests {
         let (time, pace) = (ManualTime::default(), CopyPace::default());
         let clock = time.clock();
         (0..BLOCKS_MIN).for_each(|_| pace.record_block_of_user(clock.now()));
-        let mut hanging = pin!(pace.step(&clock, DISK, std::future::pending::<()>()));
-        let mut other = pin!(pace.step(&clock, DISK, std::future::ready(())));
+        let mut hanging = pin!(pace.step(&clock, DISK, Work::Other, std::future::pending::<()>()));
+        let mut other = pin!(pace.step(&clock, DISK, Work::Other, std::future::ready(())));
         assert!(poll!(&mut hanging).is_pending() && poll!(&mut other).is_pending());
-        let mut elsewhere = pin!(pace.step(&clock, DiskId::new([2; 16]), std::future::ready(())));
+        let mut elsewhere = pin!(pace.step(&clock, DiskId::new([2; 16]), Work::Other, std::future::ready(())));
         assert!(poll!(&mut elsewhere).is_pending(), "it pauses");
         time.advance(STEP);
         assert!(poll!(&mut elsewhere).is_ready(), "another disk has its own turn");
@@ -120,14 +165,14 @@ mod tests {
         let (time, pace) = (ManualTime::default(), CopyPace::default());
         let clock = time.clock();
         time.advance(WINDOW);
-        let mut alone = pin!(pace.step(&clock, DISK, clock.sleep(STEP)));
+        let mut alone = pin!(pace.step(&clock, DISK, Work::Other, clock.sleep(STEP)));
         assert!(poll!(&mut alone).is_pending());
         time.advance(STEP);
         assert!(poll!(&mut alone).is_ready());
 
         (0..BLOCKS_MIN).for_each(|_| pace.record_block_of_user(clock.now()));
-        let mut first = pin!(pace.step(&clock, DISK, clock.sleep(STEP)));
-        let mut second = pin!(pace.step(&clock, DISK, clock.sleep(STEP)));
+        let mut first = pin!(pace.step(&clock, DISK, Work::Other, clock.sleep(STEP)));
+        let mut second = pin!(pace.step(&clock, DISK, Work::Other, clock.sleep(STEP)));
         assert!(poll!(&mut first).is_pending() && poll!(&mut second).is_pending());
         time.advance(STEP);
         assert!(poll!(&mut first).is_pending(), "it pauses");
@@ -139,9 +184,17 @@ mod tests {
         assert!(poll!(&mut second).is_ready());
 
         time.advance(WINDOW * 2);
-        let mut later = pin!(pace.step(&clock, DISK, clock.sleep(STEP)));
+        let mut later = pin!(pace.step(&clock, DISK, Work::Other, clock.sleep(STEP)));
         assert!(poll!(&mut later).is_pending());
         time.advance(STEP);
         assert!(poll!(&mut later).is_ready(), "users have gone");
+    }
+
+    #[test]
+    fn pauses_grow_with_the_latency_and_shrink_with_it() {
+        let disk = DiskPace::default();
+        let after = |took| (0..100).map(|_| disk.back_off(Work::FullFrame, took)).last().unwrap().round();
+        assert_eq!([STEP, STEP * 2, STEP * 100, STEP].map(after), [1.0, 2.0, BACK_OFF_MAX, 1.0]);
+        assert_eq!(disk.back_off(Work::Other, STEP * 100).round(), 1.0, "other steps say nothing of it");
     }
 }

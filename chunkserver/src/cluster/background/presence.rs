@@ -46,11 +46,13 @@ async fn look(
     let moves = due.iter().filter_map(|(node, event)| to_wire(*node, *event)).collect();
     cluster.commit(leadership.epoch, C::MoveNodes(MoveNodes { moves })).await?;
     leadership.repairs.changed.notify_one();
+    // A node that has just become suspect may be due to die already.
+    let next = if due.iter().any(|(_, event)| *event == NodeEvent::Suspect) { Step::More } else { Step::Idle };
     for (node, event) in due {
         tracing::warn!(%node, transition = %event, "node sends no heartbeats; its state changes");
         cluster.metrics.moves.with_label_values(&[event.transition()]).inc();
     }
-    Ok(Step::Idle)
+    Ok(next)
 }
 
 fn to_wire(node: NodeId, event: NodeEvent) -> Option<MoveNode> {

@@ -93,6 +93,9 @@ impl AdmittedGet {
         let mut reader = plane.store().open_read(self.attempt(), self.offset..self.end).await.map_err(failed)?;
         let mut sent = 0;
         let is_copy = self.grant.principal == Principal::NOBODY;
+        if is_copy {
+            reader.bypass_cache();
+        }
         // The store reads whole blocks.
         let start = self.offset / BLOCK_BYTES as u64 * BLOCK_BYTES as u64;
         let end = self.end.next_multiple_of(BLOCK_BYTES as u64).min(reader.stored().length);
