@@ -46,10 +46,11 @@ const COMMAND_BYTES_MAX: usize = CONTROL_MESSAGE_BYTES_MAX / 2;
 pub async fn run(config: Config, disks: watch::Receiver<StoreConfig>, seams: Seams) -> Result<(), Error> {
     config.validate()?;
     let mut threads = Threads::default();
-    let data = threads.start("dbfs-data", config.limits.data_threads as usize)?;
-    let control = threads.start("dbfs-control", config.limits.control_threads as usize)?;
+    let mut start = |name, count: u32| threads.start(name, count as usize).map_err(Error::part("the start of threads"));
+    let data = start("dbfs-data", config.limits.data_threads)?;
+    let control = start("dbfs-control", config.limits.control_threads)?;
     let outcome = control.spawn(run_on_control(Arc::new(config), disks, seams, data)).await;
-    threads.end().await?;
+    threads.end().await.map_err(Error::part("the end of threads"))?;
     outcome.map_err(Error::part("the process"))?
 }
 

@@ -129,7 +129,8 @@ impl<M: Machine> Process<M> {
         let limits = Limits::default();
         register_connections(&self.seams.metrics, "control", &limits.counts)?;
         let (routes, clock) = (self.group.routes(routes), self.seams.clock.clone());
-        let clients = self.threads.start("dbfs-clients", Handle::current().metrics().num_workers())?;
+        let clients = self.threads.start("dbfs-clients", Handle::current().metrics().num_workers());
+        let clients = clients.map_err(Error::part("the start of threads"))?;
         let serving = serve(listener, tls, routes, clients, self.ending.clone(), clock, limits);
         let part = "the control server";
         self.parts.spawn(async move { serving.await.map(|()| part).map_err(Error::part(part)) });
@@ -209,7 +210,7 @@ impl<M: Machine> Process<M> {
                 Err(error) => tracing::error!(%error, "part panicked"),
             }
         }
-        outcome.and(self.threads.end().await)
+        outcome.and(self.threads.end().await.map_err(Error::part("the end of threads")))
     }
 
     /// Returns when shutdown is requested, or when the member or a part ends by itself.

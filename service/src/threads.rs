@@ -1,12 +1,11 @@
 //! The runtimes of a server. Work that can saturate one runs apart from Raft and heartbeats: the requests of clients, and the data
 //! plane of a chunkserver.
 
+use std::io;
 use std::time::Duration;
 
 use common::net::TASKS_PER_EVENT_CHECK;
 use tokio::runtime::{Builder, Handle, Runtime};
-
-use crate::process::Error;
 
 /// How long each runtime waits for its tasks when the process stops.
 const END_GRACE: Duration = Duration::from_secs(10);
@@ -18,25 +17,24 @@ pub struct Threads(Vec<Runtime>);
 
 impl Threads {
     /// Starts a runtime with `count` threads.
-    pub fn start(&mut self, name: &str, count: usize) -> Result<Handle, Error> {
+    pub fn start(&mut self, name: &str, count: usize) -> io::Result<Handle> {
         let mut builder = Builder::new_multi_thread();
         builder.event_interval(TASKS_PER_EVENT_CHECK).global_queue_interval(TASKS_PER_EVENT_CHECK);
-        let runtime = builder.worker_threads(count).thread_name(name).enable_all().build();
-        let runtime = runtime.map_err(Error::part("the start of threads"))?;
+        let runtime = builder.worker_threads(count).thread_name(name).enable_all().build()?;
         let handle = runtime.handle().clone();
         self.0.push(runtime);
         Ok(handle)
     }
 
     /// Waits up to `END_GRACE` for the tasks of each runtime.
-    pub async fn end(mut self) -> Result<(), Error> {
+    pub async fn end(mut self) -> io::Result<()> {
         let runtimes = std::mem::take(&mut self.0);
         let ending = tokio::task::spawn_blocking(move || {
             for runtime in runtimes {
                 runtime.shutdown_timeout(END_GRACE);
             }
         });
-        ending.await.map_err(Error::part("the end of threads"))
+        Ok(ending.await?)
     }
 }
 
