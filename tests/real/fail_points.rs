@@ -343,9 +343,11 @@ fn death_while_a_node_is_given_up_loses_nothing() {
 
 #[test]
 fn death_while_a_node_comes_back_loses_nothing() {
-    let mut walk = Walk::start(NOTICE_SOON);
-    walk.upload("/admin/kept");
-    for (transition, state) in [("node.cleared", "suspect"), ("node.returned", "dead")] {
+    // With the default deadlines a node stays suspect for long enough to be seen and to return.
+    for (transition, state, deadlines) in [("node.cleared", "suspect", &[][..]), ("node.returned", "dead", NOTICE_SOON)]
+    {
+        let mut walk = Walk::start(deadlines);
+        walk.upload("/admin/kept");
         for side in ["before", "after"] {
             let point = format!("{transition}:{side}");
             walk.arm(Role::Chunkserver, &point);
@@ -408,6 +410,8 @@ fn death_at_the_report_of_a_damaged_copy_loses_nothing() {
     for side in ["before", "after"] {
         let mut walk = Walk::start(&[]);
         walk.upload("/admin/kept");
+        // Or the copy is replaced before anybody has seen that it is suspect.
+        walk.run(&["heal", "pause"], &[0]);
         let point = format!("replica.suspected:{side}");
         walk.arm(Role::Chunkserver, &point);
         let copies = until("the copies to be known", || walk.copies("/admin/kept"));
