@@ -44,6 +44,19 @@ impl NamesGroup {
         })
     }
 
+    /// Waits until this supernode does not lead, and returns the error of [`NamesGroup::leading`].
+    pub(crate) async fn leadership_lost(&self) -> RpcError {
+        let mut status = self.group.watch();
+        loop {
+            if let Err(error) = self.leading() {
+                return error;
+            }
+            if status.changed().await.is_err() {
+                return group_error(consensus::Error::Closed);
+            }
+        }
+    }
+
     /// Runs `query` on tables that hold every write acknowledged before this call, by any supernode (linearizable).
     /// Errors: the refusal of the query, or an error if the group cannot answer now.
     pub(crate) async fn read<T: Send + 'static>(

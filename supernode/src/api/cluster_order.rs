@@ -28,8 +28,13 @@ pub(super) async fn give(call: &Call, name: &str, order: Order, what: &'static s
     let id = cluster.filter(|cluster| !cluster.retired).ok_or_else(unknown)?.id;
     let trace_parent = TraceParent::handled().map(|trace| trace.to_string()).unwrap_or_default();
     let order = ClusterOrder { number: context.random.number(), order: Some(order), trace_parent };
-    let execution = context.cluster_orders.execute(id, order);
-    let Some(ended) = context.clock.timeout(CARRIED_OUT_WITHIN, execution).await else {
+    let execution = context.clock.timeout(CARRIED_OUT_WITHIN, context.cluster_orders.execute(id, order));
+    let ended = tokio::select! {
+        ended = execution => ended,
+        // The cluster reports to the next leader from now on. The client gives the order again there.
+        error = context.leadership_lost() => return Err(error),
+    };
+    let Some(ended) = ended else {
         let message = format!("cluster {name} does not answer");
         let silent = RpcError::new(Kind::Retry, "E_CLUSTER_SILENT", message);
         return Err(silent.hint("`dbfs status` shows its state"));

@@ -110,6 +110,31 @@ async fn followers_answer_reads_and_name_the_leader_for_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_order_for_a_cluster_follows_a_change_of_leaders() {
+    let three = Three::start().await;
+    let leader = three.leader().await;
+    let root = three.client(leader).login("root", ROOT_PASSWORD).await;
+    let cluster = Cluster::new(&three.installation, &three.supernodes[leader].address, "alpha", 1);
+    cluster.beat().await;
+    let supernodes = root.hello(hello()).await.unwrap().supernodes;
+    let transfer = names::OrderNodeRequest {
+        cluster: proto::SUPERNODES.to_owned(),
+        node_id: supernodes.iter().find(|one| !one.leader).unwrap().node_id,
+        verb: names::NodeVerb::Lead.into(),
+        ..names::OrderNodeRequest::default()
+    };
+    let pause = names::SetRepairRequest { cluster: "alpha".to_owned(), ..names::SetRepairRequest::default() };
+    let (paused, ()) = tokio::join!(root.set_repair(pause), async {
+        eventually("the order to wait", || async { cluster.beat().await.order }).await;
+        root.order_node(transfer).await.unwrap();
+    });
+    assert_eq!(paused.unwrap_err().kind, Kind::NotLeader);
+    for supernode in three.supernodes {
+        supernode.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_session_that_lasts_survives_its_leader_and_another_is_lost_with_it() {
     let mut three = Three::start().await;
     let leader = three.leader().await;

@@ -219,6 +219,8 @@ calls! {
     batch_resolve: BatchResolveRequest -> BatchResolveReply,
     batch_delete: BatchDeleteRequest -> BatchDeleteReply,
     status: StatusRequest -> StatusReply,
+    set_repair: SetRepairRequest -> SetRepairReply,
+    order_node: OrderNodeRequest -> OrderNodeReply,
 }
 
 impl Client {
