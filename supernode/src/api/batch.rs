@@ -7,16 +7,6 @@ use proto::names::v1 as wire;
 
 use crate::core::refusal::Refusal;
 
-/// A full batch of look-ups takes the permits of one processor.
-pub(super) const LOOKUPS_PER_PERMIT: usize = 16;
-/// One user has at most three full batches of changes in the log's queue, where the commands of others wait behind them.
-pub(super) const CHANGES_PER_PERMIT: usize = 4;
-
-/// How many permits a request with these `items` takes.
-pub(super) fn weight<T>(items: &[T], per_permit: usize) -> u64 {
-    items.len().min(ITEMS_PER_REQUEST_MAX).div_ceil(per_permit) as u64
-}
-
 pub(super) fn check_count<T>(items: &[T]) -> Result<(), Refusal> {
     if (1..=ITEMS_PER_REQUEST_MAX).contains(&items.len()) {
         return Ok(());

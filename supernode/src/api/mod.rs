@@ -23,6 +23,7 @@ mod cluster_order;
 mod serve;
 mod session;
 mod show;
+mod weight;
 
 mod hello;
 mod login;
@@ -68,7 +69,6 @@ mod get_ticket_rules;
 mod heartbeat;
 mod publish;
 
-use batch::{CHANGES_PER_PERMIT, LOOKUPS_PER_PERMIT};
 use serve::serve;
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -84,16 +84,16 @@ pub(crate) struct TrashService(pub(crate) Arc<Context>);
 pub(crate) struct RegistryService(pub(crate) Arc<Context>);
 
 /// Implements a service: each call is counted under its name, admitted to a lane, and answered by `handle` of a module.
-/// A batch takes one permit of its lane for every `$per_permit` of its `$items`.
+/// It takes one permit of the lane, or as many as `$weight` says of its request.
 macro_rules! calls {
     ($service:ident for $server:ident {
-        $($call:ident($request:ty) -> $reply:ty = $name:literal $module:ident in $lane:ident $(, $items:ident / $per_permit:ident)?;)+
+        $($call:ident($request:ty) -> $reply:ty = $name:literal $module:ident in $lane:ident $(* $weight:path)?;)+
     }) => {
         #[tonic::async_trait]
         impl $service for $server {
             $(async fn $call(&self, request: Request<$request>) -> Answer<$reply> {
                 let lane = &self.0.$lane;
-                $(let lane = &lane.weighted(batch::weight(&request.get_ref().$items, $per_permit));)?
+                $(let lane = &lane.weighted($weight(request.get_ref()));)?
                 serve(&self.0, lane, $name, request, $module::handle).await
             })+
         }
@@ -117,9 +117,9 @@ calls! { Names for NamesService {
     set_repair(wire::SetRepairRequest) -> wire::SetRepairReply = "SetRepair" set_repair in clients;
     order_node(wire::OrderNodeRequest) -> wire::OrderNodeReply = "OrderNode" order_node in clients;
     open_upload(wire::OpenUploadRequest) -> wire::UploadSession = "OpenUpload" open_upload in changes;
-    put_files(wire::PutFilesRequest) -> wire::PutFilesReply = "PutFiles" put_files in changes, files / CHANGES_PER_PERMIT;
+    put_files(wire::PutFilesRequest) -> wire::PutFilesReply = "PutFiles" put_files in changes * weight::put_files;
     get_upload(wire::GetUploadRequest) -> wire::UploadStatus = "GetUpload" get_upload in clients;
-    abort_upload(wire::AbortUploadRequest) -> wire::UploadStatus = "AbortUpload" abort_upload in changes;
+    abort_upload(wire::AbortUploadRequest) -> wire::UploadStatus = "AbortUpload" abort_upload in changes * weight::abort_upload;
     resolve(wire::ResolveRequest) -> wire::ResolveReply = "Resolve" resolve in lookups;
     stat(wire::StatRequest) -> wire::Entry = "Stat" stat in lookups;
     list(wire::ListRequest) -> wire::ListReply = "List" list in clients;
@@ -127,9 +127,9 @@ calls! { Names for NamesService {
     make_directory(wire::MakeDirectoryRequest) -> wire::Entry = "MakeDirectory" make_directory in changes;
     rename(wire::RenameRequest) -> wire::Entry = "Rename" rename in changes;
     delete(wire::DeleteRequest) -> wire::DeleteReply = "Delete" delete in changes;
-    batch_stat(wire::BatchStatRequest) -> wire::BatchStatReply = "BatchStat" batch_stat in lookups, items / LOOKUPS_PER_PERMIT;
-    batch_resolve(wire::BatchResolveRequest) -> wire::BatchResolveReply = "BatchResolve" batch_resolve in lookups, items / LOOKUPS_PER_PERMIT;
-    batch_delete(wire::BatchDeleteRequest) -> wire::BatchDeleteReply = "BatchDelete" batch_delete in changes, items / CHANGES_PER_PERMIT;
+    batch_stat(wire::BatchStatRequest) -> wire::BatchStatReply = "BatchStat" batch_stat in lookups * weight::batch_stat;
+    batch_resolve(wire::BatchResolveRequest) -> wire::BatchResolveReply = "BatchResolve" batch_resolve in lookups * weight::batch_resolve;
+    batch_delete(wire::BatchDeleteRequest) -> wire::BatchDeleteReply = "BatchDelete" batch_delete in changes * weight::batch_delete;
     status(wire::StatusRequest) -> wire::StatusReply = "Status" status in clients;
 } }
 
