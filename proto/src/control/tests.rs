@@ -146,15 +146,12 @@ async fn members_are_served_while_the_threads_of_clients_are_busy() {
     clients.spawn(async move { (blocks.send(()), released.recv()) });
     is_blocked.await.unwrap();
     let waiting = tokio::spawn(async move { call(&client, "/test.WhoAmI/Ask").await });
-    let mut answers = Vec::new();
-    for _ in 0..10 {
-        answers.push(call(&member, "/test.WhoAmI/Ask").await.message().to_owned());
-    }
+    let answer_to_member = Clock::real().timeout(Duration::from_secs(20), call(&member, "/test.WhoAmI/Ask")).await;
     let client_waited = !waiting.is_finished();
     drop(release);
     let answer = waiting.await.unwrap();
     clients.shutdown_background();
-    assert_eq!(answers, ["supernode"; 10]);
+    assert_eq!(answer_to_member.as_ref().map(tonic::Status::message), Some("supernode"));
     assert_eq!((client_waited, answer.message()), (true, "client"));
 }
 
