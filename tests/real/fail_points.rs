@@ -410,10 +410,10 @@ fn death_at_the_report_of_a_damaged_copy_loses_nothing() {
     for side in ["before", "after"] {
         let mut walk = Walk::start(&[]);
         walk.upload("/admin/kept");
-        // Or the copy is replaced before anybody has seen that it is suspect.
-        walk.run(&["heal", "pause"], &[0]);
         let point = format!("replica.suspected:{side}");
         walk.arm(Role::Chunkserver, &point);
+        // Or the copy is replaced before anybody has seen that it is suspect.
+        walk.run(&["heal", "pause"], &[0]);
         let copies = until("the copies to be known", || walk.copies("/admin/kept"));
         walk.damage(&copies[0].0);
         let copy = walk.installation.scratch().join("copy");
