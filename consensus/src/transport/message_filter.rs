@@ -103,16 +103,28 @@ impl MessageFilter {
         let vote = self.voter(caller, envelope, vote, true)?;
         // While no leader is heard, this member may know the voters of long ago.
         if !self.elections.knows(&vote) && self.horizon.is_current() {
-            let voters = {
-                let metrics = self.raft.server_metrics();
-                let metrics = metrics.borrow_watched();
-                metrics.membership_config.membership().get_joint_config().clone()
-            };
-            if !self.elections.may_lead(&vote, &voters).await {
-                return self.refuse(vote.leader_id.voted_for, caller, "it leads, and the voters have not elected it");
-            }
+            self.check_elected(&vote, caller).await?;
         }
         Ok(vote)
+    }
+
+    /// Asks the other voters whether the leader of `vote` can have been elected.
+    async fn check_elected(&self, vote: &Vote, caller: &Caller) -> Result<(), Status> {
+        let voters = {
+            let metrics = self.raft.server_metrics();
+            let metrics = metrics.borrow_watched();
+            metrics.membership_config.membership().get_joint_config().clone()
+        };
+        match self.elections.may_lead(vote, &voters).await {
+            true => Ok(()),
+            false => self.refuse(vote.leader_id.voted_for, caller, "it leads, and the voters have not elected it"),
+        }
+    }
+
+    /// Whether this member knows a higher term than that of `vote`. Any voter can claim to have led in such a term, so that nothing in
+    /// its message is believed: Raft only answers with the higher vote.
+    pub(crate) fn is_stale(&self, vote: &Vote) -> bool {
+        vote.leader_id.term < self.horizon.log.term()
     }
 
     /// Checks a message of a candidate, or of a leader if `leads`, and returns its vote.
@@ -142,28 +154,33 @@ impl MessageFilter {
         }
     }
 
-    /// Checks a request of a leader to append entries.
+    /// Checks a request of a leader to append entries, and records the cluster time in it.
     pub(crate) async fn append(
         &self,
         caller: &Caller,
         request: pb::AppendRequest,
     ) -> Result<AppendEntriesRequest<Types>, Status> {
         let vote = self.leader(caller, request.envelope.as_ref(), request.vote.as_ref()).await?;
+        let cluster_time = request.cluster_time;
         let mut request = wire::append(request)?;
+        if self.is_stale(&vote) {
+            return Ok(AppendEntriesRequest { entries: Vec::new(), ..request });
+        }
         let entries = request.entries.iter().map(RaftEntry::log_id);
         let horizon = &self.horizon;
         let checked = horizon.check_entries(&vote, request.prev_log_id.into_iter().chain(entries));
         self.pass(&vote, caller, checked.and_then(|()| horizon.check_position(&vote, request.leader_commit)))?;
         if self.entries.may_follow(request.prev_log_id, horizon.log.last()) {
-            self.check_entries(&vote, caller, &request.entries)?;
+            self.check_entries(&vote, caller, &request.entries).await?;
         } else {
             // The leader looks for the last entry that both have. It is told that this one is missing here.
             request.entries.clear();
         }
+        horizon.timekeeper.record_leader_time(cluster_time);
         Ok(request)
     }
 
-    fn check_entries(&self, vote: &Vote, caller: &Caller, entries: &[Entry]) -> Result<(), Status> {
+    async fn check_entries(&self, vote: &Vote, caller: &Caller, entries: &[Entry]) -> Result<(), Status> {
         if entries.is_empty() {
             return Ok(());
         }
@@ -175,6 +192,8 @@ impl MessageFilter {
         match self.entries.check(entries, &committed, &last) {
             // The group has gone on without this build.
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {
+                // Also if this member hears no leader: it does not end on the word of one voter.
+                self.check_elected(vote, caller).await?;
                 self.health.fail(&error);
                 Err(Status::failed_precondition(error.to_string()))
             }

@@ -16,7 +16,6 @@ use proto::raft::v1::raft_server::Raft as RaftRpc;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::cluster_time::Timekeeper;
 use crate::engine::{self, Announced, LogId};
 use crate::error::Error;
 use crate::member::duplicate_identity;
@@ -59,7 +58,6 @@ pub(crate) struct RaftService {
     pub(crate) role: Role,
     pub(crate) gate: MessageFilter,
     pub(crate) state: Arc<state::Shared>,
-    pub(crate) timekeeper: Arc<Timekeeper>,
     pub(crate) space: Arc<MemberSpace>,
     pub(crate) peer_requests: Arc<dyn PeerRequestHandler>,
     /// Limits this member to one incoming snapshot at a time.
@@ -152,7 +150,7 @@ impl RaftRpc for RaftService {
 
     async fn append(&self, request: Request<Streaming<pb::AppendRequest>>) -> Reply<Self::AppendStream> {
         let caller = self.admit(&request)?;
-        let (gate, timekeeper) = (self.gate.clone(), Arc::clone(&self.timekeeper));
+        let gate = self.gate.clone();
         // The error that ended the requests, if any. It is sent after the replies to the valid requests.
         let refusal = Arc::new(Mutex::new(None));
         let refused = Arc::clone(&refusal);
@@ -165,14 +163,8 @@ impl RaftRpc for RaftService {
         });
         let requests = requests
             .then(move |request: Result<pb::AppendRequest, Status>| {
-                let (gate, caller, timekeeper) = (gate.clone(), caller.clone(), Arc::clone(&timekeeper));
-                async move {
-                    let request = request?;
-                    let cluster_time = request.cluster_time;
-                    let request = gate.append(&caller, request).await?;
-                    timekeeper.record_leader_time(cluster_time);
-                    Ok::<_, Status>(request)
-                }
+                let (gate, caller) = (gate.clone(), caller.clone());
+                async move { gate.append(&caller, request?).await }
             })
             .scan((), move |(), request| {
                 let next = request.map_err(|status| *refused.lock() = Some(status)).ok();
@@ -206,6 +198,10 @@ impl RaftRpc for RaftService {
             return Err(Status::invalid_argument("a snapshot begins with its header"));
         };
         let vote = self.gate.leader(&caller, header.envelope.as_ref(), header.vote.as_ref()).await?;
+        if self.gate.is_stale(&vote) {
+            let own = self.gate.horizon.log.vote();
+            return Ok(Response::new(pb::SnapshotReply { vote: own.as_ref().map(engine::vote_out) }));
+        }
         let stored = schema::SnapshotMeta::decode(header.meta.clone());
         let stored = stored.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let meta = state::meta(&stored).map_err(|error| Status::invalid_argument(error.to_string()))?;

@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use crate::support::{Node, cluster, eventually, leader, propose_somewhere, running, set};
 use common::tls::Identity;
+use prost::Message;
 use proto::error::RpcError;
 use proto::raft::v1 as pb;
+use proto::raft_log::v1::{Membership, SnapshotMeta};
 use tonic::{Code, Status};
 
 /// What a rogue says about itself and about the group.
@@ -20,17 +22,27 @@ struct Claim {
     last: pb::LogId,
 }
 
-/// Sends each message that changes something at its receiver. Returns the refusals, or `None` for those that were taken.
-async fn say(to: &Node, identity: &Identity, claim: Claim) -> Vec<Option<Status>> {
-    let mut client = to.caller(identity);
+fn envelope(to: &Node, from: u64) -> Option<pb::Envelope> {
     let status = to.group().status();
-    let envelope = Some(pb::Envelope {
+    Some(pb::Envelope {
         protocol_version: proto::PROTOCOL_VERSION,
         group: "names".to_owned(),
         cluster_id: status.cluster_id.bytes().to_vec().into(),
         to_node: status.node_id.get(),
-        from_node: claim.from,
-    });
+        from_node: from,
+    })
+}
+
+async fn send_append(to: &Node, identity: &Identity, append: pb::AppendRequest) -> Result<(), Status> {
+    let replies = to.caller(identity).append(futures::stream::iter([append])).await?;
+    replies.into_inner().message().await.map(drop)
+}
+
+/// Sends each message that changes something at its receiver. Returns the refusals, or `None` for those that were taken.
+async fn say(to: &Node, identity: &Identity, claim: Claim) -> Vec<Option<Status>> {
+    let mut client = to.caller(identity);
+    let status = to.group().status();
+    let envelope = envelope(to, claim.from);
     let (term, node) = (claim.term, claim.node);
     let (stands, leads) = (pb::Vote { term, node, committed: false }, pb::Vote { term, node, committed: true });
     let last = Some(claim.last);
@@ -55,18 +67,15 @@ async fn say(to: &Node, identity: &Identity, claim: Claim) -> Vec<Option<Status>
         cluster_time: u64::MAX,
         ..pb::AppendRequest::default()
     };
+    let meta = SnapshotMeta { applied: last, membership: Some(Membership::default()), ..SnapshotMeta::default() };
     let header = pb::SnapshotHeader {
         envelope: envelope.clone(),
         vote: Some(leads),
-        // An encoded `schema::SnapshotMeta` with an empty membership.
-        meta: vec![0x1a, 0].into(),
+        meta: meta.encode_to_vec().into(),
         ..pb::SnapshotHeader::default()
     };
     let header = pb::SnapshotPart { part: Some(pb::snapshot_part::Part::Header(header)) };
-    let appended = match client.append(futures::stream::iter([append])).await {
-        Ok(replies) => replies.into_inner().message().await.map(drop),
-        Err(status) => Err(status),
-    };
+    let appended = send_append(to, identity, append).await;
     [
         client.vote(vote(false)).await.map(drop),
         client.vote(vote(true)).await.map(drop),
@@ -137,11 +146,12 @@ async fn no_certificate_of_a_group_ends_it() {
             }
         }
     }
-    // A snapshot has its own position, which is not the claim's.
+    // With the key of the leader, so that nothing but the index speaks against it.
+    let follower = nodes.iter().find(|node| id(node) == voter).unwrap();
     for ahead in [1 << 32, u64::MAX - near.index] {
-        let beyond = pb::LogId { term: next, index: near.index + ahead };
-        for refusal in &say(&nodes[leads], &voters, Claim { last: beyond, ..claim(voter, next, voter) }).await[..4] {
-            assert_eq!(refusal.as_ref().map(Status::code), Some(Code::PermissionDenied), "{ahead} entries ahead");
+        let last = pb::LogId { index: near.index + ahead, ..near };
+        for refusal in say(follower, &of(leads).0, Claim { last, ..claim(lead, before.term, lead) }).await {
+            assert!(refusal.as_ref().is_some_and(|status| status.message().contains("far beyond")), "{refusal:?}");
         }
     }
     for (identity, from) in [(&stranger, lead), (&voters, lead), (&stranger, 99), (&voters, learner)] {
@@ -183,6 +193,28 @@ async fn no_voter_leads_without_an_election() {
     nodes[leads].group().propose(set("k")).await.unwrap();
     let after = nodes[leads].group().status();
     assert_eq!((after.term, after.epoch), (before.term, before.epoch));
+}
+
+/// A voter says that it led an earlier term, or leads the next one, with an entry of a newer build and a time far ahead.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_voter_ends_a_member_or_moves_its_time() {
+    let (_installation, nodes) = cluster(3, |_| {}).await;
+    let leads = leader(&nodes).await;
+    nodes[leads].group().propose(set("k")).await.unwrap();
+    let (rogue, follower) = (&nodes[(leads + 1) % 3], &nodes[(leads + 2) % 3]);
+    let current = nodes[leads].group().status().term;
+    for (to, term) in [(&nodes[leads], 0), (follower, 0), (follower, current + 1)] {
+        // The tag of an entry, and no kind that this build knows.
+        let unknown = pb::Entry { log_id: Some(pb::LogId::default()), payload: vec![1].into() };
+        for entries in [vec![unknown], Vec::new()] {
+            let vote = Some(pb::Vote { term, node: id(rogue), committed: true });
+            let (envelope, cluster_time) = (envelope(to, id(rogue)), u64::MAX);
+            let append = pb::AppendRequest { envelope, vote, entries, cluster_time, ..pb::AppendRequest::default() };
+            let _ = send_append(to, &rogue.settings.identity, append).await;
+        }
+    }
+    assert!(nodes.iter().all(|node| node.group().status().fatal.is_none()));
+    assert!(follower.group().now() <= nodes[leader(&nodes).await].group().now());
 }
 
 /// Nobody takes all places of a group with one certificate, or the place of another joiner.
