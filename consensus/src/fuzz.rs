@@ -13,7 +13,9 @@ use proto::raft::v1 as pb;
 
 use crate::engine::{self, Entry};
 use crate::fixture::tick;
+use crate::log::end_mark::LogEnd;
 use crate::log::rows::checked;
+use crate::log::wal::lost_commits;
 use crate::schema::{self, Identity, LogId, Membership, Position, SnapshotMeta, Stage, Vote, Voters};
 use crate::state;
 use crate::transport::wire;
@@ -63,6 +65,13 @@ fn reseal_page(bytes: &[u8]) -> Vec<u8> {
     page
 }
 
+fn write_ahead_log() -> Vec<u8> {
+    let directory = tempfile::tempdir().unwrap();
+    let writer = crate::sqlite::open_writer(&directory.path().join("db"), crate::sqlite::Sync::Normal).unwrap();
+    writer.execute_batch("CREATE TABLE t (v); INSERT INTO t VALUES (1)").unwrap();
+    std::fs::read(directory.path().join("db-wal")).unwrap()
+}
+
 fn membership() -> Membership {
     let log_id = Some(LogId { term: 1, index: 4 });
     Membership { log_id, configs: vec![Voters { nodes: vec![1, 2] }], nodes: vec![1, 2, 3] }
@@ -77,6 +86,16 @@ fn what_a_disk_returns_is_what_was_written_or_refused() {
         sealed(Vote { term: 7, node: 3, committed: true }),
         sealed(Position { format: schema::STATE_FORMAT, applied, ..Position::default() }),
         sealed(membership()),
+        Target::protected(
+            "end of the log",
+            [LogEnd { vote_term: 3, last: (2, 9) }],
+            |end| end.encode(),
+            LogEnd::decode,
+            <[u8]>::to_vec,
+        ),
+        Target::new("write-ahead log", [write_ahead_log()], Vec::clone, |bytes| {
+            (!lost_commits(bytes)).then(|| bytes.to_vec())
+        }),
         Target::protected(
             "row of the log",
             [tick(1, 5), read_row(&row(6, 1, &members)).unwrap()],

@@ -11,6 +11,7 @@
 //! Not owned: the meaning of entries (`state/applier.rs`).
 
 mod content;
+pub(crate) mod end_mark;
 pub(crate) mod rows;
 pub(crate) mod wal;
 mod writer;
@@ -40,6 +41,7 @@ use crate::blocking::blocking;
 use crate::engine::{self, Entry, LogId, Types, Vote};
 use crate::figures::Count;
 use crate::log::content::{Shared, View};
+use crate::log::end_mark::EndMark;
 use crate::log::rows::{Opened, Row, Rows};
 use crate::log::writer::Write;
 use crate::member::health::Health;
@@ -71,6 +73,7 @@ impl LogStore {
         clock: Clock,
     ) -> io::Result<Self> {
         let (rows, opened, connection) = Rows::open(path, &owner, create)?;
+        let mark = EndMark::create(path, rows::end(&connection)?)?;
         let Opened { first, last, purged, vote, committed } = opened;
         let shared = Arc::new(Shared {
             view: Mutex::new(View {
@@ -93,7 +96,7 @@ impl LogStore {
             fsync_micros: Count::default(),
         });
         let (writes, waiting) = mpsc::channel(WRITES_WAITING_MAX);
-        writer::spawn(connection, waiting, Arc::clone(&shared), health, clock)?;
+        writer::spawn(connection, mark, waiting, Arc::clone(&shared), health, clock)?;
         Ok(Self { writes, shared })
     }
 

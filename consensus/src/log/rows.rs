@@ -11,6 +11,7 @@ use prost::bytes::Bytes;
 use rusqlite::{Connection, OptionalExtension, Transaction, params};
 
 use crate::engine::{self, Entry, LogId, Vote};
+use crate::log::end_mark::LogEnd;
 use crate::schema::{self, meta_key};
 use crate::sqlite::{self, Sync, failure};
 
@@ -20,7 +21,7 @@ const READERS_KEPT_MAX: usize = 4;
 /// One log entry in the form in which it is written.
 pub(crate) struct Row {
     pub(crate) index: u64,
-    term: u64,
+    pub(crate) term: u64,
     pub(crate) payload: Bytes,
 }
 
@@ -74,15 +75,7 @@ impl Rows {
             Some(_) => {}
         }
         let purged = meta::<schema::LogId>(&tx, meta_key::PURGED)?;
-        let last = tx
-            .query_row("SELECT idx, term FROM log ORDER BY idx DESC LIMIT 1", [], |row| {
-                Ok(schema::LogId {
-                    index: row.get::<_, i64>(0)?.cast_unsigned(),
-                    term: row.get::<_, i64>(1)?.cast_unsigned(),
-                })
-            })
-            .optional()
-            .map_err(failure)?;
+        let last = last_row(&tx)?;
         let first = purged.map_or(0, |purged| purged.index + 1);
         let found: Option<i64> = tx.query_row("SELECT min(idx) FROM log", [], |row| row.get(0)).map_err(failure)?;
         if found.is_some_and(|found| found.cast_unsigned() != first) {
@@ -199,6 +192,20 @@ pub(crate) fn find_damaged(connection: &Connection) -> rusqlite::Result<Option<u
 
 fn missing(index: u64) -> io::Error {
     schema::invalid(format!("log entry {index} is missing"))
+}
+
+fn last_row(connection: &Connection) -> io::Result<Option<schema::LogId>> {
+    let read = |row: &rusqlite::Row<'_>| {
+        let number = |at| row.get::<_, i64>(at).map(i64::cast_unsigned);
+        Ok(schema::LogId { index: number(0)?, term: number(1)? })
+    };
+    connection.query_row("SELECT idx, term FROM log ORDER BY idx DESC LIMIT 1", [], read).optional().map_err(failure)
+}
+
+/// Returns how far the log goes.
+pub(crate) fn end(connection: &Connection) -> io::Result<LogEnd> {
+    let last = last_row(connection)?.or(meta(connection, meta_key::PURGED)?);
+    Ok(LogEnd::new(meta(connection, meta_key::VOTE)?, last))
 }
 
 fn meta<T: Message + Default>(connection: &Connection, key: &str) -> io::Result<Option<T>> {

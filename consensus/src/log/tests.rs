@@ -262,3 +262,17 @@ async fn stores_of_others_are_refused() {
     let refused = open(directory.path(), false, 0).err().unwrap();
     assert!(refused.to_string().contains("state-1.db is missing"), "{refused}");
 }
+
+#[tokio::test]
+async fn the_mark_follows_the_end_of_the_log_and_is_never_ahead_of_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut log = open(directory.path(), true, 1 << 20).unwrap().log;
+    let mark = || super::end_mark::read(&log_path(directory.path())).map(|end| (end.vote_term, end.last)).unwrap();
+    log.save_vote(&Vote::new_committed(2, 1)).await.unwrap();
+    append(&mut log, (0..9).map(|index| tick(2, index))).await;
+    assert_eq!(mark(), (2, (2, 8)));
+    log.truncate_after(Some(id(2, 4))).await.unwrap();
+    assert!(mark() <= (2, (2, 4)));
+    append(&mut log, [tick(3, 5)]).await;
+    assert_eq!(mark(), (2, (3, 5)));
+}

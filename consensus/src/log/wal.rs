@@ -1,6 +1,6 @@
 //! Finds damage in a write-ahead log. SQLite ends its recovery at the first frame that fails its checksum and ignores what
 //! follows. After a crash that is right: the last transaction may be torn. But if the medium damaged an earlier frame,
-//! transactions that were durable are lost in silence.
+//! transactions that were durable are lost in silence. ([`super::end_mark`] notices a loss at the very end.)
 //!
 //! The two can be told apart because every commit to `log.db` is fsynced before the next one begins (`synchronous=FULL`):
 //! a crash tears at most one transaction. The format is that of <https://www.sqlite.org/fileformat2.html#walformat>.
@@ -47,7 +47,7 @@ pub(crate) fn has_lost_commits(path: &Path) -> io::Result<bool> {
     }
 }
 
-fn lost_commits(wal: &[u8]) -> bool {
+pub(crate) fn lost_commits(wal: &[u8]) -> bool {
     let Some((header, frames)) = wal.split_at_checked(HEADER) else {
         return false;
     };

@@ -10,6 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::engine::Types;
 use crate::log::content::Shared;
+use crate::log::end_mark::{EndMark, LogEnd};
 use crate::log::rows::{self, Row};
 use crate::member::health::Health;
 use crate::schema::{self, meta_key};
@@ -56,17 +57,20 @@ type Done = oneshot::Sender<io::Result<()>>;
 
 pub(super) fn spawn(
     connection: Connection,
+    mark: EndMark,
     waiting: mpsc::Receiver<Write>,
     shared: Arc<Shared>,
     health: Health,
     clock: Clock,
 ) -> io::Result<()> {
-    let writer = Writer { connection, shared, health, clock, committed: None, committed_written: 0, untidy: false };
+    let writer =
+        Writer { connection, mark, shared, health, clock, committed: None, committed_written: 0, untidy: false };
     std::thread::Builder::new().name("raft-log".to_owned()).spawn(move || writer.run(waiting)).map(drop)
 }
 
 struct Writer {
     connection: Connection,
+    mark: EndMark,
     shared: Arc<Shared>,
     health: Health,
     clock: Clock,
@@ -121,11 +125,22 @@ impl Writer {
             return Ok(());
         }
         let tx = self.connection.transaction().map_err(failure)?;
+        let mut end = LogEnd::default();
         for write in &batch.writes {
             match write {
-                Write::Append { rows, .. } => rows::insert(&tx, rows)?,
-                Write::Vote { vote, .. } => rows::put_meta(&tx, meta_key::VOTE, vote)?,
-                Write::Truncate { after, .. } => rows::truncate(&tx, *after)?,
+                Write::Append { rows, .. } => {
+                    rows::insert(&tx, rows)?;
+                    end.last = rows.last().map_or(end.last, |row| (row.term, row.index));
+                }
+                Write::Vote { vote, .. } => {
+                    rows::put_meta(&tx, meta_key::VOTE, vote)?;
+                    end.vote_term = vote.term;
+                }
+                Write::Truncate { after, .. } => {
+                    self.mark.forget_entries()?;
+                    rows::truncate(&tx, *after)?;
+                    end.last = (0, 0);
+                }
                 Write::Purge { upto, .. } => rows::purge(&tx, upto)?,
                 Write::Committed { .. } | Write::Idle | Write::Close { .. } => {}
             }
@@ -142,6 +157,7 @@ impl Writer {
         self.shared.fsyncs.add(1);
         self.shared.fsync_micros.add(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
         common::fail::point("raft.log:after");
+        self.mark.raise(end);
         if let Some(committed) = due {
             self.committed = None;
             self.committed_written = committed.index;

@@ -1,7 +1,7 @@
 //! Checks whether a member can continue with its log and its tables ([decision
 //! 0019](../../../docs/decisions/0019-a-damaged-member-joins-again.md)).
 //!
-//! Every start reads the log's write-ahead log, opens both databases and looks for their first rows. A member that has
+//! Every start reads the log's write-ahead log, opens both databases, and looks for their first rows and the log's last one. A member that has
 //! failed leaves a mark in its directory; its next start reads every page. Only what is lost for certain counts as damage:
 //! too few file descriptors or a format of another build do not.
 
@@ -11,7 +11,7 @@ use std::path::Path;
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags, ffi};
 
-use crate::log::{rows, wal};
+use crate::log::{end_mark, rows, wal};
 use crate::member::data_dir::DataDir;
 use crate::sqlite::{failure, is_damage};
 use crate::state::{Files, with_suffix};
@@ -35,6 +35,9 @@ pub(crate) fn find_damage(directory: &DataDir) -> io::Result<Option<String>> {
     };
     let of_the_log = |log: &Connection| {
         log.query_row(OF_A_LOG, [], |_| Ok(()))?;
+        if let Some(lost) = lost_end(log, &directory.log_path()) {
+            return Ok(Some(lost));
+        }
         if !is_thorough {
             return Ok(None);
         }
@@ -58,6 +61,22 @@ pub(crate) fn find_damage(directory: &DataDir) -> io::Result<Option<String>> {
         directory.clear_mark()?;
     }
     Ok(found)
+}
+
+/// Says what the log at `path` lacks of what it had. A log that cannot be read fails when it is opened.
+fn lost_end(log: &Connection, path: &Path) -> Option<String> {
+    let (had, has) = (end_mark::read(path)?, rows::end(log).ok()?);
+    has.is_behind(had).then(|| {
+        format!(
+            "it has lost its end: it goes up to entry {} and a vote in term {}, and {} says {} and {} (if no majority of the \
+             members has its log, delete that file to go on with what is left)",
+            has.last.1,
+            has.vote_term,
+            end_mark::path_of(path).display(),
+            had.last.1,
+            had.vote_term
+        )
+    })
 }
 
 /// Reads every page in use of the database at `path`, which may be in use, and returns what is damaged.

@@ -174,6 +174,32 @@ async fn a_founder_that_fetches_its_log_does_not_elect_itself() {
     eventually("all vote", || nodes.iter().any(|node| node.group().voters() == 3)).await;
 }
 
+/// Two members have acknowledged a command. One is away, and the log of the other has lost its end, as if a crash had torn it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_whose_log_lost_its_end_elects_nobody() {
+    let (_installation, mut nodes) = cluster(3, |_| {}).await;
+    introduce(&mut nodes);
+    let at = leader(&nodes).await;
+    let (cut, behind) = ((at + 1) % 3, (at + 2) % 3);
+    nodes[behind].stop().await;
+    nodes[cut].stop().await;
+    let earlier = nodes[cut].directory().with_extension("earlier");
+    copy_directory(&nodes[cut].directory(), &earlier);
+    nodes[cut].start().await;
+    propose_somewhere(&running(&nodes), set("k")).await;
+    nodes[cut].cut_off().await;
+    nodes[at].cut_off().await;
+    std::fs::copy(nodes[cut].directory().join("log.db-end"), earlier.join("log.db-end")).unwrap();
+    nodes[cut].settings.directory = earlier;
+
+    nodes[behind].start().await;
+    let starting = tokio::time::timeout(Duration::from_secs(3), nodes[cut].try_start()).await;
+    assert!(starting.is_err(), "it takes part without the command");
+    nodes[at].start().await;
+    nodes[cut].start().await;
+    assert!(times(nodes[cut].group(), "k").await > 0);
+}
+
 /// Without a quorum nobody can say that the old votes of the member do not count.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_member_waits_for_a_quorum_and_keeps_what_it_has() {

@@ -1,0 +1,97 @@
+//! Records outside of `log.db` how far the log went, so that a start notices a log that lost its end.
+//!
+//! SQLite takes a write-ahead log that was cut, or damaged in its last transaction, for a crash, and continues without it. A member
+//! that voted on such a log could elect a leader without entries that it has acknowledged (P1).
+//!
+//! Invariant: the mark is never ahead of the durable log. It is written after the commit and before the acknowledgement, and synced
+//! only with a vote, so that it costs an append no second fsync. After a power cut it may lack what the kernel had not written yet.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use bytes::Buf;
+use common::checksum::crc64;
+use common::disk::sync_file;
+
+use crate::schema;
+use crate::state::with_suffix;
+
+/// How far a log goes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct LogEnd {
+    pub(crate) vote_term: u64,
+    /// Term and index of the last entry.
+    pub(crate) last: (u64, u64),
+}
+
+impl LogEnd {
+    pub(crate) fn new(vote: Option<schema::Vote>, last: Option<schema::LogId>) -> Self {
+        Self { vote_term: vote.map_or(0, |vote| vote.term), last: last.map_or((0, 0), |last| (last.term, last.index)) }
+    }
+
+    pub(crate) fn is_behind(self, other: Self) -> bool {
+        self.vote_term < other.vote_term || self.last < other.last
+    }
+
+    pub(crate) fn encode(self) -> Vec<u8> {
+        let content = [self.vote_term, self.last.0, self.last.1].map(u64::to_be_bytes).concat();
+        [content.as_slice(), &crc64(&content).to_be_bytes()].concat()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut rest = bytes;
+        let mut number = || rest.try_get_u64().ok();
+        let end = Self { vote_term: number()?, last: (number()?, number()?) };
+        (end.encode() == bytes).then_some(end)
+    }
+}
+
+/// The mark of the log at `log`.
+pub(crate) fn path_of(log: &Path) -> PathBuf {
+    with_suffix(log, "-end")
+}
+
+/// Returns how far the log at `log` went at least. A mark that is missing or damaged says nothing.
+pub(crate) fn read(log: &Path) -> Option<LogEnd> {
+    LogEnd::decode(&std::fs::read(path_of(log)).ok()?)
+}
+
+/// The open mark of a log.
+pub(super) struct EndMark {
+    file: File,
+    end: LogEnd,
+}
+
+impl EndMark {
+    /// Replaces the mark of the log at `log`, which is durable up to `end`.
+    pub(super) fn create(log: &Path, end: LogEnd) -> io::Result<Self> {
+        let file = File::options().write(true).create(true).truncate(false).open(path_of(log))?;
+        file.set_len(end.encode().len() as u64)?;
+        let mut mark = Self { file, end };
+        mark.raise(end);
+        Ok(mark)
+    }
+
+    /// Records what a commit has made durable. If that fails, as on a full disk, the mark lags behind.
+    pub(super) fn raise(&mut self, to: LogEnd) {
+        let has_voted = to.vote_term > self.end.vote_term;
+        self.end = LogEnd { vote_term: self.end.vote_term.max(to.vote_term), last: self.end.last.max(to.last) };
+        if let Err(error) = self.write(has_voted) {
+            tracing::debug!(%error, "cannot record the end of the log");
+        }
+    }
+
+    /// Durably forgets the last entry. Call it before entries are removed from the end of the log.
+    pub(super) fn forget_entries(&mut self) -> io::Result<()> {
+        self.end.last = (0, 0);
+        // An empty file needs no space.
+        self.write(true).or_else(|_| self.file.set_len(0).and_then(|()| sync_file(&self.file)))
+    }
+
+    fn write(&self, syncs: bool) -> io::Result<()> {
+        self.file.write_all_at(&self.end.encode(), 0)?;
+        if syncs { sync_file(&self.file) } else { Ok(()) }
+    }
+}
