@@ -18,6 +18,8 @@ const TAKEN: &str = "this server has as many requests as it takes";
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// The share of the permits that one holder of connections may have, in percent.
 const SHARE_PERCENT: u32 = 75;
+/// The same while the lane is contended.
+const CONTENDED_SHARE_PERCENT: u32 = 25;
 
 /// The permits for one kind of work. Clones share them.
 #[derive(Clone, Debug)]
@@ -59,6 +61,12 @@ impl Admission {
     #[must_use]
     pub fn weighted(&self, weight: u64) -> Self {
         Self { weight: weight.max(1), ..self.clone() }
+    }
+
+    /// Limits each holder of a [shared](Admission::shared) lane to a quarter of the permits, or ends that limit. It is for lanes whose
+    /// admitted requests wait behind each other, where a free permit alone does not make a request fast.
+    pub fn set_contended(&self, is_contended: bool) {
+        self.permits.set_share(if is_contended { CONTENDED_SHARE_PERCENT } else { SHARE_PERCENT });
     }
 
     pub async fn admit(&self) -> Result<RequestPermit, RpcError> {
@@ -152,5 +160,15 @@ mod tests {
         let long = Admission::halved(2, 0, Duration::from_secs(60), Clock::real());
         let _first = long.admit_for(of(1)).await.unwrap();
         assert!(long.admit_for(of(1)).await.is_err() && long.admit_for(of(2)).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_contended_lane_gives_one_user_a_quarter() {
+        let admission = Admission::shared(8, 0, Duration::from_secs(60), Clock::real());
+        let permits = || std::iter::from_fn(|| admission.try_admit()).collect::<Vec<_>>().len();
+        admission.set_contended(true);
+        assert_eq!(permits(), 2);
+        admission.set_contended(false);
+        assert_eq!(permits(), 6);
     }
 }

@@ -60,7 +60,7 @@ impl<H: Ord + Clone> Clone for FairQueue<H> {
 impl<H: Ord + Clone> FairQueue<H> {
     /// A capacity of `units`, and `waiting_max` requests that wait for it. One holder may have `share_percent` of both.
     pub fn new(units: u64, share_percent: u32, waiting_max: usize) -> Self {
-        let share = |all: u64| all.saturating_mul(share_percent.into()).div_ceil(100);
+        let share = |all| percent_of(all, share_percent);
         Self(Arc::new(Mutex::new(State {
             units,
             free: units,
@@ -71,6 +71,15 @@ impl<H: Ord + Clone> FairQueue<H> {
             waiting: BTreeMap::new(),
             order: VecDeque::new(),
         })))
+    }
+
+    /// Changes the share of the capacity that one holder may have. A holder that has more keeps it until its requests end.
+    pub fn set_share(&self, percent: u32) {
+        {
+            let mut state = self.0.lock();
+            state.share = percent_of(state.units, percent).max(1);
+        }
+        self.serve();
     }
 
     /// Takes `units` if they are free, within the holder's share, and nobody waits.
@@ -167,6 +176,10 @@ impl<H: Ord + Clone> FairQueue<H> {
         }
         Some((ready, state.grant(self, holder, units)))
     }
+}
+
+fn percent_of(all: u64, percent: u32) -> u64 {
+    all.saturating_mul(percent.into()).div_ceil(100)
 }
 
 impl<H: Ord + Clone> State<H> {

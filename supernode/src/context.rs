@@ -14,6 +14,7 @@ use service::admission::Admission;
 use service::background::PeriodicLoop;
 use service::dispatch::Dispatcher;
 
+use crate::active_users::ActiveUsers;
 use crate::cluster_orders::ClusterOrders;
 use crate::cluster_reports::ClusterReports;
 use crate::config::Config;
@@ -55,6 +56,7 @@ pub(crate) struct Context {
     pub(crate) lookups: Admission,
     /// The same for requests that commit one command.
     pub(crate) changes: Admission,
+    pub(crate) active_users: ActiveUsers,
     /// Limits concurrent requests of clusters.
     pub(crate) clusters: Admission,
     /// Limits concurrent calls that wait for an upload's outcome.

@@ -17,6 +17,7 @@ mod store;
 mod api;
 mod background;
 
+mod active_users;
 mod cluster_orders;
 mod cluster_reports;
 mod context;

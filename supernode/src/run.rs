@@ -19,6 +19,7 @@ use service::metrics::MetricTable;
 use service::process::{Error, Process, bind, member_record};
 use service::seams::Seams;
 
+use crate::active_users::ActiveUsers;
 use crate::api::{NamesService, RegistryService, TrashService};
 use crate::background;
 use crate::cluster_orders::ClusterOrders;
@@ -131,6 +132,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         clients: Admission::shared(limits.requests_in_flight_max, queued, wait_max, clock.clone()),
         lookups: Admission::shared(processors.saturating_mul(LOOKUPS_PER_PROCESSOR), queued, wait_max, clock.clone()),
         changes: Admission::shared(CHANGES_MAX, queued, wait_max, clock.clone()),
+        active_users: ActiveUsers::default(),
         clusters: Admission::shared(limits.cluster_requests_in_flight_max, queued, wait_max, clock.clone()),
         waits: Admission::new(limits.upload_waits_max, 0, wait_max, clock.clone()),
         scans: Admission::halved(SCANS_MAX, limits.requests_in_flight_max, SCAN_WAIT_MAX, clock.clone()),

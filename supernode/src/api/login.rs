@@ -1,17 +1,31 @@
 //! Exchanges a password for a token. Unknown names, wrong passwords and disabled users get the same answer, after the
 //! same work (P9). `login_limits.rs` decides whether a password is checked at all.
 
+use std::time::Duration;
+
 use common::error::Kind;
 use common::net::{Holder, network_of};
 use proto::error::RpcError;
 use proto::names::v1 as wire;
+use tonic::{Response, Status};
 use zeroize::Zeroizing;
 
 use super::serve::Call;
 use super::{session, show};
+use crate::context::Context;
 use crate::core::user_name::PASSWORD_BYTES_MAX;
 use crate::login_limits::Origin;
 use crate::store::user::{self, User};
+
+/// How long the answer to a refused login waits (as `pam_faildelay` does). A caller that retries at once then causes four handshakes a
+/// second, and not hundreds.
+const REFUSAL_DELAY: Duration = Duration::from_millis(250);
+
+pub(super) async fn delay_refusal(context: &Context, answer: &Result<Response<wire::LoginReply>, Status>) {
+    if answer.as_ref().is_err_and(|status| matches!(RpcError::from(status.clone()).kind, Kind::Denied | Kind::Busy)) {
+        context.clock.sleep(REFUSAL_DELAY).await;
+    }
+}
 
 pub(super) async fn handle(call: Call, request: wire::LoginRequest) -> Result<wire::LoginReply, RpcError> {
     let context = &call.context;

@@ -84,17 +84,19 @@ pub(crate) struct TrashService(pub(crate) Arc<Context>);
 pub(crate) struct RegistryService(pub(crate) Arc<Context>);
 
 /// Implements a service: each call is counted under its name, admitted to a lane, and answered by `handle` of a module.
-/// It takes one permit of the lane, or as many as `$weight` says of its request.
+/// It takes one permit of the lane, or as many as `$weight` says of its request. `$finish` runs once the permits are free again.
 macro_rules! calls {
     ($service:ident for $server:ident {
-        $($call:ident($request:ty) -> $reply:ty = $name:literal $module:ident in $lane:ident $(* $weight:path)?;)+
+        $($call:ident($request:ty) -> $reply:ty = $name:literal $module:ident in $lane:ident $(* $weight:path)? $(, then $finish:path)?;)+
     }) => {
         #[tonic::async_trait]
         impl $service for $server {
             $(async fn $call(&self, request: Request<$request>) -> Answer<$reply> {
                 let lane = &self.0.$lane;
                 $(let lane = &lane.weighted($weight(request.get_ref()));)?
-                serve(&self.0, lane, $name, request, $module::handle).await
+                let answer = serve(&self.0, lane, $name, request, $module::handle).await;
+                $($finish(&self.0, &answer).await;)?
+                answer
             })+
         }
     };
@@ -102,7 +104,7 @@ macro_rules! calls {
 
 calls! { Names for NamesService {
     hello(wire::HelloRequest) -> wire::HelloReply = "Hello" hello in lookups;
-    login(wire::LoginRequest) -> wire::LoginReply = "Login" login in clients;
+    login(wire::LoginRequest) -> wire::LoginReply = "Login" login in clients, then login::delay_refusal;
     who_am_i(wire::WhoAmIRequest) -> wire::User = "WhoAmI" who_am_i in lookups;
     create_user(wire::CreateUserRequest) -> wire::User = "CreateUser" create_user in clients;
     list_users(wire::ListUsersRequest) -> wire::ListUsersReply = "ListUsers" list_users in clients;

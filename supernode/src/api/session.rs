@@ -65,6 +65,7 @@ impl LoginSession {
                 if call.is_unauthenticated() && context.read_lagging(move |tables| session.user(tables)).await.is_ok() {
                     call.authenticated(session.user_id());
                 }
+                context.changes.set_contended(context.active_users.record(session.user_id(), context.clock.now()));
                 Ok(session)
             }
             Some(Purpose::Upload(_) | Purpose::Read(_)) | None => {

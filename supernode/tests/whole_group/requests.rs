@@ -57,7 +57,7 @@ async fn guessers_are_delayed_and_the_owner_is_not() {
         let (stranger, checked) = (Client::new(&installation, &supernode.address), checked.clone());
         let user = if guesser % 2 == 0 { "root".to_owned() } else { format!("user-{guesser}") };
         guessers.spawn(async move {
-            for guess in 0..100 {
+            for guess in 0..10 {
                 let refused = stranger.try_login(&user, &format!("guess {guess}")).await.err().unwrap();
                 assert!(["E_LOGIN", "E_LOGIN_DELAYED", "E_BUSY"].contains(&refused.code.as_str()), "{refused}");
                 if refused.code == "E_LOGIN" && user == "root" {
@@ -75,7 +75,10 @@ async fn guessers_are_delayed_and_the_owner_is_not() {
     let login = names::LoginRequest { user: "root".to_owned(), password: ROOT_PASSWORD.to_owned() };
     root.names.clone().login(root.request(login)).await.unwrap();
     let counted = prometheus::TextEncoder::new().encode_to_string(&supernode.metrics.gather()).unwrap();
-    assert!(counted.contains("dbfs_logins_total{outcome=\"delayed\"}"), "{counted}");
+    for outcome in ["wrong", "delayed"] {
+        assert!(counted.contains(&format!("dbfs_logins_total{{outcome=\"{outcome}\"}}")), "{counted}");
+    }
+    assert!(clock.now().since(begun).as_millis() >= 10 * 250, "every refusal is delayed");
     supernode.stop().await;
 }
 

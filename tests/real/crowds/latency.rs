@@ -1,11 +1,13 @@
 //! Measures how long an honest client waits, without and with each crowd. It asserts nothing, because a busy machine decides the
 //! result. Run it by hand:
-//! `cargo test --release -p dbfs --test real -- --ignored --nocapture how_long`. With `DBFS_CROWD=plans` it measures one crowd.
+//! `cargo test --release -p dbfs --test real -- --ignored --nocapture how_long`. `DBFS_CROWD=plans,logins` selects crowds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use client::Client;
+use client::upload::{Source, UploadOptions};
 use common::shutdown::Shutdown;
 use common::time::Clock;
 use dbfs_tests::{Installation, Shape, write_generated};
@@ -13,12 +15,15 @@ use proto::bulk::frame::DATA_BYTES_MAX;
 use tokio::runtime::Runtime;
 
 use super::*;
+use crate::stalls::{connect, median};
 
 /// Threads of the callers of a crowd.
 const THREADS: usize = 2;
-/// Rounds of each crowd. In each the client first reads without the crowd, because others may use the machine, too.
+/// Rounds of each crowd. In each the client first works without the crowd, because others may use the machine, too.
 const ROUNDS: usize = 5;
 const REQUESTS: usize = 200;
+/// Too large for the supernodes to keep, so that both tiers and the data plane take part.
+const FILE_BYTES: usize = 100_000;
 
 /// A user who reads a small file again and again, each time from the beginning: path, manifest, a new connection, bytes.
 struct Reader {
@@ -29,7 +34,7 @@ struct Reader {
 impl Reader {
     async fn new(installation: &Installation, known: &Arc<Known>) -> Self {
         let source = installation.scratch().join("small");
-        write_generated(&source, 100_000, 3);
+        write_generated(&source, FILE_BYTES as u64, 3);
         installation.run(["upload", source.to_str().unwrap(), "/admin/small"]).ok();
         let password = std::fs::read_to_string(installation.data().join("admin.password")).unwrap();
         let mut caller = Caller::client(installation, "a reader", &[]);
@@ -69,26 +74,69 @@ impl Reader {
         let role = Role::Chunkserver("alpha".to_owned());
         let mut names = NamesClient::new(self.caller.channel(&self.known.control[0], &Role::Supernode));
         let mut files = FilesClient::new(self.caller.channel(&self.known.control[1], &role));
-        let (clock, mut times) = (Clock::real(), Vec::new());
-        // Opens the connections to the control ports, which clients keep.
-        while !self.read(&mut names, &mut files).await {}
-        for _ in 0..REQUESTS {
-            let begun = clock.now();
-            while !self.read(&mut names, &mut files).await {}
-            times.push(clock.now().since(begun));
-        }
-        times.sort();
-        times
+        time(async || while !self.read(&mut names, &mut files).await {}).await
+    }
+}
+
+/// A user who reads, and then writes.
+struct Honest {
+    reader: Reader,
+    writer: Client,
+}
+
+impl Honest {
+    /// Returns how long each read took, and each write.
+    async fn measure(&self) -> [Vec<Duration>; 2] {
+        let path = "/admin/written".parse().unwrap();
+        let write = async || {
+            let source = Source::bytes(vec![1; FILE_BYTES]);
+            self.writer.upload(source, &path, UploadOptions::default()).await.unwrap();
+        };
+        [self.reader.measure().await, time(write).await]
+    }
+}
+
+/// Does `work` [`REQUESTS`] times, and returns how long each took.
+async fn time(mut work: impl AsyncFnMut()) -> Vec<Duration> {
+    let (clock, mut times) = (Clock::real(), Vec::new());
+    // Opens the connections that clients keep.
+    work().await;
+    for _ in 0..REQUESTS {
+        let begun = clock.now();
+        work().await;
+        times.push(clock.now().since(begun));
+    }
+    times.sort();
+    times
+}
+
+/// The times of one kind of request in all rounds.
+#[derive(Default)]
+struct Rounds {
+    alone: Vec<Duration>,
+    crowded: Vec<Duration>,
+    /// By how many times the crowd has raised the 99th percentile in each round.
+    ratios: Vec<f64>,
+}
+
+impl Rounds {
+    fn add(&mut self, alone: Vec<Duration>, crowded: Vec<Duration>) {
+        self.ratios.push(percentile(&crowded, 99).div_duration_f64(percentile(&alone, 99)));
+        self.alone.extend(alone);
+        self.crowded.extend(crowded);
+    }
+
+    fn summary(mut self) -> String {
+        self.alone.sort();
+        self.crowded.sort();
+        let [half, most] = [50, 99].map(|at| [&self.alone, &self.crowded].map(|times| percentile(times, at)));
+        let (pooled, by_rounds) = (most[1].div_duration_f64(most[0]), median(self.ratios));
+        format!("p50 {half:>6.1?}  p99 {most:>6.1?}: {pooled:.1} times, by rounds {by_rounds:.1}")
     }
 }
 
 fn percentile(sorted: &[Duration], percent: usize) -> Duration {
     sorted[sorted.len() * percent / 100]
-}
-
-fn median(mut numbers: Vec<f64>) -> f64 {
-    numbers.sort_by(f64::total_cmp);
-    numbers[numbers.len() / 2]
 }
 
 /// A runtime for the callers of a crowd. Its threads have the lowest priority, so that the callers' own work takes little of the
@@ -120,8 +168,8 @@ fn crowds(known: &Arc<Known>) -> BTreeMap<&'static str, Vec<Crowd>> {
     crowds
 }
 
-/// Measures how long `reader` waits while `crowd` acts. Returns that and how often the crowd acted.
-async fn measure_within(reader: &Reader, humble: &Runtime, crowd: Vec<Crowd>) -> (Vec<Duration>, usize) {
+/// Measures how long `honest` waits while `crowd` acts. Returns that and how often the crowd acted.
+async fn measure_within(honest: &Honest, humble: &Runtime, crowd: Vec<Crowd>) -> ([Vec<Duration>; 2], usize) {
     let stop = Shutdown::new();
     let acts: Vec<_> = crowd.iter().map(|crowd| Arc::clone(&crowd.acts)).collect();
     let callers = crowd.into_iter().flat_map(|crowd| crowd.callers).map(|caller| {
@@ -130,7 +178,7 @@ async fn measure_within(reader: &Reader, humble: &Runtime, crowd: Vec<Crowd>) ->
     });
     let callers: Vec<_> = callers.collect();
     Clock::real().sleep(Duration::from_millis(500)).await;
-    let times = reader.measure().await;
+    let times = honest.measure().await;
     stop.trigger();
     for caller in callers {
         caller.await.unwrap();
@@ -144,36 +192,24 @@ async fn how_long_an_honest_client_waits() {
     common::tls::install_provider();
     let installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 3 });
     let known = Arc::new(prepare(&installation, "mallory").await);
-    let reader = Reader::new(&installation, &known).await;
+    let honest = Honest { reader: Reader::new(&installation, &known).await, writer: connect(&installation).await };
     let humble = humble();
     let only = std::env::var("DBFS_CROWD").unwrap_or_default();
-    for what in crowds(&known).into_keys().filter(|what| what.contains(&only)) {
-        let (mut alone, mut crowded, mut ratios, mut acted) = (Vec::new(), Vec::new(), Vec::new(), 0);
+    for what in crowds(&known).into_keys().filter(|what| only.split(',').any(|only| what.contains(only))) {
+        let (mut reads, mut writes, mut acted) = (Rounds::default(), Rounds::default(), 0);
         for _ in 0..ROUNDS {
-            let (before, _) = measure_within(&reader, &humble, vec![idlers()]).await;
+            let ([read_alone, written_alone], _) = measure_within(&honest, &humble, vec![idlers()]).await;
             let crowd = {
                 // The tasks of its connections belong to the runtime where these are made.
                 let _within = humble.enter();
                 crowds(&known).remove(what).unwrap()
             };
-            let (during, acts) = measure_within(&reader, &humble, crowd).await;
-            ratios.push(percentile(&during, 99).as_secs_f64() / percentile(&before, 99).as_secs_f64());
-            alone.extend(before);
-            crowded.extend(during);
+            let ([read, written], acts) = measure_within(&honest, &humble, crowd).await;
+            reads.add(read_alone, read);
+            writes.add(written_alone, written);
             acted += acts;
         }
-        alone.sort();
-        crowded.sort();
-        let [half, most] = [50, 99].map(|percent| (percentile(&alone, percent), percentile(&crowded, percent)));
-        eprintln!(
-            "{what:36} p50 {:>6.1?} to {:>6.1?}  p99 {:>6.1?} to {:>6.1?}: {:.1} times, by rounds {:.1}  {acted} acts",
-            half.0,
-            half.1,
-            most.0,
-            most.1,
-            most.1.as_secs_f64() / most.0.as_secs_f64(),
-            median(ratios),
-        );
+        eprintln!("{what}, {acted} acts\n  reads  {}\n  writes {}", reads.summary(), writes.summary());
     }
     humble.shutdown_background();
 }
