@@ -5,9 +5,13 @@
 
 use std::time::Duration;
 
+use client::upload::{Source, UploadOptions};
 use common::time::Clock;
 use common::units::CHUNK_BYTES_MAX;
-use dbfs_tests::{Installation, Process, Shape, peak_memory_of, write_generated};
+use dbfs_tests::{Installation, Process, Shape, peak_memory_of, until, write_generated};
+use futures::stream::{self, StreamExt};
+
+use crate::stalls::connect;
 
 const GIB: u64 = 1 << 30;
 
@@ -56,6 +60,32 @@ async fn how_long_lost_redundancy_takes_to_return() {
             _ => clock.sleep(Duration::from_millis(100)).await,
         }
     }
+}
+
+/// A node with thousands of small records is killed.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "a measurement"]
+async fn how_fast_small_records_are_copied() {
+    const FILES: usize = 10_000;
+    common::tls::install_provider();
+    let soon = [("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "2s")];
+    let mut installation = Installation::start_with(Shape { supernodes: 1, clusters: 1, nodes: 4 }, &soon);
+    let (client, clock) = (connect(&installation).await, Clock::real());
+    let upload = async |number| {
+        let path = format!("/admin/{number}").parse().unwrap();
+        client.upload(Source::bytes(vec![1; 20 << 10]), &path, UploadOptions::default()).await.unwrap();
+    };
+    stream::iter(0..FILES).for_each_concurrent(64, upload).await;
+    installation.run(["heal", "pause"]).ok();
+    let leader = installation.leader_of("alpha");
+    let victim = ["alpha-1", "alpha-2"].into_iter().find(|name| *name != leader).unwrap();
+    installation.process(victim).kill();
+    let lacking = || installation.status().unwrap()["clusters"][0]["under_replicated_chunks"].as_u64().unwrap();
+    let lost = until("the loss", || Some(lacking()).filter(|chunks| *chunks > 0));
+    installation.run(["heal", "start"]).ok();
+    let begun = clock.now();
+    until("two copies", || (lacking() == 0).then_some(()));
+    eprintln!("{lost} records were copied in {:.1?}", clock.now().since(begun));
 }
 
 /// An installation that nobody uses.

@@ -84,6 +84,11 @@ async fn how_long_stalls_are() {
     }
 }
 
+pub(crate) fn median(mut numbers: Vec<f64>) -> f64 {
+    numbers.sort_by(f64::total_cmp);
+    (numbers[(numbers.len() - 1) / 2] + numbers[numbers.len() / 2]) / 2.0
+}
+
 /// Repeats `work` for some seconds, and returns how often it ran per second.
 async fn rate(work: impl AsyncFn(usize)) -> f64 {
     let clock = Clock::real();
@@ -95,13 +100,22 @@ async fn rate(work: impl AsyncFn(usize)) -> f64 {
     count as f64 / clock.now().since(begun).as_secs_f64()
 }
 
-/// Uploads and downloads as fast as one client can, in turns without and with background work: first the repair of a dead node's
-/// chunks, then the scrubber.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a measurement"]
 async fn what_repair_costs_users() {
+    what_work_costs_users("heal").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "a measurement"]
+async fn what_the_scrubber_costs_users() {
+    what_work_costs_users("scrub").await;
+}
+
+/// Uploads and downloads as fast as one client can, in turns without and with the background `work`. It writes up to 60 GB.
+async fn what_work_costs_users(work: &str) {
     const SIZE: usize = 64 << 20;
-    const ROUNDS: usize = 4;
+    const ROUNDS: usize = 8;
     common::tls::install_provider();
     let soon = [("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "3s"), ("DBFS__CHUNKSERVER__TIMINGS__SCRUB_PERIOD", "20s")];
     let shape = Shape { supernodes: 1, clusters: 1, nodes: 4 };
@@ -114,36 +128,37 @@ async fn what_repair_costs_users() {
     let caller = installation.caller();
     let order = |work: &str, what: &str| drop(caller.run([work, what]).ok());
     ["rebalance", "heal", "scrub"].into_iter().for_each(|work| order(work, "pause"));
-    for number in 0..128 {
+    for number in 0..if work == "heal" { 128 } else { 48 } {
         upload(number).await;
     }
-    let leader = installation.leader_of("alpha");
-    let victim = ["alpha-1", "alpha-2", "alpha-3"].into_iter().find(|name| *name != leader).unwrap();
-    installation.process(victim).kill();
     let repair = async || client.status().await.unwrap().clusters.remove(0).repair;
-    while repair().await.left.get() == 0 {
-        clock.sleep(Duration::from_millis(100)).await;
+    if work == "heal" {
+        let leader = installation.leader_of("alpha");
+        let victim = ["alpha-1", "alpha-2", "alpha-3"].into_iter().find(|name| *name != leader).unwrap();
+        installation.process(victim).kill();
+        while repair().await.left.get() == 0 {
+            clock.sleep(Duration::from_millis(100)).await;
+        }
     }
     let (writes, reads) = (
         async || rate(async |n| upload(1000 + n).await).await,
         async || rate(async |n| read(&client, n % 4).await).await,
     );
-    for work in ["heal", "scrub"] {
-        let mut sums = [[0.0; 2]; 2];
-        for runs in [false, true].repeat(ROUNDS) {
-            order(work, if runs { "start" } else { "pause" });
-            // Users are active before the work begins. After a pause, the copies that were begun have to end.
-            reads().await;
-            while !runs && repair().await.copying > 0 {
-                clock.sleep(Duration::from_millis(100)).await;
-            }
-            let rates = [writes().await, reads().await].map(|rate| rate * (SIZE >> 20) as f64);
-            let left = repair().await.left.get() >> 20;
-            eprintln!("{work} {runs:5}: write and read {rates:4.0?} MiB/s, {left} MiB lack a copy");
-            (0..2).for_each(|at| sums[usize::from(runs)][at] += rates[at]);
+    let mut rounds = Vec::new();
+    for runs in [false, true].repeat(ROUNDS) {
+        order(work, if runs { "start" } else { "pause" });
+        // Users are active before the work begins. After a pause, the copies that were begun have to end.
+        reads().await;
+        while !runs && repair().await.copying > 0 {
+            clock.sleep(Duration::from_millis(100)).await;
         }
-        order(work, "pause");
-        let [writes, reads] = [0, 1].map(|at| 100.0 * sums[1][at] / sums[0][at]);
-        eprintln!("{work} leaves writes {writes:.0} % and reads {reads:.0} % of their throughput");
+        let rates = [writes().await, reads().await].map(|rate| rate * (SIZE >> 20) as f64);
+        let left = repair().await.left.get() >> 20;
+        eprintln!("{work} {runs:5}: write and read {rates:4.0?} MiB/s, {left} MiB lack a copy");
+        rounds.push(rates);
     }
+    // The speed of a shared disk changes in steps, which spoil one round and not the median.
+    let kept = |at: usize| 100.0 * median(rounds.chunks(2).map(|pair| pair[1][at] / pair[0][at]).collect());
+    let (writes, reads) = (kept(0), kept(1));
+    eprintln!("{work} leaves writes {writes:.0} % and reads {reads:.0} % of their throughput");
 }

@@ -13,6 +13,7 @@ use prost::bytes::Bytes;
 use proto::bulk::error::Error as PeerError;
 use proto::bulk::frame::DATA_BYTES_MAX;
 use proto::bulk::message::{Failure, GetRequest};
+use proto::bulk::pipeline::PIPELINED_BYTES_MAX;
 
 use super::copy_pace::Work;
 use super::server::{BufferReservation, DataPlane, failure};
@@ -29,6 +30,14 @@ pub(crate) struct PlannedCopy {
     pub(crate) digest: Digest,
     /// Nodes that have a copy, with the grant for each, the best first.
     pub(crate) sources: Vec<(NodeId, Bytes)>,
+}
+
+impl PlannedCopy {
+    /// Asks for the chunk from `offset` on.
+    fn request(&self, grant: &Bytes, offset: u64) -> GetRequest {
+        let attempt = self.meta.replica.attempt();
+        GetRequest { grant: grant.to_vec(), attempt, offset, length: self.length - offset, trace: None }
+    }
 }
 
 /// A copy may take this long, plus the time that its bytes need at [`BYTES_PER_SECOND_MIN`].
@@ -55,7 +64,10 @@ async fn copy_chunk(plane: &DataPlane, copy: &PlannedCopy) -> Result<Stored, Fai
     let mut outcome = Err(Failure::new(plane.me(), Kind::NotFound, "E_NO_SOURCE", "no node has a copy to read"));
     for (node, grant) in &copy.sources {
         // Continues with what an earlier source has left out.
-        outcome = fetch(plane, copy, *node, grant, &window, &mut writer).await;
+        outcome = match copy.length <= PIPELINED_BYTES_MAX as u64 {
+            true => fetch_small(plane, copy, *node, grant, &mut writer).await,
+            false => fetch(plane, copy, *node, grant, &window, &mut writer).await,
+        };
         match &outcome {
             Ok(()) => break,
             // Another source does not help if this node refuses.
@@ -74,6 +86,27 @@ async fn copy_chunk(plane: &DataPlane, copy: &PlannedCopy) -> Result<Stored, Fai
     Ok(stored)
 }
 
+/// Appends a small chunk to `writer`. All small copies from `node` share one connection, and their requests leave in batches.
+async fn fetch_small(
+    plane: &DataPlane,
+    copy: &PlannedCopy,
+    node: NodeId,
+    grant: &Bytes,
+    writer: &mut Writer,
+) -> Result<(), Failure> {
+    let (me, target) = (plane.me(), plane.target(node)?);
+    let getting = async {
+        let chunk = async { plane.peers().pipeline_for_gets(&target).await?.get(copy.request(grant, 0)).await };
+        chunk.await.map_err(|error| failure::of_delegate(me, error))
+    };
+    let step = async {
+        let chunk = in_time(plane, node, Box::pin(getting)).await?;
+        let storing = writer.append(chunk.data, &chunk.checksums);
+        in_time(plane, me, async { storing.await.map_err(|error| failure::of_store(me, &error)) }).await
+    };
+    plane.copy_pace().step(plane.clock(), copy.disk, Work::Other, step).await
+}
+
 /// Appends to `writer` what it lacks of the chunk.
 async fn fetch(
     plane: &DataPlane,
@@ -90,15 +123,8 @@ async fn fetch(
     if !offset.is_multiple_of(BLOCK_BYTES as u64) {
         return Err(failure::malformed(node, "a chunk that ends within a block"));
     }
-    let request = GetRequest {
-        grant: grant.to_vec(),
-        attempt: copy.meta.replica.attempt(),
-        offset,
-        length: copy.length - offset,
-        trace: None,
-    };
     let frame_bytes = usize::try_from(copy.length).map_or(DATA_BYTES_MAX, |length| length.min(DATA_BYTES_MAX));
-    let mut get = connection.get(&request).await.map_err(of_peer)?;
+    let mut get = connection.get(&copy.request(grant, offset)).await.map_err(of_peer)?;
     // The store may keep every buffer until the last block has arrived.
     while writer.length() < copy.length {
         let mut buffer = window.take().await;

@@ -135,9 +135,17 @@ async fn many_small_puts_share_a_connection() {
     assert_eq!(pool.connections(), 1);
     assert_eq!(cluster.nodes[1].counters().connections.get(), 1);
     assert_eq!(cluster.nodes[1].counters().puts.get(), PUTS);
-    let sent = content(1 + (7 * 37) % 3000, 7);
-    let request = cluster.get_request(1, 7, 0, sent.len() as u64);
-    assert_eq!(get(&mut cluster.connect(1).await, &request).await.unwrap(), sent);
+
+    let pipeline = pool.pipeline_for_gets(&cluster.nodes[1].target()).await.unwrap();
+    let gets = (1..=PUTS + 1).map(async |number| {
+        let sent = content(1 + (number as usize * 37) % 3000, number);
+        let read = pipeline.get(cluster.get_request(1, number, 0, sent.len() as u64)).await;
+        read.is_ok_and(|read| read.data == sent)
+    });
+    let were_read = futures::future::join_all(gets).await;
+    assert_eq!(were_read, [vec![true; PUTS as usize], vec![false]].concat(), "only the missing chunk fails");
+    assert!(pipeline.is_open());
+    assert_eq!(pool.connections(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

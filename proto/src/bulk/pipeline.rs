@@ -1,5 +1,5 @@
-//! Sends many small puts over one connection. No put waits for the one before it, and puts that are ready at the same
-//! time leave in one write. One task owns the connection; [`Pipeline`] is a handle to it.
+//! Sends many puts or gets of small chunks over one connection. No request waits for the one before it, and those that are ready at the
+//! same time leave in one write. One task owns the connection; [`Pipeline`] is a handle to it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,17 +13,17 @@ use super::activity::{Activity, InactivityCounter, tick, while_moving};
 use super::blocks;
 use super::dial::Connection;
 use super::error::Error;
-use super::frame::{DATA_BYTES_MAX, FrameType, Malformed, RequestNumber};
-use super::message::{Goodbye, PutBegin, PutEnd};
+use super::frame::{DATA_BYTES_MAX, DataHead, FrameType, Malformed, RequestNumber};
+use super::message::{GetRequest, Goodbye, PutBegin, PutEnd};
 use super::receipt::Receipt;
 use super::transport::{self, Frame};
 
 /// The longest chunk that a pipeline accepts. A longer one gets a connection of its own ([`super::put`]).
 pub const PIPELINED_BYTES_MAX: usize = 256 << 10;
-/// The most unanswered puts on one connection. A server may refuse earlier.
+/// The most unanswered requests on one connection. A server may refuse earlier.
 pub const PIPELINED_REQUESTS_MAX: usize = 256;
-const QUEUE_PUTS_MAX: usize = 64;
-/// The most puts in one write.
+const QUEUE_JOBS_MAX: usize = 64;
+/// The most requests in one write.
 const JOBS_AT_ONCE_MAX: usize = 16;
 /// The limit of unanswered bytes on one connection, which the last write may exceed. It bounds how much a slow link
 /// has to transfer before it can answer a new put.
@@ -44,7 +44,16 @@ pub struct SmallPut {
     pub digest: Digest,
 }
 
-/// A handle to a connection for small puts. The connection ends when the last handle is dropped.
+/// A small chunk that was read and verified.
+#[derive(Clone, Debug)]
+pub struct SmallChunk {
+    /// All of its bytes.
+    pub data: Bytes,
+    /// One checksum per block.
+    pub checksums: Vec<u64>,
+}
+
+/// A handle to a connection for small chunks. The connection ends when the last handle is dropped.
 #[derive(Clone, Debug)]
 pub struct Pipeline {
     node: NodeId,
@@ -53,9 +62,11 @@ pub struct Pipeline {
     _alive: Arc<()>,
 }
 
-struct Job {
-    put: SmallPut,
-    done: oneshot::Sender<Result<Receipt, Error>>,
+type Done<T> = oneshot::Sender<Result<T, Error>>;
+
+enum Job {
+    Put(SmallPut, Done<Receipt>),
+    Get(GetRequest, Done<SmallChunk>),
 }
 
 impl Pipeline {
@@ -63,7 +74,7 @@ impl Pipeline {
     pub fn start(connection: Connection) -> Self {
         let node = connection.target.node;
         let activity = connection.activity.clone();
-        let (jobs, queue) = mpsc::channel(QUEUE_PUTS_MAX);
+        let (jobs, queue) = mpsc::channel(QUEUE_JOBS_MAX);
         let task = PipelineTask {
             inactivity: InactivityCounter::new(0),
             waiting_bytes: 0,
@@ -82,7 +93,7 @@ impl Pipeline {
         &self.activity
     }
 
-    /// Whether the connection still accepts puts.
+    /// Whether the connection still accepts requests.
     pub fn is_open(&self) -> bool {
         !self.jobs.is_closed()
     }
@@ -95,17 +106,47 @@ impl Pipeline {
         if !fits {
             return Err(Error::Misuse { node, what: "not a small chunk with its checksums" });
         }
+        self.run(|done| Job::Put(put, done)).await
+    }
+
+    /// Reads a whole chunk of up to [`PIPELINED_BYTES_MAX`] bytes. Dropping the future does not cancel the get.
+    ///
+    /// # Errors
+    /// As [`Get::next`](super::get::Get::next). The node may answer other requests and never this one: limit the wait.
+    pub async fn get(&self, request: GetRequest) -> Result<SmallChunk, Error> {
+        if request.offset != 0 || !(1..=PIPELINED_BYTES_MAX as u64).contains(&request.length) {
+            return Err(Error::Misuse { node: self.node, what: "not the whole of a small chunk" });
+        }
+        self.run(|done| Job::Get(request, done)).await
+    }
+
+    async fn run<T>(&self, job: impl FnOnce(Done<T>) -> Job) -> Result<T, Error> {
         let (done, outcome) = oneshot::channel();
-        let broken = || Error::Broken { node, source: io::ErrorKind::BrokenPipe.into() };
-        self.jobs.send(Job { put, done }).await.map_err(|_| broken())?;
+        let broken = || Error::Broken { node: self.node, source: io::ErrorKind::BrokenPipe.into() };
+        self.jobs.send(job(done)).await.map_err(|_| broken())?;
         outcome.await.map_err(|_| broken())?
     }
 }
 
 struct Waiting {
     attempt: AttemptId,
-    end: PutEnd,
-    done: oneshot::Sender<Result<Receipt, Error>>,
+    length: u64,
+    answer: Awaited,
+}
+
+enum Awaited {
+    Receipt(PutEnd, Done<Receipt>),
+    Chunk(Done<SmallChunk>),
+}
+
+impl Awaited {
+    /// The caller may have dropped its future.
+    fn fail(self, error: Error) {
+        match self {
+            Self::Receipt(_, done) => drop(done.send(Err(error))),
+            Self::Chunk(done) => drop(done.send(Err(error))),
+        }
+    }
 }
 
 /// The task that owns the connection.
@@ -117,7 +158,7 @@ struct PipelineTask {
     request: RequestNumber,
     /// Detects that nothing moves while answers are due.
     inactivity: InactivityCounter,
-    /// The total length of the pending puts.
+    /// The total length of the pending requests.
     waiting_bytes: u64,
 }
 
@@ -139,14 +180,14 @@ impl PipelineTask {
                     }
                 }
                 Event::Answer(next) => {
-                    if let Err(error) = self.take(next) {
+                    if let Err(error) = self.take(next).await {
                         break error;
                     }
                 }
                 Event::CheckActivity if self.inactivity.record_idle_check(self.connection.activity.moved()) => {
                     break Error::Timeout {
                         node: self.connection.target.node,
-                        what: "confirm a chunk",
+                        what: "confirm or send a chunk",
                         limit: self.connection.deadlines.answer,
                     };
                 }
@@ -156,8 +197,7 @@ impl PipelineTask {
         self.queue.close();
         let node = self.connection.target.node;
         for (_, waiting) in std::mem::take(&mut self.pending) {
-            // The caller may have dropped its future.
-            let _ = waiting.done.send(Err(copy_error(&ended, node)));
+            waiting.answer.fail(copy_error(&ended, node));
         }
     }
 
@@ -183,16 +223,26 @@ impl PipelineTask {
         let limit = self.connection.deadlines.frame;
         let Connection { reader, writer, activity, clock, .. } = &mut self.connection;
         let sending = async {
-            for Job { put, done } in jobs.drain(..) {
+            for job in jobs.drain(..) {
                 self.request = self.request.next();
-                let end = PutEnd { length: put.data.len() as u64, digest: put.digest };
-                let begin = PutBegin { length_hint: Some(end.length), ..put.begin };
-                let waiting = Waiting { attempt: begin.attempt, end, done };
-                self.waiting_bytes += end.length;
-                self.pending.insert(self.request, waiting);
-                writer.control(self.request, &begin);
-                writer.data(self.request, 0, &put.checksums, &put.data).await?;
-                writer.control(self.request, &end);
+                let mut expect = |attempt, length, answer| {
+                    self.waiting_bytes += length;
+                    self.pending.insert(self.request, Waiting { attempt, length, answer });
+                };
+                match job {
+                    Job::Put(put, done) => {
+                        let end = PutEnd { length: put.data.len() as u64, digest: put.digest };
+                        let begin = PutBegin { length_hint: Some(end.length), ..put.begin };
+                        expect(begin.attempt, end.length, Awaited::Receipt(end, done));
+                        writer.control(self.request, &begin);
+                        writer.data(self.request, 0, &put.checksums, &put.data).await?;
+                        writer.control(self.request, &end);
+                    }
+                    Job::Get(get, done) => {
+                        expect(get.attempt, get.length, Awaited::Chunk(done));
+                        writer.control(self.request, &get);
+                    }
+                }
             }
             writer.flush().await
         };
@@ -200,7 +250,8 @@ impl PipelineTask {
         sent.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
     }
 
-    fn take(&mut self, next: Result<Option<Frame>, transport::Error>) -> Result<(), Error> {
+    /// Passes a frame to its request. An error ends the connection.
+    async fn take(&mut self, next: Result<Option<Frame>, transport::Error>) -> Result<(), Error> {
         let node = self.connection.target.node;
         let malformed = |source| Error::Protocol { node, source };
         let frame = next
@@ -210,30 +261,58 @@ impl PipelineTask {
             let goodbye: Goodbye = frame.decode().map_err(malformed)?;
             return Err(Error::Refused { node, goodbye });
         }
-        let Some(waiting) = self.pending.remove(&frame.request) else {
+        // The end of a get follows its one data frame, which has completed it.
+        let Some(Waiting { attempt, length, answer }) = self.pending.remove(&frame.request) else {
             return Ok(());
         };
-        self.waiting_bytes -= waiting.end.length;
-        let outcome = if frame.frame_type == FrameType::Failed {
-            frame.decode().map(|failure| Err(Error::Failed(failure)))
-        } else {
-            frame.decode().and_then(|receipt: Receipt| {
-                let is_confirmed = waiting.end.is_confirmed_by(&receipt, waiting.attempt);
-                is_confirmed.then_some(Ok(receipt)).ok_or(Malformed::Field("receipt"))
-            })
-        };
-        match outcome {
-            Ok(outcome) => {
-                // The caller may have dropped its future.
-                let _ = waiting.done.send(outcome);
-                Ok(())
+        self.waiting_bytes -= length;
+        match answer {
+            answer if frame.frame_type == FrameType::Failed => {
+                let failure = frame.decode();
+                let violation = failure.as_ref().err().copied();
+                answer.fail(failure.map_or_else(malformed, Error::Failed));
+                violation.map_or(Ok(()), |source| Err(malformed(source)))
             }
-            Err(source) => {
-                let _ = waiting.done.send(Err(malformed(source)));
-                Err(malformed(source))
+            Awaited::Receipt(end, done) => {
+                let receipt = frame.decode().and_then(|receipt: Receipt| {
+                    end.is_confirmed_by(&receipt, attempt).then_some(receipt).ok_or(Malformed::Field("receipt"))
+                });
+                finish(done, receipt.map_err(malformed), node)
             }
+            Awaited::Chunk(done) => finish(done, self.receive(&frame, attempt, length).await, node),
         }
     }
+
+    /// Receives and verifies the data of `frame`, which has to be the whole chunk (P3).
+    async fn receive(&mut self, frame: &Frame, attempt: AttemptId, length: u64) -> Result<SmallChunk, Error> {
+        let (node, limit) = (self.connection.target.node, self.connection.deadlines.frame);
+        let malformed = |source| Error::Protocol { node, source };
+        if frame.frame_type != FrameType::Data {
+            return Err(malformed(Malformed::Unexpected(frame.frame_type)));
+        }
+        let DataHead { first_block, checksums } = DataHead::decode(&frame.body).map_err(malformed)?;
+        if first_block != 0 || frame.data_length as u64 != length {
+            return Err(malformed(Malformed::Lengths));
+        }
+        let mut data = vec![0; frame.data_length];
+        let received = self.connection.receive(&mut data).await;
+        let received = received.ok_or(Error::Timeout { node, what: "send the rest of a frame", limit })?;
+        received.map_err(|error| Error::of_transport(node, error))?;
+        blocks::verify(attempt, 0, &data, &checksums).map_err(|corrupt| Error::Corrupt {
+            node,
+            attempt,
+            block: corrupt.0,
+        })?;
+        Ok(SmallChunk { data: data.into(), checksums })
+    }
+}
+
+/// Passes `outcome` to the caller. Returns its error too, because the connection cannot be trusted after it.
+fn finish<T>(done: Done<T>, outcome: Result<T, Error>, node: NodeId) -> Result<(), Error> {
+    let ended = outcome.as_ref().map(drop).map_err(|error| copy_error(error, node));
+    // The caller may have dropped its future.
+    let _ = done.send(outcome);
+    ended
 }
 
 /// Copies the error that ended the connection, for each caller that still waits.

@@ -46,8 +46,17 @@ struct Inner {
     free: Arc<Semaphore>,
     /// Idle connections by target, the most recently used last.
     idle: Mutex<BTreeMap<Target, Vec<Idle>>>,
-    /// One pipeline per target. The first caller that needs it creates it.
-    pipelines: Mutex<BTreeMap<Target, Arc<OnceCell<Shared>>>>,
+    /// One pipeline per target and direction. The first caller that needs it creates it.
+    pipelines: Mutex<BTreeMap<(Target, Direction), PipelineCell>>,
+}
+
+type PipelineCell = Arc<OnceCell<Shared>>;
+
+/// Puts and gets have separate pipelines, so that no receipt waits behind the bytes of chunks.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Direction {
+    Puts,
+    Gets,
 }
 
 #[derive(Debug)]
@@ -106,8 +115,17 @@ impl Pool {
     /// # Errors
     /// The target cannot be reached, or no connection becomes free in time.
     pub async fn pipeline(&self, target: &Target) -> Result<Pipeline, Error> {
+        self.shared(target, Direction::Puts).await
+    }
+
+    /// As [`Pool::pipeline`], for gets of small chunks.
+    pub async fn pipeline_for_gets(&self, target: &Target) -> Result<Pipeline, Error> {
+        self.shared(target, Direction::Gets).await
+    }
+
+    async fn shared(&self, target: &Target, direction: Direction) -> Result<Pipeline, Error> {
         let inner = &self.0;
-        let cell = inner.pipeline_cell(target);
+        let cell = inner.pipeline_cell(target, direction);
         let shared = cell
             .get_or_try_init(|| async {
                 let permit = inner.permit(target).await?;
@@ -140,10 +158,10 @@ impl Inner {
         self.dialer.clock().now().since(opened) > self.limits.age_max
     }
 
-    fn pipeline_cell(&self, target: &Target) -> Arc<OnceCell<Shared>> {
+    fn pipeline_cell(&self, target: &Target, direction: Direction) -> PipelineCell {
         let mut pipelines = self.pipelines.lock();
-        let cell = pipelines.entry(target.clone()).or_default();
-        // Puts on the connection of an old pipeline go on: it ends with them.
+        let cell = pipelines.entry((target.clone(), direction)).or_default();
+        // Requests on the connection of an old pipeline go on: it ends with them.
         if cell.get().is_some_and(|shared| !shared.pipeline.is_open() || self.is_old(shared.opened)) {
             *cell = Arc::default();
         }

@@ -69,6 +69,8 @@ pub(crate) struct RepairQueue {
     /// disks return or nodes join, so that those beyond the limit may be left out.
     stuck: BTreeMap<AttemptId, Lack>,
     leases: BTreeMap<ReplicaId, Lease>,
+    /// Copies that have ended since [`RepairQueue::begin_adoption`]: the rows that were read meanwhile may not say so.
+    just_ended: BTreeSet<ReplicaId>,
     /// When copies were made, and their bytes, for the rate.
     recent: VecDeque<(Instant, u64)>,
 }
@@ -187,9 +189,14 @@ impl RepairQueue {
         self.leases.insert(copy, Lease { node, until: now + LEASE, lack });
     }
 
-    /// Leases a copy that an earlier leader planned, unless it is leased already. `lack` counts it as being made.
+    /// Call it before the copies to adopt are read from the tables.
+    pub(crate) fn begin_adoption(&mut self) {
+        self.just_ended.clear();
+    }
+
+    /// Leases a copy that an earlier leader planned, unless it is leased already or has ended. `lack` counts it as being made.
     pub(crate) fn adopt(&mut self, copy: ReplicaId, node: NodeId, lack: Lack, now: Instant) {
-        if !self.leases.contains_key(&copy) {
+        if !self.leases.contains_key(&copy) && !self.just_ended.contains(&copy) {
             self.lease(copy, node, Lack { missing: lack.missing + 1, places: lack.places + 1, ..lack }, now);
         }
     }
@@ -206,6 +213,7 @@ impl RepairQueue {
     /// Records that a copy was made, or failed; the log must say so already. A failed one waits again.
     pub(crate) fn ended(&mut self, copy: ReplicaId, is_stored: bool, now: Instant) {
         let attempt = copy.attempt();
+        self.just_ended.insert(copy);
         let Some(Lease { mut lack, .. }) = self.leases.remove(&copy) else {
             return;
         };
@@ -396,5 +404,17 @@ mod tests {
         queue.lease(copy(1), node, LACK, now);
         queue.ended(copy(1), true, now);
         assert!(queue.is_empty() && queue.failures(attempt(1)) == 0);
+    }
+
+    #[test]
+    fn a_copy_that_ends_while_the_tables_are_read_is_not_adopted() {
+        let (mut queue, node, now) = (RepairQueue::default(), NodeId::new(1), Instant::default());
+        let copy = ReplicaId::first(AttemptId::MIN);
+        let lack = Lack { copies: 1, has_source: true, wanted: 2, missing: 1, places: 1, length: 9 };
+        queue.lease(copy, node, lack, now);
+        queue.begin_adoption();
+        queue.ended(copy, true, now);
+        queue.adopt(copy, node, Lack { missing: 0, ..lack }, now);
+        assert!(queue.is_empty());
     }
 }

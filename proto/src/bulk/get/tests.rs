@@ -312,3 +312,27 @@ async fn progress_is_heard_and_silence_is_noticed() {
         () = serving => {}
     }
 }
+
+#[tokio::test]
+async fn a_pipeline_returns_only_a_whole_and_verified_chunk() {
+    let changes: [(Change, bool); 4] = [
+        (|_| {}, true),
+        (|runs| runs[0].data[9] ^= 1, false),
+        (|runs| runs[0].first_block = 1, false),
+        (|runs| drop(runs.remove(0)), false),
+    ];
+    for (change, is_sound) in changes {
+        let (connection, mut node) = connect_with(Deadlines::default());
+        let mut runs = runs();
+        change(&mut runs);
+        let (pipeline, length) = (Pipeline::start(connection), 2 * BLOCK_BYTES as u64);
+        let request = GetRequest { grant: vec![1], attempt: attempt(), offset: 0, length, trace: None };
+        let answering = async {
+            let (asked, run) = (node.reader.next().await.unwrap().unwrap(), &runs[0]);
+            node.writer.data(asked.request, run.first_block, &run.checksums, &run.data).await.unwrap();
+            node.writer.flush().await.unwrap();
+        };
+        let (read, ()) = tokio::join!(pipeline.get(request), answering);
+        assert_eq!(read.ok().map(|chunk| chunk.data.to_vec()), is_sound.then(|| content()[..2 * BLOCK_BYTES].to_vec()));
+    }
+}
