@@ -222,6 +222,12 @@ impl Config {
 }
 
 impl Timings {
+    /// The time between two heartbeats of a node in an idle cluster: twice the usual one, if that is at most half of `suspect_after`.
+    pub(crate) fn idle_heartbeat_period(&self) -> std::time::Duration {
+        let usual = self.heartbeat_period.get();
+        if usual.saturating_mul(4) <= self.suspect_after.get() { usual * 2 } else { usual }
+    }
+
     fn validate(&self) -> Result<(), Invalid> {
         let periods = [
             ("timings.raft_heartbeat", self.raft_heartbeat),

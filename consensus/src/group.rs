@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use common::ids::{Digest, Epoch, NodeId};
+use common::ids::{Digest, Epoch, LogIndex, NodeId};
 use common::shutdown::Shutdown;
 use common::time::ClusterTime;
 use common::tls::{ALPN_CONTROL, Identity, Reloadable};
@@ -220,6 +220,17 @@ impl<M: Machine> Group<M> {
         })?;
         // The member ended while the command was queued or in the log.
         outcome.await.map_err(|_| Error::OutcomeUnknown)?
+    }
+
+    /// Identifies the content of the tables on this member: while it stays the same, a query has the same result. Read it before the
+    /// query whose result is cached.
+    pub fn revision(&self) -> LogIndex {
+        self.inner.state.shared.position.borrow().changed.0
+    }
+
+    /// Whether nothing has changed for [`Timings::idle_after`](crate::Timings::idle_after).
+    pub fn is_idle(&self) -> bool {
+        self.inner.proposer.member_view.is_idle()
     }
 
     /// The feature level in force.
@@ -493,7 +504,6 @@ fn service(
         gate: started.gate.clone(),
         space: Arc::clone(&started.space),
         state: Arc::clone(&started.state.shared),
-        timekeeper: Arc::clone(&started.timekeeper),
         peer_requests: Arc::new(MemberRequests {
             proposer: proposer.clone(),
             here,

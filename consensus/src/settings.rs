@@ -68,6 +68,9 @@ common::settings! {
         pub election_max: Duration = Duration::from_secs(2),
         /// An idle leader commits an entry at this interval, so that cluster time advances.
         pub tick: Duration = Duration::from_secs(2),
+        /// A group is idle after this time without other entries than those. Its leader then sends heartbeats at half of
+        /// `election_min`.
+        pub idle_after: Duration = Duration::from_secs(10),
         /// Time after which a proposal fails with [`Error::OutcomeUnknown`].
         pub propose_timeout: Duration = Duration::from_secs(10),
         /// How long a linearizable read waits for a confirmed read index, and then again until this member has applied

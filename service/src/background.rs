@@ -99,6 +99,11 @@ impl PeriodicLoop {
         Self { waits_first: true, ..self }
     }
 
+    /// Changes the wait after an idle step.
+    pub fn set_period(&mut self, period: Duration) {
+        self.period = period;
+    }
+
     pub async fn run<F>(mut self, mut step: impl FnMut() -> F)
     where
         F: Future<Output = Result<Step, RpcError>>,

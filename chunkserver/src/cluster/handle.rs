@@ -19,9 +19,11 @@ use service::group_error::group_error;
 use super::api::manifest_cache::ManifestCache;
 use super::leadership::Leadership;
 use super::publish::waiters::OutcomeWaiters;
+use super::query_cache::QueryCache;
 use super::store::ClusterMachine;
+use super::store::overview::Overview;
+use super::store::topology::ClusterTopology;
 use super::supernodes::Supernodes;
-use super::topology_cache::TopologyCache;
 use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::node::{NamesView, NodeContext};
@@ -59,7 +61,8 @@ pub(crate) struct Cluster {
     pub(crate) random: Random,
     /// Tells this process from others with the same identity, earlier ones included.
     pub(crate) incarnation: [u8; 16],
-    pub(crate) topology: TopologyCache,
+    pub(crate) topology: QueryCache<ClusterTopology>,
+    pub(crate) overview: QueryCache<Overview>,
     pub(crate) outcomes: OutcomeWaiters,
     pub(crate) manifests: ManifestCache,
     pub(crate) dispatcher: Dispatcher,
@@ -82,7 +85,8 @@ impl Cluster {
         // Nobody queues: a caller beyond the limit is refused at once.
         let lane = |places_max| Admission::shared(places_max, 0, Duration::ZERO, parts.clock.clone());
         Arc::new(Self {
-            topology: TopologyCache::new(parts.group.clone(), parts.clock.clone()),
+            topology: QueryCache::new(parts.group.clone(), parts.clock.clone(), ClusterTopology::read),
+            overview: QueryCache::new(parts.group.clone(), parts.clock.clone(), Overview::read),
             outcomes: OutcomeWaiters::default(),
             manifests: ManifestCache::new(limits.manifest_cache_bytes_max),
             requests: lane(limits.requests_in_flight_max),

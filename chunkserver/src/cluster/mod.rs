@@ -18,8 +18,8 @@ mod handle;
 mod leadership;
 mod open_uploads;
 mod orders;
+mod query_cache;
 mod supernodes;
-mod topology_cache;
 
 pub(crate) mod api;
 mod publish;

@@ -17,7 +17,7 @@ use proto::bulk::grant::{DataPlaneKey, DataPlaneKeys};
 use proto::error::RpcError;
 use proto::names::v1::Load;
 use proto::nodes::v1 as wire;
-use service::background::Step;
+use service::background::{PeriodicLoop, Step};
 use tokio::sync::{Notify, watch};
 
 use super::LeaderLink;
@@ -34,6 +34,8 @@ use chunkstore::Store;
 const REFUSED_AFTER_RESTART_MAX: Duration = Duration::from_secs(5);
 /// Limit on damaged records that one heartbeat reads from the store, beyond those that were reported before.
 const SUSPECTS_MAX: usize = 4096;
+/// The load of the processors from which on the machine counts as busy.
+const BUSY_PERMILLE: u32 = 500;
 
 pub(crate) struct HeartbeatSender {
     pub(crate) cluster: Arc<Cluster>,
@@ -70,7 +72,7 @@ pub(crate) async fn run(beat: HeartbeatSender) {
     let mut refused_since = None;
     loop {
         let known = leader(&mut status);
-        let outcome = match one(&beat, &mut unreported).await {
+        let outcome = match one(&beat, &mut unreported, &mut pace).await {
             Err(error) if error.code == E_RIVAL => {
                 let since = *refused_since.get_or_insert(clock.now());
                 // A restarted process is refused until the previous one counts as silent.
@@ -106,13 +108,14 @@ async fn new_leader(status: &mut watch::Receiver<GroupStatus>, known: Option<Nod
     std::future::pending().await
 }
 
-async fn one(beat: &HeartbeatSender, unreported: &mut Unreported) -> Result<Step, RpcError> {
+async fn one(beat: &HeartbeatSender, unreported: &mut Unreported, pace: &mut PeriodicLoop) -> Result<Step, RpcError> {
     collect_suspects(beat, unreported);
     let request = request(beat, unreported);
     let dropped = id_list::decode(&request.dropped_replicas);
     let suspect: Vec<ReplicaId> = id_list::decode(&request.suspect_replicas);
     let verified = id_list::decode(&request.verified_replicas);
     let reply = beat.link.heartbeat(request).await?;
+    pace.set_period(next_period(beat, &reply));
     let more = beat.orders.reported(&dropped);
     beat.orders.verified_reported(&verified);
     for replica in suspect {
@@ -147,6 +150,16 @@ async fn one(beat: &HeartbeatSender, unreported: &mut Unreported) -> Result<Step
         beat.orders.drop_replicas(epoch, &drops);
     }
     Ok(if more { Step::More } else { Step::Idle })
+}
+
+/// The leader of an idle cluster asks for fewer heartbeats. On a busy machine they may be late, and keep their margin.
+fn next_period(beat: &HeartbeatSender, reply: &wire::HeartbeatReply) -> Duration {
+    let timings = &beat.cluster.config.timings;
+    let usual = timings.heartbeat_period.get();
+    match beat.load.cpu_permille() < BUSY_PERMILLE {
+        true => Duration::from_millis(reply.next_in_millis).clamp(usual, timings.idle_heartbeat_period()),
+        false => usual,
+    }
 }
 
 fn collect_suspects(beat: &HeartbeatSender, unreported: &mut Unreported) {

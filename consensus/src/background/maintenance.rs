@@ -112,16 +112,17 @@ impl Maintenance {
 
     async fn measure_space(&self) {
         let directory = self.state.shared.files.directory().to_owned();
-        let Ok(space) = blocking(move || common::disk::space_at(&directory)).await else {
-            return;
+        let reserve_bytes = self.limits.disk_reserve_bytes;
+        let measuring = move || {
+            let free_bytes = common::disk::space_at(&directory)?.available.get();
+            if let Err(error) = ballast::restore(&directory, free_bytes, reserve_bytes) {
+                tracing::debug!(%error, "cannot allocate the ballast; trying again");
+            }
+            Ok(Space { free_bytes, reserve_bytes })
         };
-        let here = Space { free_bytes: space.available.get(), reserve_bytes: self.limits.disk_reserve_bytes };
-        let node = self.proposer.member_view.identity.node;
-        self.space.record_own(node.get(), here, self.proposer.clock.now());
-        let directory = self.state.shared.files.directory().to_owned();
-        let restoring = move || ballast::restore(&directory, here.free_bytes, here.reserve_bytes);
-        if let Err(error) = blocking(restoring).await {
-            tracing::debug!(%error, "cannot allocate the ballast; trying again");
+        if let Ok(here) = blocking(measuring).await {
+            let node = self.proposer.member_view.identity.node;
+            self.space.record_own(node.get(), here, self.proposer.clock.now());
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Stops the timer of the Raft library in a member that hears its leader, and in the leader, whose heartbeats this loop triggers. The
 //! timer ticks five times per heartbeat, and is most of what an idle member does.
 //!
-//! Invariant: the timer runs before the member may stand for election, which is `election_min` after the last message of the
-//! leader at the earliest. A silence of half that time is looked for as often.
+//! The leader of an idle group sends its heartbeats at half of `election_min`, and followers look as often whether they hear it. So
+//! their timer runs 1.1 times `election_min` after the last message at the latest, when an election is due at the earliest.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::settings::Timings;
 
 /// Follows the state of the member.
 pub(crate) async fn run(proposer: LogProposer, timings: Timings) {
-    let silence_max = timings.election_min / 2;
+    let (idle_period, silence_max) = (timings.election_min / 2, timings.election_min * 3 / 5);
     let mut metrics = proposer.raft.server_metrics();
     loop {
         let state = metrics.borrow_watched().state;
@@ -24,9 +24,10 @@ pub(crate) async fn run(proposer: LogProposer, timings: Timings) {
         if leads && proposer.raft.trigger().heartbeat().await.is_err() {
             return;
         }
+        let period = if leads && !proposer.member_view.is_idle() { timings.heartbeat } else { idle_period };
         tokio::select! {
             changed = metrics.changed() => if changed.is_err() { return },
-            () = proposer.clock.tick(if leads { timings.heartbeat } else { silence_max }) => {}
+            () = proposer.clock.tick(period) => {}
         }
     }
 }

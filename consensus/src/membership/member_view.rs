@@ -114,6 +114,12 @@ impl MemberView {
         }
     }
 
+    /// Whether only `Tick` entries were applied for `timings.idle_after`.
+    pub(crate) fn is_idle(&self) -> bool {
+        let position = self.state.position.borrow();
+        position.time.since(position.changed.1) >= self.timings.idle_after
+    }
+
     /// After this much silence, an election is either over or cannot succeed.
     fn silence_max(&self) -> Duration {
         self.timings.election_max * 2

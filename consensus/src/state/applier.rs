@@ -47,6 +47,8 @@ const TRANSACTION_ENTRIES_MAX: usize = 2048;
 struct Changes {
     membership: bool,
     members: bool,
+    /// Number of `Tick` entries, which change nothing but the time.
+    ticks: usize,
 }
 
 impl<M: Machine> Applier<M> {
@@ -90,6 +92,7 @@ impl<M: Machine> Applier<M> {
             leadership: self.position.leadership,
             level: FeatureLevel::new(self.position.level),
             membership: Arc::new(engine::stored_membership(&self.membership)?),
+            changed: last_entry(&self.position),
         })
     }
 
@@ -243,6 +246,11 @@ impl<M: Machine> Applier<M> {
     }
 }
 
+fn last_entry(position: &Position) -> (LogIndex, ClusterTime) {
+    let index = position.applied.map_or(0, |applied| applied.index);
+    (LogIndex::new(index), ClusterTime::from_millis(position.cluster_time))
+}
+
 fn begin<'a>(connection: &'a mut Connection, shared: &Shared) -> io::Result<Transaction<'a>> {
     match shared.health.reason() {
         Some(reason) => Err(io::Error::other(reason)),
@@ -313,7 +321,8 @@ impl<M: Machine> Batch<'_, M> {
         if let Some(reason) = shared.health.reason() {
             return Err(io::Error::other(reason));
         }
-        self.entries += entries.len();
+        let count = entries.len();
+        self.entries += count;
         self.changes = Changes::default();
         let mut answers = Vec::new();
         for (entry, responder) in entries {
@@ -330,12 +339,17 @@ impl<M: Machine> Batch<'_, M> {
             false => Arc::clone(&shared.position.borrow().membership),
         };
         self.membership_changed |= self.changes.membership;
+        let changed = match self.changes.ticks == count {
+            true => shared.position.borrow().changed,
+            false => last_entry(self.position),
+        };
         shared.position.send_replace(Applied {
             log_id: self.position.applied.map(engine::log_id),
             time: ClusterTime::from_millis(self.position.cluster_time),
             leadership: self.position.leadership,
             level: FeatureLevel::new(self.position.level),
             membership,
+            changed,
         });
         for (responder, answer) in answers {
             responder.send(answer);
@@ -406,7 +420,7 @@ impl<M: Machine> Batch<'_, M> {
                 tables::set_vote_policy(self.tx, set.node, set.policy).map_err(failure)?;
             }
             Kind::RaiseLevel(raise) => self.raise_level(FeatureLevel::new(raise.level))?,
-            Kind::Tick(_) => {}
+            Kind::Tick(_) => self.changes.ticks += 1,
         }
         Ok(Answer::Applied)
     }

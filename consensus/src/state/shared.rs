@@ -55,6 +55,8 @@ pub(crate) struct Applied {
     pub(crate) leadership: Option<Leadership>,
     pub(crate) level: FeatureLevel,
     pub(crate) membership: Arc<StoredMembership>,
+    /// Index and time of an entry after which only `Tick` entries were applied.
+    pub(crate) changed: (LogIndex, ClusterTime),
 }
 
 impl Applied {

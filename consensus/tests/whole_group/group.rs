@@ -137,6 +137,22 @@ async fn time_goes_on_while_nothing_is_proposed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ticks_leave_a_group_idle_and_a_command_changes_its_revision() {
+    let (_installation, nodes) = cluster(3, |settings| {
+        (settings.timings.tick, settings.timings.idle_after) = (Duration::from_millis(200), Duration::from_secs(1));
+    })
+    .await;
+    let groups = running(&nodes);
+    eventually("all are idle", || groups.iter().all(|group| group.is_idle())).await;
+    let before: Vec<_> = groups.iter().map(|group| group.revision()).collect();
+    assert!(groups.iter().zip(&before).all(|(group, before)| group.status().applied > *before));
+    propose_somewhere(&groups, set("k")).await;
+    for (group, before) in groups.iter().zip(before) {
+        assert!(times(group, "k").await > 0 && group.revision() > before);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_emptied_disk_joins_as_a_new_member_and_ends_as_voter() {
     let (_installation, mut nodes) = cluster(3, |settings| {
         settings.timings.voter_replace_after = Duration::from_secs(3);

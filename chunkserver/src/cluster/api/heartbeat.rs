@@ -22,9 +22,9 @@ use super::report_copies;
 use crate::cluster::Cluster;
 use crate::cluster::leadership::{Heartbeat, Leadership, NodeReport};
 use crate::cluster::repair::chunk_copies::suspect_copies;
+use crate::cluster::store::drop_order;
 use crate::cluster::store::node::NodeRow;
 use crate::cluster::store::topology::ClusterTopology;
-use crate::cluster::store::{counter, drop_order, key};
 use crate::id_list;
 
 /// Limit on drop orders of each kind in one reply. The rest follow in later replies.
@@ -201,47 +201,64 @@ impl Cluster {
     }
 }
 
+/// Returns the replicas that `node` is to drop now.
+async fn due_drops(
+    cluster: &Cluster,
+    leadership: &Leadership,
+    topology: &Arc<ClusterTopology>,
+    node: NodeId,
+) -> Result<Vec<ReplicaId>, RpcError> {
+    let leftovers = leadership.write_quota.lock().due(node, cluster.clock.now(), ORDERS_PER_REPLY_MAX as usize);
+    let has_orders = !leftovers.is_empty() || cluster.overview.current().await?.has_drop_orders;
+    if !has_orders || leadership.awaits_witness(topology) {
+        return Ok(Vec::new());
+    }
+    let is_held = leadership.repairs.findings.lock().held_because.is_some();
+    let surplus = (!is_held && leadership.is_all_compared(topology)).then(|| Arc::clone(topology));
+    let now = cluster.group.now();
+    cluster
+        .read_local(move |connection| {
+            let mut orders = drop_order::due(connection, node, surplus.as_deref(), now, ORDERS_PER_REPLY_MAX)?;
+            // The log is asked again before anything is dropped (P6).
+            let unnamed = drop_order::unnamed(connection, node, &leftovers)?;
+            orders.extend(unnamed.into_iter().map(ReplicaId::first));
+            Ok(orders)
+        })
+        .await
+}
+
 async fn reply(cluster: &Cluster, leadership: &Leadership, node: NodeId) -> Result<wire::HeartbeatReply, RpcError> {
     let topology = leadership.judged(cluster.topology.view().await?);
-    let is_held = leadership.repairs.findings.lock().held_because.is_some();
-    let surplus = (!is_held && leadership.is_all_compared(&topology)).then(|| Arc::clone(&topology));
-    let may_reclaim = !leadership.awaits_witness(&topology);
-    let now = cluster.group.now();
-    let leftovers = leadership.write_quota.lock().due(node, cluster.clock.now(), ORDERS_PER_REPLY_MAX as usize);
-    let (keys, orders, scrub_paused, scrub_ordered) = cluster
-        .read_local(move |connection| {
-            let mut orders = Vec::new();
-            if may_reclaim {
-                orders = drop_order::due(connection, node, surplus.as_deref(), now, ORDERS_PER_REPLY_MAX)?;
-                // The log is asked again before anything is dropped (P6).
-                let unnamed = drop_order::unnamed(connection, node, &leftovers)?;
-                orders.extend(unnamed.into_iter().map(ReplicaId::first));
-            }
-            let (paused, ordered) = (counter::scrub_paused(connection)?, counter::scrub_ordered(connection)?);
-            Ok((key::all(connection)?, orders, paused, ordered))
-        })
-        .await?;
+    let orders = due_drops(cluster, leadership, &topology, node).await?;
+    let overview = cluster.overview.current().await?;
     let verify = report_copies::to_verify(cluster, leadership, node).await?;
     let draining = topology.disks_of(node).filter(|disk| disk.drain_ordered);
     let is_back = topology.nodes.get(&node).is_some_and(|row| row.state == Node::Joining);
+    let rival_heard = leadership.rival_heard(node);
+    let timings = &cluster.config.timings;
+    let next_in = match cluster.group.is_idle() && !rival_heard {
+        true => timings.idle_heartbeat_period(),
+        false => timings.heartbeat_period.get(),
+    };
     Ok(wire::HeartbeatReply {
         cluster_time_millis: cluster.group.now().as_millis(),
         epoch: leadership.epoch.get(),
-        keys: keys
+        keys: overview
+            .keys
             .iter()
             .take(KEYS_TOLD)
             .map(|row| wire::DataPlaneKey { key_id: row.id.get(), key: row.secret.to_vec().into() })
             .collect(),
         drop_replicas: id_list::encode(orders.into_iter().map(ReplicaId::to_bytes)),
         nodes: endpoints(cluster, &topology),
-        rival_heard: leadership.rival_heard(node),
+        rival_heard,
         copies_wait: leadership.repairs.has_work_for(node, cluster.clock.now()),
         compare: is_back || leadership.node_report(node).is_some_and(|said| !said.is_compared),
         verify_replicas: id_list::encode(verify.into_iter().map(ReplicaId::to_bytes)),
         draining_disks: id_list::encode(draining.map(|disk| *disk.id.bytes())),
-        scrub_paused,
-        scrub_ordered_millis: scrub_ordered.as_millis(),
-        next_in_millis: cluster.config.timings.heartbeat_period.as_millis(),
+        scrub_paused: overview.scrub_paused,
+        scrub_ordered_millis: overview.scrub_ordered.as_millis(),
+        next_in_millis: u64::try_from(next_in.as_millis()).unwrap_or(u64::MAX),
     })
 }
 

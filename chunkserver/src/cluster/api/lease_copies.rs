@@ -26,7 +26,7 @@ use crate::cluster::repair::chunk_copies::{end_copies, lack, with_copies};
 use crate::cluster::repair::queue::Lack;
 use crate::cluster::store::chunk::ChunkRow;
 use crate::cluster::store::topology::{ClusterTopology, domain};
-use crate::cluster::store::{counter, version};
+use crate::cluster::store::version;
 use crate::id_list;
 
 /// Limit on copies in one reply.
@@ -69,14 +69,13 @@ pub(crate) async fn lease_copies(
         // Two nodes that pick at the same time would pick the same.
         let _picking = repairs.picking.lock().await;
         // The loops learn of a pause only at their next step.
-        let pauses = |tables: &Connection| Ok((counter::repair_paused(tables)?, counter::rebalance_paused(tables)?));
-        let (is_paused, are_moves_paused) = cluster.read_local(pauses).await?;
-        if is_paused {
+        let overview = cluster.overview.current().await?;
+        if overview.repair_paused {
             return Ok(wire::LeaseCopiesReply { epoch: leadership.epoch.get(), copies });
         }
         let topology = leadership.judged(cluster.topology.view().await?);
         let mut picks = pick(&cluster, &leadership, &topology, node, &request).await?;
-        if picks.is_empty() && !are_moves_paused && !repairs.queue.lock().has_work(cluster.clock.now()) {
+        if picks.is_empty() && !overview.rebalance_paused && !repairs.queue.lock().has_work(cluster.clock.now()) {
             picks = pick_moves(&cluster, &leadership, &topology, node, &request).await?;
         }
         copies = plan(&cluster, &leadership, node, picks).await?;

@@ -16,30 +16,13 @@ use crate::cluster::core::durability;
 use crate::cluster::duties;
 use crate::cluster::leadership::{Leadership, NodeReport};
 use crate::cluster::publish::GENERATION;
-use crate::cluster::store::counter;
 use crate::cluster::store::node::NodeRow;
 use crate::cluster::store::topology::ClusterTopology;
-
-struct Counted {
-    chunks: u64,
-    short_chunks: u64,
-    uploads_open: u64,
-    scrub_paused: bool,
-}
 
 /// The state of the cluster as its leader knows it.
 pub(crate) async fn of(cluster: &Cluster, leadership: &Leadership) -> Result<wire::ClusterStatus, RpcError> {
     let topology = cluster.topology.view().await?;
-    let counted = cluster
-        .read_local(|connection| {
-            Ok(Counted {
-                chunks: counter::CHUNKS.get(connection)?,
-                short_chunks: counter::SHORT_CHUNKS.get(connection)?,
-                uploads_open: counter::UPLOADS_OPEN.get(connection)?,
-                scrub_paused: counter::scrub_paused(connection)?,
-            })
-        })
-        .await?;
+    let counted = cluster.overview.current().await?;
     let group = cluster.group.status();
     let refuses_because = refusal(cluster, leadership, &topology);
     // Read after that, so that a cluster which accepts files never reports disks without space.

@@ -18,13 +18,15 @@ use crate::cluster::store::{chunk, manifest};
 
 /// The next rows are looked at after this time.
 const PERIOD: Duration = Duration::from_secs(1);
+/// Tables that have not changed are compared again after this time.
+const UNCHANGED_PERIOD: Duration = Duration::from_secs(3600);
 /// Rows looked at in one step.
 const PAGE: u32 = 1000;
 /// Contradictions that one step logs.
 const LOGGED_MAX: usize = 10;
 
 /// How far the tables have been compared.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Position {
     Manifests(VersionId, u32),
     Chunks(AttemptId),
@@ -41,8 +43,19 @@ struct Compared {
 pub(super) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) {
     let (mut at, mut found) = (START, 0);
     let mut pace = cluster.periodic_loop("cross_check", PERIOD).wait_first();
+    // The revision of the tables when the last pass began, and its time.
+    let mut begun = None;
     loop {
+        let (revision, now) = (cluster.group.revision(), cluster.clock.now());
+        if at == START && begun.is_some_and(|(same, time)| same == revision && now.since(time) < UNCHANGED_PERIOD) {
+            pace.pause(Ok(Step::Idle), std::future::pending()).await;
+            continue;
+        }
+        let from = at;
         let outcome = step(&cluster, &leadership, &mut at, &mut found).await;
+        if from == START && outcome.is_ok() {
+            begun = Some((revision, now));
+        }
         pace.pause(outcome, std::future::pending()).await;
     }
 }

@@ -25,6 +25,9 @@ use super::leadership::Leadership;
 use super::publish;
 use super::repair::{rebalance, survey};
 
+/// Of loops that look at memory alone. Others have it too, so that they share their wake-ups.
+const PERIOD: Duration = Duration::from_millis(500);
+
 /// Starts the loops of the leader: the name of each, its period, what else triggers it, and its step.
 fn start(cluster: &Arc<Cluster>, leadership: &Arc<Leadership>) -> Loops<(Arc<Cluster>, Arc<Leadership>)> {
     let timings = &cluster.config.timings;
@@ -35,7 +38,7 @@ fn start(cluster: &Arc<Cluster>, leadership: &Arc<Leadership>) -> Loops<(Arc<Clu
     loops.start_own(|(cluster, leadership)| publish::run(cluster, leadership));
     loops.start(every(timings.registry_period.get(), "registry"), registry::round);
     loops.start_own(presence::run);
-    loops.start(every(Duration::from_millis(200), "drain"), drain::look);
+    loops.start(every(PERIOD, "drain"), drain::look);
     loops.start_own(survey::run);
     loops.start_own(rebalance::run);
     loops.start_own(forget_disks::run);
@@ -45,7 +48,7 @@ fn start(cluster: &Arc<Cluster>, leadership: &Arc<Leadership>) -> Loops<(Arc<Clu
     let upload_expiry = every(upload_expiry::period(timings.upload_silence_max.get()), "upload_expiry");
     // The uploads that were active under the last leader have a period to show it.
     loops.start(upload_expiry.wait_first(), upload_expiry::expire);
-    loops.start(every(Duration::from_millis(200), "persist_uploads"), persist_uploads::record_all);
+    loops.start(every(PERIOD, "persist_uploads"), persist_uploads::record_all);
     loops.start(every(timings.key_period.get() / 10, "keys"), keys::rotate_old);
     loops
 }

@@ -21,10 +21,12 @@ use crate::cluster::Cluster;
 use crate::cluster::api::status;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::orders;
-use crate::cluster::store::{counter, upload};
+use crate::cluster::store::upload;
 
 /// Limit on uploads, and on releases, in one message and in one command.
 const BATCH_MAX: usize = 1000;
+/// Limit on aborted uploads in one command. Any user can abort many, and the seals of others wait behind the command.
+const ABANDONS_PER_COMMAND_MAX: usize = 100;
 
 /// Sends one heartbeat and applies the reply. After new releases, the next follows at once: there may be more.
 pub(super) async fn round((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
@@ -32,14 +34,12 @@ pub(super) async fn round((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)
         tracing::warn!("no supernode is configured: nothing can be published (chunkserver.supernodes)");
         return Ok(Step::Done);
     }
-    let (releases_recorded, abandoned) = cluster
-        .read_local(|connection| {
-            Ok((
-                counter::RELEASES_RECORDED.get(connection)?,
-                upload::abandons_unreported(connection, BATCH_MAX as u32)?,
-            ))
-        })
-        .await?;
+    let overview = cluster.overview.current().await?;
+    let releases_recorded = overview.releases_recorded;
+    let abandoned = match overview.has_unreported_abandons {
+        true => cluster.read_local(|connection| upload::abandons_unreported(connection, BATCH_MAX as u32)).await?,
+        false => Vec::new(),
+    };
     let status = status::of(&cluster, &leadership).await?;
     *leadership.last_status.lock() = status.clone();
     let request = wire::HeartbeatRequest {
@@ -120,15 +120,14 @@ async fn abort(cluster: &Cluster, leadership: &Leadership, aborted: Vec<u64>) ->
         })
         .await?;
     let open: Vec<UploadId> = uploads.into_iter().filter(|upload| !sealed.contains(upload)).collect();
-    if open.is_empty() {
-        return Ok(());
-    }
-    let command =
-        log::AbandonUploads { upload_ids: open.iter().map(|upload| upload.get()).collect(), silent_since_millis: None };
-    cluster.commit(leadership.epoch, C::AbandonUploads(command)).await?;
-    for upload in open {
-        leadership.ended(upload, cluster.clock.now());
-        cluster.metrics.abandoned.inc();
+    for batch in open.chunks(ABANDONS_PER_COMMAND_MAX) {
+        let upload_ids = batch.iter().map(|upload| upload.get()).collect();
+        let command = log::AbandonUploads { upload_ids, silent_since_millis: None };
+        cluster.commit(leadership.epoch, C::AbandonUploads(command)).await?;
+        for upload in batch {
+            leadership.ended(*upload, cluster.clock.now());
+            cluster.metrics.abandoned.inc();
+        }
     }
     Ok(())
 }

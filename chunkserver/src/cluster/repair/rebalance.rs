@@ -23,8 +23,8 @@ use crate::cluster::Cluster;
 use crate::cluster::core::balance::{self, Balance, ChunkCopies, DiskUse};
 use crate::cluster::core::redundancy::{Copy, Standing};
 use crate::cluster::leadership::Leadership;
+use crate::cluster::store::replica;
 use crate::cluster::store::topology::{ClusterTopology, domain};
-use crate::cluster::store::{counter, replica};
 
 /// How often the disks are compared, and the moves followed.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -55,9 +55,8 @@ pub(crate) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) 
 impl Walks {
     async fn step(&mut self, cluster: &Cluster, leadership: &Leadership) -> Result<Step, RpcError> {
         // The moves that ended a moment ago count.
-        cluster.topology.changed();
-        let topology = leadership.judged(cluster.topology.view().await?);
-        let is_paused = cluster.read_local(counter::rebalance_paused).await?;
+        let topology = leadership.judged(cluster.topology.current().await?);
+        let is_paused = cluster.overview.current().await?.rebalance_paused;
         let (disks, repairs) = (leadership.disk_uses(&topology), &leadership.repairs);
         repairs.moves.lock().evenness = evenness(&disks, is_paused);
         let are_under_way = follow(cluster, leadership, &topology, is_paused).await?;

@@ -23,7 +23,7 @@ use crate::cluster::core::redundancy::{self, Copy, Standing};
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::chunk::{self, ChunkRow};
 use crate::cluster::store::topology::{ClusterTopology, domain};
-use crate::cluster::store::{counter, manifest, replica};
+use crate::cluster::store::{manifest, replica};
 
 /// How often the survey looks at the nodes and disks.
 const PERIOD: Duration = Duration::from_millis(500);
@@ -165,15 +165,12 @@ impl Survey {
         if settle_leases(cluster, leadership, &topology).await? {
             self.short = Walks::short();
         }
-        let counted = |tables: &Connection| {
-            let is_paused = counter::repair_paused(tables)?;
-            Ok((is_paused, counter::losses_accepted(tables)?, counter::SHORT_CHUNKS.get(tables)?))
-        };
-        let (is_paused, accepted, short) = cluster.read_local(counted).await?;
+        let overview = cluster.overview.current().await?;
+        let short = overview.short_chunks;
         let nodes: Vec<_> = topology.nodes.values().cloned().collect();
-        let held_because = match is_paused {
+        let held_because = match overview.repair_paused {
             true => Some("an administrator has paused it".to_owned()),
-            false => outage(&nodes, accepted),
+            false => outage(&nodes, overview.losses_accepted),
         };
         let is_held = held_because.is_some();
         let (known, now) = (leadership.repairs.queue.lock().len() as u64, cluster.clock.now());
@@ -348,6 +345,10 @@ async fn settle_leases(
     for (node, copies) in expired {
         tracing::warn!(%node, copies = copies.len(), "a node does not report the copies that it makes");
         end_copies(cluster, leadership, node, &[], &copies).await?;
+    }
+    leadership.repairs.queue.lock().begin_adoption();
+    if !cluster.overview.current().await?.has_copies_in_progress {
+        return Ok(has_ended);
     }
     let writing = read(cluster, topology, |tables| replica::attempts_being_written(tables, PAGE)).await?;
     let mut queue = leadership.repairs.queue.lock();

@@ -59,6 +59,11 @@ pub(crate) fn due(
     Ok(due)
 }
 
+/// Whether any node has something to drop, now or later.
+pub(super) fn exists(tables: &Connection) -> rusqlite::Result<bool> {
+    tables.prepare_cached("SELECT 1 FROM drops LIMIT 1")?.exists([])
+}
+
 /// Returns those of `attempts` that `node` may drop: no version names them, and reclaim is not held there.
 pub(crate) fn unnamed(
     tables: &Connection,

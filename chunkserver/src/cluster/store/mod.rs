@@ -19,6 +19,7 @@ pub(crate) mod drop_order;
 pub(crate) mod key;
 pub(crate) mod manifest;
 pub(crate) mod node;
+pub(crate) mod overview;
 pub(crate) mod replica;
 pub(crate) mod replica_range;
 pub(crate) mod topology;

@@ -1,0 +1,86 @@
+//! Keeps the result of one query on the tables as this member has applied them, so that an idle cluster runs no queries.
+//!
+//! Invariant: on the leader, which alone proposes changes, every commit that can change the state of a node or disk clears the cache of
+//! the topology. On other members that may be half a second old; there it only orders copies for readers, who verify what they read.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::ids::LogIndex;
+use common::time::{Clock, Instant};
+use consensus::Group;
+use parking_lot::Mutex;
+use proto::error::RpcError;
+use rusqlite::Connection;
+use service::group_error::group_error;
+
+use super::store::ClusterMachine;
+
+/// How long [`QueryCache::view`] returns a result although the tables have changed.
+const FRESH_FOR: Duration = Duration::from_millis(500);
+
+pub(crate) struct QueryCache<T> {
+    group: Group<ClusterMachine>,
+    clock: Clock,
+    query: fn(&Connection) -> rusqlite::Result<T>,
+    /// Guards the result and its age together.
+    state: Mutex<State<T>>,
+}
+
+struct State<T> {
+    cached: Option<Cached<T>>,
+    /// Counts the calls of [`QueryCache::changed`], so that a result read before one is not cached after it.
+    changes: u64,
+}
+
+struct Cached<T> {
+    result: Arc<T>,
+    read_at: Instant,
+    revision: LogIndex,
+}
+
+impl<T: Send + 'static> QueryCache<T> {
+    pub(crate) fn new(
+        group: Group<ClusterMachine>,
+        clock: Clock,
+        query: fn(&Connection) -> rusqlite::Result<T>,
+    ) -> Self {
+        Self { group, clock, query, state: Mutex::new(State { cached: None, changes: 0 }) }
+    }
+
+    /// Clears the cache, so that the next use reads the tables.
+    pub(crate) fn changed(&self) {
+        let mut state = self.state.lock();
+        state.cached = None;
+        state.changes += 1;
+    }
+
+    /// Returns a result that may lack the commands of the last half second.
+    pub(crate) async fn view(&self) -> Result<Arc<T>, RpcError> {
+        self.get(FRESH_FOR).await
+    }
+
+    /// Returns a result that includes every command that this member has applied.
+    pub(crate) async fn current(&self) -> Result<Arc<T>, RpcError> {
+        self.get(Duration::ZERO).await
+    }
+
+    async fn get(&self, fresh_for: Duration) -> Result<Arc<T>, RpcError> {
+        let (now, revision) = (self.clock.now(), self.group.revision());
+        let changes = {
+            let state = self.state.lock();
+            match &state.cached {
+                Some(cached) if cached.revision == revision || now.since(cached.read_at) < fresh_for => {
+                    return Ok(Arc::clone(&cached.result));
+                }
+                _ => state.changes,
+            }
+        };
+        let result = Arc::new(self.group.read_local(self.query).await.map_err(|error| group_error(&error))?);
+        let mut state = self.state.lock();
+        if state.changes == changes {
+            state.cached = Some(Cached { result: Arc::clone(&result), read_at: now, revision });
+        }
+        Ok(result)
+    }
+}

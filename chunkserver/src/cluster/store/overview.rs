@@ -1,0 +1,45 @@
+//! The single values that the leader's loops and replies need again and again, read with one query.
+
+use common::time::ClusterTime;
+use rusqlite::Connection;
+
+use super::key::{self, KeyRow};
+use super::{counter, drop_order, replica, upload};
+
+/// Settings, counts, and whether the tables of pending work have rows.
+pub(crate) struct Overview {
+    /// The current one first.
+    pub(crate) keys: Vec<KeyRow>,
+    pub(crate) repair_paused: bool,
+    pub(crate) rebalance_paused: bool,
+    pub(crate) scrub_paused: bool,
+    pub(crate) scrub_ordered: ClusterTime,
+    pub(crate) losses_accepted: ClusterTime,
+    pub(crate) chunks: u64,
+    pub(crate) short_chunks: u64,
+    pub(crate) uploads_open: u64,
+    pub(crate) releases_recorded: u64,
+    pub(crate) has_drop_orders: bool,
+    pub(crate) has_copies_in_progress: bool,
+    pub(crate) has_unreported_abandons: bool,
+}
+
+impl Overview {
+    pub(crate) fn read(tables: &Connection) -> rusqlite::Result<Self> {
+        Ok(Self {
+            keys: key::all(tables)?,
+            repair_paused: counter::repair_paused(tables)?,
+            rebalance_paused: counter::rebalance_paused(tables)?,
+            scrub_paused: counter::scrub_paused(tables)?,
+            scrub_ordered: counter::scrub_ordered(tables)?,
+            losses_accepted: counter::losses_accepted(tables)?,
+            chunks: counter::CHUNKS.get(tables)?,
+            short_chunks: counter::SHORT_CHUNKS.get(tables)?,
+            uploads_open: counter::UPLOADS_OPEN.get(tables)?,
+            releases_recorded: counter::RELEASES_RECORDED.get(tables)?,
+            has_drop_orders: drop_order::exists(tables)?,
+            has_copies_in_progress: !replica::attempts_being_written(tables, 1)?.is_empty(),
+            has_unreported_abandons: !upload::abandons_unreported(tables, 1)?.is_empty(),
+        })
+    }
+}
