@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::{Connected, Server};
 
@@ -98,8 +98,13 @@ pub async fn serve(
     let places = Places::new("control", limits.connections, limits.counts, clock.clone());
     let accepting = clients.spawn(accept_until(listener, places.clone(), acceptor, shutdown.clone()));
     let serving = async {
-        while let Some(Ok(ended)) = servers.join_next().await {
-            ended?;
+        while let Some(ended) = servers.join_next().await {
+            match ended.map_err(JoinError::try_into_panic) {
+                Ok(outcome) => outcome?,
+                Err(Ok(panic)) => std::panic::resume_unwind(panic),
+                // Its runtime has ended.
+                Err(Err(_)) => break,
+            }
         }
         Ok(())
     };
