@@ -9,7 +9,7 @@
   rows:
     - row: Health
       panels:
-        - {type: stat, title: Groups without a leader, unit: short, bad_from: 1, queries: {groups: 'count(sum by (cluster) (dbfs_raft_leads{@}) == 0) or vector(0)'}}
+        - {type: stat, title: Groups without a leader, unit: short, bad_from: 1, queries: {groups: 'count((sum by (cluster) (dbfs_raft_leads{@}) or 0 * count by (cluster) (last_over_time(dbfs_raft_leads{@}[1h]))) == 0) or vector(0)'}}
         - {type: stat, title: Members that are silent, unit: short, bad_from: 1, queries: {members: 'count(dbfs_raft_member_silent_seconds{@} > 10) or vector(0)'}}
         - {type: stat, title: Disks out of service, unit: short, bad_from: 1, queries: {disks: 'count(dbfs_disk_in_service{@} == 0) or vector(0)'}}
         - {type: stat, title: Chunks that lack copies, unit: short, bad_from: 1, queries: {chunks: 'sum(dbfs_chunks_short{@})'}}

@@ -38,14 +38,14 @@ pub async fn expiring(context: &Context, installation: &Installation) -> Result<
     Ok(stream::iter(asked).buffered(AT_ONCE).filter_map(std::future::ready).collect().await)
 }
 
-/// Connects to the server of `role` at `address`, and returns its certificate, or why that failed.
+/// Connects to the server of `role` at `address`, and returns its certificate and those of its issuers, or why that failed.
 pub async fn shown_certificate(
     context: &Context,
     connector: &TlsConnector,
     address: &str,
     role: &Role,
     time_max: Duration,
-) -> Result<CertificateDer<'static>, String> {
+) -> Result<Vec<CertificateDer<'static>>, String> {
     let name = tls::expected_name(role).map_err(|error| error.to_string())?;
     let connecting = async {
         let stream = context.seams.network.connect(address).await?;
@@ -53,13 +53,15 @@ pub async fn shown_certificate(
     };
     let connected = context.seams.clock.timeout(time_max, connecting).await;
     let stream = connected.ok_or_else(|| "no answer".to_owned())?.map_err(|error| error.to_string())?;
-    let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-    shown.map(|certificate| certificate.clone().into_owned()).ok_or_else(|| "it shows no certificate".to_owned())
+    let shown = stream.get_ref().1.peer_certificates().ok_or("it shows no certificate")?;
+    Ok(shown.iter().map(|certificate| certificate.clone().into_owned()).collect())
 }
 
-/// A sentence if the `certificate` of the server `name` expires within 30 days.
-pub fn expires_soon(context: &Context, name: &str, certificate: &CertificateDer<'_>) -> Option<String> {
-    let now = context.seams.clock.wall().as_millis();
-    let left = Duration::from_millis(expiry_of(certificate)?.as_millis().saturating_sub(now));
-    (left < SOON).then(|| format!("the certificate of {name} expires in {}", human::span(left)))
+/// A sentence if a certificate in the `chain` of the server `name` expires within 30 days.
+pub fn expires_soon(context: &Context, name: &str, chain: &[CertificateDer<'_>]) -> Option<String> {
+    let expiries = chain.iter().enumerate().filter_map(|(at, certificate)| Some((expiry_of(certificate)?, at)));
+    let (expiry, at) = expiries.min()?;
+    let left = Duration::from_millis(expiry.as_millis().saturating_sub(context.seams.clock.wall().as_millis()));
+    let what = if at == 0 { "certificate" } else { "CA" };
+    (left < SOON).then(|| format!("the {what} of {name} expires in {}", human::span(left)))
 }

@@ -121,9 +121,9 @@ impl Identity {
         self.chain.first() == other.chain.first()
     }
 
-    /// When the certificate expires.
+    /// When the certificate expires, or one of its issuers if that is earlier.
     pub fn expires(&self) -> Option<WallTime> {
-        self.chain.first().and_then(expiry_of)
+        self.chain.iter().filter_map(expiry_of).min()
     }
 
     /// The same certificate and key, with the trust of `other`.

@@ -25,6 +25,20 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: 'c1', severity: 'critical'}
             exp_annotations: {summary: "c1 has no leader: nothing can be written there", runbook_url: docs/runbooks/DbfsNoLeader.md}
+  - name: DbfsNoLeader, when all members are down
+    interval: 1m
+    external_labels: {dbfs_docs: 'https://example.org/dbfs/'}
+    input_series:
+      - {series: 'dbfs_raft_leads{cluster="c1", node="a1"}', values: '1 1 stale'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: DbfsNoLeader}
+      - eval_time: 4m
+        alertname: DbfsNoLeader
+        exp_alerts:
+          - exp_labels: {cluster: 'c1', severity: 'critical'}
+            exp_annotations:
+              summary: "c1 has no leader: nothing can be written there"
+              runbook_url: https://example.org/dbfs/docs/runbooks/DbfsNoLeader.md
   - name: DbfsQuorumAtRisk
     interval: 1m
     input_series:

@@ -9,16 +9,32 @@ use dbfs_tests::{Installation, Shape, digest_of, skip, until, write_generated};
 
 use crate::paused_upload::nodes;
 
+const SMALL: [(&str, &str); 2] =
+    [("DBFS__CHUNKSERVER__STORE__SEGMENT_BYTES", "16MiB"), ("DBFS__CHUNKSERVER__STORE__RESERVE_BYTES", "16MiB")];
+
 /// A small file system in memory, unmounted when it is dropped.
-struct SmallDisk(PathBuf);
+pub(crate) struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// Returns `None` where this process may not mount anything.
-    fn mount(at: PathBuf, mebibytes: u32) -> Option<Self> {
+    /// Restarts `node` with such a file system of 256 MiB as its only disk. Returns `None` where this process may not mount anything.
+    pub(crate) fn give_to(installation: &mut Installation, node: &str) -> Option<Self> {
+        let at = installation.scratch().join("small");
         std::fs::create_dir(&at).unwrap();
-        let options = format!("size={mebibytes}m,mode=700");
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(&at).status();
-        mounted.is_ok_and(|status| status.success()).then_some(Self(at))
+        let mounted =
+            Command::new("mount").args(["-t", "tmpfs", "-o", "size=256m,mode=700", "tmpfs"]).arg(&at).status();
+        if !mounted.is_ok_and(|status| status.success()) {
+            skip("a full disk needs the right to mount a tmpfs: run the test as root");
+            return None;
+        }
+        let disk = Self(at);
+        let directories = format!(r#"[{{"path": "{}/chunks"}}]"#, disk.0.display());
+        installation.restart(node, &[SMALL[0], SMALL[1], ("DBFS__CHUNKSERVER__STORE__DIRECTORIES", &directories)]);
+        installation.wait_until_whole();
+        Some(disk)
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.0
     }
 }
 
@@ -30,15 +46,10 @@ impl Drop for SmallDisk {
 
 #[test]
 fn a_full_disk_takes_no_chunks_until_there_is_room() {
-    let small =
-        [("DBFS__CHUNKSERVER__STORE__SEGMENT_BYTES", "16MiB"), ("DBFS__CHUNKSERVER__STORE__RESERVE_BYTES", "16MiB")];
-    let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &small);
-    let Some(disk) = SmallDisk::mount(installation.scratch().join("small"), 256) else {
-        return skip("a full disk needs the right to mount a tmpfs: run the test as root");
+    let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &SMALL);
+    let Some(disk) = SmallDisk::give_to(&mut installation, "alpha-3") else {
+        return;
     };
-    let directories = format!(r#"[{{"path": "{}/chunks"}}]"#, disk.0.display());
-    installation.restart("alpha-3", &[("DBFS__CHUNKSERVER__STORE__DIRECTORIES", directories.as_str())]);
-    installation.wait_until_whole();
     let source = installation.scratch().join("source");
     let digest = write_generated(&source, 5 << 20, 1);
     let upload = |path: &str| drop(installation.run(["upload", source.to_str().unwrap(), path]).ok());

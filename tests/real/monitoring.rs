@@ -3,12 +3,13 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::Read;
+use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
 use dbfs_tests::{Installation, Prometheus, Ran, Shape, promtool, skip, until, write_generated};
 use serde_json::Value;
 
+use crate::full_disk::SmallDisk;
 use crate::paused_upload::nodes;
 use crate::placement::set_capacity;
 use crate::repair::{damage, holders};
@@ -49,7 +50,7 @@ fn rules_are_right_and_each_alert_has_its_page() {
     let pages: BTreeSet<String> = pages.map(|page| page.file_stem().unwrap().to_str().unwrap().to_owned()).collect();
     assert_eq!(names, pages, "docs/runbooks/ has a page for each alert, and no other");
     for name in names {
-        assert!(alerts.contains(&format!("runbook_url: docs/runbooks/{name}.md")), "{name} names its page");
+        assert!(alerts.contains(&format!("dbfs_docs }}}}docs/runbooks/{name}.md")), "{name} names its page");
         assert!(tested.contains(&format!("alertname: {name}\n        exp_alerts")), "{name} has a test");
     }
 }
@@ -68,7 +69,7 @@ fn everything_is_seen_and_faults_fire_alerts() {
     for process in ["supernode-1", "alpha-1"] {
         promtool(&["check", "metrics"], &installation.metrics(process)).ok();
     }
-    let all = expressions();
+    let all = expressions(&prometheus);
     assert!(all.len() > 100, "{}", all.len());
     let may_be_empty = |expression: &str| EMPTY.iter().any(|(part, _)| expression.contains(part));
     let mut missing = all;
@@ -103,7 +104,13 @@ fn everything_is_seen_and_faults_fire_alerts() {
     let expected = [("DbfsDiskNearFull", other), ("DbfsCorruptionFound", damaged), ("DbfsMemberDown", killed)];
     assert!(!expected.into_iter().any(|(name, node)| is_firing(name, node)), "{:?}", prometheus.firing());
 
-    set_capacity(&mut installation, other, "280MiB");
+    let small = SmallDisk::give_to(&mut installation, other);
+    match &small {
+        Some(disk) => {
+            File::create(disk.path().join("another program")).unwrap().write_all(&vec![1; 236 << 20]).unwrap()
+        }
+        None => set_capacity(&mut installation, other, "280MiB"),
+    }
     fires("DbfsDiskNearFull", other);
     let mut page = vec![0; 4096];
     File::open(&source).unwrap().read_exact(&mut page).unwrap();
@@ -171,8 +178,8 @@ fn use_everything(installation: &Installation, source: &str) {
     installation.run(["list", "/admin"]).ok();
 }
 
-/// Every expression of the rules and dashboards. Of an alert, the metrics that it is about: it yields nothing if all is well.
-fn expressions() -> BTreeSet<String> {
+/// Every expression of the rules and dashboards. An alert yields nothing if all is well, so its comparisons yield 0 or 1 here.
+fn expressions(prometheus: &Prometheus) -> BTreeSet<String> {
     let mut all = BTreeSet::new();
     for file in files("dashboards") {
         let dashboard: Value = serde_json::from_str(&std::fs::read_to_string(&file).unwrap()).unwrap();
@@ -193,5 +200,15 @@ fn expressions() -> BTreeSet<String> {
         let words = text.split(|letter: char| !letter.is_alphanumeric() && !"_:".contains(letter));
         all.extend(words.filter(|word| word.contains("dbfs_")).map(str::to_owned));
     }
+    let unfiltered = |rule: String| {
+        ["==", "<=", "<", ">"]
+            .iter()
+            .fold(rule, |rule, sign| rule.replace(&format!(" {sign} "), &format!(" {sign} bool ")))
+    };
+    all.extend(
+        until("the rules to be loaded", || Some(prometheus.rules()).filter(|rules| !rules.is_empty()))
+            .into_iter()
+            .map(unfiltered),
+    );
     all
 }

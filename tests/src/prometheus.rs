@@ -65,6 +65,14 @@ impl Prometheus {
         answer["data"]["result"].as_array().cloned().unwrap_or_default()
     }
 
+    /// The expressions of all rules.
+    pub fn rules(&self) -> Vec<String> {
+        let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
+        let groups = list(&self.api("/api/v1/rules")["data"]["groups"]);
+        let rules = groups.iter().flat_map(|group| list(&group["rules"]));
+        rules.filter_map(|rule| rule["query"].as_str().map(str::to_owned)).collect()
+    }
+
     /// The alerts that fire, each with the node that it names.
     pub fn firing(&self) -> BTreeSet<(String, String)> {
         let answer = self.api("/api/v1/alerts");
