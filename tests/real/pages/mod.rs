@@ -25,7 +25,8 @@ const BY_HAND: &str = "docs/by-hand.md";
 const ALERTS: &str = "docs/runbooks";
 
 /// Pages whose commands are not run, with the reason.
-const NOT_RUN: [(&str, &str); 5] = [
+const NOT_RUN: [(&str, &str); 6] = [
+    ("docs/containers.md", "needs Docker or Podman, and builds a release"),
     ("docs/contributing.md", "builds and tests the sources"),
     ("docs/kubernetes.md", "needs a cluster of Kubernetes"),
     ("docs/measurements.md", "takes hours"),
