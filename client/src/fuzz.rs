@@ -1,4 +1,4 @@
-//! The fuzz targets of this crate: the saved states of interrupted uploads.
+//! The fuzz targets of this crate: the saved states of interrupted uploads, and byte ranges.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +8,7 @@ use dbfs_tests::fuzz::{Target, run};
 use prost::Message;
 use proto::files::v1::ChunkReceipt;
 
+use crate::download::ByteRange;
 use crate::upload::{Condition, ResumeState, UploadKey, UploadOptions};
 
 fn state() -> ResumeState {
@@ -38,4 +39,19 @@ fn read(bytes: &[u8]) -> Option<ResumeState> {
 #[test]
 fn saved_states_are_refused_or_have_one_meaning() {
     run(&[Target::new("saved state", [state()], |state| serde_json::to_vec(state).unwrap(), read)]);
+}
+
+#[test]
+fn byte_ranges_are_refused_or_have_one_meaning() {
+    let write = |range: &ByteRange| match range {
+        ByteRange::Between(first, last) => format!("{first}-{last}").into_bytes(),
+        ByteRange::From(first) => format!("{first}-").into_bytes(),
+        ByteRange::Last(count) => format!("-{count}").into_bytes(),
+    };
+    let read = |bytes: &[u8]| {
+        let range: ByteRange = std::str::from_utf8(bytes).ok()?.parse().ok()?;
+        let _ = [0, 7, u64::MAX].map(|size| range.of(size));
+        Some(range)
+    };
+    run(&[Target::new("byte range", [ByteRange::Between(1, 9), ByteRange::From(3), ByteRange::Last(5)], write, read)]);
 }

@@ -90,6 +90,9 @@ fn wrong_passwords(installation: &Installation, supernode: &str, ca: &str) {
     assert_eq!((known.code, unknown.code), (4, 4), "{}", known.err);
     let first = |ran: &Ran| ran.err.lines().next().unwrap_or_default().to_owned();
     assert_eq!(first(&known).replace("ann", "x"), first(&unknown).replace("zoe", "x"));
+    let logs = installation.processes.iter().map(|process| std::fs::read_to_string(&process.log).unwrap());
+    let logged: String = logs.collect();
+    assert!(logged.lines().any(|line| line.contains("login refused") && line.contains("zoe")));
 }
 
 fn disabled(installation: &Installation) {

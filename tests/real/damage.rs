@@ -179,7 +179,6 @@ fn damage_each_kind(mut damaged: Damaged) {
     let ways = if std::env::var_os("DBFS_EVERY_DAMAGE").is_some() { 4 } else { 1 };
     let random = Random::seeded(7);
     let kinds: Vec<String> = files(&damaged.directory().join("data")).into_keys().collect();
-    let mut damaged_log = None;
     for (number, kind) in kinds.iter().enumerate() {
         for way in number..number + ways {
             damaged.kill();
@@ -191,16 +190,7 @@ fn damage_each_kind(mut damaged: Damaged) {
             let told = damaged.start_again();
             eprintln!("{kind}, {}: {}", way % 4, told.as_deref().unwrap_or("all is well"));
             damaged.check_files();
-            if kind.contains("log.db") {
-                damaged_log = Some(path.with_file_name("log.db"));
-            }
-            // A log that has lost only its end looks like an old copy of the directory. The group refuses the member once it
-            // announces itself, which may be after the next damage, and names the remedy (decision 0019).
-            if let Some(log) = damaged_log.take_if(|_| told.as_ref().is_some_and(|told| told.contains("delete log.db")))
-            {
-                std::fs::remove_file(log).unwrap();
-                assert_eq!(damaged.start_again(), None);
-            } else if let Some(told) = told {
+            if let Some(told) = told {
                 // Only the node has these.
                 assert!(kind.ends_with("identity") || kind.ends_with("key.pem"), "{kind}: {told}");
                 let name = path.file_name().unwrap().to_str().unwrap();
@@ -231,17 +221,19 @@ fn all_damage_of_a_node_heals_in_one_pass() {
     assert_eq!(damaged.start_again(), None);
     damaged.check_files();
     let (installation, victim, clock) = (&damaged.installation, damaged.victim, Clock::real());
-    let found = || installation.metric(victim, "dbfs_scrub_damaged_total");
+    let found = || installation.metric(victim, "dbfs_damaged_copies_total");
     let pass = |what: &str| {
         let begun = clock.now();
         until(what, || {
             // Nothing was verified longer ago than the pass began.
-            let oldest = Duration::from_secs_f64(1.0 + installation.metric(victim, "dbfs_scrub_oldest_seconds"));
+            let oldest = Duration::from_secs_f64(1.0 + installation.metric(victim, "dbfs_disk_unverified_seconds"));
             (oldest < clock.now().since(begun) && is_whole(&installation.status()?)).then_some(())
         });
     };
+    until("the damage to be noticed", || (found() > 0.0).then_some(()));
     pass("the first pass to end");
     let before = found();
+    eprintln!("{corruptions} corruptions have damaged {before} copies");
     pass("the second pass to end");
     assert_eq!(found(), before, "nothing damaged is left");
     damaged.check_copies();

@@ -47,7 +47,10 @@ struct Walk {
 
 impl Walk {
     fn start(deadlines: &[(&str, &str)]) -> Self {
-        let installation = Installation::start_with(Shape::ONE_CLUSTER, deadlines);
+        Self::on(Installation::start_with(Shape::ONE_CLUSTER, deadlines))
+    }
+
+    fn on(installation: Installation) -> Self {
         let source = installation.scratch().join("source");
         let digest = write_generated(&source, 300_000, 7);
         Self { installation, source, digest, round: 0, armed: None }
@@ -402,6 +405,27 @@ fn death_while_a_node_is_drained_ends_no_drain() {
             assert!(ended > 0, "no process has reached {point}");
             walk.check("/admin/kept");
         }
+    }
+}
+
+#[test]
+fn death_while_a_node_is_retired_retires_it_all_the_same() {
+    for side in ["before", "after"] {
+        let mut walk = Walk::on(Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 4 }));
+        walk.upload("/admin/kept");
+        walk.arm(Role::Chunkserver, &format!("node.gone:{side}"));
+        walk.run(&["node", "drain", "--wait", "alpha-1"], &[0]);
+        walk.installation.process("alpha-1").kill();
+        walk.installation.processes.retain(|process| process.name != "alpha-1");
+        let mut ended = 0;
+        until("the node to have left", || {
+            ended += walk.installation.run_supervised(["node", "decommission", "--yes", "alpha-1"]).1;
+            ended += walk.installation.start_missing();
+            (walk.states().len() == 3).then_some(())
+        });
+        assert!(ended > 0, "no process has died {side} the commit");
+        walk.settle();
+        walk.check("/admin/kept");
     }
 }
 

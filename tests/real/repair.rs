@@ -39,6 +39,40 @@ fn wait_for_two_copies(installation: &Installation, path: &str, without: &str) {
 }
 
 #[test]
+fn nothing_is_copied_in_an_outage_until_an_administrator_says_so() {
+    let mut installation = Installation::start_with(Shape { supernodes: 1, clusters: 1, nodes: 5 }, &FAST);
+    let files = installation.scratch().join("files");
+    std::fs::create_dir(&files).unwrap();
+    for number in 0..40 {
+        write_generated(&files.join(number.to_string()), 40_000, number);
+    }
+    installation.run(["upload", "-r", files.to_str().unwrap(), "/admin/files"]).ok();
+    let (leader, all) = (installation.leader_of("alpha"), until("the nodes", || nodes(&installation)));
+    let mut others: Vec<&Value> = all.iter().filter(|node| node["name"] != leader.as_str()).collect();
+    others.sort_by_key(|node| node["voter"] == true);
+    let names: Vec<&str> = others.iter().map(|node| node["name"].as_str().unwrap()).collect();
+    let (lost, left) = (&names[..2], [names[2], names[3], &leader]);
+    // Otherwise repair begins between the two deaths.
+    installation.run(["heal", "pause"]).ok();
+    lost.iter().for_each(|name| installation.process(name).kill());
+    until("both to be dead", || {
+        (nodes(&installation)?.iter().filter(|node| node["state"] == "dead").count() == 2).then_some(())
+    });
+    let sum = |metric| left.iter().map(|node| installation.metric(node, metric)).sum::<f64>();
+    let before = sum("dbfs_data_copied_bytes_total");
+    installation.run(["heal", "start"]).ok();
+    until("the outage to be shown", || {
+        installation.run(["status"]).out.contains("2 of 5 nodes were lost").then_some(())
+    });
+    // Each node has some heartbeats, whose replies would offer the work.
+    let steps = sum("dbfs_loop_steps_total");
+    until("the loops to go on", || (sum("dbfs_loop_steps_total") > steps + 100.0).then_some(()));
+    assert_eq!(sum("dbfs_data_copied_bytes_total"), before);
+    installation.run(["heal", "start", "--force"]).ok();
+    until("copies to be made", || (sum("dbfs_data_copied_bytes_total") > before).then_some(()));
+}
+
+#[test]
 fn what_a_dead_node_held_is_copied_and_what_it_brings_back_goes() {
     let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &FAST);
     let source = installation.scratch().join("source");

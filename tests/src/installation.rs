@@ -324,8 +324,11 @@ impl Installation {
     /// Reads a metric of the process `name` from its endpoint, and returns the sum of its samples.
     ///
     /// # Panics
-    /// The endpoint does not answer.
+    /// The endpoint does not answer, or `docs/metrics.md` does not have the metric: its sum would be 0 whatever happens.
     pub fn metric(&self, name: &str, metric: &str) -> f64 {
+        let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/metrics.md"));
+        let listed = format!("`{}`", metric.trim_end_matches("_count").trim_end_matches("_sum"));
+        assert!(page.is_ok_and(|page| page.contains(&listed)), "there is no metric {metric}");
         self.metrics(name)
             .lines()
             .filter(|line| !line.starts_with('#'))

@@ -334,4 +334,16 @@ mod tests {
         assert_eq!(text.lines().filter_map(parse).collect::<BTreeMap<_, _>>(), passes);
         assert_eq!(parse("no position"), None);
     }
+
+    #[test]
+    fn a_position_is_refused_or_has_one_meaning() {
+        let after = Some(ReplicaId::first(AttemptId::new(Epoch::new(3), 7)));
+        let example = (DiskId::new([5; 16]), Pass { after, done: 9, ..Pass::new(ClusterTime::from_millis(50)) });
+        dbfs_tests::fuzz::run(&[dbfs_tests::fuzz::Target::new(
+            "position of the scrubber",
+            [example],
+            |position| write(&BTreeMap::from([*position])).into_bytes(),
+            |bytes| parse(std::str::from_utf8(bytes).ok()?.trim_end()),
+        )]);
+    }
 }

@@ -120,4 +120,16 @@ mod tests {
         let wanted = Wanted::parse(example, "example").unwrap();
         assert!(!wanted.users.is_empty() && !wanted.buckets.is_empty());
     }
+
+    #[test]
+    fn damaged_files_are_refused_or_read() {
+        let example = "users:\n  - {name: ann, quota: 1GiB}\nbuckets:\n  - {name: ann, copies: 3}\n".to_owned();
+        let read = |bytes: &[u8]| {
+            let text = std::str::from_utf8(bytes).ok()?;
+            Wanted::parse(text, "file").ok().map(|_| text.to_owned())
+        };
+        let target =
+            dbfs_tests::fuzz::Target::new("users and buckets", [example], |text| text.clone().into_bytes(), read);
+        dbfs_tests::fuzz::run(&[target]);
+    }
 }

@@ -317,14 +317,18 @@ fn read_plan(path: &Path) -> Result<Option<Plan>, Failure> {
         Failure::of("E_DATA_DIR", format!("cannot use {}: {reason}", path.display()))
             .hint("use another directory with --data; --reset deletes this one with all its files")
     };
-    let plan: Plan = serde_json::from_slice(&text).map_err(|error| damaged(error.to_string()))?;
+    parse_plan(&text).map(Some).map_err(damaged)
+}
+
+fn parse_plan(text: &[u8]) -> Result<Plan, String> {
+    let plan: Plan = serde_json::from_slice(text).map_err(|error| error.to_string())?;
     if plan.format != FORMAT {
-        return Err(damaged(format!("its format is {}, this build knows {FORMAT}", plan.format)));
+        return Err(format!("its format is {}, this build knows {FORMAT}", plan.format));
     }
-    plan.size().check(plan.durability).map_err(|failure| damaged(failure.message))?;
+    plan.size().check(plan.durability).map_err(|failure| failure.message)?;
     match plan.repeated() {
-        Some(text) => Err(damaged(format!("'{text}' is there twice"))),
-        None => Ok(Some(plan)),
+        Some(text) => Err(format!("'{text}' is there twice")),
+        None => Ok(plan),
     }
 }
 
@@ -398,5 +402,12 @@ mod tests {
         assert!(size(2, 3).check(Durability::Reduced).is_err());
         assert!(size(3, 0).check(Durability::Reduced).is_err());
         assert_eq!((voters(2), voters(4), voters(7)), (1, 3, 5));
+    }
+
+    #[test]
+    fn a_damaged_plan_is_refused_or_has_one_meaning() {
+        let plan = Plan::new(SIZE, Durability::Full, 20_000..).unwrap();
+        let (write, read) = (|plan: &Plan| serde_json::to_vec(plan).unwrap(), |bytes: &[u8]| parse_plan(bytes).ok());
+        dbfs_tests::fuzz::run(&[dbfs_tests::fuzz::Target::new("plan of an installation", [plan], write, read)]);
     }
 }

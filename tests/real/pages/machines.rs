@@ -1,5 +1,5 @@
 //! `docs/machines.md` on machines that are namespaces (`machines.sh`): the package of this build is installed on each, and the
-//! commands of its units run as its user. Then a machine is switched off, and all servers restart one after the other.
+//! commands of its units run as its user. Then a machine is switched off, and all servers restart one after the other under load.
 
 use dbfs_tests::{dbfs_binary, skip};
 
@@ -12,6 +12,8 @@ pub(super) const PAGE: &str = "docs/machines.md";
 /// Runs a command in new namespaces. All processes in them end with it.
 const ISOLATED: [&str; 6] = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"];
 const PROGRAMS: &str = "ip nsenter setpriv hostname dpkg dpkg-shlibdeps strip systemd-sysusers systemd-tmpfiles";
+/// What a user does again and again while the servers restart. None of it may fail.
+const LOAD: &str = "dbfs upload holiday.mp4 /admin/load.mp4 && dbfs cat /admin/load.mp4 | cmp - holiday.mp4";
 
 #[test]
 fn the_package_serves_from_three_machines_and_from_one() {
@@ -51,11 +53,13 @@ fn the_package_serves_from_three_machines_and_from_one() {
     site.wait_for("dbfs status", "healthy ...");
 
     site.follow(&renew, str::to_owned);
+    site.run(&format!("(until [ -e stop ]; do {LOAD} || exit; done) > load.log 2>&1 & load=$!"));
     for n in 1..=3 {
         site.run(&on(n, &format!("systemctl restart dbfs-supernode@s{n} dbfs-chunkserver@a{n}")));
         site.read_back("second.mp4");
         site.wait_for("dbfs status", "healthy ...");
     }
+    site.run("touch stop; wait $load || { tail load.log; false; }");
     site.wait_for("dbfs doctor", "");
     site.run("switch_off 1 && switch_off 2 && switch_off 3 && create_machine 4");
     for block in [install, start_alone, store_alone] {

@@ -14,7 +14,7 @@ use proto::bulk::blocks;
 use proto::bulk::dial::{Dialer, Target};
 use proto::bulk::error::Error;
 use proto::bulk::frame::DATA_BYTES_MAX;
-use proto::bulk::grant::{DataPlaneKey, Grant, Operation};
+use proto::bulk::grant::{DataPlaneKey, DataPlaneKeys, Grant, Operation};
 use proto::bulk::message::{GetRequest, PutBegin};
 use proto::error::RpcError;
 use proto::files::v1 as files;
@@ -582,7 +582,7 @@ async fn join(node: &str, caller: &Caller, identity: &Path, cluster: &Bytes) -> 
     NodesClient::new(to()).heartbeat(heartbeat).await.unwrap().into_inner()
 }
 
-/// The owner with a token and tickets that have expired. Restarts the supernode to get them.
+/// The owner with a token, tickets and grants that have expired. Restarts the supernode to get them.
 async fn expired(installation: &mut Installation, world: &World, owner: &Caller) -> Caller {
     let short = ["TOKEN", "UPLOAD_TICKET", "READ_TICKET"]
         .map(|what| (format!("DBFS__SUPERNODE__TIMINGS__{what}_LIFETIME"), "100ms"));
@@ -595,14 +595,18 @@ async fn expired(installation: &mut Installation, world: &World, owner: &Caller)
     let token = to_names.login(login("owner", PASSWORD)).await.unwrap().into_inner().token;
     let read = to_names.resolve(owner.request(file)).await.unwrap().into_inner();
     let upload = to_names.open_upload(owner.request(open(world.time, "/owner/new", [1; 16]))).await.unwrap();
+    let expire = |sealed: &[u8]| {
+        let (keys, long_ago) = (DataPlaneKeys::new(vec![world.key.clone()]), ClusterTime::default());
+        Grant { expires: long_ago, ..Grant::open_anywhere(sealed, &keys, long_ago).unwrap() }.seal(&world.key)
+    };
     Caller {
         name: "the owner, too late",
         rights: &[],
         token,
         upload_ticket: upload.into_inner().ticket.to_vec(),
         read_ticket: read.ticket.to_vec(),
-        write_grant: Vec::new(),
-        read_grant: Vec::new(),
+        write_grant: expire(&owner.write_grant),
+        read_grant: expire(&owner.read_grant),
         ..owner.clone()
     }
 }

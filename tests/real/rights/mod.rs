@@ -92,6 +92,9 @@ async fn every_caller_gets_what_the_table_says() {
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
     assert_eq!(grants.len(), world.operations().len(), "docs/security.md has a row for each grant, and no other");
+    let log = std::fs::read_to_string(&installation.process("alpha-1").log).unwrap();
+    let is_alarm = |line: &str| line.contains("ERROR") && line.contains("refused a message in the name of a member");
+    assert!(log.lines().any(is_alarm), "the stranger with a certificate of the cluster raises an alarm");
     // A certificate of another installation ends the handshake, so that no method is reached.
     let stranger = Caller::of_another_installation(&installation);
     for (address, role) in [(&world.supernode, Role::Supernode), (&world.node, Role::Chunkserver("alpha".to_owned()))] {

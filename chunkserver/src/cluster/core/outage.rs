@@ -67,10 +67,11 @@ mod tests {
         assert!(!is_outage(&[Some(9), Some(900), None, None, None], 5), "one after the other");
         assert!(!is_outage(&[Some(9), Some(20), None, None, None, None], 6));
         let mut two_zones = [None; 12];
-        for at in [0, 1, 4, 5, 8, 9] {
+        for at in [0, 1, 6, 7] {
             two_zones[at] = Some(9);
         }
-        assert!(is_outage(&two_zones, 4));
+        assert!(is_outage(&two_zones, 6), "they are only a third of the nodes");
+        assert!(!is_outage(&two_zones, 4), "no zone is lost");
     }
 
     #[test]
