@@ -108,6 +108,10 @@ impl Context {
             agent: concat!("dbfs/", env!("CARGO_PKG_VERSION")).to_owned(),
             trace: self.environment.get("TRACEPARENT").and_then(TraceParent::parse),
             seams: self.seams.clone(),
+            cache: client::CacheSettings {
+                redis_url: self.environment.get("DBFS_REDIS_URL").map(str::to_owned),
+                ..client::CacheSettings::default()
+            },
             ..Settings::new(target.supernodes.clone(), target.ca_pem.clone())
         };
         Ok(Client::connect(settings).await?)

@@ -11,6 +11,7 @@ use crate::download::{self, DownloadOptions, DownloadReport, Placement, Sink};
 use crate::error::Error;
 use crate::routing::{Attempt, CallSpec, Router};
 use crate::settings::Settings;
+use crate::shared_cache::CacheCounts;
 use crate::upload::{self, Condition, ResumeState, Source, UploadKey, UploadOptions, UploadReceipt};
 
 /// How long a process waits for its last reports of bad copies.
@@ -136,10 +137,15 @@ impl Client {
         Box::pin(download::run(&self.0, path, sink, options)).await
     }
 
-    /// Waits at most a second until the clusters know which copies could not be read, so that they can repair them. Call
-    /// this after the last download of a process.
+    /// Waits at most a second until the clusters know which copies could not be read, so that they can repair them, and
+    /// until the shared cache has what was read. Call this after the last download of a process.
     pub async fn finish_reports(&self) {
         self.0.finish_reports(REPORTS_TIME_MAX).await;
+    }
+
+    /// How the look-ups in the shared cache have ended; `None` without one.
+    pub fn cache_counts(&self) -> Option<CacheCounts> {
+        self.0.shared_cache.as_ref().map(|cache| cache.counts())
     }
 
     /// Sends a request that changes nothing to any supernode.

@@ -19,6 +19,7 @@ mod json;
 mod pace;
 mod progress;
 mod settings;
+mod shared_cache;
 mod task;
 mod throttle;
 mod ticket;
@@ -33,7 +34,8 @@ pub mod upload;
 pub use client::Client;
 pub use error::{BadCopy, Error, kind_of_io};
 pub use progress::{Progress, ProgressSnapshot};
-pub use settings::{Limits, Seams, Settings};
+pub use settings::{CacheSettings, Limits, Seams, Settings};
+pub use shared_cache::CacheCounts;
 pub use throttle::{BYTES_PER_SECOND_MIN, chunks_at_once};
 
 #[cfg(test)]

@@ -25,6 +25,8 @@ pub struct Settings {
     pub seams: Seams,
     /// Limits on memory, parallelism, rates and waits.
     pub limits: Limits,
+    /// The cache that this client shares with others.
+    pub cache: CacheSettings,
 }
 
 impl Settings {
@@ -38,6 +40,7 @@ impl Settings {
             trace: None,
             seams: Seams::real(),
             limits: Limits::default(),
+            cache: CacheSettings::default(),
         }
     }
 }
@@ -105,5 +108,16 @@ common::settings! {
         /// The rate limit in bytes of files per second, both directions together; at least
         /// [`crate::BYTES_PER_SECOND_MIN`].
         pub bytes_per_second_max: Option<ByteCount> = None,
+    }
+}
+
+common::settings! {
+    /// A Redis in which the clients of one site keep files of up to 1 MiB for each other. It changes nothing but their speed.
+    #[derive(Clone)]
+    pub struct CacheSettings {
+        /// `redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]` or `unix:///PATH`; `None` for no cache.
+        pub redis_url: Option<String> = None,
+        /// How long a download waits for the cache.
+        pub budget: Duration = Duration::from_millis(20),
     }
 }

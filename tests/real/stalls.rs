@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use client::download::{DownloadOptions, Sink};
 use client::upload::{Source, UploadOptions};
-use client::{Client, Settings};
+use client::{CacheSettings, Client, Settings};
 use common::path::RemotePath;
 use common::time::Clock;
 use dbfs_tests::{Installation, Shape, signal};
@@ -14,8 +14,13 @@ const FILES: usize = 40;
 const FILE_BYTES: usize = 1 << 20;
 
 pub(crate) async fn connect(installation: &Installation) -> Client {
+    connect_with(installation, CacheSettings::default()).await
+}
+
+pub(crate) async fn connect_with(installation: &Installation, cache: CacheSettings) -> Client {
     let ca = std::fs::read_to_string(installation.data().join("ca/ca.pem")).unwrap();
-    let client = Client::connect(Settings::new(vec![installation.processes[0].control.clone()], ca)).await;
+    let client =
+        Client::connect(Settings { cache, ..Settings::new(vec![installation.processes[0].control.clone()], ca) }).await;
     let (client, password) = (client.unwrap(), installation.data().join("admin.password"));
     client.login("admin", std::fs::read_to_string(password).unwrap().trim()).await.unwrap();
     client
@@ -90,7 +95,7 @@ pub(crate) fn median(mut numbers: Vec<f64>) -> f64 {
 }
 
 /// Repeats `work` for some seconds, and returns how often it ran per second.
-async fn rate(work: impl AsyncFn(usize)) -> f64 {
+pub(crate) async fn rate(work: impl AsyncFn(usize)) -> f64 {
     let clock = Clock::real();
     let (begun, mut count) = (clock.now(), 0);
     while clock.now().since(begun) < Duration::from_secs(2) {

@@ -15,6 +15,7 @@ use proto::bulk::error::Error as DataError;
 use proto::error::E_DISK_FAILED;
 use tokio::sync::mpsc;
 
+use super::cached::Collector;
 use super::manifest::{Chunk, ChunkCopy, ReplicaState, Version};
 use super::race::{Frame, Race};
 use super::range::{Extent, trim};
@@ -71,11 +72,13 @@ pub(crate) struct CopyReader {
     path: RemotePath,
     progress: Progress,
     bad: Arc<Mutex<Vec<BadCopy>>>,
+    collector: Option<Collector>,
 }
 
 impl Fetcher {
-    pub(super) fn new(version: Arc<Version>, progress: Progress) -> Self {
-        Self { reader: CopyReader::new(&version.router, &version.path, progress.clone()), version, progress }
+    pub(super) fn new(version: Arc<Version>, progress: Progress, collector: Option<Collector>) -> Self {
+        let reader = CopyReader { collector, ..CopyReader::new(&version.router, &version.path, progress.clone()) };
+        Self { reader, version, progress }
     }
 
     /// Every copy that was corrupt or unreachable.
@@ -115,7 +118,7 @@ async fn locate_again(version: &Version, chunk: Arc<Chunk>) -> Result<Arc<Chunk>
 
 impl CopyReader {
     pub(crate) fn new(router: &Arc<Router>, path: &RemotePath, progress: Progress) -> Self {
-        Self { router: Arc::clone(router), path: path.clone(), progress, bad: Arc::default() }
+        Self { router: Arc::clone(router), path: path.clone(), progress, bad: Arc::default(), collector: None }
     }
 
     /// Sends the range `wanted` of the chunk to `out`. Between two rounds over the copies, `locate` returns their
@@ -200,6 +203,9 @@ impl CopyReader {
         let bytes = frame.bytes.slice(range);
         let length = bytes.len() as u64;
         self.router.throttle.pass(length).await;
+        if let Some(collector) = &self.collector {
+            collector.add(offset, &bytes);
+        }
         out.send(Frame { offset, bytes }).await.map_err(|_| Error::Interrupted)?;
         self.progress.moved(length);
         left.start += length;

@@ -34,7 +34,7 @@ pub(super) struct Version {
     pub(super) version: VersionId,
     pub(super) size: u64,
     pub(super) digest: Digest,
-    /// The whole content, if the supernodes keep it themselves. Then there are no chunks.
+    /// The whole content, if the supernodes keep it themselves or the shared cache has it. Then no chunk is read.
     pub(super) content: Option<Bytes>,
     holders: Vec<Holder>,
     ticket: TicketCache,

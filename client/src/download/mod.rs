@@ -7,6 +7,7 @@
 //! only after the whole content has the digest of the version.
 
 mod by_chunk;
+mod cached;
 mod digests;
 mod fetch;
 mod in_order;
@@ -68,7 +69,9 @@ async fn read_version(
     sink: Sink,
     options: DownloadOptions,
 ) -> Result<DownloadReport, Error> {
-    let version = Arc::new(manifest::find(router, path, options.version).await?);
+    let mut version = manifest::find(router, path, options.version).await?;
+    let collector = if options.range.is_none() { cached::look_up(&mut version).await } else { None };
+    let version = Arc::new(version);
     let extent = match options.range {
         None => Extent::whole(version.size),
         Some(range) => range.of(version.size).ok_or_else(|| {
@@ -84,10 +87,13 @@ async fn read_version(
     };
     let touched = extent.end.div_ceil(chunk_bytes).saturating_sub(extent.start / chunk_bytes);
     options.progress.set_total(extent.length(), touched);
-    let fetcher = Fetcher::new(Arc::clone(&version), options.progress.clone());
+    let fetcher = Fetcher::new(Arc::clone(&version), options.progress.clone(), collector.clone());
     let resume = options.resume && options.range.is_none();
     let job = Job { fetcher, extent, chunk_bytes, resume, skip_damaged: options.skip_damaged };
     let Delivered { digest_verified, resumed, damaged } = job.deliver(sink).await?;
+    if let Some(collector) = collector {
+        collector.store(&version);
+    }
     Ok(DownloadReport {
         entry: version.entry.clone(),
         delivered: ByteCount::new(extent.length()),
@@ -124,7 +130,7 @@ impl Job {
         &self.fetcher.version
     }
 
-    /// What is to be delivered, if the names layer has sent the content, with its outcome: that was verified on arrival.
+    /// What is to be delivered, if the names layer or the shared cache has sent the content, with its outcome: that was verified on arrival.
     fn at_hand(&self) -> Option<(Bytes, Delivered)> {
         let content = self.version().content.as_ref()?;
         let place = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(content.len());

@@ -38,6 +38,7 @@ pub(crate) use request_queue::StoredFile;
 use crate::buffer::Buffers;
 use crate::error::Error;
 use crate::settings::{Seams, Settings};
+use crate::shared_cache::SharedCache;
 use crate::throttle::Throttle;
 use request_queue::RequestQueues;
 use time::NamesClock;
@@ -52,8 +53,9 @@ pub(crate) struct Router {
     data_tls: Arc<ClientConfig>,
     supernodes: RemoteGroup,
     clusters: Mutex<BTreeMap<ClusterId, Arc<Cluster>>>,
-    /// The tasks that report copies which could not be read.
-    reporting: TaskTracker,
+    /// The tasks that no download waits for: reports of copies that could not be read, and writes to the shared cache.
+    pub(crate) reporting: TaskTracker,
+    pub(crate) shared_cache: Option<Arc<SharedCache>>,
     token: RwLock<Option<String>>,
     /// To which all requests belong.
     pub(crate) trace: TraceParent,
@@ -78,6 +80,7 @@ impl Router {
         let throttle = Throttle::new(settings.seams.clock.clone(), settings.limits.bytes_per_second_max);
         Ok(Self {
             throttle,
+            shared_cache: SharedCache::new(&settings.cache, settings.seams.clock.clone())?.map(Arc::new),
             moving: AtomicBool::new(false),
             buffers: Buffers::default(),
             settings,

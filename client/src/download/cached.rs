@@ -1,0 +1,48 @@
+//! Takes a small file from the shared cache, or leaves it there once it was read from its nodes.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::manifest::Version;
+use crate::shared_cache::{CACHED_BYTES_MAX, CacheKey, Lookup};
+
+/// Collects the bytes of a file of one chunk while they are delivered. Clones share them.
+#[derive(Clone, Default)]
+pub(super) struct Collector(Arc<Mutex<Vec<u8>>>);
+
+/// Sets the content of `version` if the shared cache has it. Returns a collector if the cache lacks it.
+pub(super) async fn look_up(version: &mut Version) -> Option<Collector> {
+    let is_cached = version.content.is_none() && (1..=CACHED_BYTES_MAX).contains(&version.size);
+    let cache = version.router.shared_cache.as_ref().filter(|_| is_cached)?;
+    match cache.look_up(key(version)).await {
+        Lookup::Hit(content) => {
+            version.router.throttle.pass(version.size).await;
+            version.content = Some(content);
+            None
+        }
+        Lookup::Miss => Some(Collector::default()),
+        Lookup::Unavailable => None,
+    }
+}
+
+fn key(version: &Version) -> CacheKey {
+    CacheKey { version: version.version, size: version.size, digest: version.digest }
+}
+
+impl Collector {
+    /// Adds the bytes at `offset`. They replace what an earlier copy of the chunk has sent from there on.
+    pub(super) fn add(&self, offset: u64, bytes: &[u8]) {
+        let mut content = self.0.lock();
+        content.truncate(usize::try_from(offset).unwrap_or(usize::MAX));
+        content.extend_from_slice(bytes);
+    }
+
+    /// Has the cache keep the bytes, in the background, if they are the whole of `version`.
+    pub(super) fn store(self, version: &Version) {
+        if let Some(cache) = version.router.shared_cache.clone() {
+            let (key, content) = (key(version), std::mem::take(&mut *self.0.lock()));
+            version.router.reporting.spawn(async move { cache.store(key, content).await });
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! Clients share a real Redis. Whether it is empty, lies, hangs or is gone, they read what was written.
+
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use client::download::{DownloadOptions, Sink};
+use client::upload::{Source, UploadOptions};
+use client::{CacheCounts, CacheSettings, Client};
+use common::path::RemotePath;
+use dbfs_tests::{Installation, Shape, own_ports, signal, skip, until};
+use futures::stream::{self, StreamExt};
+use tokio::io::AsyncReadExt;
+
+use crate::foreground::Foreground;
+use crate::stalls::{connect, connect_with, median, rate};
+
+const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
+const FILES: usize = 8;
+/// Gives every entry the value of another one, which has the same length.
+const LIE: &str = "local keys = redis.call('KEYS', '*') local last = redis.call('GET', keys[#keys]) \
+    for _, key in ipairs(keys) do last = redis.call('GETSET', key, last) end";
+
+struct Redis {
+    process: Foreground,
+    port: String,
+}
+
+impl Redis {
+    fn start(port: String) -> Option<Self> {
+        let mut command = Command::new("redis-server");
+        command.args(["--bind", "127.0.0.1", "--port", &port, "--save", ""]).stdout(Stdio::null());
+        let Ok(process) = command.spawn() else {
+            skip("the tests of the shared cache need Redis: apt-get install --no-install-recommends redis-server");
+            return None;
+        };
+        let redis = Self { process: Foreground(process), port };
+        until("Redis to answer", || redis.run(&["PING"]).contains("PONG").then_some(()));
+        Some(redis)
+    }
+
+    fn run(&self, command: &[&str]) -> String {
+        let ran = Command::new("redis-cli").args(["-p", &self.port]).args(command).output().unwrap();
+        String::from_utf8_lossy(&ran.stdout).into_owned()
+    }
+
+    fn settings(&self, budget: Duration) -> CacheSettings {
+        CacheSettings { redis_url: Some(format!("redis://127.0.0.1:{}", self.port)), budget }
+    }
+}
+
+fn path(number: usize) -> RemotePath {
+    format!("/admin/{number}").parse().unwrap()
+}
+
+fn content(number: usize) -> Vec<u8> {
+    format!("the secret number {number}.").repeat(2_000).into_bytes()
+}
+
+async fn read(client: &Client, number: usize) -> Vec<u8> {
+    let ((output, mut input), path, mut read) = (tokio::io::duplex(1 << 20), path(number), Vec::new());
+    let downloading = client.download(&path, Sink::writer(output), DownloadOptions::default());
+    let (downloaded, copied) = tokio::join!(downloading, input.read_to_end(&mut read));
+    assert_eq!(downloaded.unwrap().delivered.get(), copied.unwrap() as u64);
+    read
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_shared_cache_changes_nothing_but_speed() {
+    common::tls::install_provider();
+    let Some(redis) = Redis::start(own_ports(1).to_string()) else { return };
+    let installation = Installation::start(SHAPE);
+    let client = connect_with(&installation, redis.settings(Duration::from_secs(1))).await;
+    for number in 0..FILES {
+        client.upload(Source::bytes(content(number)), &path(number), UploadOptions::default()).await.unwrap();
+    }
+    let is_over = std::sync::Arc::new(AtomicBool::new(false));
+    let load = tokio::spawn({
+        let (client, is_over) = (client.clone(), is_over.clone());
+        let numbers = (0..FILES).cycle().take_while(move |_| !is_over.load(Ordering::Relaxed));
+        stream::iter(numbers).for_each_concurrent(4, move |number| {
+            let client = client.clone();
+            async move { assert!(read(&client, number).await == content(number), "{number}") }
+        })
+    });
+    let grows = |what: &str, count: fn(CacheCounts) -> u64, cause: &mut dyn FnMut()| {
+        let before = count(client.cache_counts().unwrap());
+        cause();
+        until(what, || (count(client.cache_counts().unwrap()) > before || load.is_finished()).then_some(()));
+        assert!(!load.is_finished(), "a read has failed while the test waited for {what}");
+    };
+    let is_filled = |redis: &Redis| (redis.run(&["DBSIZE"]).trim() == FILES.to_string()).then_some(());
+    grows("hits", |counts| counts.hits, &mut || until("all files to be cached", || is_filled(&redis)));
+    let stored = redis.run(&["GET", redis.run(&["RANDOMKEY"]).trim()]);
+    assert!(stored.len() > 20_000 && !stored.contains("secret"), "entries are encrypted");
+    grows("lies", |counts| counts.wrong, &mut || drop(redis.run(&["EVAL", LIE, "0"])));
+    grows("misses", |counts| counts.misses, &mut || drop(redis.run(&["FLUSHALL"])));
+    grows("time-outs", |counts| counts.unavailable, &mut || signal(redis.process.0.id(), "STOP"));
+    let port = redis.port.clone();
+    drop(redis);
+    let redis = Redis::start(port).unwrap();
+    grows("hits at the next Redis", |counts| counts.hits, &mut || until("it to fill", || is_filled(&redis)));
+    is_over.store(true, Ordering::Relaxed);
+    load.await.unwrap();
+
+    // A new version is another entry.
+    client.upload(Source::bytes(content(9)), &path(0), UploadOptions::default()).await.unwrap();
+    assert!(read(&client, 0).await == content(9));
+    let cat = |url: &str| installation.command().env("DBFS_REDIS_URL", url).args(["cat", "/admin/0"]).output().unwrap();
+    assert!(cat(&format!("redis://127.0.0.1:{}", redis.port)).stdout == content(9));
+    let refused = cat("http://user:secret@host");
+    assert!(refused.status.code() == Some(2) && !String::from_utf8_lossy(&refused.stderr).contains("secret"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "a measurement"]
+async fn what_the_shared_cache_gains() {
+    common::tls::install_provider();
+    let Some(redis) = Redis::start(own_ports(1).to_string()) else { return };
+    let no_hot_copies = [("DBFS__CHUNKSERVER__DATA_PLANE__HOT_BYTES_PER_SECOND_MIN", "0")];
+    let installation = Installation::start_with(Shape::ONE_CLUSTER, &no_hot_copies);
+    let cache = redis.settings(CacheSettings::default().budget);
+    let (plain, cached) = (connect(&installation).await, connect_with(&installation, cache).await);
+    for bytes in [20 << 10, 100 << 10, 1 << 20] {
+        plain.upload(Source::bytes(vec![1; bytes]), &path(0), UploadOptions::default()).await.unwrap();
+        let reads = async |client: &Client| {
+            let path = path(0);
+            rate(async |_| drop(client.download(&path, Sink::discard(), DownloadOptions::default()).await.unwrap()))
+                .await
+        };
+        let mut rounds = Vec::new();
+        for _ in 0..3 {
+            rounds.push([reads(&plain).await, reads(&cached).await]);
+        }
+        let [without, with] = [0, 1].map(|at| median(rounds.iter().map(|round| round[at]).collect()));
+        eprintln!("{:4} KiB: {without:.0} reads per second from the nodes, {with:.0} with the cache", bytes >> 10);
+    }
+    eprintln!("{:?}", cached.cache_counts());
+}
