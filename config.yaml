@@ -222,6 +222,9 @@ chunkserver:
     gets_in_flight_max: 128
     # Connections from this node to other nodes of its cluster.
     delegate_connections_max: 128
+    # A chunk is hot, and gets two further copies, if its readers cost this node this much per second and far more than
+    # those of its other chunks. Each request counts as 256 KiB. 0: no chunk is hot.
+    hot_bytes_per_second_min: 32 MiB
   # Periods and deadlines.
   timings:
     # How often the Raft leader sends heartbeats to its members.
@@ -238,6 +241,8 @@ chunkserver:
     suspect_after: 2s
     # A node without a heartbeat for this time is declared dead: its replicas no longer count.
     dead_after: 30s
+    # A chunk that has not been hot for this time loses its further copies.
+    cold_after: 1m
     # An upload without a request from its client for this time is abandoned (cluster time).
     upload_silence_max: 10m
     # Lifetime of a grant, which permits to write or read one chunk (cluster time).

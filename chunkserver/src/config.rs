@@ -107,6 +107,8 @@ common::settings! {
         pub suspect_after: Span = Span::seconds(2),
         /// Silence after which a node is dead: its chunks count as lacking a copy.
         pub dead_after: Span = Span::seconds(30),
+        /// A chunk that has not been hot for this time loses its further copies.
+        pub cold_after: Span = Span::seconds(60),
         /// Silence of its client after which an upload is abandoned (cluster time).
         pub upload_silence_max: Span = Span::seconds(600),
         /// Lifetime of a grant to write or read one chunk (cluster time).

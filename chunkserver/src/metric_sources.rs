@@ -27,6 +27,7 @@ pub(crate) fn register_cluster(registry: &Registry, cluster: &Arc<Cluster>) -> R
     let cluster = Arc::clone(cluster);
     ClusterMetrics::read_with(registry, &[], move |metrics| {
         if let Ok(leadership) = cluster.lead() {
+            metrics.hot.set([], leadership.repairs.hot.lock().count() as f64);
             show_cluster(metrics, &leadership.last_status.lock());
         }
     })

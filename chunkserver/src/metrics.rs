@@ -54,6 +54,8 @@ service::metrics! {
         at_risk: ReadGauge = "dbfs_chunks_at_risk",
         /// Chunks without a copy that can be read at present.
         unreadable: ReadGauge = "dbfs_chunks_unreadable",
+        /// Chunks that are read so much that they have further copies, or get them.
+        hot: ReadGauge = "dbfs_chunks_hot",
         /// Bytes of the chunks that are to be copied.
         left_bytes: ReadGauge = "dbfs_repair_left_bytes",
         /// Copies that are being made.

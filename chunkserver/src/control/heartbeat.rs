@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::ids::{Epoch, KeyId, NodeId, ReplicaId};
+use common::ids::{AttemptId, Epoch, KeyId, NodeId, ReplicaId};
 use common::time::ClusterTime;
 use consensus::GroupStatus;
 use prometheus::IntGauge;
@@ -52,6 +52,8 @@ pub(crate) struct HeartbeatSender {
     pub(crate) in_flight_bytes: IntGauge,
     /// Counts the puts and gets that wait for their admission.
     pub(crate) transfers_queued: Box<dyn Fn() -> u64 + Send + Sync>,
+    /// Returns the hot ones of so many chunks.
+    pub(crate) hot_chunks: Box<dyn Fn(u64) -> Vec<AttemptId> + Send + Sync>,
     /// Replicas that recovery found missing.
     pub(crate) lost: Vec<ReplicaId>,
 }
@@ -198,7 +200,9 @@ fn request(beat: &HeartbeatSender, unreported: &Unreported) -> wire::HeartbeatRe
     let sum = |field: fn(&wire::DiskReport) -> u64| disks.iter().map(field).fold(0, u64::saturating_add);
     let dropped = beat.orders.dropped(REPORTS_PER_REQUEST_MAX);
     let suspect = unreported.suspect.iter().take(REPORTS_PER_REQUEST_MAX);
+    let hot = (beat.hot_chunks)(usage.iter().map(|disk| disk.records).sum());
     wire::HeartbeatRequest {
+        hot_attempts: id_list::encode(hot.into_iter().map(AttemptId::to_bytes)),
         cluster_id: beat.cluster.cluster_id().bytes().to_vec().into(),
         node_id: beat.cluster.node_id().get(),
         incarnation: beat.cluster.incarnation.to_vec().into(),

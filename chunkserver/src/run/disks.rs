@@ -77,7 +77,7 @@ impl Node {
             scrubbed: progress.clone(),
         };
         shown.register(&seams.metrics)?;
-        let counted = plane.clone();
+        let (counted, read) = (plane.clone(), plane.clone());
         let beat = heartbeat::HeartbeatSender {
             cluster: Arc::clone(&cluster),
             link: Arc::clone(&link),
@@ -89,6 +89,7 @@ impl Node {
             scrubbed: progress.clone(),
             in_flight_bytes,
             transfers_queued: Box::new(move || counted.queued()),
+            hot_chunks: Box::new(move |records| read.heat().hot(records, read.clock().now())),
             lost: recovered.iter().flat_map(|report| report.lost.iter().copied()).collect(),
         };
         process.run("the heartbeat", heartbeat::run(beat));

@@ -56,6 +56,9 @@ pub struct HeartbeatRequest {
     /// Orders to verify carried out. Damage is among `suspect_replicas`.
     #[prost(bytes = "bytes", repeated, tag = "9")]
     pub verified_replicas: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Chunks that users read far more than the others: attempt ids, at most 64.
+    #[prost(bytes = "bytes", repeated, tag = "10")]
+    pub hot_attempts: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DataPlaneKey {
@@ -80,6 +83,7 @@ pub struct HeartbeatReply {
     /// Data addresses of the nodes, for primaries and delegates.
     #[prost(message, repeated, tag = "5")]
     pub nodes: ::prost::alloc::vec::Vec<super::super::names::v1::Endpoint>,
+    /// When the next heartbeat is due: later in an idle cluster.
     #[prost(uint64, tag = "6")]
     pub next_in_millis: u64,
     /// Another process says that it is this node, and is refused.

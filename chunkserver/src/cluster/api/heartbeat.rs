@@ -25,6 +25,7 @@ use crate::cluster::repair::chunk_copies::suspect_copies;
 use crate::cluster::store::drop_order;
 use crate::cluster::store::node::NodeRow;
 use crate::cluster::store::topology::ClusterTopology;
+use crate::data_plane::read::heat::HOT_CHUNKS_MAX;
 use crate::id_list;
 
 /// Limit on drop orders of each kind in one reply. The rest follow in later replies.
@@ -92,7 +93,10 @@ pub(super) fn check_process(leadership: &Leadership, node: NodeId, incarnation: 
 fn check_length(request: &wire::HeartbeatRequest) -> Result<(), RpcError> {
     let reports = [&request.dropped_replicas, &request.suspect_replicas, &request.verified_replicas];
     let reports = reports.map(Vec::len).into_iter().max().unwrap_or(0);
-    if request.disks.len() > DISKS_MAX || reports > REPORTS_PER_REQUEST_MAX {
+    if request.disks.len() > DISKS_MAX
+        || request.hot_attempts.len() > HOT_CHUNKS_MAX
+        || reports > REPORTS_PER_REQUEST_MAX
+    {
         return Err(RpcError::new(Kind::Invalid, "E_INVALID", "the heartbeat has too many entries"));
     }
     Ok(())
@@ -168,6 +172,7 @@ async fn report(cluster: &Cluster, leadership: &Leadership, request: &wire::Hear
             cluster.count_reclaimed(done);
         }
     }
+    leadership.repairs.hot.lock().record(id_list::decode(&request.hot_attempts), cluster.clock.now());
     for replica in id_list::decode::<ReplicaId>(&request.verified_replicas) {
         leadership.reported.lock().verified(node, replica.attempt());
     }

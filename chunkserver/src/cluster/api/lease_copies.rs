@@ -136,7 +136,7 @@ async fn pick(
     Ok(picks)
 }
 
-/// Picks chunks that move to the disks of `node`.
+/// Picks chunks that move to the disks of `node`, or that are hot.
 async fn pick_moves(
     cluster: &Cluster,
     leadership: &Leadership,
@@ -144,7 +144,7 @@ async fn pick_moves(
     node: NodeId,
     request: &wire::LeaseCopiesRequest,
 ) -> Result<Vec<Pick>, RpcError> {
-    let waiting = leadership.repairs.moves.lock().waiting_for(node);
+    let waiting = leadership.repairs.optional_copies_for(node);
     let (mut disks, mut left) = (writable_disks(leadership, topology, node), request.bytes_max);
     let copies_max = COPIES_MAX.min(request.copies_max as usize);
     let chunks = waiting.keys().take(copies_max).map(|attempt| (0, *attempt)).collect();

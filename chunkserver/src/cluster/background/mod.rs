@@ -23,7 +23,7 @@ use service::background::Loops;
 use super::handle::Cluster;
 use super::leadership::Leadership;
 use super::publish;
-use super::repair::{rebalance, survey};
+use super::repair::{hot_copies, rebalance, survey};
 
 /// Of loops that look at memory alone. Others have it too, so that they share their wake-ups.
 const PERIOD: Duration = Duration::from_millis(500);
@@ -41,6 +41,7 @@ fn start(cluster: &Arc<Cluster>, leadership: &Arc<Leadership>) -> Loops<(Arc<Clu
     loops.start(every(PERIOD, "drain"), drain::look);
     loops.start_own(survey::run);
     loops.start_own(rebalance::run);
+    loops.start(every(2 * PERIOD, "hot_copies"), hot_copies::plan);
     loops.start_own(forget_disks::run);
     loops.start_own(cross_check::run);
     let reclaim = every(timings.reclaim_period.get(), "reclaim").or_on_notify(&leadership.reclaimable);

@@ -11,6 +11,7 @@ pub(crate) mod seal;
 
 pub(crate) mod drain;
 pub(crate) mod durability;
+pub(crate) mod hot;
 pub(crate) mod orphans;
 pub(crate) mod outage;
 pub(crate) mod presence;

@@ -57,7 +57,8 @@ pub(crate) struct Copy {
 }
 
 impl Copy {
-    fn counts(&self) -> bool {
+    /// Whether it is one of the copies that the chunk should have.
+    pub(crate) fn counts(&self) -> bool {
         self.state.counts() && self.standing.counts()
     }
 

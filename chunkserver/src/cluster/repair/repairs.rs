@@ -8,6 +8,7 @@ use common::time::Instant;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::hot_chunks::HotChunks;
 use super::moves::Moves;
 use super::queue::{Lack, RepairQueue};
 
@@ -18,6 +19,8 @@ pub(crate) struct Repairs {
     pub(crate) queue: Mutex<RepairQueue>,
     /// Guards the copies that move to emptier disks.
     pub(crate) moves: Mutex<Moves>,
+    /// Guards the chunks that have or get further copies.
+    pub(crate) hot: Mutex<HotChunks>,
     /// Held while a node picks its work, so that no two nodes pick the same.
     pub(crate) picking: tokio::sync::Mutex<()>,
     /// Guards how far each node has looked through the queue without a chunk for it.
@@ -73,7 +76,14 @@ impl Repairs {
         let is_idle =
             self.searches.lock().get(&node).and_then(|search| search.idle_until).is_some_and(|until| now < until);
         let has_lacks = self.queue.lock().has_work(now);
-        has_lacks && !is_idle || !has_lacks && !self.moves.lock().waiting_for(node).is_empty()
+        has_lacks && !is_idle || !has_lacks && !self.optional_copies_for(node).is_empty()
+    }
+
+    /// Returns the chunks that `node` may copy although they lack nothing, and the disk for each: moves, and hot ones.
+    pub(crate) fn optional_copies_for(&self, node: NodeId) -> BTreeMap<AttemptId, i64> {
+        let mut waiting = self.moves.lock().waiting_for(node);
+        waiting.extend(self.hot.lock().waiting_for(node));
+        waiting
     }
 
     /// Where the search for chunks that `node` may copy continues.

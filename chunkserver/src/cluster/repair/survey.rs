@@ -200,7 +200,8 @@ impl Survey {
             self.was_short |= is_short;
             return Ok(Step::Idle);
         }
-        if std::mem::take(&mut self.was_short) || is_over {
+        let has_cooled = leadership.repairs.hot.lock().take_cooled();
+        if std::mem::take(&mut self.was_short) || is_over || has_cooled {
             self.restart_surplus();
             self.surplus_since = now;
         }
@@ -299,7 +300,9 @@ impl Survey {
             let domain = |node| topology.nodes.get(&node).map(domain);
             let free_share = |disk| uses.get(&disk).map_or(0, free_share);
             let wanted = topology.attainable(chunk.copies);
-            for copy in redundancy::surplus(copies, wanted, domain, free_share) {
+            let is_hot = leadership.repairs.hot.lock().contains(chunk.attempt);
+            let goes = |copy: &Copy| !is_hot || !copy.counts();
+            for copy in redundancy::surplus(copies, wanted, domain, free_share).into_iter().filter(goes) {
                 let replica = ReplicaId::new(chunk.attempt, copy.generation);
                 surplus.entry(copy.node).or_default().push(replica);
             }

@@ -54,6 +54,7 @@ fn beat(member: &Member, store: &Store) -> HeartbeatSender {
         scrubbed: ScrubProgress::default(),
         in_flight_bytes: prometheus::IntGauge::new("in_flight", "test").unwrap(),
         transfers_queued: Box::new(|| 0),
+        hot_chunks: Box::new(|_| Vec::new()),
         copies_wait: Arc::default(),
         inventory_wanted: Arc::default(),
         lost: Vec::new(),

@@ -6,6 +6,8 @@
 //! (P9). Each part has its memory reserved before it is read, until it is written; users take turns. The read-ahead is
 //! limited to the few responses that wait on a connection. A reader below the minimum rate loses its slot (P10).
 
+pub(crate) mod heat;
+
 use chunkstore::reader::BLOCKS_PER_PART_MAX;
 use common::ids::{AttemptId, NodeId};
 use common::units::BLOCK_BYTES;
@@ -122,7 +124,11 @@ impl AdmittedGet {
                 None => return Err(failure::too_slow(me, "the chunk is taken too slowly")),
             }
         }
-        Ok(Some(GetEnd { chunk_length: reader.stored().length }))
+        let chunk_length = reader.stored().length;
+        if !is_copy {
+            plane.heat().record(self.attempt(), sent, chunk_length);
+        }
+        Ok(Some(GetEnd { chunk_length }))
     }
 
     const fn attempt(&self) -> AttemptId {

@@ -29,6 +29,7 @@ use super::failure;
 use super::request_progress::RequestProgress;
 use super::settings::DataPlaneSettings;
 use crate::data_plane::copy_pace::CopyPace;
+use crate::data_plane::read::heat::ReadHeat;
 use crate::node::{NamesView, NodeContext};
 use chunkstore::Store;
 use service::fair_queue::CapacityGuard;
@@ -84,6 +85,7 @@ struct Inner {
     gets: ReadBudget,
     outside_pipelines: Semaphore,
     copy_pace: CopyPace,
+    heat: ReadHeat,
     places: PlaceCounts,
 }
 
@@ -123,6 +125,7 @@ impl DataPlane {
             ),
             outside_pipelines: Semaphore::new(OUTSIDE_PIPELINES_MAX),
             copy_pace: CopyPace::default(),
+            heat: ReadHeat::new(settings.hot_bytes_per_second_min, clock.now()),
             places: PlaceCounts::default(),
             store,
             context,
@@ -176,6 +179,10 @@ impl DataPlane {
 
     pub(crate) fn copy_pace(&self) -> &CopyPace {
         &self.0.copy_pace
+    }
+
+    pub(crate) fn heat(&self) -> &ReadHeat {
+        &self.0.heat
     }
 
     pub(crate) fn clock(&self) -> &Clock {

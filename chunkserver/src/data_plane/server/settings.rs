@@ -56,6 +56,9 @@ common::settings! {
         pub gets_in_flight_max: u32 = 128,
         /// Connections from this node to other nodes of its cluster.
         pub delegate_connections_max: u32 = 128,
+        /// A chunk is hot, and gets two further copies, if its readers cost this node this much per second and far more than
+        /// those of its other chunks. Each request counts as 256 KiB. 0: no chunk is hot.
+        pub hot_bytes_per_second_min: ByteCount = ByteCount::mib(32),
     }
 }
 

@@ -1,0 +1,67 @@
+//! Decides where a chunk that is read far more than the others gets a further copy.
+
+use std::collections::BTreeMap;
+
+use super::balance::DiskUse;
+use super::placement::Candidate;
+use super::redundancy::{Copy, missing};
+
+/// Copies that a hot chunk gets beyond those that it should have.
+const FURTHER_COPIES: u32 = 2;
+/// No further copy goes to a disk that is fuller than this, in millionths.
+const SHARE_MAX: u64 = 800_000;
+
+/// Returns the disk for the next copy of a hot chunk that should have `wanted`: the emptiest one of the node with the least load that
+/// has no copy in any state. Returns `None` if the chunk has enough, or no disk suits.
+pub(crate) fn place_hot_copy<'a>(
+    copies: &[Copy],
+    wanted: u32,
+    nodes: &[Candidate],
+    disks: &'a BTreeMap<i64, DiskUse>,
+) -> Option<&'a DiskUse> {
+    if missing(copies, wanted + FURTHER_COPIES) == 0 {
+        return None;
+    }
+    let ranked = disks.values().filter(|disk| disk.takes_writes && disk.share() < SHARE_MAX).filter_map(|disk| {
+        let node = nodes.iter().find(|node| node.domain.node == disk.node)?;
+        let is_free = copies.iter().all(|copy| copy.node != disk.node);
+        // In steps of a tenth, so that the choice does not change with every sample.
+        is_free.then_some(((node.cpu_permille / 100, disk.share()), disk))
+    });
+    ranked.min_by_key(|(rank, _)| *rank).map(|(_, disk)| disk)
+}
+
+#[cfg(test)]
+mod tests {
+    use common::ids::{Generation, NodeId};
+    use common::lifecycle::{Node, Replica};
+
+    use super::*;
+    use crate::cluster::core::copy_sets::Domain;
+    use crate::cluster::core::redundancy::Standing;
+
+    #[test]
+    fn two_further_copies_go_to_the_nodes_with_room_and_the_least_load() {
+        // The load of each node, and the used percent of its disk.
+        let all = [(0, 1), (0, 1), (900, 1), (0, 90), (500, 1), (100, 1)];
+        let (mut nodes, mut disks) = (Vec::new(), BTreeMap::new());
+        for (disk, (cpu_permille, bytes)) in (1..).zip(all) {
+            let node = NodeId::new(disk as u64);
+            let domain = Domain { node, zone: String::new(), host: String::new() };
+            nodes.push(Candidate { domain, cpu_permille, memory_permille: 0, free_bytes: 9, in_flight_bytes: 0 });
+            disks.insert(disk, DiskUse { disk, node, bytes, room: 100, takes_writes: true });
+        }
+        let copy = |disk: i64| Copy {
+            disk,
+            node: NodeId::new(disk as u64),
+            generation: Generation::FIRST,
+            state: Replica::Stored,
+            standing: Standing::of(Node::Live, true),
+        };
+        let mut copies = vec![copy(1), copy(2)];
+        while let Some(disk) = place_hot_copy(&copies, 2, &nodes, &disks) {
+            copies.push(copy(disk.disk));
+        }
+        assert_eq!(copies.iter().map(|copy| copy.disk).collect::<Vec<_>>(), [1, 2, 6, 5]);
+    }
+}

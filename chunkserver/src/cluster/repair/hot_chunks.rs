@@ -1,0 +1,65 @@
+//! The chunks that nodes report as hot, and the further copies that wait for them: soft state of a leader.
+//!
+//! The log knows nothing of heat. A further copy is a surplus one that the survey leaves alone while its chunk is listed here. So a
+//! new leader drops it, unless the nodes report the chunk first.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use common::ids::{AttemptId, NodeId};
+use common::time::Instant;
+
+/// Limit on hot chunks, and so on the space that readers can make a cluster use (P10).
+const HOT_MAX: usize = 256;
+
+#[derive(Debug, Default)]
+pub(crate) struct HotChunks {
+    /// When each was last reported.
+    reported: BTreeMap<AttemptId, Instant>,
+    /// The node and the disk for the next copy of each chunk that is to get one.
+    pub(super) waiting: BTreeMap<AttemptId, (NodeId, i64)>,
+    has_cooled: bool,
+}
+
+impl HotChunks {
+    /// Records that a node reports these chunks as hot.
+    pub(crate) fn record(&mut self, attempts: Vec<AttemptId>, now: Instant) {
+        for attempt in attempts {
+            if self.reported.len() < HOT_MAX || self.contains(attempt) {
+                self.reported.insert(attempt, now);
+            }
+        }
+    }
+
+    /// Whether the chunk keeps its further copies.
+    pub(super) fn contains(&self, attempt: AttemptId) -> bool {
+        self.reported.contains_key(&attempt)
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.reported.len()
+    }
+
+    /// Returns the chunks that were reported within `span`.
+    pub(super) fn reported_within(&self, span: Duration, now: Instant) -> Vec<AttemptId> {
+        self.reported.iter().filter(|(_, at)| now.since(**at) < span).map(|(attempt, _)| *attempt).collect()
+    }
+
+    /// Forgets the chunks that were not reported within `span`.
+    pub(super) fn forget_cold(&mut self, span: Duration, now: Instant) {
+        let before = self.reported.len();
+        self.reported.retain(|_, at| now.since(*at) < span);
+        self.has_cooled |= self.reported.len() < before;
+    }
+
+    /// Whether chunks were forgotten since the last call.
+    pub(super) fn take_cooled(&mut self) -> bool {
+        std::mem::take(&mut self.has_cooled)
+    }
+
+    /// Returns the chunks that `node` may copy now, and the disk for each.
+    pub(super) fn waiting_for(&self, node: NodeId) -> impl Iterator<Item = (AttemptId, i64)> {
+        let own = self.waiting.iter().filter(move |(_, (taker, _))| *taker == node);
+        own.map(|(attempt, (_, disk))| (*attempt, *disk))
+    }
+}

@@ -1,0 +1,40 @@
+//! Plans further copies of hot chunks on the nodes with the least load, one at a time for each chunk, while no chunk lacks copies.
+//! Nodes take them like the moves of [`super::rebalance`], and `dbfs rebalance pause` stops both.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::ids::AttemptId;
+use proto::error::RpcError;
+use service::background::Step;
+
+use super::survey::read;
+use crate::cluster::Cluster;
+use crate::cluster::core::hot::place_hot_copy;
+use crate::cluster::leadership::Leadership;
+
+/// A chunk gets further copies only within this time after a report.
+const STILL_HOT_FOR: Duration = Duration::from_secs(3);
+
+pub(crate) async fn plan((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
+    let (repairs, now) = (&leadership.repairs, cluster.clock.now());
+    let hot = {
+        let mut hot = repairs.hot.lock();
+        hot.forget_cold(cluster.config.timings.cold_after.get(), now);
+        hot.reported_within(STILL_HOT_FOR, now)
+    };
+    let is_repairing = repairs.queue.lock().has_work(now) || repairs.findings.lock().held_because.is_some();
+    let mut waiting = BTreeMap::<AttemptId, _>::new();
+    if !hot.is_empty() && !is_repairing && !cluster.overview.current().await?.rebalance_paused {
+        let topology = leadership.judged(cluster.topology.view().await?);
+        let (nodes, disks) = (leadership.candidates(&topology), leadership.disk_uses(&topology));
+        for (chunk, copies) in read(&cluster, &topology, move |_| Ok(hot)).await?.chunks {
+            if let Some(disk) = place_hot_copy(&copies, chunk.copies, &nodes, &disks) {
+                waiting.insert(chunk.attempt, (disk.node, disk.disk));
+            }
+        }
+    }
+    repairs.hot.lock().waiting = waiting;
+    Ok(Step::Idle)
+}

@@ -1,0 +1,119 @@
+//! Finds the chunks that users read far more than the others of this node. Heartbeats report them, and the leader has them copied to
+//! further nodes ([`crate::cluster::repair::hot_copies`]).
+//!
+//! Invariant (P10): the counts of one window are bounded. A hot chunk is read early in every window, so that it is among them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use common::ids::AttemptId;
+use common::time::Instant;
+use common::units::ByteCount;
+use parking_lot::Mutex;
+
+/// Limit on hot chunks in one heartbeat.
+pub(crate) const HOT_CHUNKS_MAX: usize = 64;
+/// Reads are counted for this long, and then judged.
+const WINDOW: Duration = Duration::from_secs(2);
+const COUNTED_MAX: usize = 4096;
+/// A get costs a node about as much as sending this many bytes.
+const GET_BYTES: u64 = 256 << 10;
+/// A hot chunk is read this often in a window at least: one reader of a large file does not make its chunks hot.
+const READS_MIN: u64 = 4;
+/// A hot chunk costs this many times as much as the average of the node's other chunks.
+const ABOVE_AVERAGE: u64 = 4;
+/// A hot chunk stays hot down to this fraction of the limit, because its further copies take a part of the readers.
+const STAYS_HOT_DIVISOR: u64 = 4;
+
+#[derive(Debug)]
+pub(crate) struct ReadHeat {
+    /// The least cost of a hot chunk per second; 0 if none is ever hot.
+    hot_from: ByteCount,
+    /// Guards the counts and the verdict together.
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    since: Instant,
+    reads: BTreeMap<AttemptId, Reads>,
+    /// By the last window.
+    hot: Vec<AttemptId>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Reads {
+    /// Bytes, with [`GET_BYTES`] for each get.
+    cost: u64,
+    bytes: u64,
+    chunk_length: u64,
+}
+
+impl ReadHeat {
+    pub(crate) fn new(hot_from: ByteCount, now: Instant) -> Self {
+        Self { hot_from, state: Mutex::new(State { since: now, ..State::default() }) }
+    }
+
+    /// Counts that a user has received `bytes` of a chunk.
+    pub(crate) fn record(&self, attempt: AttemptId, bytes: u64, chunk_length: u64) {
+        let mut state = self.state.lock();
+        if self.hot_from.get() > 0 && (state.reads.len() < COUNTED_MAX || state.reads.contains_key(&attempt)) {
+            let reads = state.reads.entry(attempt).or_default();
+            *reads = Reads { cost: reads.cost + bytes + GET_BYTES, bytes: reads.bytes + bytes, chunk_length };
+        }
+    }
+
+    /// Returns the hot chunks of a node with `records` chunks, the hottest first. Begins the next window when one is over.
+    pub(crate) fn hot(&self, records: u64, now: Instant) -> Vec<AttemptId> {
+        let mut state = self.state.lock();
+        let lasted = now.since(state.since);
+        if lasted >= WINDOW {
+            let reads = std::mem::take(&mut state.reads);
+            let all: u64 = reads.values().map(|reads| reads.cost).sum();
+            let is_hot = |(attempt, reads): &(AttemptId, Reads)| {
+                let divisor = if state.hot.contains(attempt) { STAYS_HOT_DIVISOR } else { 1 };
+                let average = (all - reads.cost) / records.saturating_sub(1).max(1);
+                (reads.cost * divisor) as f64 >= self.hot_from.get() as f64 * lasted.as_secs_f64()
+                    && reads.bytes * divisor >= READS_MIN * reads.chunk_length
+                    && reads.cost * divisor >= ABOVE_AVERAGE * average
+            };
+            let mut hot: Vec<_> = reads.into_iter().filter(is_hot).collect();
+            hot.sort_by_key(|(_, reads)| std::cmp::Reverse(reads.cost));
+            state.hot = hot.into_iter().take(HOT_CHUNKS_MAX).map(|(attempt, _)| attempt).collect();
+            state.since = now;
+        }
+        state.hot.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use common::ids::Epoch;
+
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    #[test]
+    fn only_what_is_read_often_and_more_than_the_rest_is_hot() {
+        let (heat, mut now) = (ReadHeat::new(ByteCount::mib(32), Instant::default()), Instant::default());
+        let attempt = |number| AttemptId::new(Epoch::new(1), number);
+        // Each chunk with its length, and how often it is read.
+        let mut window = |reads: &[(u64, u64, u64)], records| {
+            for (number, length, count) in reads {
+                (0..*count).for_each(|_| heat.record(attempt(*number), *length, *length));
+            }
+            now = now + WINDOW;
+            heat.hot(records, now)
+        };
+        assert_eq!(
+            window(&[(1, 64 * MIB, 2), (2, 1000, 20)], 100),
+            [],
+            "two readers of a large one, few of a small one"
+        );
+        assert_eq!(window(&[(1, MIB, 100), (2, MIB, 100)], 2), [], "all are read alike");
+        assert_eq!(window(&[(1, 64 * MIB, 4), (2, 1000, 300)], 100), [attempt(1), attempt(2)]);
+        assert_eq!(window(&[(2, 1000, 100), (3, 1000, 100)], 100), [attempt(2)], "it stays hot with fewer readers");
+        assert_eq!(window(&[], 100), []);
+    }
+}

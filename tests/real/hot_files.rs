@@ -1,0 +1,44 @@
+//! A file that everybody reads gets further copies, and loses them when nobody does any more.
+
+use client::download::{DownloadOptions, Sink};
+use common::time::Clock;
+use dbfs_tests::{Installation, Shape, until, write_generated};
+
+use crate::repair::holders;
+use crate::stalls::connect;
+
+const SOON: [(&str, &str); 4] = [
+    ("DBFS__CHUNKSERVER__DATA_PLANE__HOT_BYTES_PER_SECOND_MIN", "1MiB"),
+    ("DBFS__CHUNKSERVER__TIMINGS__COLD_AFTER", "5s"),
+    ("DBFS__CHUNKSERVER__TIMINGS__GRANT_LIFETIME", "3s"),
+    ("DBFS__CHUNKSERVER__TIMINGS__DROP_DELAY", "3s"),
+];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hot_file_has_further_copies_until_it_is_cold() {
+    common::tls::install_provider();
+    let installation = Installation::start_with(Shape { supernodes: 1, clusters: 1, nodes: 4 }, &SOON);
+    let source = installation.scratch().join("source");
+    write_generated(&source, 50_000, 1);
+    for path in ["/admin/hot", "/admin/cold"] {
+        installation.run(["upload", source.to_str().unwrap(), path]).ok();
+    }
+    let (client, clock) = (connect(&installation).await, Clock::real());
+    let begun = clock.now();
+    let reading = tokio::spawn(async move {
+        loop {
+            let path = "/admin/hot".parse().unwrap();
+            client.download(&path, Sink::discard(), DownloadOptions::default()).await.unwrap();
+        }
+    });
+    let copies = |path| holders(&installation, path).unwrap().concat().len();
+    until("two further copies", || (copies("/admin/hot") == 4).then_some(()));
+    eprintln!("four copies after {:.1?}", clock.now().since(begun));
+    let serves = |node: u32| installation.metric(&format!("alpha-{node}"), "dbfs_data_gets_total") > 9.0;
+    until("every node to serve it", || (1..=4).all(serves).then_some(()));
+    assert_eq!(copies("/admin/cold"), 2);
+    assert!(!reading.is_finished(), "no read fails");
+    reading.abort();
+    until("the further copies to go", || (copies("/admin/hot") == 2).then_some(()));
+    installation.run(["download", "/admin/hot", "-"]).ok();
+}
