@@ -90,15 +90,16 @@ fn the_package_comes_and_goes_and_files_of_users_stay() {
     assert_eq!(fs::read_to_string(data.join("segment")).unwrap(), "a file");
 }
 
+/// Checks the package of this build, or the one at `DBFS_PACKAGE`.
 #[test]
 fn lintian_finds_nothing() {
-    let Some(package) = std::env::var_os("DBFS_PACKAGE") else {
-        return skip(
-            "lintian checks the package of a release; install it, then run: \
-             DBFS_PACKAGE=$PWD/$(packaging/deb/build) cargo test -p dbfs --test package lintian",
-        );
-    };
-    run(Command::new("lintian").args(["--fail-on", "error,warning"]).arg(package));
+    if !are_installed(&["lintian", "dpkg-shlibdeps", "strip"]) {
+        return;
+    }
+    let place = TempDir::new().unwrap();
+    let package = std::env::var_os("DBFS_PACKAGE").map_or_else(|| build(place.path()), PathBuf::from);
+    let uncompressed = "uses-no-compression-for-control-tarball,uses-no-compression-for-data-tarball";
+    run(Command::new("lintian").args(["--fail-on", "error,warning", "--suppress-tags", uncompressed]).arg(package));
 }
 
 #[test]

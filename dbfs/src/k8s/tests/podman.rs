@@ -15,6 +15,8 @@ use serde_json::{Value, json};
 use super::pods::{Pod, pods, text};
 use super::{kustomize, list, named, port_of, repository, to_text};
 
+/// Set in the process that has its own namespaces.
+const ISOLATED: &str = "DBFS_PODMAN_ISOLATED";
 const IMAGE: &str = "localhost/dbfs-test:latest";
 const NETWORK: &str = "dbfs-test";
 const SUBNET: &str = "10.89.219";
@@ -38,14 +40,14 @@ impl Podman {
         // Podman raises these limits by default, which not every root may do.
         let limits = "default_ulimits = [\"nofile=4096:4096\", \"nproc=4096:4096\"]";
         let engine = "cgroup_manager = \"cgroupfs\"\nruntime = \"runc\"";
-        fs::write(&settings, format!("[containers]\n{limits}\n[engine]\n{engine}\n")).unwrap();
+        let network =
+            format!("network_backend = \"netavark\"\nnetwork_config_dir = {:?}", disk.path().join("networks"));
+        fs::write(&settings, format!("[containers]\n{limits}\n[engine]\n{engine}\n[network]\n{network}\n")).unwrap();
         let podman = Self { disk, memory, settings, pods: pods(&documents), documents };
         match std::env::var_os("DBFS_STATIC") {
             Some(program) => podman.build_last_stage(program.as_ref()),
             None => podman.build_image(),
         }
-        // One that an interrupted test left.
-        let _ = podman.try_run(&["network", "rm", "-f", NETWORK], b"");
         podman.run(&["network", "create", "--subnet", &format!("{SUBNET}.0/24"), NETWORK]);
         podman.create_secrets();
         podman.pods.iter().for_each(|pod| podman.play(pod));
@@ -55,6 +57,7 @@ impl Podman {
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new("podman");
         // `kube play` takes a directory with the name of an image for what the image is built from.
+        command.arg("--root").arg(self.disk.path().join("storage"));
         command.args(arguments).env("CONTAINERS_CONF", &self.settings).current_dir(self.memory.path());
         command
     }
@@ -225,18 +228,33 @@ impl Drop for Podman {
             }
             let _ = self.try_run(&["pod", "rm", "-f", &pod.name], b"");
         }
-        let _ = self.try_run(&["network", "rm", NETWORK], b"");
-        let _ = self.try_run(&["rmi", IMAGE], b"");
+        // Podman keeps a mount there, with which the directory could not be removed.
+        let _ = Command::new("umount").arg(self.disk.path().join("storage/overlay")).stderr(Stdio::null()).status();
     }
+}
+
+/// Runs the test below in a process with a network and mounts of its own, so that podman changes nothing on this machine.
+fn run_isolated() {
+    let isolated = |script: &str| {
+        let mut command = Command::new("unshare");
+        let script = format!("PATH=$PATH:/usr/sbin:/sbin; ip link set lo up; mount -t tmpfs run /run; {script}");
+        command.args(["--net", "--mount", "sh", "-ec", &script]).env(ISOLATED, "1");
+        command
+    };
+    if !isolated("hash podman runc kubectl iptables").output().is_ok_and(|probed| probed.status.success()) {
+        return skip(
+            "no pod is started; as root, with podman, runc, netavark, iptables, catatonit and kubectl, run: \
+             cargo test -p dbfs --bin dbfs podman",
+        );
+    }
+    let ran = isolated(r#"exec "$0" the_pods_of_dev"#).arg(std::env::current_exe().unwrap()).output().unwrap();
+    assert!(ran.status.success(), "{}{}", String::from_utf8_lossy(&ran.stdout), String::from_utf8_lossy(&ran.stderr));
 }
 
 #[test]
 fn the_pods_of_dev_keep_a_file_through_the_loss_of_each() {
-    if std::env::var_os("DBFS_PODMAN").is_none() {
-        return skip(
-            "no pod is started; as root, with podman, runc and kubectl, run: \
-             DBFS_PODMAN=1 cargo test -p dbfs --bin dbfs podman",
-        );
+    if std::env::var_os(ISOLATED).is_none() {
+        return run_isolated();
     }
     let podman = Podman::start(kustomize("dev").expect("kubectl"));
     podman.wait_until_ready();
