@@ -411,7 +411,7 @@ fn death_while_a_node_is_drained_ends_no_drain() {
 #[test]
 fn death_while_a_node_is_retired_retires_it_all_the_same() {
     for side in ["before", "after"] {
-        let mut walk = Walk::on(Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 4 }));
+        let mut walk = Walk::on(Installation::start(Shape { nodes: 4, ..Shape::ONE_CLUSTER }));
         walk.upload("/admin/kept");
         walk.arm(Role::Chunkserver, &format!("node.gone:{side}"));
         walk.run(&["node", "drain", "--wait", "alpha-1"], &[0]);
@@ -419,7 +419,7 @@ fn death_while_a_node_is_retired_retires_it_all_the_same() {
         walk.installation.processes.retain(|process| process.name != "alpha-1");
         let mut ended = 0;
         until("the node to have left", || {
-            ended += walk.installation.run_supervised(["node", "decommission", "--yes", "alpha-1"]).1;
+            ended += walk.installation.run_supervised(&["node", "decommission", "--yes", "alpha-1"]).1;
             ended += walk.installation.start_missing();
             (walk.states().len() == 3).then_some(())
         });

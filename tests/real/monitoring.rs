@@ -198,7 +198,7 @@ fn expressions(prometheus: &Prometheus) -> BTreeSet<String> {
     for file in files("rules") {
         let text = std::fs::read_to_string(file).unwrap();
         let words = text.split(|letter: char| !letter.is_alphanumeric() && !"_:".contains(letter));
-        all.extend(words.filter(|word| word.contains("dbfs_")).map(str::to_owned));
+        all.extend(words.filter(|word| word.contains("dbfs_") && *word != "dbfs_docs").map(str::to_owned));
     }
     let unfiltered = |rule: String| {
         ["==", "<=", "<", ">"]

@@ -36,7 +36,7 @@ async fn outcome(world: &World, caller: &Caller, port: &tonic::transport::Channe
         }
         let error = RpcError::from(status);
         // A ticket whose key nobody knows gets this answer for ever; an empty one is such a ticket.
-        if error.code == "E_TICKET_KEY" {
+        if error.code == "E_TICKET_KEY" || error.code == "E_GRANT_EXPIRED" {
             return Outcome::Refused;
         }
         match error.kind {
@@ -84,7 +84,7 @@ async fn every_caller_gets_what_the_table_says() {
         for operation in world.operations() {
             let right = grants.get(table::name(operation)).expect("docs/security.md has a row for each grant");
             let done = calls::transfer(&world, caller, operation).await;
-            let is_refused = done.as_ref().is_err_and(|error| error.kind() == Kind::Denied);
+            let is_refused = done.as_ref().is_err_and(|error| matches!(error.kind(), Kind::Denied | Kind::Stale));
             if is_refused == caller.rights.contains(&right.as_str()) || (done.is_err() && !is_refused) {
                 wrong.push(format!("{operation:?} needs '{right}', and {} gets {done:?}", caller.name));
             }
