@@ -83,6 +83,10 @@ impl EndMark {
         }
     }
 
+    pub(super) const fn last_index(&self) -> u64 {
+        self.end.last.1
+    }
+
     /// Durably forgets the last entry. Call it before entries are removed from the end of the log.
     pub(super) fn forget_entries(&mut self) -> io::Result<()> {
         self.end.last = (0, 0);

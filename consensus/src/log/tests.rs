@@ -266,7 +266,7 @@ async fn stores_of_others_are_refused() {
 #[tokio::test]
 async fn the_mark_follows_the_end_of_the_log_and_is_never_ahead_of_it() {
     let directory = tempfile::tempdir().unwrap();
-    let mut log = open(directory.path(), true, 1 << 20).unwrap().log;
+    let Stores { mut log, durable, .. } = open(directory.path(), true, 1 << 20).unwrap();
     let mark = || super::end_mark::read(&log_path(directory.path())).map(|end| (end.vote_term, end.last)).unwrap();
     log.save_vote(&Vote::new_committed(2, 1)).await.unwrap();
     append(&mut log, (0..9).map(|index| tick(2, index))).await;
@@ -275,4 +275,7 @@ async fn the_mark_follows_the_end_of_the_log_and_is_never_ahead_of_it() {
     assert!(mark() <= (2, (2, 4)));
     append(&mut log, [tick(3, 5)]).await;
     assert_eq!(mark(), (2, (3, 5)));
+    durable.store(20, std::sync::atomic::Ordering::SeqCst);
+    log.purge(id(2, 20)).await.unwrap();
+    assert!(mark() <= (2, (2, 20)));
 }

@@ -141,7 +141,14 @@ impl Writer {
                     rows::truncate(&tx, *after)?;
                     end.last = (0, 0);
                 }
-                Write::Purge { upto, .. } => rows::purge(&tx, upto)?,
+                Write::Purge { upto, .. } => {
+                    // A snapshot replaces all entries, whose term may be higher than its own.
+                    if upto.index >= end.last.1.max(self.mark.last_index()) {
+                        self.mark.forget_entries()?;
+                        end.last = (0, 0);
+                    }
+                    rows::purge(&tx, upto)?;
+                }
                 Write::Committed { .. } | Write::Idle | Write::Close { .. } => {}
             }
         }
