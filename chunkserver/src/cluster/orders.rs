@@ -187,6 +187,16 @@ fn check_drain(
         Node::Joining | Node::Live | Node::Suspect | Node::Draining => {}
     }
     let reports = leadership.node_reports();
+    // A new leader hears every live node within a heartbeat, or suspects it soon.
+    if let Some(unheard) =
+        topology.nodes.values().find(|one| one.state == Node::Live && !reports.contains_key(&one.node))
+    {
+        return Err(RpcError::new(
+            Kind::Retry,
+            "E_STARTING",
+            format!("the leader has not heard node {} yet", unheard.name),
+        ));
+    }
     let load = |node| reports.get(&node).map(|report| report.load).unwrap_or_default();
     // What is on a disk may go to other disks of its node.
     let beside = |id: DiskId| {
