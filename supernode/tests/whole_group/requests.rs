@@ -58,7 +58,9 @@ async fn guessers_are_delayed_and_the_owner_is_not() {
         let user = if guesser % 2 == 0 { "root".to_owned() } else { format!("user-{guesser}") };
         guessers.spawn(async move {
             for guess in 0..10 {
+                let asked = std::time::Instant::now();
                 let refused = stranger.try_login(&user, &format!("guess {guess}")).await.err().unwrap();
+                assert!(asked.elapsed().as_millis() >= 250, "every refusal is held back");
                 assert!(["E_LOGIN", "E_LOGIN_DELAYED", "E_BUSY"].contains(&refused.code.as_str()), "{refused}");
                 if refused.code == "E_LOGIN" && user == "root" {
                     checked.fetch_add(1, Ordering::Relaxed);
@@ -78,7 +80,6 @@ async fn guessers_are_delayed_and_the_owner_is_not() {
     for outcome in ["wrong", "delayed"] {
         assert!(counted.contains(&format!("dbfs_logins_total{{outcome=\"{outcome}\"}}")), "{counted}");
     }
-    assert!(clock.now().since(begun).as_millis() >= 10 * 250, "every refusal is delayed");
     supernode.stop().await;
 }
 
