@@ -73,7 +73,8 @@ async fn begin(proposer: &LogProposer, term: u64) -> Result<(), Error> {
     }
 }
 
-/// Commits a `Tick` entry if nothing was committed for `tick`.
+/// Commits a `Tick` entry if nothing was committed for `tick`. An idle group waits half as long again: its time may run ahead of the log
+/// by two ticks.
 pub(crate) async fn tick(proposer: LogProposer, tick: Duration) {
     loop {
         proposer.clock.tick(tick / 4).await;
@@ -81,7 +82,8 @@ pub(crate) async fn tick(proposer: LogProposer, tick: Duration) {
         let Some(leading) = timekeeper.leading() else {
             continue;
         };
-        if timekeeper.idle(leading) >= tick {
+        let due_after = if proposer.member_view.is_idle() { tick * 3 / 2 } else { tick };
+        if timekeeper.idle(leading) >= due_after {
             // Fails without a quorum; cluster time then stands still.
             let _ = proposer.commit(Kind::Tick(Tick {})).await;
         }

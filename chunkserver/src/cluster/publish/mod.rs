@@ -43,6 +43,8 @@ const UNRECORDED_MAX: usize = 16;
 const GATHER: Duration = Duration::from_millis(20);
 /// How often the tables are scanned for versions that this leadership does not know.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
+/// The same while the tables do not change.
+const IDLE_LOOK_PERIOD: Duration = Duration::from_secs(10);
 /// The generation of the cluster's state: founded once, never rebuilt.
 pub(crate) const GENERATION: u64 = 1;
 
@@ -84,9 +86,10 @@ async fn ask_all(cluster: &Arc<Cluster>, leadership: &Leadership, answered: mpsc
             questions.push(question.ask(cluster, leadership, &answered));
             continue;
         }
+        let period = if cluster.group.is_idle() { IDLE_LOOK_PERIOD } else { LOOK_PERIOD };
         let outcome = tokio::select! {
             Some(outcome) = questions.next() => outcome,
-            _ = cluster.clock.timeout(LOOK_PERIOD, leadership.unpublished.added.notified()) => continue,
+            _ = cluster.clock.timeout(period, leadership.unpublished.added.notified()) => continue,
         };
         match outcome {
             Ok(()) => backoff.reset(),
