@@ -309,17 +309,18 @@ impl Inner {
     /// Ends one of the connections of `kind` for which `may_go` holds and whose holder has at least `held_min`: of the
     /// holder with the most, first a silent one, then an idle one, then the one that was used longest ago.
     fn evict(&self, kind: &mut Kind, held_min: usize, may_go: impl Fn(&Open) -> bool) -> bool {
+        let most = kind.held.values().map(|held| held.connections).max().unwrap_or(0);
         // A connection that gets no place asks again with each of its requests.
-        if kind.held.values().all(|held| held.connections < held_min) {
+        if most < held_min {
             return false;
         }
         let held = |open: &Open| kind.held_by(&open.holder);
-        let first = kind
-            .open
-            .iter()
-            .filter(|(_, open)| held(open) >= held_min && may_go(open))
-            .min_by_key(|(_, open)| (Reverse(held(open)), !open.is_silent, (open.is_busy)(), open.used))
-            .map(|(number, _)| *number);
+        let candidates = || kind.open.iter().filter(|(_, open)| held(open) >= held_min && may_go(open));
+        let rank = |open: &Open| (Reverse(held(open)), !open.is_silent, (open.is_busy)(), open.used);
+        // A silent crowd causes thousands of evictions a second. Its oldest connection is among the first ones.
+        let oldest_silent = candidates().find(|(_, open)| open.is_silent && held(open) == most);
+        let first =
+            oldest_silent.or_else(|| candidates().min_by_key(|(_, open)| rank(open))).map(|(number, _)| *number);
         first.is_some_and(|number| self.end(kind, number))
     }
 
