@@ -68,7 +68,8 @@ fn the_containers_form_three_groups_with_one_founder_each() {
         }
     }
     skip(
-        "the containers of compose.yaml are not started; run: docker build --file packaging/Dockerfile --tag dbfs . \
-         && packaging/setup.sh && docker compose --file packaging/compose.yaml up",
+        "the containers of compose.yaml are not started, because their image needs a registry; run: \
+         docker build --file packaging/Dockerfile --tag dbfs . && packaging/setup.sh \
+         && docker compose --file packaging/compose.yaml up",
     );
 }
