@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::ids::{ClusterId, NodeId};
+use common::ids::{AttemptId, ClusterId, NodeId};
 use common::net::{Duplex, Network};
 use common::time::{Clock, Instant};
 use common::tls::{self, Reloadable, Role};
@@ -18,8 +18,9 @@ use tokio::io::{ReadHalf, WriteHalf};
 use tokio_rustls::TlsConnector;
 
 use super::activity::{Activity, while_moving};
+use super::blocks;
 use super::error::Error;
-use super::frame::{FrameType, Malformed, RequestNumber};
+use super::frame::{DataHead, FrameType, Malformed, RequestNumber};
 use super::handshake;
 use super::message::Hello;
 use super::transport::{self, Frame, FrameReader, FrameWriter};
@@ -269,9 +270,9 @@ impl Connection {
         while_moving(&self.clock, limit, count, writing, || reader.buffer_arrived()).await
     }
 
-    /// Fills `into` with data of the last frame and reports progress to the sender. Returns `None` if no byte moves
-    /// for the limit.
-    pub(super) async fn receive(&mut self, into: &mut [u8]) -> Option<Result<(), transport::Error>> {
+    /// Fills `into` with the data of the last frame, whose head is `head`, and verifies it (P3). Reports progress to the sender.
+    pub(super) async fn receive(&mut self, attempt: AttemptId, head: &DataHead, into: &mut [u8]) -> Result<(), Error> {
+        let node = self.target.node;
         let (reader, writer, activity) = (&mut self.reader, &mut self.writer, &self.activity);
         let mut reported = activity.payload();
         let report = || {
@@ -284,7 +285,11 @@ impl Connection {
             }
         };
         let (limit, count) = (self.deadlines.frame, || activity.read());
-        while_moving(&self.clock, limit, count, reader.data(into), report).await
+        let received = while_moving(&self.clock, limit, count, reader.data(into), report).await;
+        let received = received.ok_or(Error::Timeout { node, what: "send the rest of a frame", limit })?;
+        received.map_err(|error| Error::of_transport(node, error))?;
+        let verified = blocks::verify(attempt, head.first_block, into, &head.checksums);
+        verified.map_err(|corrupt| Error::Corrupt { node, attempt, block: corrupt.0 })
     }
 
     /// Classifies a received frame. Returns a frame of the running request, `None` for a late frame of an earlier

@@ -110,15 +110,7 @@ impl<C: DerefMut<Target = Connection>> Get<C> {
         let into = into
             .get_mut(..frame.data_length)
             .ok_or(Error::Misuse { node, what: "a buffer too short for a data frame" })?;
-        match self.connection.receive(into).await {
-            Some(done) => done.map_err(|error| Error::of_transport(node, error))?,
-            None => return Err(Error::Timeout { node, what: "send the rest of a frame", limit }),
-        }
-        blocks::verify(self.attempt, head.first_block, into, &head.checksums).map_err(|corrupt| Error::Corrupt {
-            node,
-            attempt: self.attempt,
-            block: corrupt.0,
-        })?;
+        self.connection.receive(self.attempt, &head, into).await?;
         self.next_block += count;
         Ok(Some(Received {
             offset: u64::from(head.first_block) * BLOCK_BYTES as u64,

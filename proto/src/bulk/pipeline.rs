@@ -285,25 +285,18 @@ impl PipelineTask {
 
     /// Receives and verifies the data of `frame`, which has to be the whole chunk (P3).
     async fn receive(&mut self, frame: &Frame, attempt: AttemptId, length: u64) -> Result<SmallChunk, Error> {
-        let (node, limit) = (self.connection.target.node, self.connection.deadlines.frame);
+        let node = self.connection.target.node;
         let malformed = |source| Error::Protocol { node, source };
         if frame.frame_type != FrameType::Data {
             return Err(malformed(Malformed::Unexpected(frame.frame_type)));
         }
-        let DataHead { first_block, checksums } = DataHead::decode(&frame.body).map_err(malformed)?;
-        if first_block != 0 || frame.data_length as u64 != length {
+        let head = DataHead::decode(&frame.body).map_err(malformed)?;
+        if head.first_block != 0 || frame.data_length as u64 != length {
             return Err(malformed(Malformed::Lengths));
         }
         let mut data = vec![0; frame.data_length];
-        let received = self.connection.receive(&mut data).await;
-        let received = received.ok_or(Error::Timeout { node, what: "send the rest of a frame", limit })?;
-        received.map_err(|error| Error::of_transport(node, error))?;
-        blocks::verify(attempt, 0, &data, &checksums).map_err(|corrupt| Error::Corrupt {
-            node,
-            attempt,
-            block: corrupt.0,
-        })?;
-        Ok(SmallChunk { data: data.into(), checksums })
+        self.connection.receive(attempt, &head, &mut data).await?;
+        Ok(SmallChunk { data: data.into(), checksums: head.checksums })
     }
 }
 
