@@ -56,8 +56,8 @@ impl Podman {
 
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new("podman");
-        // `kube play` takes a directory with the name of an image for what the image is built from.
         command.arg("--root").arg(self.disk.path().join("storage"));
+        // `kube play` takes a directory with the name of an image for what the image is built from.
         command.args(arguments).env("CONTAINERS_CONF", &self.settings).current_dir(self.memory.path());
         command
     }
@@ -190,7 +190,9 @@ impl Podman {
         let file = self.disk.path().join(format!("{}.yaml", pod.name));
         fs::write(&file, to_text(&[whole]).unwrap()).unwrap();
         let (address, file) = (self.address(pod), file.display().to_string());
-        self.run(&["kube", "play", "--network", NETWORK, "--ip", &address, &file]);
+        // With a new MAC address a replaced pod is unreachable until the ARP caches of the others expire.
+        let mac = format!("02:00:00:00:00:{}", address.rsplit('.').next().unwrap());
+        self.run(&["kube", "play", "--network", NETWORK, "--ip", &address, "--mac-address", &mac, &file]);
     }
 
     /// Waits until all probes of all pods succeed.
