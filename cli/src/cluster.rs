@@ -56,8 +56,8 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         Verb::TransferLeader { group, member, dry_run } => {
             let connection = context.connection(None).await?;
             let found = match member {
-                Some(member) => node::find(&connection, &format!("{group}/{member}")).await?,
-                None => next_leader(&connection, &group).await?,
+                Some(member) => node::find(context, &connection, &format!("{group}/{member}")).await?,
+                None => next_leader(context, &connection, &group).await?,
             };
             found.execute(context, &connection, NodeOrder::Lead, dry_run, "the leader").await
         }
@@ -79,14 +79,14 @@ async fn retire(context: &Context, name: &str) -> Result<(), Failure> {
 async fn order(context: &Context, member: MemberArgs, order: NodeOrder, done: &str) -> Result<(), Failure> {
     let MemberArgs { group, member, dry_run } = member;
     let connection = context.connection(None).await?;
-    let found = node::find(&connection, &format!("{group}/{member}")).await?;
+    let found = node::find(context, &connection, &format!("{group}/{member}")).await?;
     found.execute(context, &connection, order, dry_run, done).await
 }
 
 /// Chooses a voter of `group` that does not lead it. The order names it, so that the leadership moves once, however often the
 /// order arrives.
-async fn next_leader(connection: &Connection, group: &str) -> Result<node::Found, Failure> {
-    let members = node::members_of(connection.client.status().await?, group)?;
+async fn next_leader(context: &Context, connection: &Connection, group: &str) -> Result<node::Found, Failure> {
+    let members = node::members_of(node::reported_status(context, connection).await?, group)?;
     let can_lead = |found: &node::Found| {
         let member = &found.node.member;
         let stays = [VotePolicy::Automatic, VotePolicy::Preferred].contains(&member.vote_policy);

@@ -86,17 +86,20 @@ impl Verb {
 
 /// How often `drain --wait` looks.
 const WAIT_PERIOD: Duration = Duration::from_secs(1);
+/// How long a cluster may take to report to a new leader of the supernodes: some periods of its heartbeat.
+const REPORT_WAIT_MAX: Duration = Duration::from_secs(5);
+const REPORT_POLL_PERIOD: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
     let connection = context.connection(None).await?;
     match verb {
         Verb::Ls { cluster } => list(context, &connection, cluster).await,
-        Verb::Info { node } => info(context, &find(&connection, &node).await?),
+        Verb::Info { node } => info(context, &find(context, &connection, &node).await?),
         Verb::Drain { node, disk, wait, dry_run } => {
-            drain(context, &connection, &find_disk(&connection, &node, disk).await?, wait, dry_run).await
+            drain(context, &connection, &find_disk(context, &connection, &node, disk).await?, wait, dry_run).await
         }
         Verb::Undrain { node, disk, dry_run } => {
-            let found = find_disk(&connection, &node, disk).await?;
+            let found = find_disk(context, &connection, &node, disk).await?;
             let order = NodeOrder::Undrain(found.disk_id());
             found.execute(context, &connection, order, dry_run, "in use again").await
         }
@@ -106,7 +109,7 @@ pub(super) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
         }
         Verb::AcceptKey { node, key, dry_run } => {
             let order = NodeOrder::AcceptKey(key);
-            let found = find(&connection, &node).await?;
+            let found = find(context, &connection, &node).await?;
             found.execute(context, &connection, order, dry_run, "known by the new key, too").await
         }
     }
@@ -121,6 +124,21 @@ pub(super) struct Found {
     cluster: Option<Arc<ClusterState>>,
     pub(super) node: NodeInfo,
     disk: Option<DiskInfo>,
+}
+
+/// The status once every cluster has reported, or as it is after [`REPORT_WAIT_MAX`]. A new leader of the supernodes knows neither
+/// the names nor the states of a cluster's nodes until its next heartbeat.
+pub(super) async fn reported_status(context: &Context, connection: &Connection) -> Result<Installation, Failure> {
+    let clock = &context.seams.clock;
+    let began = clock.now();
+    loop {
+        let installation = connection.client.status().await?;
+        let is_complete = installation.clusters.iter().all(|cluster| cluster.report_age.is_some());
+        if is_complete || clock.now().since(began) >= REPORT_WAIT_MAX {
+            return Ok(installation);
+        }
+        clock.sleep(REPORT_POLL_PERIOD).await;
+    }
 }
 
 /// The nodes of all clusters, then the supernodes.
@@ -152,7 +170,7 @@ pub(super) fn members_of(installation: Installation, group: &str) -> Result<Vec<
 }
 
 /// Finds the node or supernode that `name` means.
-pub(super) async fn find(connection: &Connection, name: &str) -> Result<Found, Failure> {
+pub(super) async fn find(context: &Context, connection: &Connection, name: &str) -> Result<Found, Failure> {
     let is_meant = |found: &Found| {
         // A machine that lost its disks returns under the same name with another number.
         let (own, number) = (&found.node.member.name, found.node.member.node.to_string());
@@ -162,7 +180,7 @@ pub(super) async fn find(connection: &Connection, name: &str) -> Result<Found, F
             || (name == number && found.cluster.is_some())
             || within.is_some_and(|member| member == own || member == number)
     };
-    let mut meant = all(connection.client.status().await?).into_iter().filter(is_meant);
+    let mut meant = all(reported_status(context, connection).await?).into_iter().filter(is_meant);
     match (meant.next(), meant.next()) {
         (Some(found), None) => Ok(found),
         (None, _) => Err(Failure::of("E_NODE_NOT_FOUND", format!("there is no node {name}")).at(name)),
@@ -174,8 +192,13 @@ pub(super) async fn find(connection: &Connection, name: &str) -> Result<Found, F
 }
 
 /// Finds a node, and the disk of it that `path` names, if any.
-async fn find_disk(connection: &Connection, node: &str, path: Option<String>) -> Result<Found, Failure> {
-    let mut found = find(connection, node).await?;
+async fn find_disk(
+    context: &Context,
+    connection: &Connection,
+    node: &str,
+    path: Option<String>,
+) -> Result<Found, Failure> {
+    let mut found = find(context, connection, node).await?;
     if let Some(path) = path {
         let disk = found.node.disks.iter().find(|disk| disk.path == path && disk.id.is_some());
         let unknown = || {
@@ -254,7 +277,7 @@ fn changes(plan: &str) -> String {
 }
 
 async fn list(context: &Context, connection: &Connection, only: Option<String>) -> Result<(), Failure> {
-    let installation = connection.client.status().await?;
+    let installation = reported_status(context, connection).await?;
     let nodes = match &only {
         Some(group) => members_of(installation, group)?,
         None => all(installation),
@@ -366,7 +389,7 @@ async fn drain(
 /// Prints no result.
 pub async fn drain_disk(context: &Context, name: &str, path: &str, dry_run: bool) -> Result<(), Failure> {
     let connection = context.connection(None).await?;
-    let found = find_disk(&connection, name, Some(path.to_owned())).await?;
+    let found = find_disk(context, &connection, name, Some(path.to_owned())).await?;
     found.order(&connection, NodeOrder::Drain(found.disk_id()), dry_run).await?;
     if dry_run { Ok(()) } else { wait_until_drained(context, &connection, &found).await }
 }
@@ -376,7 +399,7 @@ async fn wait_until_drained(context: &Context, connection: &Connection, found: &
     let path = found.disk.as_ref().map(|disk| disk.path.clone());
     let mut said = String::new();
     loop {
-        match find_disk(connection, &name, path.clone()).await {
+        match find_disk(context, connection, &name, path.clone()).await {
             Ok(Found { node, disk, .. }) => {
                 let failed = |code, state: &str| {
                     Err(Failure::of(code, format!("{} is {state}", found.what(found.name()))).at(found.name()))
@@ -414,7 +437,7 @@ async fn decommission(
     order: NodeOrder,
     dry_run: bool,
 ) -> Result<(), Failure> {
-    let found = find(connection, name).await?;
+    let found = find(context, connection, name).await?;
     let plan = found.order(connection, order, true).await?;
     let effects = found.cluster.as_ref().map_or_else(|| changes(&plan), |cluster| loss(cluster, &found.node));
     context.console.message(&effects);

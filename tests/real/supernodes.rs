@@ -40,6 +40,19 @@ fn supernode(installation: &Installation, name: &str) -> Option<Value> {
     status["names"]["members"].as_array()?.iter().find(|member| member["name"] == name).cloned()
 }
 
+/// Supernodes that have never led have no report of the cluster.
+#[test]
+fn nodes_are_found_right_after_the_supernodes_change_their_leader() {
+    let installation = Installation::start(Shape::ONE_CLUSTER);
+    let first = installation.leader_of("names");
+    for next in ["supernode-1", "supernode-2", "supernode-3"].into_iter().filter(|name| *name != first) {
+        installation.run(["cluster", "transfer-leader", "supernodes", next]).ok();
+        installation.run(["node", "info", "alpha-1"]).ok();
+        installation.run(["cluster", "transfer-leader", "--dry-run", "alpha"]).ok();
+        assert!(installation.run(["node", "ls", "alpha"]).ok().out.contains("alpha-1"));
+    }
+}
+
 #[test]
 fn leaders_move_and_a_supernode_is_replaced_by_order() {
     let mut installation = Installation::start(Shape::ONE_CLUSTER);
