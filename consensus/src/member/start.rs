@@ -307,8 +307,10 @@ fn run(
         let (elects_after, last) = (identity.elects_after, log.last().map_or(0, |last| last.index()));
         let config = Config { enable_elect: last >= elects_after, ..config(settings, cluster)? };
         let config = Arc::new(config);
+        // Starting reads entries and tables that opening them did not: after a failure the next start checks all of them.
         let raft = Raft::new(identity.node, config, links, log.clone(), state.clone())
             .await
+            .inspect_err(|_| directory.leave_mark())
             .map_err(|fatal| refusal(directory.path(), fatal))?;
         if last < elects_after {
             let raft = raft.clone();
@@ -322,7 +324,7 @@ fn run(
         }
         // Raft has applied by now what this member knows to be committed.
         let reading = peers.keys.read_log(log.clone()).await;
-        reading.map_err(|error| refusal(directory.path(), error))?;
+        reading.inspect_err(|_| directory.leave_mark()).map_err(|error| refusal(directory.path(), error))?;
         if identity.stage() == Stage::Founding && log.is_pristine() {
             let alone = BTreeMap::from([(identity.node, EmptyNode {})]);
             common::fail::point("raft.founded:before");

@@ -134,6 +134,36 @@ async fn damaged_pages_that_nobody_reads_are_found_and_heal() {
     damage_pages_and_heal(Duration::from_secs(2), false).await;
 }
 
+/// Its tables are behind its log, as after a crash, so Raft reads the damaged entry while it starts.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_meets_damage_while_raft_starts_heals_at_its_next_start() {
+    let (_installation, mut nodes) = cluster(3, |_| {}).await;
+    introduce(&mut nodes);
+    let lost = (leader(&nodes).await + 1) % 3;
+    let directory = nodes[lost].directory();
+    nodes[lost].stop().await;
+    let earlier = directory.with_extension("earlier");
+    copy_directory(&directory, &earlier);
+    nodes[lost].start().await;
+    for number in 0..50 {
+        let at = leader(&nodes).await;
+        nodes[at].group().propose(Set { key: format!("key-{number}"), value: vec![number; 20_000] }).await.unwrap();
+    }
+    assert_eq!(times(nodes[lost].group(), "key-49").await, 1);
+    nodes[lost].stop().await;
+    std::fs::copy(earlier.join("state-1.db"), directory.join("state-1.db")).unwrap();
+    let mut log = std::fs::read(directory.join("log.db")).unwrap();
+    // Beyond the first page of the entry, which opening the log might read.
+    let inside = log.windows(4000).position(|bytes| bytes.iter().all(|byte| *byte == 25)).unwrap();
+    log[inside + 2000] ^= 1;
+    std::fs::write(directory.join("log.db"), log).unwrap();
+
+    let failed = nodes[lost].try_start().await.unwrap_err();
+    assert!(failed.to_string().contains("Read Logs"), "{failed}");
+    nodes[lost].start().await;
+    assert_eq!(times(nodes[lost].group(), "key-25").await, 1);
+}
+
 /// The first part of the founder's log says that it is the only voter.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_founder_that_fetches_its_log_does_not_elect_itself() {
