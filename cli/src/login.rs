@@ -3,8 +3,6 @@
 use std::path::PathBuf;
 
 use common::address;
-use common::error::Kind;
-use proto::error::E_UNTRUSTED;
 
 use super::connection::{Target, expiry};
 use super::console::Console;
@@ -136,8 +134,8 @@ async fn end_login(context: &Context, profile: &Profile) -> Result<(), Failure> 
     };
     let client = context.connect(&context.target(None)?, Some(token)).await?;
     match client.logout(None).await {
-        // It had ended before. A server that is not trusted says nothing about it.
-        Err(error) if error.kind() == Kind::Denied && error.code() != E_UNTRUSTED => Ok(()),
+        // It had ended before.
+        Err(error) if error.is_denied() => Ok(()),
         ended => Ok(ended.map(drop)?),
     }
 }

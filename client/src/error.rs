@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use common::error::Kind;
 use common::ids::{IdempotencyKey, NodeId, UploadId};
 use common::path::RemotePath;
-use proto::error::RpcError;
+use proto::error::{E_UNTRUSTED, RpcError};
 use serde::{Serialize, Serializer};
 use tokio::task::JoinError;
 
@@ -190,6 +190,11 @@ impl Error {
     /// The kind of the error, which tells the caller how to react.
     pub fn kind(&self) -> Kind {
         self.properties().0
+    }
+
+    /// Whether a server of the installation refused the caller. A process that is not trusted says nothing about the caller.
+    pub fn is_denied(&self) -> bool {
+        self.kind() == Kind::Denied && self.code() != E_UNTRUSTED
     }
 
     /// A stable code, for example `E_NO_LEADER`. `dbfs explain CODE` explains it.

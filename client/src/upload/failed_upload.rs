@@ -45,7 +45,7 @@ pub(super) fn not_opened(error: Error, key: UploadKey, path: &RemotePath, option
 
 /// Whether the answer rules out that the upload exists, in contrast to an answer that says nothing about it.
 pub(super) fn proves_absence(error: &Error) -> bool {
-    matches!(error.kind(), Kind::Denied | Kind::NotFound | Kind::Full | Kind::Conflict)
+    error.is_denied() || matches!(error.kind(), Kind::NotFound | Kind::Full | Kind::Conflict)
 }
 
 /// Whether the servers refused the login. They check it before they look up the key, so this says nothing about the

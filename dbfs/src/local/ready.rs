@@ -8,7 +8,6 @@ use cli::failure::Failure;
 use cli::human;
 use client::Client;
 use client::names::{ClusterState, Installation, Login, NodeInfo, NodeState};
-use common::error::Kind;
 
 use super::launch::{Ended, LocalProcesses};
 use super::layout::{Cluster, InstallationDir, Plan, Process, voters};
@@ -182,7 +181,7 @@ async fn log_in(
     match client.login(ADMIN, password).await {
         Ok(login) => Some((client, Some(login))),
         // During the first start the administrator may not exist yet.
-        Err(error) if is_founded && error.kind() == Kind::Denied => Some((client, None)),
+        Err(error) if is_founded && error.is_denied() => Some((client, None)),
         Err(_) => None,
     }
 }

@@ -60,8 +60,8 @@ pub(super) struct RetryState {
     /// Members that timed out, and until when redirects to them are ignored: their group may be electing a new
     /// leader.
     backed_off: Vec<(String, Instant)>,
-    /// Whether a DBFS server answered at least once.
-    reached: bool,
+    /// The last answer of a member.
+    answer: Option<RpcError>,
     /// The first error because of a member's certificate.
     untrusted: Option<RpcError>,
 }
@@ -76,7 +76,7 @@ impl RetryState {
             redirects: 0,
             silences: 0,
             backed_off: Vec::new(),
-            reached: false,
+            answer: None,
             untrusted: None,
         }
     }
@@ -128,19 +128,22 @@ impl RetryState {
         members: &[String],
         random: &Random,
     ) -> Option<Duration> {
-        self.reached |= error.code != E_TRANSPORT && error.code != E_UNTRUSTED;
+        if error.code != E_TRANSPORT && error.code != E_UNTRUSTED {
+            self.answer = Some(error.clone());
+        }
         let at_once = match error.kind {
             Kind::NotLeader => leader.is_some() && self.redirects < REDIRECTS_AT_ONCE_MAX,
             // Another member can be asked at once. Only a full round without an answer requires a wait.
             Kind::Retry => error.retry_after.is_zero() && members.iter().any(|other| !self.asked.contains(other)),
             Kind::Busy => false,
-            // Another process has taken over the address; the other members are still there.
+            // Another process has taken over the address. That ends the call only if no member has answered either.
             Kind::Denied if error.code == E_UNTRUSTED => {
                 self.untrusted.get_or_insert_with(|| error.clone());
-                if members.iter().all(|other| self.asked.contains(other)) {
+                let is_round_over = members.iter().all(|other| self.asked.contains(other));
+                if is_round_over && self.answer.is_none() {
                     return None;
                 }
-                true
+                !is_round_over
             }
             Kind::Stale
             | Kind::NotFound
@@ -163,12 +166,14 @@ impl RetryState {
     }
 
     pub(super) fn end(self, last: RpcError) -> CallError {
-        // If nobody else answered, the process that is not trusted is the reason.
-        let last = Box::new(self.untrusted.filter(|_| !self.reached).unwrap_or(last));
-        if self.reached || !last.kind.is_passing() {
-            CallError::Answered(last)
-        } else {
-            CallError::Unreachable { tried: self.tried, last }
+        match (self.answer, self.untrusted) {
+            (Some(answer), _) if last.code == E_UNTRUSTED => CallError::Answered(Box::new(answer)),
+            // If nobody else answered, the process that is not trusted is the reason.
+            (None, Some(untrusted)) => CallError::Answered(Box::new(untrusted)),
+            (None, None) if last.kind.is_passing() => {
+                CallError::Unreachable { tried: self.tried, last: Box::new(last) }
+            }
+            _ => CallError::Answered(Box::new(last)),
         }
     }
 }

@@ -42,7 +42,7 @@ impl Says {
             Yes => return Ok(Response::new(())),
             Nothing | Slow => return std::future::pending().await,
             Down => return Err(Status::unavailable("connection refused")),
-            Stranger => return Err(Status::unavailable("invalid peer certificate")),
+            Stranger => RpcError::new(Kind::Denied, E_UNTRUSTED, "invalid peer certificate"),
             Lost => return Err(Status::unknown("connection reset")),
             Leads(leader) => RpcError::not_leader(Some(leader.to_owned())),
             NoLeader => RpcError::not_leader(None),
@@ -117,6 +117,19 @@ const SITUATIONS: &[Situation] = &[
         [&[Leads("c")], &[Stranger], &[Yes]],
         &["b@0, a@0, c@0, ok", "c@0, ok"],
     ),
+    (
+        "somebody else took a member's address, and the others elect",
+        None,
+        [&[NoLeader, Yes], &[NoLeader], &[Stranger]],
+        &["a@0, b@0, c@0, a@0, ok"],
+    ),
+    (
+        "somebody else took a member's address, and the others have no quorum",
+        None,
+        [&[NoLeader], &[Down], &[Stranger]],
+        &["a@0, b@0, c@0, a@0, b@0, .., E_NO_LEADER after 6 s"],
+    ),
+    ("another installation", None, [&[Stranger], &[Down], &[Stranger]], &["a@0, b@0, c@0, E_UNTRUSTED after 0 s"]),
     ("the answer is lost", Some("b"), [&[Leads("b")], &[Lost, Yes], &[]], &["b@0, a@0, b@0, ok"]),
     (
         "no quorum",
