@@ -139,6 +139,8 @@ impl StateMachine {
     }
 
     /// Pins the current state for a snapshot; `None` if nothing was applied yet.
+    ///
+    /// Fsyncs it afterwards: openraft purges the log up to any snapshot that it has built, or was given at its start.
     async fn pin(&self) -> io::Result<Option<Arc<Outgoing>>> {
         self.shared.flush_applied().await?;
         let shared = Arc::clone(&self.shared);
@@ -148,6 +150,7 @@ impl StateMachine {
             snapshot::pin(&shared.files.current(), directory, shared.reserve_bytes)
         });
         let pinned = pinned.await?;
+        self.shared.make_durable().await?;
         Ok(pinned.map(|(meta, pinned)| Outgoing::new(meta, pinned)))
     }
 
@@ -230,13 +233,10 @@ impl RaftSnapshotBuilder<Types> for StateMachine {
     type SnapshotData = SnapshotFile;
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf> {
-        // Pins first, then fsyncs: the position in `meta` must be durable, because openraft purges the log up to it.
-        let pinned = self.pin().await?;
-        let applied = self.shared.make_durable().await?;
-        Ok(match pinned {
+        Ok(match self.pin().await? {
             Some(outgoing) => Snapshot { meta: outgoing.meta.clone(), snapshot: SnapshotFile::Outgoing(outgoing) },
             None => Snapshot {
-                meta: SnapshotMeta { last_log_id: None, last_membership: applied.membership.as_ref().clone() },
+                meta: SnapshotMeta { last_log_id: None, last_membership: StoredMembership::default() },
                 snapshot: SnapshotFile::Nothing,
             },
         })

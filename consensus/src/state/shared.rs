@@ -92,10 +92,9 @@ impl Shared {
         io::Error::other(reason.unwrap_or_else(|| "the state machine is closed".to_owned()))
     }
 
-    /// Fsyncs the state machine and returns its position at the time of the call, which is durable now.
-    pub(crate) async fn make_durable(self: &Arc<Self>) -> io::Result<Applied> {
+    /// Returns when everything that was applied before this call is durable.
+    pub(crate) async fn make_durable(self: &Arc<Self>) -> io::Result<()> {
         let shared = Arc::clone(self);
-        let applied = self.position.borrow().clone();
         let shown = self.flush_applied().await?.unwrap_or_default();
         let synced = blocking(move || {
             // A commit that precedes the fsync is in the file or in its WAL, and the fsync covers both.
@@ -103,7 +102,7 @@ impl Shared {
             shared.files.sync_current()?;
             shared.durable.fetch_max(shown, Ordering::SeqCst);
             common::fail::point("raft.durable:after");
-            Ok(applied)
+            Ok(())
         });
         let outcome = synced.await;
         if let Err(error) = &outcome {

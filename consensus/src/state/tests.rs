@@ -288,6 +288,16 @@ fn a_description_of_a_newer_build_is_refused() {
     assert!(meta(&stored).unwrap_err().to_string().contains("this build reads up to"));
 }
 
+/// At a start openraft applies the committed entries again, asks for the snapshot, and later purges the log up to it.
+#[tokio::test]
+async fn the_current_snapshot_is_durable() {
+    let mut bench = Bench::new(OURS);
+    bench.apply((1..=3).map(|index| tick(1, index))).await;
+    let snapshot = bench.state.get_current_snapshot().await.unwrap().unwrap();
+    assert_eq!(snapshot.meta.last_log_id.unwrap().index(), 3);
+    assert_eq!(bench.durable.load(Ordering::SeqCst), 3);
+}
+
 /// Replaces each file in turn by one that cannot be synced: code that does not sync it would not fail.
 #[tokio::test]
 async fn only_what_both_files_of_the_tables_have_synced_is_durable() {
