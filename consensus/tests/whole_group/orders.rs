@@ -9,10 +9,14 @@ use dbfs_consensus::{GroupStatus, MemberOrder, VotePolicy};
 
 /// Gives an order to whoever leads, until it is taken: a new member first has to catch up.
 pub(crate) async fn order(nodes: &[Node], node: NodeId, order: MemberOrder) -> String {
+    until_taken(nodes, node, order, false).await
+}
+
+async fn until_taken(nodes: &[Node], node: NodeId, order: MemberOrder, dry_run: bool) -> String {
     let mut refusal = String::new();
     for _ in 0..600 {
         let at = leader(nodes).await;
-        match nodes[at].group().order_member(node, order, false).await {
+        match nodes[at].group().order_member(node, order, dry_run).await {
             Ok(plan) => return plan,
             Err(error) => refusal = error.to_string(),
         }
@@ -37,7 +41,7 @@ async fn votes_and_leadership_move_by_order() {
     let old = voters(&before);
     let learner = nodes.iter().map(id).find(|node| !old.contains(node)).unwrap();
 
-    let plan = nodes[at].group().order_member(learner, MemberOrder::AddVoter, true).await.unwrap();
+    let plan = until_taken(&nodes, learner, MemberOrder::AddVoter, true).await;
     assert!(plan.contains(&format!("{} votes in place of", before.member(learner).unwrap().name)), "{plan}");
     assert_eq!(nodes[at].group().status().member(learner).unwrap().vote_policy, VotePolicy::Automatic);
     let lead = MemberOrder::Lead;
