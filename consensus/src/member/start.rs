@@ -46,7 +46,7 @@ use crate::state::StateMachine;
 use crate::status::MemberRecord;
 use crate::transport::{
     self, AnnouncedTransfer, Elections, EntryCheck, KnownFormats, MemberKeys, MessageFilter, PeerNetwork, Peers,
-    PlausibleProgress, RefusalLog, Seed, record_out,
+    PlausibleProgress, Probation, RefusalLog, Seed, record_out,
 };
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -294,7 +294,10 @@ fn run(
         }
         let space = Arc::new(MemberSpace::default());
         let transfer = Arc::new(AnnouncedTransfer::new(settings.clock.clone()));
+        let position = state.shared.position.subscribe();
+        let probation = Arc::new(Probation::begin(settings, Arc::clone(&peers), position, Arc::clone(&timekeeper)));
         let links = PeerNetwork {
+            probation: Arc::clone(&probation),
             transfer: Arc::clone(&transfer),
             space: Arc::clone(&space),
             state: Arc::clone(&state.shared),
@@ -313,14 +316,7 @@ fn run(
             .inspect_err(|_| directory.leave_mark())
             .map_err(|fatal| refusal(directory.path(), fatal))?;
         if last < elects_after {
-            let raft = raft.clone();
-            tokio::spawn(async move {
-                let caught_up = raft.wait(None).log_index_at_least(Some(elects_after), "the join").await;
-                // Raft has ended otherwise.
-                if caught_up.is_ok() {
-                    raft.runtime_config().elect(true);
-                }
-            });
+            tokio::spawn(elect_once_caught_up(raft.clone(), elects_after));
         }
         // Raft has applied by now what this member knows to be committed.
         let reading = peers.keys.read_log(log.clone()).await;
@@ -346,11 +342,20 @@ fn run(
             alarm,
             elections: Arc::new(elections),
             transfer,
+            probation,
             entries: Arc::new(EntryCheck::new(known, Arc::clone(&timekeeper))),
             health: health.clone(),
         };
         Ok(Started { directory, raft, log, state, peers, gate, own_key, timekeeper, health, nonce, space })
     })
+}
+
+/// Lets a member that has joined stand for election once its log has reached `index`.
+async fn elect_once_caught_up(raft: Raft, index: u64) {
+    // Waiting fails only if Raft has ended.
+    if raft.wait(None).log_index_at_least(Some(index), "the join").await.is_ok() {
+        raft.runtime_config().elect(true);
+    }
 }
 
 fn cluster_of(directory: &DataDir, identity: &Identity) -> Result<ClusterId, Error> {

@@ -32,6 +32,7 @@ use crate::transport::elections::AnnouncedTransfer;
 use crate::transport::heartbeats::{Heartbeats, ReplyStream, RpcResult};
 use crate::transport::peers::{Client, Peers};
 use crate::transport::plausible_progress::PlausibleProgress;
+use crate::transport::probation::Probation;
 use crate::transport::wire;
 
 /// Snapshot parts read ahead of the network.
@@ -48,6 +49,7 @@ pub(crate) struct PeerNetwork {
     pub(crate) horizon: Arc<PlausibleProgress>,
     pub(crate) timekeeper: Arc<Timekeeper>,
     pub(crate) transfer: Arc<AnnouncedTransfer>,
+    pub(crate) probation: Arc<Probation>,
     pub(crate) space: Arc<MemberSpace>,
     pub(crate) state: Arc<state::Shared>,
     pub(crate) clock: Clock,
@@ -124,6 +126,9 @@ impl PeerConnection {
         option: &RPCOption,
         rehearsal: bool,
     ) -> RpcResult<VoteResponse<Types>> {
+        if !self.links.probation.may_elect(request.vote.leader_id.voted_for, request.last_log_id).await {
+            return Err(unreachable("another voter has a longer log"));
+        }
         let mut client = self.client()?;
         let request = wire::vote_request_out(&self.links.peers.identity, self.target, request, rehearsal);
         let reply = self.limited(RPCTypes::Vote, option, client.vote(request)).await?;

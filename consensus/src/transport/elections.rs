@@ -16,7 +16,6 @@ use common::time::{Clock, Instant};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use proto::raft::v1 as pb;
 use tokio::sync::watch;
 
 use crate::engine::{self, Vote};
@@ -76,8 +75,8 @@ impl Elections {
         let others: BTreeSet<u64> = configs.iter().flatten().copied().collect();
         let others = others.into_iter().filter(|node| ![us, leader].contains(node));
         let asked = others.map(|node| async move {
-            let answer = self.clock.timeout(ANSWERED_WITHIN, self.last_vote(node)).await;
-            (node, answer.flatten())
+            let answer = self.clock.timeout(ANSWERED_WITHIN, self.peers.describe(node)).await;
+            (node, answer.flatten().and_then(|said| said.vote).map(engine::vote))
         });
         let mut answers: FuturesUnordered<_> = asked.collect();
         while !is_majority(configs, &yes) {
@@ -92,15 +91,6 @@ impl Elections {
         }
         let rest: BTreeSet<u64> = configs.iter().flatten().copied().filter(|node| !no.contains(node)).collect();
         is_majority(configs, &rest)
-    }
-
-    /// The last vote of member `node`; `None` if it does not say.
-    async fn last_vote(&self, node: u64) -> Option<Vote> {
-        let mut client = self.peers.client(node).ok()?;
-        let envelope = self.peers.seed().envelope();
-        let request = pb::DescribeRequest { envelope, ..pb::DescribeRequest::default() };
-        let said = client.describe(request).await.ok()?.into_inner();
-        (said.node == node).then_some(said.vote).flatten().map(engine::vote)
     }
 }
 

@@ -35,6 +35,7 @@ use crate::transport::elections::{AnnouncedTransfer, Elections};
 use crate::transport::entry_check::EntryCheck;
 use crate::transport::peers::Peers;
 use crate::transport::plausible_progress::PlausibleProgress;
+use crate::transport::probation::Probation;
 use crate::transport::wire;
 
 /// The error code for a process that does not have the key of the member that it says it is.
@@ -67,6 +68,7 @@ pub(crate) struct MessageFilter {
     pub(crate) alarm: Arc<RefusalLog>,
     pub(crate) elections: Arc<Elections>,
     pub(crate) transfer: Arc<AnnouncedTransfer>,
+    pub(crate) probation: Arc<Probation>,
     pub(crate) entries: Arc<EntryCheck>,
     pub(crate) health: Health,
 }

@@ -15,6 +15,7 @@ mod member_keys;
 mod message_filter;
 mod peers;
 mod plausible_progress;
+mod probation;
 mod receiving;
 mod service;
 pub(crate) mod wire;
@@ -26,6 +27,7 @@ pub(crate) use member_keys::{Described, MemberKeys};
 pub(crate) use message_filter::{CODE as NOT_THE_MEMBER, MessageFilter, RefusalLog};
 pub(crate) use peers::{Claim, Peers, Seed};
 pub(crate) use plausible_progress::PlausibleProgress;
+pub(crate) use probation::Probation;
 pub(crate) use service::{PeerRequestHandler, RaftService};
 pub(crate) use wire::{Identity, record_out};
 

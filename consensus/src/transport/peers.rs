@@ -178,6 +178,13 @@ impl Peers {
         &self.seed
     }
 
+    /// What member `node` says of itself; `None` if it does not answer.
+    pub(crate) async fn describe(&self, node: u64) -> Option<pb::DescribeReply> {
+        let request = pb::DescribeRequest { envelope: self.seed.envelope(), ..pb::DescribeRequest::default() };
+        let said = self.client(node).ok()?.describe(request).await.ok()?.into_inner();
+        (said.node == node).then_some(said)
+    }
+
     /// Calls member `node` over the connection that all calls share.
     pub(crate) fn client(&self, node: u64) -> Result<Client, Error> {
         let address = self.address(node)?;

@@ -126,6 +126,9 @@ impl RaftRpc for RaftService {
         asked.leadership_transfer = asked.leadership_transfer && self.gate.transfer.allows(&vote).await;
         let checked = self.gate.horizon.check_position(&vote, asked.last_log_id);
         self.gate.pass(&vote, &caller, checked)?;
+        if !self.gate.probation.may_elect(vote.leader_id.voted_for, asked.last_log_id).await {
+            return Err(Status::unavailable("another voter has a longer log"));
+        }
         let reply =
             if request.rehearsal { self.gate.raft.pre_vote(asked).await } else { self.gate.raft.vote(asked).await };
         Ok(Response::new(wire::vote_reply_out(&reply.map_err(fatal)?)))
@@ -256,6 +259,7 @@ impl RaftRpc for RaftService {
             applied: self.state.position.borrow().index().get(),
             superseded: claimed.is_some_and(|node| self.is_superseded(node, &request.nonce)),
             vote: self.gate.horizon.log.vote().as_ref().map(engine::vote_out),
+            last_log: self.gate.horizon.log.last().as_ref().map(engine::log_id_out),
         }))
     }
 

@@ -230,6 +230,32 @@ async fn a_member_whose_log_lost_its_end_elects_nobody() {
     assert!(times(nodes[cut].group(), "k").await > 0);
 }
 
+/// Two members have acknowledged a command. One of them returns from a backup, and the other is the last to stand for election.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_that_starts_while_nobody_leads_elects_no_leader_that_lacks_entries() {
+    let (_installation, mut nodes) = cluster(3, |_| {}).await;
+    introduce(&mut nodes);
+    let at = leader(&nodes).await;
+    let (restored, behind) = ((at + 1) % 3, (at + 2) % 3);
+    nodes[behind].stop().await;
+    nodes[restored].stop().await;
+    let backup = nodes[restored].directory().with_extension("backup");
+    copy_directory(&nodes[restored].directory(), &backup);
+    nodes[restored].start().await;
+    propose_somewhere(&running(&nodes), set("k")).await;
+    nodes[restored].cut_off().await;
+    nodes[at].cut_off().await;
+    nodes[restored].settings.directory = backup;
+    nodes[at].settings.timings.election_min *= 3;
+    nodes[at].settings.timings.election_max *= 3;
+
+    for node in [at, restored, behind] {
+        nodes[node].start().await;
+    }
+    assert_eq!(leader(&nodes).await, at);
+    assert!(times(nodes[restored].group(), "k").await > 0);
+}
+
 /// Without a quorum nobody can say that the old votes of the member do not count.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_member_waits_for_a_quorum_and_keeps_what_it_has() {

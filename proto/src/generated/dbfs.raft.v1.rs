@@ -244,6 +244,9 @@ pub struct DescribeReply {
     /// The last vote of the member, by which others judge whether a leader was elected.
     #[prost(message, optional, tag = "11")]
     pub vote: ::core::option::Option<Vote>,
+    /// The last entry of the member's log. A member that has just started elects no candidate with less.
+    #[prost(message, optional, tag = "12")]
+    pub last_log: ::core::option::Option<LogId>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Member {

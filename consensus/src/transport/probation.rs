@@ -1,0 +1,61 @@
+//! Keeps a member that may run on an old copy of its data directory from electing a leader that lacks entries (P1).
+//!
+//! Raft's election is safe because a voter remembers what it has acknowledged. A restored backup does not, and nothing in its
+//! directory shows that. A leader refuses it (`member/duplicate_identity.rs`). Without a leader nobody can tell, so every member is
+//! on probation after its start: it stands, and votes, only for a log that is as up to date as that of every voter that answers.
+//! An acknowledged entry is then lost only if all its other holders are away as well.
+//!
+//! Probation ends when the member hears a leader, or after some election timeouts: a voter with the longest log that cannot win, or
+//! lies about it, must not stop the group (P7).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::time::{Clock, Instant};
+use futures::future::join_all;
+use tokio::sync::watch;
+
+use crate::cluster_time::Timekeeper;
+use crate::engine::{self, LogId};
+use crate::settings::Settings;
+use crate::state::Applied;
+use crate::transport::peers::Peers;
+
+/// How long probation lasts, in multiples of `election_max`.
+const ELECTIONS_MAX: u32 = 5;
+/// How long the other voters have to answer. Meanwhile the election waits.
+const ANSWERED_WITHIN: Duration = Duration::from_millis(300);
+
+pub(crate) struct Probation {
+    peers: Arc<Peers>,
+    position: watch::Receiver<Applied>,
+    timekeeper: Arc<Timekeeper>,
+    clock: Clock,
+    ends: Instant,
+}
+
+impl Probation {
+    pub(crate) fn begin(
+        settings: &Settings,
+        peers: Arc<Peers>,
+        position: watch::Receiver<Applied>,
+        timekeeper: Arc<Timekeeper>,
+    ) -> Self {
+        let clock = settings.clock.clone();
+        let ends = clock.now() + settings.timings.election_max * ELECTIONS_MAX;
+        Self { peers, position, timekeeper, clock, ends }
+    }
+
+    /// Whether this member may help to elect `candidate`, whose log ends with `last`.
+    pub(crate) async fn may_elect(&self, candidate: u64, last: Option<LogId>) -> bool {
+        if self.timekeeper.since_leader_contact().is_some() || self.clock.now() >= self.ends {
+            return true;
+        }
+        let us = self.peers.identity.node.get();
+        let voters: Vec<u64> = self.position.borrow().membership.voter_ids().collect();
+        let others = voters.into_iter().filter(|voter| ![us, candidate].contains(voter));
+        let answers =
+            join_all(others.map(|voter| self.clock.timeout(ANSWERED_WITHIN, self.peers.describe(voter)))).await;
+        answers.into_iter().flatten().flatten().all(|said| said.last_log.map(engine::log_id) <= last)
+    }
+}
