@@ -7,6 +7,9 @@
 //! ```text
 //! DBFS_TORTURE_SECONDS=600 cargo dbfs-torture
 //! ```
+//!
+//! As root each server runs in a network namespace, and a cut drops packets. Otherwise, or with `DBFS_TORTURE_RELAY`, a relay holds
+//! bytes back.
 
 mod load;
 mod plan;
@@ -17,7 +20,9 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use common::random::Random;
-use dbfs_tests::{DiskFault, DiskFaults, Effect, Installation, Relay, Rule, Shape, signal, within};
+use dbfs_tests::{
+    DiskFault, DiskFaults, Effect, Hosts, Installation, Isolation, Relay, Rule, Shape, isolate, signal, within,
+};
 
 use crate::faults::retire_dead_nodes;
 use crate::restart::Ending;
@@ -48,9 +53,14 @@ const FAST: [(&str, &str); 12] = [
     ("DBFS__CHUNKSERVER__TIMINGS__UPLOAD_SILENCE_MAX", "60s"),
 ];
 
+enum Network {
+    Hosts(Hosts),
+    Relay(Relay),
+}
+
 struct Torture {
     installation: Installation,
-    network: Relay,
+    network: Network,
     /// The disks of [`BAD_NODE`] and [`BAD_SUPERNODE`].
     disks: [DiskFaults; 2],
     begun: Instant,
@@ -59,11 +69,18 @@ struct Torture {
 /// The test, without its name.
 #[allow(clippy::disallowed_methods, reason = "a test watches real processes by the real clock")]
 pub(super) fn run() {
+    let isolation = match std::env::var_os("DBFS_TORTURE_RELAY") {
+        Some(_) => Isolation::Unavailable,
+        None => isolate(Hosts::PROGRAMS),
+    };
+    if isolation == Isolation::Passed {
+        return;
+    }
     let number = |name: &str| std::env::var(name).ok().and_then(|value| value.parse().ok());
     let seed = number("DBFS_TORTURE_SEED").unwrap_or_else(|| Random::system().below(1 << 32));
     let lasting = Duration::from_secs(number("DBFS_TORTURE_SECONDS").unwrap_or(SECONDS));
     eprintln!("DBFS_TORTURE_SEED={seed}");
-    let mut torture = Torture::start();
+    let mut torture = Torture::start(isolation);
     let scratch = torture.installation.scratch().to_owned();
     let client = |number| Load::new(torture.installation.caller(), &scratch, number, seed + number);
     let clients: Vec<Load> = (1..=CLIENTS).map(client).collect();
@@ -108,14 +125,17 @@ fn report(tallies: &[Tally], healed: Duration, orphaned: u64) {
 
 impl Torture {
     #[allow(clippy::disallowed_methods, reason = "a test watches real processes by the real clock")]
-    fn start() -> Self {
+    fn start(isolation: Isolation) -> Self {
         let mut installation = Installation::start_with(Shape { nodes: 4, ..Shape::ONE_CLUSTER }, &FAST);
         let disks = [BAD_NODE, BAD_SUPERNODE].map(|server| {
             let faults = DiskFaults::prepare(&installation.scratch().join("faults").join(server));
             installation.process(server).environment.extend(faults.environment());
             faults
         });
-        let network = Relay::between(&mut installation);
+        let network = match isolation {
+            Isolation::Inside => Network::Hosts(Hosts::of(&mut installation)),
+            _ => Network::Relay(Relay::between(&mut installation)),
+        };
         installation.wait_until_whole();
         Self { installation, network, disks, begun: Instant::now() }
     }
@@ -172,9 +192,13 @@ impl Torture {
     fn disturb(&mut self, links: &[(Option<&str>, Option<&str>)], effect: Effect, lasting: Duration) {
         let own = |name: Option<&str>| name.map(str::to_owned);
         let rules = links.iter().map(|(from, to)| Rule { from: own(*from), to: own(*to), effect }).collect();
-        self.network.set(&self.installation, rules);
+        let set = |rules: Vec<Rule>| match &self.network {
+            Network::Hosts(hosts) => hosts.set(&rules),
+            Network::Relay(relay) => relay.set(&self.installation, rules),
+        };
+        set(rules);
         pass(lasting);
-        self.network.set(&self.installation, Vec::new());
+        set(Vec::new());
     }
 
     fn fail_disk(&mut self, server: &str, directory: &str, fault: DiskFault, lasting: Duration) {

@@ -372,6 +372,7 @@ impl Installation {
                 cluster: cluster.as_str().unwrap_or_default().to_owned(),
                 environment: Vec::new(),
                 pid: u32::try_from(pid).ok().filter(|pid| *pid != 0),
+                network_namespace: None,
                 child: None,
                 name,
                 role,

@@ -1,7 +1,7 @@
 //! The harness of the end-to-end tests, with real processes and faults, and of the fuzz targets ([`fuzz`]).
 //!
 //! **Owns**: starting an installation of the real binary on separate loopback ports in a temporary directory, running
-//! commands against it, killing and restarting single processes, cutting the network between them ([`Relay`]), failing their disks
+//! commands against it, killing and restarting single processes, cutting the network between them ([`Hosts`], [`Relay`]), failing their disks
 //! ([`DiskFaults`]), and cleaning up.
 //!
 //! **Does not own**: anything inside a process. Tests observe only commands, exit codes, metrics and files.
@@ -16,7 +16,9 @@ mod binary;
 mod disk_faults;
 mod files;
 pub mod fuzz;
+mod hosts;
 mod installation;
+mod isolation;
 mod page;
 pub mod partition;
 mod ports;
@@ -31,7 +33,9 @@ pub use allocations::allocated;
 pub use binary::dbfs_binary;
 pub use disk_faults::{DiskFault, DiskFaults};
 pub use files::{digest_of, write_generated};
+pub use hosts::Hosts;
 pub use installation::{Caller, Installation, Ran, Shape, http_get};
+pub use isolation::{Isolation, isolate};
 pub use page::check_page;
 pub use ports::own_ports;
 pub use process::{Process, Role, interruptible, peak_memory_of, signal, started_by};

@@ -33,6 +33,8 @@ pub struct Process {
     pub data: String,
     /// Added to its environment whenever the test starts it.
     pub environment: Vec<(String, String)>,
+    /// The file of the network namespace in which the test starts it.
+    pub(crate) network_namespace: Option<String>,
     /// The process id, while the process runs.
     pub pid: Option<u32>,
     /// The child process, if the test itself restarted it.
@@ -63,6 +65,10 @@ impl Process {
         assert!(!self.is_running(), "{} runs already", self.name);
         let log = std::fs::OpenOptions::new().append(true).create(true).open(&self.log).expect("the log opens");
         let mut command = Command::new(&self.program);
+        if let Some(namespace) = &self.network_namespace {
+            command = Command::new("nsenter");
+            command.arg(format!("--net={namespace}")).arg(&self.program);
+        }
         command.arg(match self.role {
             Role::Supernode => "supernode",
             Role::Chunkserver => "chunkserver",

@@ -22,7 +22,7 @@ use crate::ports::own_ports;
 use crate::process::Role;
 
 /// What is carried at once; [`Effect::Slow`] delays each such piece.
-const PIECE_BYTES: usize = 64 << 10;
+pub(crate) const PIECE_BYTES: usize = 64 << 10;
 
 /// What happens to bytes on their way.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -39,6 +39,15 @@ pub struct Rule {
     pub from: Option<String>,
     pub to: Option<String>,
     pub effect: Effect,
+}
+
+impl Rule {
+    /// Whether it applies to bytes on this way; `None` is a client.
+    pub(crate) fn covers(&self, from: Option<&String>, to: Option<&String>) -> bool {
+        from != to
+            && self.from.as_ref().is_none_or(|name| from == Some(name))
+            && self.to.as_ref().is_none_or(|name| to == Some(name))
+    }
 }
 
 /// The rules in force, and the process ids by which the servers are recognised.
@@ -158,12 +167,7 @@ impl Link {
         }
         let opener = self.opener.get_or_init(|| owner(self.ports, &all.servers)).as_ref();
         let (from, to) = if is_to_server { (opener, Some(&self.server)) } else { (Some(&self.server), opener) };
-        let is_covered = |rule: &&Rule| {
-            from != to
-                && rule.from.as_ref().is_none_or(|name| from == Some(name))
-                && rule.to.as_ref().is_none_or(|name| to == Some(name))
-        };
-        all.rules.iter().find(is_covered).map(|rule| rule.effect)
+        all.rules.iter().find(|rule| rule.covers(from, to)).map(|rule| rule.effect)
     }
 }
 

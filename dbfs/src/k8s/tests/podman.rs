@@ -9,14 +9,12 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use dbfs_tests::{dbfs_binary, http_get, skip, until};
+use dbfs_tests::{Isolation, dbfs_binary, http_get, isolate, skip, until};
 use serde_json::{Value, json};
 
 use super::pods::{Pod, pods, text};
 use super::{kustomize, list, named, port_of, repository, to_text};
 
-/// Set in the process that has its own namespaces.
-const ISOLATED: &str = "DBFS_PODMAN_ISOLATED";
 const IMAGE: &str = "localhost/dbfs-test:latest";
 const NETWORK: &str = "dbfs-test";
 const SUBNET: &str = "10.89.219";
@@ -235,28 +233,17 @@ impl Drop for Podman {
     }
 }
 
-/// Runs the test below in a process with a network and mounts of its own, so that podman changes nothing on this machine.
-fn run_isolated() {
-    let isolated = |script: &str| {
-        let mut command = Command::new("unshare");
-        let script = format!("PATH=$PATH:/usr/sbin:/sbin; ip link set lo up; mount -t tmpfs run /run; {script}");
-        command.args(["--net", "--mount", "sh", "-ec", &script]).env(ISOLATED, "1");
-        command
-    };
-    if !isolated("hash podman runc kubectl iptables").output().is_ok_and(|probed| probed.status.success()) {
-        return skip(
-            "no pod is started; as root, with podman, runc, netavark, iptables, catatonit and kubectl, run: \
-             cargo test -p dbfs --bin dbfs podman",
-        );
-    }
-    let ran = isolated(r#"exec "$0" the_pods_of_dev"#).arg(std::env::current_exe().unwrap()).output().unwrap();
-    assert!(ran.status.success(), "{}{}", String::from_utf8_lossy(&ran.stdout), String::from_utf8_lossy(&ran.stderr));
-}
-
 #[test]
 fn the_pods_of_dev_keep_a_file_through_the_loss_of_each() {
-    if std::env::var_os(ISOLATED).is_none() {
-        return run_isolated();
+    match isolate("podman runc kubectl iptables") {
+        Isolation::Inside => {}
+        Isolation::Passed => return,
+        Isolation::Unavailable => {
+            return skip(
+                "no pod is started; as root, with podman, runc, netavark, iptables, catatonit and kubectl, run: \
+                 cargo test -p dbfs --bin dbfs podman",
+            );
+        }
     }
     let podman = Podman::start(kustomize("dev").expect("kubectl"));
     podman.wait_until_ready();

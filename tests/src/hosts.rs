@@ -1,0 +1,106 @@
+//! Puts each server of an installation on a host of its own: a network namespace on a bridge. A cut drops packets without a word,
+//! so connections time out and back off as they do between machines. Only for a test that is [`isolate`](crate::isolate)d.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::process::Command;
+
+use crate::installation::{Installation, Ran};
+use crate::relay::{Effect, PIECE_BYTES, Rule};
+
+/// The last byte of the address at which the test and its clients are.
+const CLIENTS: usize = 100;
+/// The last byte of a MAC address that no host has.
+const NOWHERE: usize = 255;
+
+/// The hosts of one installation. They end with the isolated process.
+pub struct Hosts {
+    /// The last byte of each server's IP and MAC address. Its namespace has its name.
+    numbers: BTreeMap<String, usize>,
+}
+
+impl Hosts {
+    /// What [`isolate`](crate::isolate) has to find.
+    pub const PROGRAMS: &str = "ip tc nsenter";
+
+    /// Restarts all servers of `installation` on hosts of their own. Their metrics can no longer be read.
+    ///
+    /// # Panics
+    /// A namespace cannot be created, or a configuration cannot be changed.
+    pub fn of(installation: &mut Installation) -> Self {
+        installation.kill_all();
+        let mut script = format!(
+            "ip link add switch address {} up type bridge; ip address add 10.0.0.{CLIENTS}/24 dev switch\n",
+            mac(CLIENTS)
+        );
+        let mut files: Vec<_> = installation.processes.iter().map(|process| process.config.clone()).collect();
+        files.push(installation.scratch().join("config/dbfs/profiles.json"));
+        let mut numbers = BTreeMap::new();
+        for (number, process) in (1..).zip(&mut installation.processes) {
+            let (name, mac) = (&process.name, mac(number));
+            let _ = writeln!(
+                script,
+                "ip netns add {name}
+                 ip link add {name} up master switch type veth peer name eth0 address {mac} netns {name}
+                 ip -n {name} address add 10.0.0.{number}/24 dev eth0
+                 ip -n {name} link set eth0 up
+                 ip -n {name} link set lo up"
+            );
+            for address in [&mut process.control, &mut process.data].into_iter().filter(|address| !address.is_empty()) {
+                let moved = address.replace("127.0.0.1", &format!("10.0.0.{number}"));
+                for file in &files {
+                    let text = std::fs::read_to_string(file).expect("the configuration can be read");
+                    std::fs::write(file, text.replace(address.as_str(), &moved)).expect("and written");
+                }
+                *address = moved;
+            }
+            process.network_namespace = Some(format!("/run/netns/{name}"));
+            numbers.insert(name.clone(), number);
+        }
+        run(&script);
+        installation.start_missing();
+        Self { numbers }
+    }
+
+    /// Replaces all rules. [`Effect::Slow`] limits the rate of all that a server sends or receives.
+    ///
+    /// # Panics
+    /// The network cannot be changed.
+    pub fn set(&self, rules: &[Rule]) {
+        let servers = self.numbers.iter().map(|(name, number)| (Some(name), *number));
+        let all: Vec<(Option<&String>, usize)> = servers.chain([(None, CLIENTS)]).collect();
+        let mut script = String::new();
+        for (from, _) in &all {
+            let (host, link) = from.map_or((String::new(), "switch"), |name| (format!("-n {name}"), "eth0"));
+            let _ = writeln!(script, "ip {host} -batch - <<END");
+            for (to, number) in all.iter().filter(|(to, _)| to != from) {
+                let is_cut = rules.iter().any(|rule| rule.effect == Effect::Cut && rule.covers(*from, *to));
+                let mac = mac(if is_cut { NOWHERE } else { *number });
+                let _ = writeln!(script, "neighbour replace 10.0.0.{number} dev {link} lladdr {mac} nud permanent");
+            }
+            script.push_str("END\n");
+        }
+        for name in self.numbers.keys() {
+            let queue = |end: fn(&Rule) -> &Option<String>| {
+                let limit = rules.iter().find_map(|rule| match rule.effect {
+                    Effect::Slow(delay) if end(rule).as_ref() == Some(name) => Some(delay),
+                    _ => None,
+                });
+                limit.map_or("pfifo limit 10000".to_owned(), |delay| {
+                    format!("tbf rate {:.0}bps burst 128k latency 50ms", PIECE_BYTES as f64 / delay.as_secs_f64())
+                })
+            };
+            let _ = writeln!(script, "tc -n {name} qdisc replace dev eth0 root {}", queue(|rule| &rule.from));
+            let _ = writeln!(script, "tc qdisc replace dev {name} root {}", queue(|rule| &rule.to));
+        }
+        run(&script);
+    }
+}
+
+fn mac(number: usize) -> String {
+    format!("02:00:00:00:00:{number:02x}")
+}
+
+fn run(script: &str) {
+    Ran::from(Command::new("sh").args(["-ec", script]).output().expect("sh runs")).ok();
+}

@@ -1,0 +1,49 @@
+//! Runs a test in a process with a network and a `/run` of its own, so that it changes nothing on this machine.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+
+/// Set in the isolated process.
+const ISOLATED: &str = "DBFS_TEST_IS_ISOLATED";
+
+/// Where the calling test stands after [`isolate`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Isolation {
+    /// This is the isolated process: the test goes on.
+    Inside,
+    /// The test has passed in an isolated process.
+    Passed,
+    /// This user cannot create namespaces, or a program is missing.
+    Unavailable,
+}
+
+/// Runs the calling test again in new namespaces, if `programs` (separated by spaces) are installed.
+///
+/// # Panics
+/// The test fails there, or the caller is not on the thread of a test.
+pub fn isolate(programs: &str) -> Isolation {
+    if std::env::var_os(ISOLATED).is_some() {
+        return Isolation::Inside;
+    }
+    let isolated = |script: &str| {
+        let mut command = Command::new("unshare");
+        let script = format!("PATH=$PATH:/usr/sbin:/sbin; ip link set lo up; mount -t tmpfs run /run; {script}");
+        command.args(["--net", "--mount", "sh", "-ec", &script]).env(ISOLATED, "1");
+        command
+    };
+    if !isolated(&format!("hash {programs}")).output().is_ok_and(|probed| probed.status.success()) {
+        return Isolation::Unavailable;
+    }
+    // The test harness names each thread after its test.
+    let test = std::thread::current().name().expect("the thread of a test").to_owned();
+    let mut again = isolated(r#"exec "$0" --exact --nocapture "$1" 2>&1"#);
+    again.arg(std::env::current_exe().expect("this program has a path")).arg(&test).stdout(Stdio::piped());
+    let mut child = again.spawn().expect("unshare starts");
+    let mut has_passed = false;
+    for line in BufReader::new(child.stdout.take().expect("it is piped")).split(b'\n').map_while(Result::ok) {
+        has_passed |= line.starts_with(b"test result: ok. 1 passed");
+        eprintln!("{}", String::from_utf8_lossy(&line));
+    }
+    assert!(child.wait().is_ok_and(|status| status.success()) && has_passed, "{test} has failed in its namespaces");
+    Isolation::Passed
+}
