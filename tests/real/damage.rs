@@ -96,6 +96,23 @@ impl Damaged {
         }
     }
 
+    /// How many damaged copies the node has found since its start.
+    fn copies_found(&self) -> f64 {
+        self.installation.metric(self.victim, "dbfs_damaged_copies_total")
+    }
+
+    /// Waits until the scrubber has verified every record once more and all is whole. Returns [`Self::copies_found`].
+    fn await_scrub(&self) -> f64 {
+        let clock = Clock::real();
+        let begun = clock.now();
+        until("a pass of the scrubber", || {
+            // With a margin for the status, which lags.
+            let oldest = 2.0 + self.installation.metric(self.victim, "dbfs_disk_unverified_seconds");
+            let is_over = Duration::from_secs_f64(oldest) < clock.now().since(begun);
+            (is_over && is_whole(&self.installation.status()?)).then(|| self.copies_found())
+        })
+    }
+
     /// Reads all files while each of the other nodes is down in turn, so that no copy of the damaged one is spared.
     fn check_copies(&mut self) {
         for other in ["alpha-1", "alpha-2", "alpha-3"].into_iter().filter(|name| *name != self.victim) {
@@ -220,23 +237,18 @@ fn all_damage_of_a_node_heals_in_one_pass() {
     }
     assert_eq!(damaged.start_again(), None);
     damaged.check_files();
-    let (installation, victim, clock) = (&damaged.installation, damaged.victim, Clock::real());
-    let found = || installation.metric(victim, "dbfs_damaged_copies_total");
-    let pass = |what: &str| {
-        let begun = clock.now();
-        until(what, || {
-            // Nothing was verified longer ago than the pass began.
-            let oldest = Duration::from_secs_f64(1.0 + installation.metric(victim, "dbfs_disk_unverified_seconds"));
-            (oldest < clock.now().since(begun) && is_whole(&installation.status()?)).then_some(())
-        });
-    };
-    until("the damage to be noticed", || (found() > 0.0).then_some(()));
-    pass("the first pass to end");
-    let before = found();
-    eprintln!("{corruptions} corruptions have damaged {before} copies");
-    pass("the second pass to end");
-    assert_eq!(found(), before, "nothing damaged is left");
+    let at_start = damaged.await_scrub();
+
+    // A start reads much of a disk. What rots afterwards is left to the scrubber: nobody else reads it.
+    let segments = files(&damaged.directory().join("data")).remove("chunks/segment").unwrap();
+    for number in 0..corruptions {
+        damage(&segments[number as usize % segments.len()], 0, &random);
+    }
+    let found = damaged.await_scrub();
+    eprintln!("{corruptions} corruptions have damaged {at_start} copies, and as many more {}", found - at_start);
+    assert!(at_start > 0.0 && found > at_start);
     damaged.check_copies();
+    assert_eq!(damaged.copies_found(), found, "a reader has found what the scrubber has not");
 }
 
 /// What these nodes have copied from others since they started.

@@ -58,16 +58,18 @@ pub(crate) struct HeartbeatSender {
     pub(crate) lost: Vec<ReplicaId>,
 }
 
+#[derive(Default)]
 struct Unreported {
     suspect: BTreeSet<ReplicaId>,
     /// Reported as suspect before, so that each is reported once per leadership.
     said: BTreeSet<ReplicaId>,
     said_to: Epoch,
+    /// Reported to the previous leader. They are reported again, but are no new damage for the metric.
+    counted: BTreeSet<ReplicaId>,
 }
 
 pub(crate) async fn run(beat: HeartbeatSender) {
-    let mut unreported =
-        Unreported { suspect: beat.lost.iter().copied().collect(), said: BTreeSet::new(), said_to: Epoch::default() };
+    let mut unreported = Unreported { suspect: beat.lost.iter().copied().collect(), ..Unreported::default() };
     let clock = &beat.cluster.clock;
     let mut pace = beat.cluster.periodic_loop("heartbeat", beat.cluster.config.timings.heartbeat_period.get());
     let mut status = beat.cluster.group.watch();
@@ -135,7 +137,7 @@ async fn one(beat: &HeartbeatSender, unreported: &mut Unreported, pace: &mut Per
     beat.orders.persist_epoch(epoch);
     if epoch != unreported.said_to {
         unreported.said_to = epoch;
-        unreported.said.clear();
+        unreported.counted = std::mem::take(&mut unreported.said);
     }
     learn(beat, epoch, &reply);
     beat.store.set_draining(id_list::decode(&reply.draining_disks));
@@ -169,11 +171,11 @@ fn collect_suspects(beat: &HeartbeatSender, unreported: &mut Unreported) {
     let limit = SUSPECTS_MAX + unreported.said.len();
     let found = beat.store.suspects(limit).into_iter().map(|item| item.replica);
     let fresh: Vec<ReplicaId> = found.filter(|replica| !unreported.said.contains(replica)).collect();
-    let known = unreported.suspect.len();
-    unreported.suspect.extend(fresh);
-    unreported.suspect.extend(beat.store.take_lost());
-    unreported.suspect.extend(beat.orders.take_missing());
-    beat.cluster.metrics.damaged.inc_by((unreported.suspect.len() - known) as u64);
+    for replica in fresh.into_iter().chain(beat.store.take_lost()).chain(beat.orders.take_missing()) {
+        if unreported.suspect.insert(replica) && !unreported.counted.contains(&replica) {
+            beat.cluster.metrics.damaged.inc();
+        }
+    }
 }
 
 fn request(beat: &HeartbeatSender, unreported: &Unreported) -> wire::HeartbeatRequest {
