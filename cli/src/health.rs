@@ -209,7 +209,7 @@ fn check_cluster(cluster: &ClusterState, found: &mut Vec<Problem>) {
     }
     if cluster.durability.reduced {
         let copies = cluster.durability.copies;
-        let text = format!("cluster {name} runs with reduced durability: {copies} copies are promised");
+        let text = format!("cluster {name} runs with reduced durability: it promises {}", human::copies(copies));
         found.push(Problem::new(
             Health::Degraded,
             text,
@@ -241,6 +241,8 @@ fn check_nodes_and_disks(cluster: &ClusterState, found: &mut Vec<Problem>) {
             }
             // It is as somebody wants it to be.
             NodeState::Drained => found.push(Problem::new(Health::Healthy, text(&drained(node)), END_DRAIN)),
+            // The missing report is the problem.
+            NodeState::Unknown if cluster.report_age.is_none() => {}
             NodeState::Unknown => found.push(Problem::new(
                 Health::Degraded,
                 text("in an unknown state"),
@@ -534,6 +536,7 @@ pub(crate) mod tests {
         silent.clusters[0].report_age = Some(Duration::from_secs(60));
         assert_eq!(assess(&silent).0, Health::Unavailable);
         silent.clusters[0].report_age = None;
+        silent.clusters[0].nodes[0].state = NodeState::Unknown;
         let (health, problems) = assess(&silent);
         assert_eq!((health, problems.len()), (Health::Unavailable, 1), "{problems:?}");
     }

@@ -71,6 +71,14 @@ pub fn count(number: u64, thing: &str) -> String {
     if number == 1 { format!("1 {thing}") } else { format!("{number} {thing}s") }
 }
 
+/// `1 copy`, `2 copies`.
+pub fn copies(number: impl Into<u64>) -> String {
+    match number.into() {
+        1 => "1 copy".to_owned(),
+        number => format!("{number} copies"),
+    }
+}
+
 /// The name of an enum variant without fields, in lower case.
 pub fn word(value: &impl std::fmt::Debug) -> String {
     format!("{value:?}").to_ascii_lowercase()

@@ -298,7 +298,7 @@ async fn list(context: &Context, connection: &Connection, only: Option<String>) 
             found.group.clone(),
             human::word(&node.state),
             found.role().to_owned(),
-            stored(format!("{} copies", node.copies)),
+            stored(human::copies(node.copies)),
             stored(format!("{} free", node.load.free)),
             node.member.zone.clone(),
             if stores { node.member.data.clone() } else { node.member.control.clone() },
@@ -464,5 +464,5 @@ fn loss(cluster: &ClusterState, node: &NodeInfo) -> String {
             if lost == 1 { "1 chunk has".to_owned() } else { format!("{lost} chunks have") }
         ),
     };
-    format!("{copies} copies on it are given up. {unreadable}")
+    format!("This gives up {} on it. {unreadable}", human::copies(copies))
 }

@@ -161,7 +161,7 @@ fn cluster_lines(console: &Console, cluster: &ClusterState) -> Vec<String> {
         cluster.under_replicated_chunks,
     );
     let space = if sees_load { space.as_str() } else { "" };
-    let summary = format!("  {space}{} copies{reduced}", cluster.durability.copies);
+    let summary = format!("  {space}{}{reduced}", human::copies(cluster.durability.copies));
     let row = |node: &NodeInfo| {
         let state = human::word(&node.state);
         let mut row = vec![
