@@ -14,6 +14,7 @@ use common::error::{Kind, chain};
 use common::net::{Listen, Network, reject_connections_until};
 use common::reload::follow_identity;
 use common::shutdown::Shutdown;
+use common::time::Clock;
 use common::tls::{self, Identity, Reloadable};
 use consensus::{Group, Machine, MemberRecord, Settings};
 use parking_lot::Mutex;
@@ -28,8 +29,12 @@ use crate::threads::Threads;
 
 /// Longest time to hand over leadership at shutdown.
 const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(5);
-/// By then the members that run have applied a key that the group has committed.
+/// By then the members that run have applied a key that the group has committed, and its leader has reported it to other groups
+/// that answer.
 const KEY_LEARNED_AFTER: Duration = Duration::from_secs(10);
+/// Groups that never answer the earlier key may answer the new one.
+const KEY_LEARNED_WAIT_MAX: Duration = Duration::from_secs(600);
+const KEY_LEARNED_POLL_PERIOD: Duration = Duration::from_millis(500);
 
 /// Why a server could not start, or had to stop.
 #[derive(Debug, thiserror::Error)]
@@ -156,10 +161,12 @@ impl<M: Machine> Process<M> {
     }
 
     /// Passes the identity in `directory` to `replace` whenever it changes on disk or a reload is requested, once the
-    /// group has committed its key for this member.
+    /// group has committed its key for this member. `others_answer` says whether the other groups that know the members by their
+    /// keys can learn a new one now.
     pub fn follow_identity(
         &mut self,
         directory: PathBuf,
+        others_answer: impl Fn() -> bool + Send + Sync + 'static,
         replace: impl Fn(&Identity) -> Result<(), tls::Error> + Send + Sync + 'static,
     ) -> Result<(), Error> {
         let state = CertificateState { expires: self.group.identity().expires(), failures: 0 };
@@ -167,7 +174,7 @@ impl<M: Machine> Process<M> {
         register_certificate(&self.seams.metrics, Arc::clone(&state))?;
         let (group, reload, clock) = (self.group.clone(), self.seams.reload.clone(), self.seams.clock.clone());
         self.run("the reload of certificates", async move {
-            let (group, replace, state, clock) = (&group, &replace, &state, &clock);
+            let (group, replace, state, clock, others_answer) = (&group, &replace, &state, &clock, &others_answer);
             let in_use = group.identity().public_key();
             let adopt = |identity: Identity| async move {
                 group.adopt_key(&identity).await?;
@@ -175,7 +182,7 @@ impl<M: Machine> Process<M> {
                 state.lock().expires = identity.expires();
                 if group.identity().public_key() != identity.public_key() {
                     // This process calls others with the earlier key until they have had time to learn the new one.
-                    clock.sleep(KEY_LEARNED_AFTER).await;
+                    clock.timeout(KEY_LEARNED_WAIT_MAX, key_is_learned(clock, others_answer)).await;
                     group.adopt_key(&identity).await?;
                     replace(&identity)?;
                 }
@@ -232,6 +239,17 @@ impl<M: Machine> Process<M> {
                 Ok(Err(error)) => error,
                 Err(error) => Error::Ended { part: "a part", reason: error.to_string() },
             }),
+        }
+    }
+}
+
+/// Returns once `others_answer` has held for [`KEY_LEARNED_AFTER`].
+async fn key_is_learned(clock: &Clock, others_answer: impl Fn() -> bool) {
+    let mut since = clock.now();
+    while clock.now().since(since) < KEY_LEARNED_AFTER {
+        clock.sleep(KEY_LEARNED_POLL_PERIOD).await;
+        if !others_answer() {
+            since = clock.now();
         }
     }
 }

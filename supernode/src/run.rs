@@ -69,10 +69,15 @@ pub async fn run(config: Config, seams: Seams) -> Result<(), Error> {
     process.serve(listener, tls.clone(), routes(&context))?;
     let mut loops = background::start(&context);
     process.run("the background loops", async move { loops.panicked().await });
-    process.follow_identity(identity_dir, move |identity| {
-        tls.replace(identity.server_config(ALPN_CONTROL)?);
-        Ok(())
-    })?;
+    // No other group knows the supernodes by their keys.
+    process.follow_identity(
+        identity_dir,
+        || true,
+        move |identity| {
+            tls.replace(identity.server_config(ALPN_CONTROL)?);
+            Ok(())
+        },
+    )?;
     process.run_until_shutdown(Ok(())).await
 }
 

@@ -3,7 +3,9 @@
 
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
+use common::time::Clock;
 use dbfs_tests::{Installation, Ran, Shape, dbfs_binary, until};
 use rcgen::string::PrintableString;
 use rcgen::{
@@ -60,6 +62,23 @@ fn the_ca_is_replaced_while_people_work() {
     });
     assert!(rounds > 0);
     certificates_are_renewed(&installation, &ca);
+}
+
+/// As on Kubernetes after an outage: every start brings a new key. The supernodes know only the old one.
+#[test]
+fn a_node_with_a_new_key_is_heard_by_supernodes_that_start_late() {
+    let mut installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });
+    installation.kill_all();
+    let path = |name: &str| installation.data().join(name).display().to_string();
+    let (ca, identity) = (path("ca"), path("alpha-1/identity"));
+    std::fs::remove_dir_all(&identity).unwrap();
+    installation.run(["cert", "issue", "--ca-dir", &ca, "--chunkserver", "alpha", &identity]).ok();
+    installation.restart("alpha-1", &[]);
+    let clock = Clock::real();
+    let begun = clock.now();
+    until("the supernodes to be late", || (clock.now().since(begun) > Duration::from_secs(20)).then_some(()));
+    installation.restart("supernode-1", &[]);
+    installation.wait_until_whole();
 }
 
 /// A CA with the names and the usages that cert-manager gives it.

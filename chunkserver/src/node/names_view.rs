@@ -58,6 +58,11 @@ impl NamesView {
         }
     }
 
+    /// Whether a supernode has answered within [`RULES_LIFETIME`].
+    pub(crate) fn is_current(&self) -> bool {
+        self.clock.now() < self.view.read().good_until
+    }
+
     /// The sequence number of the newest revocation that this node knows.
     pub fn revocations_known(&self) -> u64 {
         self.view.read().ended.newest

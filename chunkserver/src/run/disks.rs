@@ -150,7 +150,9 @@ impl Node {
             counters,
         })?;
         let (credentials, group) = (self.credentials.clone(), self.cluster.group.clone());
-        process.follow_identity(config.identity_dir.clone(), move |identity| {
+        let cluster = Arc::clone(&self.cluster);
+        let supernodes_answer = move || cluster.supernodes.is_empty() || cluster.names.is_current();
+        process.follow_identity(config.identity_dir.clone(), supernodes_answer, move |identity| {
             credentials.replace(identity, &group.identity())
         })?;
         let tls = self.credentials.data_server.clone();
