@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use common::time::Clock;
-use dbfs_tests::{Installation, Ran, Shape, dbfs_binary, until};
+use dbfs_tests::{Installation, Ran, Shape, dbfs_binary, until, write_generated};
 use rcgen::string::PrintableString;
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, DnType, DnValue, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -78,7 +78,11 @@ fn a_node_with_a_new_key_is_heard_by_supernodes_that_start_late() {
     let begun = clock.now();
     until("the supernodes to be late", || (clock.now().since(begun) > Duration::from_secs(20)).then_some(()));
     installation.restart("supernode-1", &[]);
-    installation.wait_until_whole();
+    let source = installation.scratch().join("source");
+    write_generated(&source, 100_000, 1);
+    until("the cluster to take a file", || {
+        (installation.run(["upload", source.to_str().unwrap(), "/admin/late"]).code == 0).then_some(())
+    });
 }
 
 /// A CA with the names and the usages that cert-manager gives it.
