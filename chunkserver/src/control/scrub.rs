@@ -72,11 +72,15 @@ impl Pass {
         Self { before: self.began, ..Self::new(now) }
     }
 
-    /// How many of `records` should be verified now.
+    /// How many of `records` should be verified now. The count only paces the pass: `done` includes records that were dropped
+    /// since. So after the period all that follow the position are due, however many.
     fn due(&self, records: u64, period: Duration, now: ClusterTime) -> u64 {
+        if now >= self.began + period {
+            return u64::MAX;
+        }
         let elapsed = now.as_millis().saturating_sub(self.began.as_millis());
         let share = u128::from(records) * u128::from(elapsed) / period.as_millis().max(1);
-        u64::try_from(share).unwrap_or(u64::MAX).min(records).saturating_sub(self.done)
+        u64::try_from(share).unwrap_or(u64::MAX).saturating_sub(self.done)
     }
 
     /// How long ago the record was verified whose turn is next. Every pass takes the records in the same order.
@@ -163,7 +167,7 @@ async fn step(scrubber: Arc<Scrubber>, disk: DiskUsage, period: Duration) {
     let (mut pass, period) = progress.pass(disk.disk, period, now);
     let due = pass.due(disk.records, period, now).min(RECORDS_PER_STEP_MAX);
     let records = plane.store().inventory(Some(disk.disk), pass.after, usize::try_from(due).unwrap_or(0));
-    let is_end = (records.len() as u64) < due || disk.records <= pass.done;
+    let is_end = (records.len() as u64) < due;
     progress.keep(disk.disk, pass);
     for record in records {
         if progress.interrupts(ordered) {
@@ -272,8 +276,9 @@ mod tests {
         assert_eq!(pass.due(300, period, at(60)), 30);
         pass.done = 30;
         assert_eq!(pass.due(300, period, at(60)), 0);
-        assert_eq!(pass.due(300, period, at(900)), 270, "everything once");
-        assert_eq!(pass.due(10, period, at(900)), 0, "records were dropped");
+        assert_eq!(pass.due(300, period, at(149)), 267);
+        assert_eq!(pass.due(10, period, at(149)), 0, "records were dropped");
+        assert_eq!(pass.due(10, period, at(150)), u64::MAX, "those that are left may all follow the position");
         assert_eq!(pass.due(300, period, at(1)), 0, "a clock that goes back asks for nothing");
     }
 
@@ -300,7 +305,7 @@ mod tests {
         progress.order(false, at(70));
         let (pass, within) = progress.pass(disk, period, at(71));
         assert_eq!((pass, within), (Pass { before: at(50), ..Pass::new(at(70)) }, Duration::ZERO));
-        assert_eq!(pass.due(300, within, at(71)), 300);
+        assert_eq!(pass.due(300, within, at(71)), u64::MAX);
         progress.keep(disk, Pass { done: 300, ..pass });
         assert_eq!(progress.pass(disk, period, at(72)).0.done, 300, "the same order says nothing new");
         progress.keep(disk, pass.again(at(72)));
