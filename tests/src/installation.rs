@@ -50,6 +50,7 @@ pub struct Ran {
 impl Ran {
     /// # Panics
     /// The command did not exit with 0. The message contains its output.
+    #[track_caller]
     pub fn ok(self) -> Self {
         assert_eq!(self.code, 0, "stdout: {}\nstderr: {}", self.out, self.err);
         self

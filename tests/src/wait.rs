@@ -10,6 +10,7 @@ const POLL: Duration = Duration::from_millis(50);
 ///
 /// # Panics
 /// The condition returned no value within a minute. The message contains `what`.
+#[track_caller]
 pub fn until<T>(what: &str, condition: impl FnMut() -> Option<T>) -> T {
     within(PATIENCE, what, condition)
 }
@@ -19,6 +20,7 @@ pub fn until<T>(what: &str, condition: impl FnMut() -> Option<T>) -> T {
 /// # Panics
 /// The condition returned no value within the timeout.
 #[allow(clippy::disallowed_methods, reason = "a test watches real processes by the real clock")]
+#[track_caller]
 pub fn within<T>(patience: Duration, what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
