@@ -1,4 +1,4 @@
-//! Measures the chunk store alone: `cargo run --release -p dbfs-chunkstore --example store_write -- DIRECTORY`.
+//! Measures the chunk store alone: `cargo bench -p dbfs-chunkstore --bench store_write -- DIRECTORY`.
 //!
 //! Prints GiB/s and CPU seconds per GiB for 64 MiB chunks, written and read, and records per second for 1 KiB
 //! records, with 1, 4 and 16 writers. Creates the directory and deletes it at the end. Buffers come from a pool, as

@@ -2,7 +2,7 @@
 //! together. Compare like with like: the congestion control in force is printed.
 //!
 //! ```text
-//! cargo run --release -p dbfs-chunkserver --example chain -- [key=value]...
+//! cargo bench -p dbfs-chunkserver --bench chain -- [key=value]...
 //!   sink=DIRECTORY           where the nodes keep chunks (default: a temporary folder)
 //!   do=put|get|small         what to measure (default put)
 //!   streams=4                connections at once       chunks=64      chunks of 64 MiB in all
