@@ -33,7 +33,8 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 #[tokio::main]
 async fn main() -> Result<(), Failure> {
-    let directory: PathBuf = std::env::args_os().nth(1).ok_or("name a directory to make")?.into();
+    let directory: PathBuf =
+        std::env::args_os().skip(1).find(|argument| argument != "--bench").ok_or("name a directory to make")?.into();
     std::fs::create_dir(&directory)?;
     let outcome = measure(&directory).await;
     std::fs::remove_dir_all(&directory)?;

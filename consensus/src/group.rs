@@ -9,6 +9,7 @@ use common::ids::{Digest, Epoch, LogIndex, NodeId};
 use common::shutdown::Shutdown;
 use common::time::ClusterTime;
 use common::tls::{ALPN_CONTROL, Identity, Reloadable};
+use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message;
@@ -38,13 +39,24 @@ use crate::propose::batching::{self, Proposal};
 use crate::propose::log_proposer::LogProposer;
 use crate::propose::read_index::{self, ReadIndexBatcher};
 use crate::settings::Settings;
-use crate::state::{QueryKind, StateMachine};
+use crate::state::{AnyQuery, AnyResult, QueryKind, StateMachine};
 use crate::status::{GroupStatus, Member, Reachability};
 use crate::transport::{MESSAGE_BYTES_MAX, MessageFilter, RaftService};
 
 /// A handle to this process's member of a group. Cloning it is cheap.
 pub struct Group<M: Machine> {
     inner: Arc<Inner<M>>,
+}
+
+/// What the tables of a query must contain.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Freshness {
+    /// Every command that any member has acknowledged.
+    Linearizable,
+    /// Every command that this member has applied.
+    Applied,
+    /// What SQLite has committed so far.
+    Lagging,
 }
 
 struct Inner<M: Machine> {
@@ -258,36 +270,31 @@ impl<M: Machine> Group<M> {
     ///
     /// # Errors
     /// [`Error::Retry`] if there is no quorum or no leader, [`Error::Busy`], [`Error::Query`].
-    pub async fn read<T, F>(&self, query: F) -> Result<T, Error>
+    pub fn read<T, F>(&self, query: F) -> BoxFuture<'_, Result<T, Error>>
     where
         T: Send + 'static,
         F: FnOnce(&rusqlite::Connection) -> rusqlite::Result<T> + Send + 'static,
     {
-        self.barrier().await?;
-        self.read_local(query).await
+        self.query(Freshness::Linearizable, QueryKind::Rows, query)
     }
 
     /// As [`Group::read`], for a query that reads many rows. Scans have their own slots, so that they do not delay
     /// short queries.
-    pub async fn scan<T, F>(&self, query: F) -> Result<T, Error>
+    pub fn scan<T, F>(&self, query: F) -> BoxFuture<'_, Result<T, Error>>
     where
         T: Send + 'static,
         F: FnOnce(&rusqlite::Connection) -> rusqlite::Result<T> + Send + 'static,
     {
-        self.barrier().await?;
-        self.scan_local(query).await
+        self.query(Freshness::Linearizable, QueryKind::Scan, query)
     }
 
     /// As [`Group::read_local`], for a query that reads many rows.
-    pub async fn scan_local<T, F>(&self, query: F) -> Result<T, Error>
+    pub fn scan_local<T, F>(&self, query: F) -> BoxFuture<'_, Result<T, Error>>
     where
         T: Send + 'static,
         F: FnOnce(&rusqlite::Connection) -> rusqlite::Result<T> + Send + 'static,
     {
-        let shown = self.inner.state.shared.flush_applied().await;
-        shown.map_err(|_| self.gone())?;
-        self.inner.proposer.member_view.health.check()?;
-        self.inner.state.shared.readers.run(QueryKind::Scan, query).await
+        self.query(Freshness::Applied, QueryKind::Scan, query)
     }
 
     /// Returns once this member has applied every command that any member acknowledged before this call. Several
@@ -311,25 +318,51 @@ impl<M: Machine> Group<M> {
     ///
     /// # Errors
     /// [`Error::Busy`], [`Error::Query`].
-    pub async fn read_local<T, F>(&self, query: F) -> Result<T, Error>
+    pub fn read_local<T, F>(&self, query: F) -> BoxFuture<'_, Result<T, Error>>
     where
         T: Send + 'static,
         F: FnOnce(&rusqlite::Connection) -> rusqlite::Result<T> + Send + 'static,
     {
-        let shown = self.inner.state.shared.flush_applied().await;
-        shown.map_err(|_| self.gone())?;
-        self.read_lagging(query).await
+        self.query(Freshness::Applied, QueryKind::Rows, query)
     }
 
     /// Runs `query` on tables that may lack the entries applied in the last few milliseconds. Use it where the caller
     /// checks again before it acts: the query forces no SQLite commit, so that more entries can share one.
-    pub async fn read_lagging<T, F>(&self, query: F) -> Result<T, Error>
+    pub fn read_lagging<T, F>(&self, query: F) -> BoxFuture<'_, Result<T, Error>>
     where
         T: Send + 'static,
         F: FnOnce(&rusqlite::Connection) -> rusqlite::Result<T> + Send + 'static,
     {
-        self.inner.proposer.member_view.health.check()?;
-        self.inner.state.shared.readers.run(QueryKind::Rows, query).await
+        self.query(Freshness::Lagging, QueryKind::Rows, query)
+    }
+
+    fn query<T, F>(&self, freshness: Freshness, kind: QueryKind, query: F) -> BoxFuture<'_, Result<T, Error>>
+    where
+        T: Send + 'static,
+        F: FnOnce(&rusqlite::Connection) -> rusqlite::Result<T> + Send + 'static,
+    {
+        let query: AnyQuery = Box::new(|tables| Ok(Box::new(query(tables)?)));
+        let typed = |result: AnyResult| *result.downcast().expect("the query has returned this type");
+        Box::pin(self.run_query(freshness, kind, query).map_ok(typed))
+    }
+
+    /// Boxed and not generic over the query, so that it is compiled once, and not for each caller (decision 0013).
+    fn run_query(
+        &self,
+        freshness: Freshness,
+        kind: QueryKind,
+        query: AnyQuery,
+    ) -> BoxFuture<'_, Result<AnyResult, Error>> {
+        Box::pin(async move {
+            if freshness == Freshness::Linearizable {
+                self.barrier().await?;
+            }
+            if freshness != Freshness::Lagging {
+                self.inner.state.shared.flush_applied().await.map_err(|_| self.gone())?;
+            }
+            self.inner.proposer.member_view.health.check()?;
+            self.inner.state.shared.readers.run(kind, query).await
+        })
     }
 
     /// The current status of the group, as this member knows it.

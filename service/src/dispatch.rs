@@ -7,6 +7,7 @@
 //! Callers send how long they wait, and hear shortly before whether the group works. So they can tell a server with more
 //! work than it can do, which is worth a longer wait, from one that is of no use.
 
+use std::any::Any;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +16,8 @@ use common::error::Kind;
 use common::net::{HeldBytes, Holder};
 use common::random::Random;
 use common::time::Clock;
+use futures::TryFutureExt;
+use futures::future::BoxFuture;
 use prost::Message;
 use proto::control::Peer;
 use proto::error::{E_DEADLINE, RpcError};
@@ -55,21 +58,70 @@ impl std::fmt::Debug for QuorumCheck {
     }
 }
 
+/// A request without its message.
+struct Received {
+    call: &'static str,
+    /// The length of the encoded message.
+    bytes: usize,
+    repeatable: bool,
+    head: Request<()>,
+}
+
+/// A reply of any type.
+struct AnyReply {
+    /// The length of the encoded message.
+    bytes: usize,
+    message: Box<dyn Any + Send>,
+}
+
+type AnyHandler = BoxFuture<'static, Result<AnyReply, RpcError>>;
+
 impl Dispatcher {
     /// Answers one request named `call` with `handler`, after `lane` has admitted it.
     /// Errors: the handler's error, or `Busy`, or the request took too long.
-    pub async fn serve<Q, R, F>(
-        &self,
-        lane: &Admission,
+    pub fn serve<'a, Q, R, F>(
+        &'a self,
+        lane: &'a Admission,
         call: &'static str,
         request: Request<Q>,
         handler: impl FnOnce(Q) -> F,
-    ) -> Result<Response<R>, Status>
+    ) -> BoxFuture<'a, Result<Response<R>, Status>>
     where
         Q: Message + Idempotency,
         R: Message + 'static,
         F: Future<Output = Result<R, RpcError>> + Send + 'static,
     {
+        let repeatable = is_repeatable(&request);
+        let (metadata, extensions, message) = request.into_parts();
+        let received = Received {
+            call,
+            bytes: message.encoded_len(),
+            repeatable,
+            head: Request::from_parts(metadata, extensions, ()),
+        };
+        let handler =
+            handler(message).map_ok(|reply| AnyReply { bytes: reply.encoded_len(), message: Box::new(reply) });
+        let typed = |reply: AnyReply| *reply.message.downcast().expect("the handler has returned this type");
+        Box::pin(self.answer(lane, received, Box::pin(handler)).map_ok(move |reply| reply.map(typed)))
+    }
+
+    /// Boxed and not generic, so that it is compiled once, and not for each call of each service (decision 0013).
+    fn answer<'a>(
+        &'a self,
+        lane: &'a Admission,
+        received: Received,
+        handler: AnyHandler,
+    ) -> BoxFuture<'a, Result<Response<AnyReply>, Status>> {
+        Box::pin(self.run(lane, received, handler))
+    }
+
+    async fn run(
+        &self,
+        lane: &Admission,
+        received: Received,
+        handler: AnyHandler,
+    ) -> Result<Response<AnyReply>, Status> {
+        let Received { call, bytes, repeatable, head: request } = received;
         let begun = self.clock.now();
         let trace = match sent_trace(&request) {
             Some(caller) => caller.child(&self.random),
@@ -77,19 +129,18 @@ impl Dispatcher {
         };
         let id = trace.id();
         let holder = Peer::of(&request).map(Peer::holder);
-        let repeatable = is_repeatable(&request);
         let answer_within = answer_within(&request).filter(|_| repeatable);
         let memory = request.extensions().get::<Arc<HeldBytes>>().cloned();
-        let request = request.into_inner();
-        let _in_progress = self.metrics.received(call, request.encoded_len());
+        drop(request);
+        let _in_progress = self.metrics.received(call, bytes);
         let span = trace_span!(INFO, "request", trace, call, code = tracing::field::Empty);
-        let handler = trace.handle(handler(request));
+        let handler = trace.handle(handler);
         let handler = async move {
             let outcome = handler.await;
             drop(memory);
             outcome
         };
-        let admitted = Box::pin(self.admitted(lane, holder, handler).instrument(span.clone()));
+        let admitted = self.admitted(lane, holder, handler).instrument(span.clone());
         let outcome = match answer_within {
             Some(limit) => self.clock.timeout(limit, admitted).await.unwrap_or_else(|| Err(self.late())),
             None => admitted.await,
@@ -98,7 +149,7 @@ impl Dispatcher {
             E_DEADLINE | "E_PANIC" | OUTCOME_UNKNOWN if !repeatable => outcome_unknown(Kind::Conflict),
             _ => error,
         });
-        let counted = outcome.as_ref().map(Message::encoded_len).map_err(|error| error.kind);
+        let counted = outcome.as_ref().map(|reply| reply.bytes).map_err(|error| error.kind);
         self.metrics.answered(call, counted, self.clock.now().since(begun));
         let _entered = span.enter();
         match outcome {

@@ -53,7 +53,7 @@ pub(crate) use crate::state::files::{Files, remove_if_there, with_suffix};
 use crate::state::job::Job;
 pub(crate) use crate::state::member_row::{MemberRow, all_know};
 pub(crate) use crate::state::outgoing::{Outgoing, Transfers};
-pub(crate) use crate::state::readers::{QueryKind, Readers};
+pub(crate) use crate::state::readers::{AnyQuery, AnyResult, QueryKind, Readers};
 pub(crate) use crate::state::shared::{Applied, Shared};
 pub(crate) use crate::state::snapshot::{TemporaryFile, check_space, digest_of};
 pub(crate) use crate::state::snapshot_file::SnapshotFile;

@@ -4,6 +4,7 @@
 //! Short queries and scans have separate lanes (`query_lane.rs`), so that no scan delays a look-up of one row. If the
 //! write-ahead log is too long, new queries wait for a moment at a gate (`reader_gate.rs`).
 
+use std::any::Any;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,6 +33,9 @@ pub(crate) enum QueryKind {
     /// Many rows.
     Scan,
 }
+
+pub(crate) type AnyResult = Box<dyn Any + Send>;
+pub(crate) type AnyQuery = Box<dyn FnOnce(&Connection) -> rusqlite::Result<AnyResult> + Send>;
 
 pub(crate) struct Readers {
     rows: QueryLane,
@@ -116,11 +120,7 @@ impl Readers {
     ///
     /// # Errors
     /// [`Error::Busy`] if that takes too long, [`Error::Closed`], [`Error::Query`].
-    pub(crate) async fn run<T, F>(&self, kind: QueryKind, query: F) -> Result<T, Error>
-    where
-        T: Send + 'static,
-        F: FnOnce(&Connection) -> rusqlite::Result<T> + Send + 'static,
-    {
+    pub(crate) async fn run(&self, kind: QueryKind, query: AnyQuery) -> Result<AnyResult, Error> {
         let lane = match kind {
             QueryKind::Rows => &self.rows,
             QueryKind::Scan => &self.scans,

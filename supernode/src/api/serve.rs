@@ -9,6 +9,7 @@ use common::error::Kind;
 use common::ids::{Epoch, IdempotencyKey, UserId};
 use common::net::Holder;
 use common::tls::Role;
+use futures::future::BoxFuture;
 use prost::Message;
 use proto::control::Peer;
 use proto::error::RpcError;
@@ -146,13 +147,13 @@ impl Call {
 const MEMBERS_SILENCE_MAX: Duration = Duration::from_secs(600);
 
 /// Serves one call named `name` with `handle`, after `lane` has admitted it.
-pub(super) async fn serve<Q, R, H, F>(
-    context: &Arc<Context>,
-    lane: &Admission,
+pub(super) fn serve<'a, Q, R, H, F>(
+    context: &'a Arc<Context>,
+    lane: &'a Admission,
     name: &'static str,
     request: Request<Q>,
     handle: H,
-) -> Result<Response<R>, Status>
+) -> BoxFuture<'a, Result<Response<R>, Status>>
 where
     Q: Message + Idempotency + 'static,
     R: Message + 'static,
@@ -160,7 +161,7 @@ where
     F: Future<Output = Result<R, RpcError>> + Send + 'static,
 {
     let call = Call::of(context, &request);
-    context.dispatcher.serve(lane, name, request, |request| async move { handle(call?, request).await }).await
+    context.dispatcher.serve(lane, name, request, |request| async move { handle(call?, request).await })
 }
 
 fn token(metadata: &MetadataMap) -> String {

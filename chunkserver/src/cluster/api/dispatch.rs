@@ -6,6 +6,7 @@ use std::sync::Arc;
 use common::error::Kind;
 use common::ids::NodeId;
 use common::tls::Role;
+use futures::future::BoxFuture;
 use prost::Message;
 use proto::Idempotency;
 use proto::control::Peer;
@@ -33,31 +34,31 @@ pub(crate) struct NodesService(pub Arc<Cluster>);
 
 impl Cluster {
     /// Answers `request` with `handler`. Fails with `E_BUSY` if too many requests of `lane` are in progress.
-    async fn serve<Q, R, F>(
-        self: &Arc<Self>,
-        lane: &Admission,
+    fn serve<'a, Q, R, F>(
+        self: &'a Arc<Self>,
+        lane: &'a Admission,
         call: &'static str,
         request: Request<Q>,
         handler: impl FnOnce(Arc<Self>, Q) -> F,
-    ) -> Result<Response<R>, Status>
+    ) -> BoxFuture<'a, Result<Response<R>, Status>>
     where
         Q: Message + Idempotency,
         R: Message + 'static,
         F: Future<Output = Result<R, RpcError>> + Send + 'static,
     {
-        self.dispatcher.serve(lane, call, request, |request| handler(Arc::clone(self), request)).await
+        self.dispatcher.serve(lane, call, request, |request| handler(Arc::clone(self), request))
     }
 
     /// Verifies the `ticket` of a client's request, and answers it with `handler`. A valid ticket gives the client's
     /// connection a place of the ticket's user.
-    async fn serve_client<Q, R, F>(
-        self: &Arc<Self>,
-        lane: &Admission,
+    fn serve_client<'a, Q, R, F>(
+        self: &'a Arc<Self>,
+        lane: &'a Admission,
         call: &'static str,
         request: Request<Q>,
         ticket: impl Fn(&Q) -> &[u8],
         handler: impl FnOnce(Arc<Self>, Q, Body) -> F,
-    ) -> Result<Response<R>, Status>
+    ) -> BoxFuture<'a, Result<Response<R>, Status>>
     where
         Q: Message + Idempotency,
         R: Message + 'static,
@@ -71,7 +72,7 @@ impl Cluster {
             let answer = ticket.map(|ticket| Box::pin(handler(cluster, request, ticket)));
             async move { answer?.await }
         };
-        self.serve(lane, call, request, handler).await
+        self.serve(lane, call, request, handler)
     }
 
     /// Refuses callers that have no certificate of a node of this cluster, or not the key of `node`, which they say they
