@@ -48,6 +48,7 @@ use digests::ChunkDigests;
 use fetch::Fetcher;
 use manifest::Version;
 use part::{Part, PartGuard};
+use pieces::Span;
 use place::OutputKind;
 use sink::{Output, Target};
 
@@ -80,16 +81,17 @@ async fn read_version(
         })?,
     };
     // All chunks but the last have the same length, which every manifest page states.
-    let chunk_bytes = match version.size {
-        0 => 1,
-        size if version.content.is_some() => size,
-        _ => version.page(0, 1).await?.chunk_bytes,
+    let (chunk_bytes, first_chunks) = match version.size {
+        0 => (1, Vec::new()),
+        size if version.content.is_some() => (size, Vec::new()),
+        _ => version.page(0, FIRST_PAGE_CHUNKS).await.map(|page| (page.chunk_bytes, page.chunks))?,
     };
     let touched = extent.end.div_ceil(chunk_bytes).saturating_sub(extent.start / chunk_bytes);
     options.progress.set_total(extent.length(), touched);
     let fetcher = Fetcher::new(Arc::clone(&version), options.progress.clone(), collector.clone());
     let resume = options.resume && options.range.is_none();
-    let job = Job { fetcher, extent, chunk_bytes, resume, skip_damaged: options.skip_damaged };
+    let job =
+        Job { fetcher, span: Span { extent, chunk_bytes, first_chunks }, resume, skip_damaged: options.skip_damaged };
     let Delivered { digest_verified, resumed, damaged } = job.deliver(sink).await?;
     if let Some(collector) = collector {
         collector.store(&version);
@@ -104,14 +106,16 @@ async fn read_version(
     })
 }
 
+/// The chunks that the first request for the manifest asks for: most files need no second one.
+const FIRST_PAGE_CHUNKS: u32 = 16;
+
 /// The tag in the name of every part file that a later process may resume. A target has at most one such part. If it
 /// holds data of another version or file, chunks with equal digests are reused and the rest is overwritten.
 const RESUMABLE: &str = "download";
 
 struct Job {
     fetcher: Fetcher,
-    extent: Extent,
-    chunk_bytes: u64,
+    span: Span,
     resume: bool,
     skip_damaged: bool,
 }
@@ -134,9 +138,9 @@ impl Job {
     fn at_hand(&self) -> Option<(Bytes, Delivered)> {
         let content = self.version().content.as_ref()?;
         let place = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(content.len());
-        let wanted = content.slice(place(self.extent.start)..place(self.extent.end));
+        let wanted = content.slice(place(self.span.extent.start)..place(self.span.extent.end));
         self.fetcher.progress.moved(wanted.len() as u64);
-        let digest_verified = self.extent == Extent::whole(self.version().size);
+        let digest_verified = self.span.extent == Extent::whole(self.version().size);
         Some((wanted, Delivered { digest_verified, ..Delivered::default() }))
     }
 
@@ -172,7 +176,7 @@ impl Job {
             in_order::write(&mut output, &bytes).await?;
             return Ok(delivered);
         }
-        let digests = in_order::write_all(&self.fetcher, self.chunk_bytes, self.extent, output).await?;
+        let digests = in_order::write_all(&self.fetcher, &self.span, output).await?;
         Ok(Delivered { digest_verified: self.verify(&digests)?, ..Delivered::default() })
     }
 
@@ -206,9 +210,8 @@ impl Job {
             }
             return Ok((delivered, Vec::new()));
         }
-        let (extent, modes) = (self.extent, (self.resume, skip_damaged));
         let Fetched { digests, resumed, missing } =
-            by_chunk::fetch_all(&self.fetcher, self.chunk_bytes, extent, part, modes).await?;
+            by_chunk::fetch_all(&self.fetcher, &self.span, part, (self.resume, skip_damaged)).await?;
         let digest_verified = missing.is_empty() && self.verify(&digests)?;
         Ok((Delivered { digest_verified, resumed, damaged: None }, missing))
     }
@@ -216,10 +219,10 @@ impl Job {
     /// Compares the digest of the file with the version's. Returns `false` for a range, which has none.
     fn verify(&self, digests: &ChunkDigests) -> Result<bool, Error> {
         let version = self.version();
-        if self.extent != Extent::whole(version.size) {
+        if self.span.extent != Extent::whole(version.size) {
             return Ok(false);
         }
-        if digests.of_file(version.size.div_ceil(self.chunk_bytes)) != Some(version.digest) {
+        if digests.of_file(version.size.div_ceil(self.span.chunk_bytes)) != Some(version.digest) {
             return Err(Error::WrongDigest { path: version.path.clone() });
         }
         Ok(true)
@@ -232,7 +235,7 @@ impl Job {
             let random: [u8; 4] = self.version().router.settings.seams.random.bytes();
             format!("{:08x}", u32::from_be_bytes(random))
         };
-        let (keep, length) = (self.resume, self.extent.length());
+        let (keep, length) = (self.resume, self.span.extent.length());
         blocking(move || {
             let guard = Part::open(&target, &tag, keep)?;
             guard.part().set_length(length)?;

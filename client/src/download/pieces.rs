@@ -8,6 +8,15 @@ use super::manifest::{Chunk, PAGE_CHUNKS_MAX, Version};
 use super::range::Extent;
 use crate::error::Error;
 
+/// The range of a version that is read, with what the first page of its manifest says.
+pub(super) struct Span {
+    pub(super) extent: Extent,
+    /// The length of every chunk but the last.
+    pub(super) chunk_bytes: u64,
+    /// Chunks from index 0 on.
+    pub(super) first_chunks: Vec<Arc<Chunk>>,
+}
+
 /// A range of one chunk.
 pub(super) struct Piece {
     pub(super) chunk: Arc<Chunk>,
@@ -27,14 +36,14 @@ impl Piece {
     }
 }
 
-/// A stream of the pieces of `extent`, at most `piece_bytes` each. Fetches manifest pages on demand. Ends after the
+/// A stream of the pieces of `span`, at most `piece_bytes` each. Fetches further manifest pages on demand. Ends after the
 /// first error.
 pub(super) fn pieces(
     version: Arc<Version>,
-    chunk_bytes: u64,
-    extent: Extent,
+    span: &Span,
     piece_bytes: u64,
-) -> impl Stream<Item = Result<Piece, Error>> + Send {
+) -> impl Stream<Item = Result<Piece, Error>> + Send + use<> {
+    let Span { extent, chunk_bytes, .. } = *span;
     let first = u32::try_from(extent.start / chunk_bytes.max(1)).unwrap_or(u32::MAX);
     let walk = Walk {
         version,
@@ -42,6 +51,7 @@ pub(super) fn pieces(
         piece_bytes,
         next: first,
         end: u32::try_from(extent.end.div_ceil(chunk_bytes.max(1))).unwrap_or(u32::MAX),
+        known: span.first_chunks.iter().skip(first as usize).cloned().collect(),
         ready: Vec::new().into_iter(),
     };
     futures::stream::try_unfold(walk, |mut walk| async move {
@@ -57,6 +67,8 @@ struct Walk {
     /// The index of the next chunk to request. `end` is the first index after the range.
     next: u32,
     end: u32,
+    /// Chunks from `next` on that need no request.
+    known: Vec<Arc<Chunk>>,
     ready: std::vec::IntoIter<Piece>,
 }
 
@@ -69,10 +81,14 @@ impl Walk {
             if self.next >= self.end {
                 return Ok(None);
             }
-            let limit = (self.end - self.next).min(PAGE_CHUNKS_MAX);
-            let page = self.version.page_within(self.next, limit, self.version.router.transfer_patience()).await?;
-            self.next = self.next.saturating_add(u32::try_from(page.chunks.len()).unwrap_or(u32::MAX));
-            let pieces = page.chunks.into_iter().flat_map(|chunk| {
+            let mut chunks = std::mem::take(&mut self.known);
+            if chunks.is_empty() {
+                let (limit, patience) =
+                    ((self.end - self.next).min(PAGE_CHUNKS_MAX), self.version.router.transfer_patience());
+                chunks = self.version.page_within(self.next, limit, patience).await?.chunks;
+            }
+            self.next = self.next.saturating_add(u32::try_from(chunks.len()).unwrap_or(u32::MAX));
+            let pieces = chunks.into_iter().flat_map(|chunk| {
                 let part = self.extent.within(chunk.offset, chunk.offset + chunk.length);
                 let parts = part.into_iter().flat_map(|part| part.pieces(self.piece_bytes));
                 parts.map(move |wanted| Piece { chunk: Arc::clone(&chunk), wanted })
