@@ -212,7 +212,7 @@ impl Context {
         // set up at the same addresses.
         match client.whoami().await {
             Ok(_) => Ok(false),
-            Err(error) if error.kind() == common::error::Kind::Denied => Ok(true),
+            Err(error) if error.is_denied() => Ok(true),
             Err(error) => Err(error.into()),
         }
     }

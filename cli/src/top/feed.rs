@@ -1,7 +1,6 @@
 //! Where the figures come from: the request of `dbfs status`, and a login for it.
 
 use client::names::Installation;
-use common::error::Kind;
 
 use crate::connection::Connection;
 use crate::context::Context;
@@ -21,7 +20,7 @@ impl Feed {
     pub(super) async fn status(&mut self) -> Result<Installation, Failure> {
         if let Some(connection) = &self.connection {
             match connection.client.status().await {
-                Err(error) if error.kind() == Kind::Denied => self.connection = None,
+                Err(error) if error.is_denied() => self.connection = None,
                 status => return Ok(status?),
             }
         }
