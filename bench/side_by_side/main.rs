@@ -5,6 +5,7 @@
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "it is a command")]
 
+mod faults;
 mod peers;
 
 use std::path::PathBuf;
@@ -14,6 +15,7 @@ use bench::{Comparison, Processes, Report, Scale, Store, congestion_control};
 use clap::Parser;
 use cli::context::Context;
 use cli::options::{Environment, Options};
+use client::Client;
 use common::path::RemotePath;
 use common::shutdown::Shutdown;
 use common::units::{ByteCount, Span};
@@ -25,8 +27,8 @@ use peers::RunningPeer;
 #[command(after_help = "\
 Examples, each behind `cargo bench --bench side_by_side --`:
   --peer moosefs                             everything, beside MooseFS
-  --large '' --names '' --small 1KiB         small files alone
-  --large 1GiBx1 --small '' --names ''       one large file alone
+  --large '' --names '' --small 1KiB         small files and faults
+  --large '' --names '' --small ''           faults alone
   --other-build OLD/dbfs                     the servers of this build beside those of another one
 
 TMPDIR names the disk. Variables such as DBFS__CHUNKSERVER__... configure the servers.")]
@@ -52,6 +54,9 @@ struct Args {
     /// How much goes through disk and network alone
     #[arg(long, default_value = "512MiB")]
     machine: ByteCount,
+    /// Do not measure what the death of a process and a slow disk cost
+    #[arg(long)]
+    no_faults: bool,
     /// Another file system: the name of a script in bench/peers
     #[arg(long, value_name = "NAME")]
     peer: Vec<String>,
@@ -108,7 +113,7 @@ fn main() -> anyhow::Result<()> {
         let scratch = running.installations.first().map(|(_, first)| first.scratch().to_owned()).unwrap_or_default();
         let mut stores = Vec::new();
         for (name, installation) in &running.installations {
-            stores.push(connect(name, installation, &args, &shutdown).await?);
+            stores.push(store(name, installation, connect(installation, &args, &shutdown).await?).await?);
         }
         stores.extend(running.peers.iter().map(|peer| Store::peer(peer.description.clone())));
         let seams =
@@ -122,11 +127,16 @@ fn main() -> anyhow::Result<()> {
             progress: &|text| eprintln!("{text}"),
         };
         let report = comparison.run().await?;
-        print(&report, &args)?;
-        anyhow::Ok(())
+        anyhow::Ok((report, running, args, shutdown))
     };
     // Runs on the runtime's threads, which also serve its connections, as the `dbfs` command does.
-    runtime.block_on(runtime.spawn(work))?
+    let (report, mut running, args, shutdown) = runtime.block_on(runtime.spawn(work))??;
+    let mut faults = Vec::new();
+    if let Some((_, first)) = running.installations.first_mut().filter(|_| !args.no_faults) {
+        let client = runtime.block_on(connect(first, &args, &shutdown))?;
+        faults = runtime.block_on(faults::measure(first, &client, &shutdown))?;
+    }
+    print(&report, &faults, &args)
 }
 
 fn start(args: &Args) -> anyhow::Result<Running> {
@@ -152,13 +162,16 @@ fn start_other(program: &std::path::Path) -> anyhow::Result<Installation> {
     Ok(installation)
 }
 
-async fn connect(name: &str, installation: &Installation, args: &Args, shutdown: &Shutdown) -> anyhow::Result<Store> {
+async fn connect(installation: &Installation, args: &Args, shutdown: &Shutdown) -> anyhow::Result<Client> {
     installation.wait_until_whole();
     let command = installation.command();
     let variables = command.get_envs().filter_map(|(name, value)| Some((name.to_str()?, value?.to_str()?)));
     let mut context = Context::of_process(Options::default(), Environment::of(variables), shutdown.clone());
     context.seams.network = common::net::Network::tcp(args.congestion.clone());
-    let client = context.connection(None).await?.client;
+    Ok(context.connection(None).await?.client)
+}
+
+async fn store(name: &str, installation: &Installation, client: Client) -> anyhow::Result<Store> {
     let clusters = client.status().await?.clusters;
     let copies = clusters.iter().map(|cluster| cluster.durability.copies).min().unwrap_or(0);
     let root = RemotePath::root().join(&client.whoami().await?.name)?;
@@ -182,7 +195,7 @@ fn scale(args: &Args) -> Scale {
     }
 }
 
-fn print(report: &Report, args: &Args) -> anyhow::Result<()> {
+fn print(report: &Report, faults: &[faults::Row], args: &Args) -> anyhow::Result<()> {
     let congestion = congestion_control(args.congestion.as_deref());
     println!();
     for store in &report.stores {
@@ -198,12 +211,16 @@ fn print(report: &Report, args: &Args) -> anyhow::Result<()> {
     for line in cli::human::table(&report.table(), &numbers(&[2, 3, 4, 6, 7, 8, 10, 11])) {
         println!("{line}");
     }
+    if !faults.is_empty() {
+        println!("\n{}", cli::human::table(&faults::table(faults), &numbers(&[2, 3, 4, 5, 6])).join("\n"));
+    }
     if let Some(path) = &args.json {
         let document = serde_json::json!({
             "rounds": args.rounds,
             "processors": std::thread::available_parallelism().map_or(0, std::num::NonZero::get),
             "congestion_control": congestion,
             "report": report,
+            "faults": faults,
         });
         std::fs::write(path, serde_json::to_string_pretty(&document)?).with_context(|| path.display().to_string())?;
     }

@@ -106,6 +106,11 @@ impl Comparison<'_> {
         let task = |action| Task { workload: Workload::Large, action, size, names: None, at_once };
         let load = Load { operations: count, at_once, lasting: None };
         for action in [Action::Create, Action::Read, Action::Save, Action::ReadCold] {
+            if action == Action::Read {
+                // Direct writes leave nothing in the page cache, so that the first read is not warm.
+                let what = (action, &files, self.scratch);
+                self.store(store).run(&self.seams.clock, self.shutdown, load, what).await?;
+            }
             if action == Action::ReadCold {
                 disk::forget(self.store(store).disks.clone()).await?;
             }
@@ -147,6 +152,10 @@ impl Comparison<'_> {
             let load = Load { operations: files.count, at_once: FILL_AT_ONCE, lasting: None };
             self.measure(results, store, files, task(Action::Create, FILL_AT_ONCE), load).await?;
         }
+        let new = Files { place: format!("{}-new", files.place), count: 0, ..files.clone() };
+        let load = Load { operations: u64::MAX, at_once: NAMES_AT_ONCE, lasting: Some(self.scale.lasting) };
+        self.measure(results, store, &new, task(Action::Create, NAMES_AT_ONCE), load).await?;
+        self.store(store).delete(&new.place).await?;
         for (action, at_once) in
             [(Action::Stat, NAMES_AT_ONCE), (Action::List, 1), (Action::Search, 1), (Action::Rename, NAMES_AT_ONCE)]
         {

@@ -1,7 +1,8 @@
 /* Makes the file operations of a server fail or hang, as a bad disk would. Loaded with LD_PRELOAD by disk_faults.rs.
  *
- * The file that DISK_FAULTS names holds one line: the operations (r, w, s for sync), the error number (0: they hang),
- * and the path whose files are concerned. Without that file every operation runs as usual. */
+ * The file that DISK_FAULTS names holds one line: the operations (r, w, s for sync), the error number (0: they hang;
+ * negative: they take so many milliseconds longer), and the path whose files are concerned. Without that file every
+ * operation runs as usual. */
 
 #define _GNU_SOURCE
 #include <errno.h>
@@ -31,6 +32,10 @@ static int fails(char operation, int descriptor) {
             return 0;
         if (strncmp(own, path, strlen(path)) != 0)
             return 0;
+        if (error < 0) {
+            usleep(-error * 1000);
+            return 0;
+        }
         if (error) {
             errno = error;
             return 1;

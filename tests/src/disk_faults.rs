@@ -20,6 +20,8 @@ pub enum DiskFault {
     Full,
     /// Nothing returns until the fault ends.
     Hang,
+    /// Every operation takes 200 ms longer.
+    Slow,
 }
 
 /// The disk faults of one server.
@@ -68,6 +70,7 @@ impl DiskFaults {
             DiskFault::Sync => ("s", libc::EIO),
             DiskFault::Full => ("w", libc::ENOSPC),
             DiskFault::Hang => ("rws", 0),
+            DiskFault::Slow => ("rws", -200),
         };
         let directory = resolve_links(directory);
         let line = format!("{operations} {error} {}/\n", directory.display());
