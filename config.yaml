@@ -106,7 +106,7 @@ supernode:
     # The supernodes keep the content of files up to this size themselves: such a file takes one commit. At most 32 KiB; 0 for none.
     # With fewer than three voters they keep none.
     inline_file_bytes_max: 16 KiB
-    # Total size of these files; further ones are stored in the clusters.
+    # Total size of these files. Above nine tenths of it the oldest move to the clusters; at the limit new ones go there directly.
     inline_total_bytes_max: 4 GiB
     # Free space to keep under data_dir, so that deletions can be persisted when the disk is full. If any voting
     # supernode has less, the group refuses all commands that add data.
@@ -225,6 +225,8 @@ chunkserver:
     # A chunk is hot, and gets two further copies, if its readers cost this node this much per second and far more than
     # those of its other chunks. Each request counts as 256 KiB. 0: no chunk is hot.
     hot_bytes_per_second_min: 32 MiB
+    # Memory for the bytes of hot chunks. 0: they are read from the page cache like all others.
+    hot_cache_bytes_max: 128 MiB
   # Periods and deadlines.
   timings:
     # How often the Raft leader sends heartbeats to its members.

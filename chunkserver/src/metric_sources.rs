@@ -10,6 +10,7 @@ use service::metrics::{MetricTable, PrometheusError, member_names, register_queu
 use crate::cluster::Cluster;
 use crate::control::load::LoadView;
 use crate::control::scrub::ScrubProgress;
+use crate::data_plane::server::DataPlane;
 use crate::metrics::{ClusterMetrics, NodeMetrics};
 
 /// Shows what this process knows of its cluster.
@@ -60,6 +61,7 @@ fn show_cluster(metrics: &ClusterMetrics, status: &ClusterStatus) {
 pub(crate) struct NodeSources {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) store: Store,
+    pub(crate) plane: DataPlane,
     pub(crate) load: LoadView,
     pub(crate) scrubbed: ScrubProgress,
 }
@@ -70,10 +72,15 @@ impl NodeSources {
             metrics.cpu.set([], f64::from(self.load.cpu_permille()) / 1000.0);
             metrics.memory.set([], f64::from(self.load.memory_permille()) / 1000.0);
             self.show_disks(metrics);
-            let (manifests, cache) = (&self.cluster.manifests, ["manifests"]);
-            metrics.cache_bytes.set(cache, manifests.bytes() as f64);
-            metrics.cache_lookups.set(cache, manifests.lookups() as f64);
-            metrics.cache_hits.set(cache, manifests.hits() as f64);
+            let (manifests, hot) = (&self.cluster.manifests, self.plane.hot_cache());
+            for (cache, bytes, lookups, hits) in [
+                (["manifests"], manifests.bytes(), manifests.lookups(), manifests.hits()),
+                (["hot_chunks"], hot.bytes(), hot.lookups(), hot.hits()),
+            ] {
+                metrics.cache_bytes.set(cache, bytes as f64);
+                metrics.cache_lookups.set(cache, lookups as f64);
+                metrics.cache_hits.set(cache, hits as f64);
+            }
         })
     }
 

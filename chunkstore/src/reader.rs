@@ -82,16 +82,24 @@ impl Reader {
     /// Errors: [`Error::Corrupt`] (the record is then marked suspect), [`Error::Dropped`] if the record was dropped in the
     /// meantime, [`Error::Disk`].
     pub async fn next(&mut self) -> Result<Option<Part>, Error> {
-        let count = (self.end_block - self.next_block).min(BLOCKS_PER_PART_MAX);
-        if count == 0 {
+        let Range { start, end } = self.next_blocks();
+        if start == end {
             return Ok(None);
         }
-        let first_block = self.next_block;
-        let bytes = self.inner.read_blocks(&self.record, first_block, count, self.from).await?;
-        self.next_block += count;
-        let range = first_block as usize..(first_block + count) as usize;
-        let checksums = self.record.trailer.checksums.get(range).unwrap_or_default();
-        Ok(Some(Part { first_block, bytes, checksums: checksums.to_vec() }))
+        let bytes = self.inner.read_blocks(&self.record, start, end - start, self.from).await?;
+        self.skip();
+        let checksums = self.record.trailer.checksums.get(start as usize..end as usize).unwrap_or_default();
+        Ok(Some(Part { first_block: start, bytes, checksums: checksums.to_vec() }))
+    }
+
+    /// The indices of the blocks that [`Reader::next`] returns next.
+    pub fn next_blocks(&self) -> Range<u32> {
+        self.next_block..self.end_block.min(self.next_block + BLOCKS_PER_PART_MAX)
+    }
+
+    /// Passes over these blocks without reading them.
+    pub fn skip(&mut self) {
+        self.next_block = self.next_blocks().end;
     }
 }
 

@@ -1,8 +1,8 @@
 //! What the servers of both tiers do in the same way, above their replicated state machines.
 //!
 //! **Owns**: the life of a process (start, threads, watch, stop), the path of a request (admission, metrics, a task and a time
-//! limit), the errors that callers get from a group, background loops, fail points around commands, and how the tables
-//! store numbers and messages.
+//! limit), the errors that callers get from a group, background loops, uploads that have no row yet, fail points around
+//! commands, and how the tables store numbers and messages.
 //!
 //! **Never knows**: a request, a command or a table of either tier.
 //!
@@ -22,6 +22,7 @@ pub mod fair_queue;
 pub mod metrics;
 
 pub mod background;
+pub mod open_uploads;
 
 pub mod group_error;
 pub mod transition;

@@ -146,6 +146,12 @@ impl ClusterReports {
         Ok(chosen)
     }
 
+    /// Whether the cluster `id` has reported lately, accepts files and has room.
+    pub(crate) fn takes_files(&self, id: ClusterId, policy: Policy) -> bool {
+        let candidate = self.received.lock().reports.get(&id).map(|report| report.candidate(id, self.clock.now()));
+        candidate.is_some_and(|candidate| refuses_because(&candidate, policy).is_none())
+    }
+
     /// The row of a cluster that has reported in our epoch `ours`.
     pub(crate) fn registered(&self, ours: Epoch, id: ClusterId) -> Option<Arc<Cluster>> {
         self.current(ours).reports.get(&id).map(|report| Arc::clone(&report.registered))

@@ -122,7 +122,8 @@ common::settings! {
         /// The supernodes keep the content of files up to this size themselves. 0: of none. A group of fewer than three voters
         /// keeps none.
         pub inline_file_bytes_max: ByteCount = ByteCount::new(16 << 10),
-        /// So many bytes of such content in all; further small files go to the clusters.
+        /// So many bytes of such content in all. Above nine tenths of it the oldest files move to the clusters; at the limit new
+        /// ones go there directly.
         pub inline_total_bytes_max: ByteCount = ByteCount::mib(4 << 10),
         /// Disk space kept free under `data_dir`, so that deletions still commit on a full disk. While any voter has
         /// less, the group refuses commands that add data.

@@ -27,6 +27,7 @@ use crate::open_sessions::OpenSessions;
 use crate::passwords::Passwords;
 use crate::search_index::SearchIndex;
 use crate::store::cluster::Cluster;
+use crate::store::counter;
 use crate::store::key;
 use crate::store::read::totals::Census;
 use crate::store::schema;
@@ -109,6 +110,19 @@ impl Context {
     pub(crate) fn inline_file_bytes_max(&self) -> ByteCount {
         let keeps = self.group.level() >= schema::SECOND && self.group.copies() >= 2;
         if keeps { self.config.limits.inline_file_bytes_max } else { ByteCount::new(0) }
+    }
+
+    /// The oldest small files move to clusters while the group keeps more bytes than this, which leaves room for new ones.
+    pub(crate) fn inline_kept_bytes_max(&self) -> u64 {
+        self.config.limits.inline_total_bytes_max.get() / 10 * 9
+    }
+
+    /// Whether small files have to move, and the cluster `id` takes new files.
+    pub(crate) async fn has_moves_for(&self, id: ClusterId) -> Result<bool, RpcError> {
+        if self.group.level() < schema::THIRD || !self.reports.takes_files(id, self.policy()) {
+            return Ok(false);
+        }
+        Ok(self.read_local(|tables| Ok(counter::INLINE_BYTES.get(tables)?)).await? > self.inline_kept_bytes_max())
     }
 
     /// The row of a cluster: as cached with its last report in epoch `ours`, if there is one, or from the local tables.

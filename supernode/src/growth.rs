@@ -21,7 +21,8 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         | Command::RestoreTrash(_) => SpaceUse::Adds,
         // Without items it only reports which outcomes the cluster has recorded, so that sessions can be deleted.
         Command::Publish(log::Publish { items, .. }) if items.is_empty() => SpaceUse::Frees,
-        Command::Publish(_) => SpaceUse::Concludes,
+        // Moves add a few rows, and then free those of content.
+        Command::Publish(_) | Command::BeginMoves(_) => SpaceUse::Concludes,
         Command::AbortUpload(_)
         | Command::AbandonedUploads(_)
         | Command::ExpireSessions(_)

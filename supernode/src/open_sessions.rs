@@ -20,16 +20,12 @@ use proto::error::RpcError;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
+use service::open_uploads::{FreeNumbers, NUMBERS_RESERVED, OpenUploads, ReservedNumbers};
 
 use crate::names_group::{NamesGroup, group_error, unexpected};
 use crate::store::session::UploadTerms;
 use crate::store::user::Opener;
 
-/// Numbers reserved by one commit. Numbers that are left when the leader fails are never used. Keep the block small:
-/// lost state is detected only by numbers beyond it.
-const NUMBERS_RESERVED: u64 = 128;
-/// With this many numbers left, the next block is reserved in the background, so that no request waits for it.
-const NUMBERS_LOW: usize = 64;
 /// Most sessions kept here; further ones get their rows at once.
 const SESSIONS_MAX: usize = 4096;
 /// Keys remembered after their sessions got rows: more than are recorded during the lag of a lagging read.
@@ -38,25 +34,18 @@ const KEYS_RECORDED_MAX: usize = 1024;
 /// The in-memory sessions of one epoch.
 #[derive(Debug, Default)]
 pub(crate) struct OpenSessions {
-    /// Guards the numbers, and the step from taking a number to storing its session.
-    numbers: Arc<tokio::sync::Mutex<Numbers>>,
+    /// Held while the first command of an epoch is committed.
+    beginning: tokio::sync::Mutex<()>,
     known: Mutex<Known>,
 }
 
 #[derive(Debug, Default)]
-struct Numbers {
+struct Known {
     /// The epoch whose first command is applied.
     begun: Option<Epoch>,
-    /// Reserved and not assigned yet.
-    free: VecDeque<u64>,
-    /// Whether the next block is being reserved.
-    reserving: bool,
-}
-
-#[derive(Debug, Default)]
-struct Known {
-    begun: Option<Epoch>,
-    sessions: BTreeMap<UploadId, Arc<OpenSession>>,
+    /// Its lock also guards the step from taking a number to storing its session.
+    numbers: ReservedNumbers,
+    sessions: OpenUploads<Arc<OpenSession>>,
     keys: BTreeMap<(UserId, IdempotencyKey), UploadId>,
     /// Keys of the sessions that got their rows last, in order: a lagging read may not show these rows yet.
     recorded: VecDeque<(UserId, IdempotencyKey)>,
@@ -69,8 +58,6 @@ pub(crate) struct OpenSession {
     /// The content of its future row.
     pub(crate) opening: log::Opening,
     pub(crate) terms: UploadTerms,
-    /// Opening time, by the leader's monotonic clock.
-    pub(crate) since: Instant,
 }
 
 impl OpenSession {
@@ -127,13 +114,12 @@ impl OpenSessions {
         if self.known.lock().begun == Some(ours) {
             return Ok(());
         }
-        let mut numbers = self.numbers.lock().await;
-        if numbers.begun != Some(ours) {
+        let _beginning = self.beginning.lock().await;
+        if self.known.lock().begun != Some(ours) {
             let close = Command::CloseUploads(log::CloseUploads {});
             while let Reply::Worked(log::Worked { more: true, .. }) = names.propose_in(ours, close.clone()).await? {}
             // Lagging reads show the settings of buckets as they were when the epoch began, or later ones.
             names.read_local(|_| Ok(())).await?;
-            *numbers = Numbers { begun: Some(ours), ..Numbers::default() };
             *self.known.lock() = Known { begun: Some(ours), ..Known::default() };
         }
         Ok(())
@@ -146,43 +132,38 @@ impl OpenSessions {
         names: &NamesGroup,
         ours: Epoch,
         mut session: OpenSession,
+        now: Instant,
     ) -> Result<Arc<OpenSession>, RpcError> {
-        let mut numbers = self.numbers.lock().await;
-        if numbers.begun != Some(ours) {
-            return Err(group_error(consensus::Error::Stale { asked: ours }));
-        }
-        if numbers.free.is_empty() {
-            let more = reserve(names, ours, self.closed_up_to(&numbers)).await?;
-            numbers.free.extend(more);
-        } else if numbers.free.len() <= NUMBERS_LOW && !numbers.reserving {
-            let closed_up_to = self.closed_up_to(&numbers);
-            numbers.reserving = true;
-            tokio::spawn(reserve_ahead(names.clone(), Arc::clone(&self.numbers), ours, closed_up_to));
-        }
-        let number = numbers.free.pop_front().ok_or_else(unexpected)?;
+        let stale = || group_error(consensus::Error::Stale { asked: ours });
+        let numbers = self.numbers(ours).ok_or_else(stale)?;
+        let (number, _taking) =
+            numbers.take(|free| reserve(names.clone(), ours, self.closed_up_to(ours, free))).await?;
         session.opening.upload_id = number;
         let mut known = self.known.lock();
+        known.of(ours).ok_or_else(stale)?;
         let place = (session.user, session.key);
         if let Some(id) = known.keys.get(&place)
-            && let Some(found) = known.sessions.get(id)
+            && let Some(found) = known.sessions.get(*id)
         {
             return Ok(Arc::clone(found));
         }
-        let session = Arc::new(session);
         known.keys.insert(place, session.id());
-        known.sessions.insert(session.id(), Arc::clone(&session));
-        Ok(session)
+        Ok(Arc::clone(known.sessions.begin(session.id(), Arc::new(session), now)))
+    }
+
+    fn numbers(&self, ours: Epoch) -> Option<ReservedNumbers> {
+        Some(self.known.lock().of(ours)?.numbers.clone())
     }
 
     pub(crate) fn find(&self, ours: Epoch, id: UploadId) -> Option<Arc<OpenSession>> {
-        self.known.lock().of(ours)?.sessions.get(&id).cloned()
+        self.known.lock().of(ours)?.sessions.get(id).cloned()
     }
 
     /// Binds an open session to the login of `caller`, who has asked for it again. Its row will name that login.
     pub(crate) fn bind(&self, ours: Epoch, id: UploadId, caller: log::Caller) {
         let mut known = self.known.lock();
         if known.begun == Some(ours)
-            && let Some(session) = known.sessions.get_mut(&id)
+            && let Some(session) = known.sessions.get_mut(id)
             && let Some(upload) = &mut Arc::make_mut(session).opening.upload
         {
             upload.caller = Some(caller);
@@ -192,7 +173,7 @@ impl OpenSessions {
     pub(crate) fn by_key(&self, ours: Epoch, user: UserId, key: IdempotencyKey) -> Option<Arc<OpenSession>> {
         let known = self.known.lock();
         let known = known.of(ours)?;
-        known.sessions.get(known.keys.get(&(user, key))?).cloned()
+        known.sessions.get(*known.keys.get(&(user, key))?).cloned()
     }
 
     /// How many sessions `user` has here. `None` if none can be opened here with `key`: there are too many sessions,
@@ -205,20 +186,20 @@ impl OpenSessions {
         }
         let (first, last) = (IdempotencyKey::new([0; 16]), IdempotencyKey::new([0xff; 16]));
         let of_user = known.keys.range((user, first)..=(user, last)).count() as u64;
-        (known.sessions.len() < SESSIONS_MAX).then_some(of_user)
+        (known.sessions.count() < SESSIONS_MAX).then_some(of_user)
     }
 
     /// Creation time of the oldest idempotency key in use here.
     pub(crate) fn oldest_key(&self, ours: Epoch) -> Option<ClusterTime> {
         let known = self.known.lock();
-        let sessions = known.of(ours)?.sessions.values();
-        let births = sessions.filter_map(|session| session.upload().map(|upload| upload.key_born_millis));
+        let sessions = known.of(ours)?.sessions.unrecorded();
+        let births = sessions.filter_map(|(_, session)| session.upload().map(|upload| upload.key_born_millis));
         births.min().map(ClusterTime::from_millis)
     }
 
     pub(crate) fn count(&self, ours: Epoch) -> u64 {
         let known = self.known.lock();
-        known.of(ours).map_or(0, |known| known.sessions.len() as u64)
+        known.of(ours).map_or(0, |known| known.sessions.count() as u64)
     }
 
     /// Drops sessions that the log has recorded.
@@ -228,7 +209,7 @@ impl OpenSessions {
             return;
         }
         for id in ids {
-            if let Some(session) = known.sessions.remove(&id) {
+            if let Some(session) = known.sessions.remove(id) {
                 let place = (session.user, session.key);
                 known.keys.remove(&place);
                 known.recorded.push_back(place);
@@ -241,40 +222,34 @@ impl OpenSessions {
     /// Sessions that have been open for at least `long` at `now`, oldest first, at most `limit`.
     pub(crate) fn long_lived(&self, ours: Epoch, now: Instant, long: Duration, limit: usize) -> Vec<Arc<OpenSession>> {
         let known = self.known.lock();
-        let sessions = known.of(ours).into_iter().flat_map(|known| known.sessions.values());
-        let lasting = sessions.filter(|session| now.since(session.since) >= long);
-        lasting.take(limit).cloned().collect()
+        let lasting = known.of(ours).into_iter().flat_map(|known| known.sessions.long_lived(now, long));
+        lasting.take(limit).map(|(_, session)| Arc::clone(session)).collect()
     }
 
     /// Returns the number up to which every session has a row or was never opened; 0 if that is unknown now. `last`
     /// must have been reserved before the call. Drops the reserved numbers that are not assigned, so that they do not
     /// hold the result back.
     pub(crate) async fn close(&self, ours: Epoch, last: u64) -> u64 {
-        let mut numbers = self.numbers.lock().await;
-        if numbers.begun != Some(ours) || numbers.reserving {
+        let Some(numbers) = self.numbers(ours) else { return 0 };
+        let mut numbers = numbers.lock().await;
+        if numbers.reserving {
             return 0;
         }
         numbers.free.clear();
-        match self.lowest(&numbers) {
-            Some(lowest) => last.min(lowest.saturating_sub(1)),
-            None => last,
-        }
+        self.below_lowest(ours, &numbers).map_or(last, |closed| closed.min(last))
     }
 
     /// A lower bound for [`OpenSessions::close`] that needs no read of the tables and drops no numbers.
-    fn closed_up_to(&self, numbers: &Numbers) -> u64 {
-        if numbers.reserving {
-            // The block being reserved may lie below every number that is known here.
-            return 0;
-        }
-        self.lowest(numbers).map_or(0, |lowest| lowest.saturating_sub(1))
+    fn closed_up_to(&self, ours: Epoch, numbers: &FreeNumbers) -> u64 {
+        if numbers.reserving { 0 } else { self.below_lowest(ours, numbers).unwrap_or(0) }
     }
 
-    /// The lowest number that has an open session without a row, or that may still be assigned.
-    fn lowest(&self, numbers: &Numbers) -> Option<u64> {
+    /// The number below the lowest that has an open session without a row, or that may still be assigned; 0 if the epoch has ended.
+    fn below_lowest(&self, ours: Epoch, numbers: &FreeNumbers) -> Option<u64> {
         let known = self.known.lock();
-        let open = known.sessions.keys().next().map(|id| id.get());
-        open.into_iter().chain(numbers.free.iter().copied()).min()
+        let Some(known) = known.of(ours) else { return Some(0) };
+        let open = known.sessions.unrecorded().next().map(|(id, _)| id.get());
+        open.into_iter().chain(numbers.free.iter().copied()).min().map(|lowest| lowest.saturating_sub(1))
     }
 }
 
@@ -284,26 +259,8 @@ impl Known {
     }
 }
 
-/// Reserves the next block in the background.
-async fn reserve_ahead(names: NamesGroup, numbers: Arc<tokio::sync::Mutex<Numbers>>, ours: Epoch, closed_up_to: u64) {
-    let reserved = reserve(&names, ours, closed_up_to).await;
-    let mut numbers = numbers.lock().await;
-    if numbers.begun != Some(ours) {
-        return;
-    }
-    numbers.reserving = false;
-    match reserved {
-        Ok(more) => numbers.free.extend(more),
-        Err(error) => tracing::debug!(%error, "cannot reserve upload numbers; the next upload tries again"),
-    }
-}
-
-async fn reserve(
-    names: &NamesGroup,
-    ours: Epoch,
-    closed_up_to: u64,
-) -> Result<std::ops::RangeInclusive<u64>, RpcError> {
-    let command = log::ReserveUploads { count: NUMBERS_RESERVED, closed_up_to };
+async fn reserve(names: NamesGroup, ours: Epoch, closed_up_to: u64) -> Result<std::ops::RangeInclusive<u64>, RpcError> {
+    let command = log::ReserveUploads { count: NUMBERS_RESERVED.into(), closed_up_to };
     match names.propose_in(ours, Command::ReserveUploads(command)).await? {
         Reply::Reserved(reserved) => Ok(reserved.first..=reserved.last),
         _ => Err(unexpected()),
@@ -321,21 +278,17 @@ mod tests {
     /// Sessions of an epoch that has begun and has session 7 open.
     async fn sessions() -> OpenSessions {
         let sessions = OpenSessions::default();
-        let mut numbers = sessions.numbers.lock().await;
-        numbers.begun = Some(OURS);
-        numbers.free.extend(8..=10);
-        drop(numbers);
+        sessions.known.lock().begun = Some(OURS);
+        sessions.numbers(OURS).unwrap().lock().await.free.extend(8..=10);
         let session = OpenSession {
             user: USER,
             key: KEY,
             opening: log::Opening { upload_id: 7, upload: Some(log::OpenUpload::default()), generation: 1 },
             terms: UploadTerms { size_max: None, copies: 2 },
-            since: Instant::default(),
         };
         let mut known = sessions.known.lock();
-        known.begun = Some(OURS);
         known.keys.insert((USER, KEY), session.id());
-        known.sessions.insert(session.id(), Arc::new(session));
+        known.sessions.begin(session.id(), Arc::new(session), Instant::default());
         drop(known);
         sessions
     }
@@ -343,25 +296,27 @@ mod tests {
     #[tokio::test]
     async fn what_may_still_get_a_row_is_not_closed() {
         let sessions = sessions().await;
-        assert_eq!(sessions.closed_up_to(&*sessions.numbers.lock().await), 6);
+        let reserved = sessions.numbers(OURS).unwrap();
+        assert_eq!(sessions.closed_up_to(OURS, &*reserved.lock().await), 6);
         assert_eq!(sessions.close(OURS, 10).await, 6);
-        assert!(sessions.numbers.lock().await.free.is_empty());
+        assert!(reserved.lock().await.free.is_empty());
         sessions.recorded(OURS, [UploadId::new(7)]);
         assert_eq!(sessions.close(OURS, 10).await, 10);
         // A block that is being reserved may lie below the number reserved last.
-        sessions.numbers.lock().await.reserving = true;
+        reserved.lock().await.reserving = true;
         assert_eq!(sessions.close(OURS, 10).await, 0);
-        let mut numbers = sessions.numbers.lock().await;
+        let mut numbers = reserved.lock().await;
         numbers.free.extend(11..=12);
-        assert_eq!(sessions.closed_up_to(&numbers), 0);
+        assert_eq!(sessions.closed_up_to(OURS, &numbers), 0);
     }
 
     #[tokio::test]
     async fn numbers_that_can_be_given_out_are_not_closed() {
         let sessions = sessions().await;
+        let reserved = sessions.numbers(OURS).unwrap();
         sessions.recorded(OURS, [UploadId::new(7)]);
-        let numbers = sessions.numbers.lock().await;
-        assert_eq!(sessions.closed_up_to(&numbers), 7);
+        let numbers = reserved.lock().await;
+        assert_eq!(sessions.closed_up_to(OURS, &numbers), 7);
     }
 
     #[tokio::test]

@@ -14,7 +14,7 @@ use common::fail::VARIABLE;
 use dbfs_tests::{Installation, Role, Shape, digest_of, until, write_generated};
 
 /// Short deadlines, so that trash expires and chunks are dropped during a test.
-const RECLAIM_SOON: &[(&str, &str)] = &[
+pub(crate) const RECLAIM_SOON: &[(&str, &str)] = &[
     ("DBFS__SUPERNODE__TIMINGS__TRASH_KEEP", "500ms"),
     ("DBFS__SUPERNODE__TIMINGS__TIDY_PERIOD", "200ms"),
     ("DBFS__CHUNKSERVER__TIMINGS__GRANT_LIFETIME", "2s"),
@@ -35,6 +35,16 @@ const GIVE_UP_SOON: &[(&str, &str)] = &[
 /// Short deadlines, so that nodes become suspect and dead during a test, but not during a restart.
 const NOTICE_SOON: &[(&str, &str)] =
     &[("DBFS__CHUNKSERVER__TIMINGS__SUSPECT_AFTER", "3s"), ("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "6s")];
+
+/// Restarts every process of `role`, with `environment` added to its own.
+pub(crate) fn restart_all(installation: &mut Installation, role: Role, environment: &[(&str, &str)]) {
+    let of_tier = |process: &&dbfs_tests::Process| process.role == role;
+    let names: Vec<String> =
+        installation.processes.iter().filter(of_tier).map(|process| process.name.clone()).collect();
+    for name in names {
+        installation.restart(&name, environment);
+    }
+}
 
 struct Walk {
     installation: Installation,
@@ -59,20 +69,11 @@ impl Walk {
     /// Restarts every process of `role` with `point` armed, and disarms the other role.
     fn arm(&mut self, role: Role, point: &str) {
         if let Some(other) = self.armed.replace(role).filter(|armed| *armed != role) {
-            self.restart_all(other, &[]);
+            restart_all(&mut self.installation, other, &[]);
         }
-        self.restart_all(role, &[(VARIABLE, point)]);
+        restart_all(&mut self.installation, role, &[(VARIABLE, point)]);
         self.installation.wait_until_whole();
         self.round += 1;
-    }
-
-    fn restart_all(&mut self, role: Role, environment: &[(&str, &str)]) {
-        let of_tier = |process: &&dbfs_tests::Process| process.role == role;
-        let names: Vec<String> =
-            self.installation.processes.iter().filter(of_tier).map(|process| process.name.clone()).collect();
-        for name in names {
-            self.installation.restart(&name, environment);
-        }
     }
 
     /// Runs a command, restarts processes that end meanwhile, and returns how many did.

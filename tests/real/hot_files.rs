@@ -36,9 +36,16 @@ async fn a_hot_file_has_further_copies_until_it_is_cold() {
     eprintln!("four copies after {:.1?}", clock.now().since(begun));
     let serves = |node: u32| installation.metric(&format!("alpha-{node}"), "dbfs_data_gets_total") > 9.0;
     until("every node to serve it", || (1..=4).all(serves).then_some(()));
+    let of_cache = |metric: &str| -> f64 {
+        let metric = format!("{metric}{{cache=\"hot_chunks\"}} ");
+        let pages: String = (1..=4).map(|node| installation.metrics(&format!("alpha-{node}"))).collect();
+        pages.lines().filter_map(|line| line.strip_prefix(&metric)?.parse::<f64>().ok()).sum()
+    };
+    until("reads from memory", || (of_cache("dbfs_cache_hits_total") > 0.0).then_some(()));
     assert_eq!(copies("/admin/cold"), 2);
     assert!(!reading.is_finished(), "no read fails");
     reading.abort();
     until("the further copies to go", || (copies("/admin/hot") == 2).then_some(()));
+    assert_eq!(of_cache("dbfs_cache_bytes"), 0.0);
     installation.run(["download", "/admin/hot", "-"]).ok();
 }

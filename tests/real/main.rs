@@ -38,6 +38,7 @@ mod rolling_upgrade;
 mod scale;
 mod shared_cache;
 mod signals;
+mod small_files;
 mod stalls;
 mod start_up;
 mod supernodes;

@@ -58,8 +58,12 @@ fn content(number: usize) -> Vec<u8> {
 }
 
 async fn read(client: &Client, number: usize) -> Vec<u8> {
-    let ((output, mut input), path, mut read) = (tokio::io::duplex(1 << 20), path(number), Vec::new());
-    let downloading = client.download(&path, Sink::writer(output), DownloadOptions::default());
+    read_whole(client, &path(number)).await
+}
+
+pub(crate) async fn read_whole(client: &Client, path: &RemotePath) -> Vec<u8> {
+    let ((output, mut input), mut read) = (tokio::io::duplex(1 << 20), Vec::new());
+    let downloading = client.download(path, Sink::writer(output), DownloadOptions::default());
     let (downloaded, copied) = tokio::join!(downloading, input.read_to_end(&mut read));
     assert_eq!(downloaded.unwrap().delivered.get(), copied.unwrap() as u64);
     read

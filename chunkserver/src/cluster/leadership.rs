@@ -5,8 +5,8 @@
 //! epoch has a single leader, which counts them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use common::ids::{AttemptId, DiskId, Epoch, NodeId, UploadId, UserId};
@@ -16,6 +16,7 @@ use parking_lot::{Mutex, RwLock};
 use proto::bulk::grant::DataPlaneKeys;
 use proto::names::v1::{ClusterStatus, DiskStatus, Load};
 use proto::registry::v1::OrderOutcome;
+use service::open_uploads::ReservedNumbers;
 use tokio::sync::Notify;
 
 use super::core::balance::DiskUse;
@@ -41,6 +42,8 @@ pub(crate) struct Leadership {
     pub(crate) unpublished: Unpublished,
     /// Notified when there is something to reclaim.
     pub(crate) reclaimable: Arc<Notify>,
+    /// Whether the supernodes have small files for this cluster, by their last reply.
+    pub(crate) moves_wait: AtomicBool,
     /// Guards the number of the last attempt of each user.
     attempts: Mutex<BTreeMap<UserId, u64>>,
     /// Guards the last report of each node.
@@ -58,7 +61,7 @@ pub(crate) struct Leadership {
     /// Guards what users with a quota have on the disks.
     pub(crate) write_quota: Mutex<WriteQuota>,
     /// Upload numbers that are reserved but not assigned yet.
-    pub(crate) numbers: tokio::sync::Mutex<Range<u64>>,
+    pub(crate) numbers: ReservedNumbers,
     keys: RwLock<Arc<DataPlaneKeys>>,
 }
 
@@ -74,6 +77,8 @@ pub(crate) struct NodeReport {
     pub(crate) is_compared: bool,
     /// Disks that the same process did not report before, and that were not compared since. Each may be an older copy of itself.
     returned: BTreeSet<DiskId>,
+    /// The last report in which the latency of writes had changed.
+    written: Option<Instant>,
 }
 
 impl NodeReport {
@@ -86,6 +91,13 @@ impl NodeReport {
     fn disk_ids(&self) -> BTreeSet<DiskId> {
         self.disks.iter().filter_map(|disk| DiskId::try_from(disk.disk_id.as_ref()).ok()).collect()
     }
+}
+
+/// A disk that is avoided writes nothing, so that its latency stays as it was. After this time it is tried again.
+const LATENCY_FRESH_FOR: Duration = Duration::from_secs(5);
+
+fn write_latency(disk: &DiskStatus) -> Duration {
+    Duration::from_micros(disk.write_micros.saturating_add(disk.sync_micros))
 }
 
 /// Which process sent a heartbeat.
@@ -101,7 +113,16 @@ pub(crate) enum Heartbeat {
 
 impl NodeReport {
     pub(crate) fn new(at: Instant, incarnation: Vec<u8>, load: Load, disks: Vec<DiskStatus>) -> Self {
-        Self { at, incarnation, load, disks, planned_bytes: 0, is_compared: false, returned: BTreeSet::new() }
+        Self {
+            at,
+            incarnation,
+            load,
+            disks,
+            planned_bytes: 0,
+            is_compared: false,
+            returned: BTreeSet::new(),
+            written: None,
+        }
     }
 }
 
@@ -119,6 +140,7 @@ impl Leadership {
             since,
             unpublished: Unpublished::default(),
             reclaimable: Arc::default(),
+            moves_wait: AtomicBool::new(false),
             attempts: Mutex::default(),
             nodes: Mutex::default(),
             rivals: Mutex::default(),
@@ -128,7 +150,7 @@ impl Leadership {
             last_status: Mutex::default(),
             reported: Mutex::default(),
             write_quota: Mutex::new(WriteQuota::new(write_terms)),
-            numbers: tokio::sync::Mutex::default(),
+            numbers: ReservedNumbers::default(),
             keys: RwLock::new(Arc::new(keys)),
         }
     }
@@ -177,13 +199,15 @@ impl Leadership {
         }
         let before = nodes.remove(&node);
         let planned_bytes = before.as_ref().map_or(0, |before| before.planned_bytes / 2);
-        let (mut is_compared, mut returned) = (false, BTreeSet::new());
+        let (mut is_compared, mut returned, mut written) = (false, BTreeSet::new(), None);
         if let Some(before) = before.filter(|_| !restarted) {
             let (known, ids) = (before.disk_ids(), said.disk_ids());
             is_compared = before.is_compared && known == ids;
             returned = ids.difference(&known).copied().chain(before.returned).collect();
+            let is_same = before.disks.iter().map(write_latency).eq(said.disks.iter().map(write_latency));
+            written = if is_same { before.written } else { Some(said.at) };
         }
-        nodes.insert(node, NodeReport { planned_bytes, is_compared, returned, ..said });
+        nodes.insert(node, NodeReport { planned_bytes, is_compared, returned, written, ..said });
         if restarted { Heartbeat::Restarted } else { Heartbeat::Usual }
     }
 
@@ -232,14 +256,16 @@ impl Leadership {
                 let said = nodes.get(&row.node)?;
                 let writable = said.disks.iter().filter(|disk| disk.refuses_because.is_empty());
                 // A chunk goes to one disk, so the disk with the most free space counts, not the sum.
-                let roomiest = writable.map(|disk| disk.free_bytes).max()?;
+                let disk = writable.max_by_key(|disk| disk.free_bytes)?;
                 // A client that plans and sends nothing must not make a node look full to the others.
-                let planned = said.planned_bytes.min(roomiest / 2);
+                let planned = said.planned_bytes.min(disk.free_bytes / 2);
+                let is_fresh = said.written.is_some_and(|written| said.at.since(written) < LATENCY_FRESH_FOR);
                 Some(Candidate {
                     domain: domain(row),
                     cpu_permille: said.load.cpu_permille,
                     memory_permille: said.load.memory_permille,
-                    free_bytes: roomiest - planned,
+                    free_bytes: disk.free_bytes - planned,
+                    disk_latency: if is_fresh { write_latency(disk) } else { Duration::ZERO },
                     in_flight_bytes: said.load.in_flight_bytes.saturating_add(said.planned_bytes),
                 })
             })
@@ -336,6 +362,17 @@ mod tests {
         let nodes: Vec<u64> = candidates.iter().map(|one| one.domain.node.get()).collect();
         assert_eq!(nodes, [1]);
         assert_eq!(topology.copy_sets().pairs(), 6, "suspect and unheard nodes keep their partners");
+    }
+
+    #[test]
+    fn the_latency_of_a_disk_counts_only_while_it_is_measured() {
+        let (leadership, topology) = (leadership(), topology(&[Node::Live]));
+        for (second, write_micros, counted) in [(0, 900, 0), (1, 900, 0), (2, 800, 800), (6, 800, 800), (7, 800, 0)] {
+            let mut said = NodeReport { at: Instant::default() + Duration::from_secs(second), ..report(100, false) };
+            said.disks[0].write_micros = write_micros;
+            leadership.record_heartbeat(NodeId::new(1), said, Duration::ZERO);
+            assert_eq!(leadership.candidates(&topology)[0].disk_latency, Duration::from_micros(counted), "{second}");
+        }
     }
 
     #[test]

@@ -9,12 +9,13 @@
 //! before it gets a number here. While an upload has no row, it is in [`OpenUploads::unrecorded`], so that nothing
 //! written for it is taken for dead (P6).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use common::ids::{ClusterUploadSeq, UploadId};
 use common::time::Instant;
 use parking_lot::Mutex;
+use service::open_uploads;
 
 /// Limit on ended uploads that are remembered individually.
 const ENDED_MAX: usize = 10_000;
@@ -26,16 +27,14 @@ pub(crate) struct OpenUpload {
     pub(crate) chunk_bytes: u64,
     /// Whether it has a row.
     pub(crate) recorded: bool,
-    /// When this leader first saw it.
-    since: Instant,
     /// Whether its client was active since the last commit of active uploads.
     touched: bool,
 }
 
 impl OpenUpload {
-    /// An upload whose client is active at `now`.
-    const fn heard(number: ClusterUploadSeq, chunk_bytes: u64, recorded: bool, now: Instant) -> Self {
-        Self { number, chunk_bytes, recorded, since: now, touched: true }
+    /// An upload whose client is active.
+    const fn heard(number: ClusterUploadSeq, chunk_bytes: u64, recorded: bool) -> Self {
+        Self { number, chunk_bytes, recorded, touched: true }
     }
 }
 
@@ -43,7 +42,7 @@ impl OpenUpload {
 pub(crate) struct OpenUploads(Mutex<Known>);
 
 struct Known {
-    open: BTreeMap<UploadId, OpenUpload>,
+    open: open_uploads::OpenUploads<OpenUpload>,
     /// Uploads up to this one may have rows that are not loaded here.
     rows_up_to: UploadId,
     /// Uploads above `rows_up_to` that ended in this leadership.
@@ -53,13 +52,13 @@ struct Known {
 impl OpenUploads {
     /// For a leadership that begins while the tables have rows of uploads up to `rows_up_to`.
     pub(crate) fn new(rows_up_to: UploadId) -> Self {
-        Self(Mutex::new(Known { open: BTreeMap::new(), rows_up_to, ended: BTreeSet::new() }))
+        Self(Mutex::new(Known { open: Default::default(), rows_up_to, ended: BTreeSet::new() }))
     }
 
     /// Returns the upload if it is known to be open, and records that its client is active.
     pub(crate) fn find(&self, upload: UploadId) -> Option<OpenUpload> {
         let mut known = self.0.lock();
-        let open = known.open.get_mut(&upload)?;
+        let open = known.open.get_mut(upload)?;
         open.touched = true;
         Some(*open)
     }
@@ -71,15 +70,9 @@ impl OpenUploads {
     }
 
     /// Adds an open upload that has a row.
-    pub(crate) fn recorded(
-        &self,
-        upload: UploadId,
-        number: ClusterUploadSeq,
-        chunk_bytes: u64,
-        now: Instant,
-    ) -> OpenUpload {
-        let open = OpenUpload::heard(number, chunk_bytes, true, now);
-        self.0.lock().open.insert(upload, open);
+    pub(crate) fn recorded(&self, upload: UploadId, number: ClusterUploadSeq, chunk_bytes: u64) -> OpenUpload {
+        let open = OpenUpload::heard(number, chunk_bytes, true);
+        self.0.lock().open.insert_recorded(upload, open);
         open
     }
 
@@ -91,14 +84,13 @@ impl OpenUploads {
         chunk_bytes: u64,
         now: Instant,
     ) -> OpenUpload {
-        let open = OpenUpload::heard(number, chunk_bytes, false, now);
-        *self.0.lock().open.entry(upload).or_insert(open)
+        *self.0.lock().open.begin(upload, OpenUpload::heard(number, chunk_bytes, false), now)
     }
 
     /// Records that an upload has ended.
     pub(crate) fn ended(&self, upload: UploadId) {
         let mut known = self.0.lock();
-        known.open.remove(&upload);
+        known.open.remove(upload);
         if upload > known.rows_up_to {
             known.ended.insert(upload);
         }
@@ -119,29 +111,25 @@ impl OpenUploads {
 
     /// Returns the number of open uploads.
     pub(crate) fn count(&self) -> usize {
-        self.0.lock().open.len()
+        self.0.lock().open.count()
     }
 
     /// Returns the open uploads that have no row.
     pub(crate) fn unrecorded(&self) -> BTreeSet<UploadId> {
-        let known = self.0.lock();
-        let unrecorded = known.open.iter().filter(|(_, open)| !open.recorded);
-        unrecorded.map(|(upload, _)| *upload).collect()
+        self.0.lock().open.unrecorded().map(|(upload, _)| upload).collect()
     }
 
     /// Records that an upload has a row now, and under which number. Does nothing if the upload has ended meanwhile.
     pub(crate) fn confirm(&self, upload: UploadId, number: ClusterUploadSeq) {
-        if let Some(open) = self.0.lock().open.get_mut(&upload) {
-            open.number = number;
-            open.recorded = true;
+        let mut known = self.0.lock();
+        if let Some(open) = known.open.get(upload).copied() {
+            known.open.insert_recorded(upload, OpenUpload { number, recorded: true, ..open });
         }
     }
 
     /// Returns at most `limit` uploads without a row that have been open for `long` at `now`.
     pub(crate) fn long_lived(&self, now: Instant, long: Duration, limit: usize) -> Vec<(UploadId, OpenUpload)> {
-        let known = self.0.lock();
-        let lasting = known.open.iter().filter(|(_, open)| !open.recorded && now.since(open.since) >= long);
-        lasting.take(limit).map(|(upload, open)| (*upload, *open)).collect()
+        self.0.lock().open.long_lived(now, long).take(limit).map(|(upload, open)| (upload, *open)).collect()
     }
 
     /// Returns at most `limit` uploads with a row whose clients were active since the last call. The next call
@@ -153,14 +141,14 @@ impl OpenUploads {
             .take(limit)
             .map(|(upload, open)| {
                 open.touched = false;
-                *upload
+                upload
             })
             .collect()
     }
 
     /// Whether the upload's client was active since the last commit of active uploads.
     pub(crate) fn is_active(&self, upload: UploadId) -> bool {
-        self.0.lock().open.get(&upload).is_some_and(|open| open.touched)
+        self.0.lock().open.get(upload).is_some_and(|open| open.touched)
     }
 }
 

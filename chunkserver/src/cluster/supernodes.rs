@@ -70,6 +70,19 @@ impl Supernodes {
         Ok(rules)
     }
 
+    /// Requests small files to store.
+    /// Errors: as [`Supernodes::heartbeat`].
+    pub(crate) async fn begin_moves(
+        &self,
+        request: &wire::BeginMovesRequest,
+    ) -> Result<wire::BeginMovesReply, RpcError> {
+        let send = |member: MemberChannel| {
+            let request = member.request(request.clone());
+            async move { registry(member).begin_moves(request).await }
+        };
+        Ok(self.client.ask(CallSpec::leader("begin moves", &self.group), || PATIENCE, send).await?)
+    }
+
     /// Requests the publication of sealed versions. Returns the outcomes.
     /// Errors: as [`Supernodes::heartbeat`].
     pub(crate) async fn publish(&self, request: &wire::PublishRequest) -> Result<wire::PublishReply, RpcError> {

@@ -6,6 +6,7 @@
 //! | [`heartbeat`] | `heartbeat_period` | a new leader; orders carried out | the node's view of its cluster; through [`orders`], which a heartbeat never waits for: the epoch on the disks, ordered drops |
 //! | [`ticket_rules`] | `registry_period` | - | the node's view of the names layer |
 //! | [`copies`] | - | the leader has copies to make | on the disks: new replicas |
+//! | [`small_files`] | - (0.5 s) | this node leads, and the supernodes keep too many | uploads, as a client's |
 //! | [`scrub`] | `scrub_period` | - | marks damaged records |
 //! | [`inventory`] | `inventory_period` | `inventory_delay` after the start, or after a new leader | on the disks: ordered drops |
 //!
@@ -21,6 +22,7 @@ pub(crate) mod load;
 mod network_load;
 pub(crate) mod orders;
 pub(crate) mod scrub;
+pub(crate) mod small_files;
 pub(crate) mod ticket_rules;
 
 pub(crate) use link::LeaderLink;

@@ -17,7 +17,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 
 use crate::cluster::{Cluster, ClusterMachine};
-use crate::control::{LeaderLink, copies, heartbeat, inventory, load, orders, scrub};
+use crate::control::{LeaderLink, copies, heartbeat, inventory, load, orders, scrub, small_files};
 use crate::credentials::Credentials;
 use crate::data_plane::server::{DataPlane, Parts, counters::DataPlaneCounters, serve};
 use crate::metric_sources::NodeSources;
@@ -69,10 +69,14 @@ impl Node {
             waiting: Arc::clone(&waiting),
         };
         process.run("the copies for other nodes", copies::run(worker));
+        let mover =
+            small_files::SmallFileMover { cluster: Arc::clone(&cluster), plane: plane.clone(), data: data.clone() };
+        process.run("the move of small files", small_files::run(mover));
         let progress = scrub::ScrubProgress::default();
         let shown = NodeSources {
             cluster: Arc::clone(&cluster),
             store: store.clone(),
+            plane: plane.clone(),
             load: view.clone(),
             scrubbed: progress.clone(),
         };
@@ -89,7 +93,7 @@ impl Node {
             scrubbed: progress.clone(),
             in_flight_bytes,
             transfers_queued: Box::new(move || counted.queued()),
-            hot_chunks: Box::new(move |records| read.heat().hot(records, read.clock().now())),
+            hot_chunks: Box::new(move |records| read.hot_chunks(records)),
             lost: recovered.iter().flat_map(|report| report.lost.iter().copied()).collect(),
         };
         process.run("the heartbeat", heartbeat::run(beat));

@@ -10,7 +10,7 @@ pub struct Command {
     pub entries_per_user_max: ::core::option::Option<u64>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -53,6 +53,9 @@ pub mod command {
         RecordUploads(super::RecordUploads),
         #[prost(message, tag = "29")]
         PutFile(super::PutFile),
+        /// Since feature level 3.
+        #[prost(message, tag = "44")]
+        BeginMoves(super::BeginMoves),
         #[prost(message, tag = "30")]
         MakeDirectory(super::MakeDirectory),
         #[prost(message, tag = "31")]
@@ -82,7 +85,7 @@ pub struct Reply {
     /// Set when the command changed nothing (or, for an upload's publication, only its outcome) and why.
     #[prost(message, optional, tag = "1")]
     pub refusal: ::core::option::Option<Refusal>,
-    #[prost(oneof = "reply::Body", tags = "10, 11, 12, 13, 14, 15, 16, 17, 18")]
+    #[prost(oneof = "reply::Body", tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19")]
     pub body: ::core::option::Option<reply::Body>,
 }
 /// Nested message and enum types in `Reply`.
@@ -107,6 +110,8 @@ pub mod reply {
         Restored(super::Restored),
         #[prost(message, tag = "18")]
         Reserved(super::Reserved),
+        #[prost(message, tag = "19")]
+        Moves(super::Moves),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -430,6 +435,33 @@ pub struct PutFile {
     /// The names group keeps at most so many bytes of content.
     #[prost(uint64, tag = "7")]
     pub inline_bytes_max: u64,
+}
+/// Opens uploads that take the content of the oldest small files to a cluster.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BeginMoves {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    /// Files move until the names group keeps no more than so many bytes of content.
+    #[prost(uint64, tag = "2")]
+    pub kept_bytes_max: u64,
+    /// An upload that has been open for so long is aborted, and its file moves again.
+    #[prost(uint64, tag = "3")]
+    pub lease_millis: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Move {
+    #[prost(uint64, tag = "1")]
+    pub upload_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    /// Copies that its chunk should have.
+    #[prost(uint32, tag = "3")]
+    pub copies: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Moves {
+    #[prost(message, repeated, tag = "1")]
+    pub moves: ::prost::alloc::vec::Vec<Move>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AbandonedUploads {

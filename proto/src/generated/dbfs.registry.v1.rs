@@ -119,6 +119,33 @@ pub struct HeartbeatReply {
     pub aborted_uploads: ::prost::alloc::vec::Vec<u64>,
     #[prost(message, optional, tag = "9")]
     pub order: ::core::option::Option<ClusterOrder>,
+    /// The supernodes keep too many small files: call BeginMoves.
+    #[prost(bool, tag = "10")]
+    pub moves_wait: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BeginMovesRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub epoch: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Move {
+    #[prost(uint64, tag = "1")]
+    pub upload_id: u64,
+    /// Copies that its chunk should have.
+    #[prost(uint32, tag = "2")]
+    pub copies: u32,
+    /// Never empty.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub content: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BeginMovesReply {
+    /// At most 64.
+    #[prost(message, repeated, tag = "1")]
+    pub moves: ::prost::alloc::vec::Vec<Move>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TicketRulesRequest {
@@ -355,6 +382,32 @@ pub mod registry_client {
                 .insert(GrpcMethod::new("dbfs.registry.v1.Registry", "Publish"));
             self.inner.unary(req, path, codec).await
         }
+        /// Opens uploads for small files that the supernodes keep, and returns their content: the caller stores and seals each as a
+        /// client would. Uploads of a reply that was lost are aborted, and their files given out again.
+        pub async fn begin_moves(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BeginMovesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BeginMovesReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/dbfs.registry.v1.Registry/BeginMoves",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("dbfs.registry.v1.Registry", "BeginMoves"));
+            self.inner.unary(req, path, codec).await
+        }
         /// What a chunkserver needs to verify tickets and grants on its own. Every chunkserver asks about once per second, any
         /// supernode answers.
         pub async fn get_ticket_rules(
@@ -403,6 +456,12 @@ pub mod registry_server {
             &self,
             request: tonic::Request<super::PublishRequest>,
         ) -> std::result::Result<tonic::Response<super::PublishReply>, tonic::Status>;
+        /// Opens uploads for small files that the supernodes keep, and returns their content: the caller stores and seals each as a
+        /// client would. Uploads of a reply that was lost are aborted, and their files given out again.
+        async fn begin_moves(
+            &self,
+            request: tonic::Request<super::BeginMovesRequest>,
+        ) -> std::result::Result<tonic::Response<super::BeginMovesReply>, tonic::Status>;
         /// What a chunkserver needs to verify tickets and grants on its own. Every chunkserver asks about once per second, any
         /// supernode answers.
         async fn get_ticket_rules(
@@ -559,6 +618,51 @@ pub mod registry_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PublishSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/dbfs.registry.v1.Registry/BeginMoves" => {
+                    #[allow(non_camel_case_types)]
+                    struct BeginMovesSvc<T: Registry>(pub Arc<T>);
+                    impl<
+                        T: Registry,
+                    > tonic::server::UnaryService<super::BeginMovesRequest>
+                    for BeginMovesSvc<T> {
+                        type Response = super::BeginMovesReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BeginMovesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Registry>::begin_moves(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BeginMovesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

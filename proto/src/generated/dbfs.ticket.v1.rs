@@ -72,4 +72,7 @@ pub struct Read {
     pub version: u64,
     #[prost(bytes = "bytes", tag = "2")]
     pub cluster_id: ::prost::bytes::Bytes,
+    /// The number under which the cluster knows the version, if that has moved there from the supernodes.
+    #[prost(uint64, optional, tag = "3")]
+    pub stored_as: ::core::option::Option<u64>,
 }

@@ -50,6 +50,7 @@ impl crate::Idempotency for crate::raft::v1::JoinRequest { const IS_IDEMPOTENT: 
 impl crate::Idempotency for crate::raft::v1::AnnounceRequest { const IS_IDEMPOTENT: bool = false; }
 impl crate::Idempotency for crate::registry::v1::HeartbeatRequest { const IS_IDEMPOTENT: bool = true; }
 impl crate::Idempotency for crate::registry::v1::PublishRequest { const IS_IDEMPOTENT: bool = true; }
+impl crate::Idempotency for crate::registry::v1::BeginMovesRequest { const IS_IDEMPOTENT: bool = true; }
 impl crate::Idempotency for crate::registry::v1::TicketRulesRequest { const IS_IDEMPOTENT: bool = true; }
 impl crate::Idempotency for crate::server::v1::InspectRequest { const IS_IDEMPOTENT: bool = true; }
 impl crate::Idempotency for crate::trash::v1::ListRequest { const IS_IDEMPOTENT: bool = true; }

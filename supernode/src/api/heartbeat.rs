@@ -155,5 +155,6 @@ async fn reply(call: &Call, id: ClusterId, abandoned: Vec<u64>) -> Result<wire::
         abandoned_recorded: abandoned,
         aborted_uploads: unrecorded.aborted,
         order: None,
+        moves_wait: call.context.has_moves_for(id).await?,
     })
 }

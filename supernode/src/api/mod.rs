@@ -65,6 +65,7 @@ mod retire_cluster;
 mod set_repair;
 mod status;
 
+mod begin_moves;
 mod get_ticket_rules;
 mod heartbeat;
 mod publish;
@@ -144,5 +145,6 @@ calls! { Trash for TrashService {
 calls! { Registry for RegistryService {
     heartbeat(registry::HeartbeatRequest) -> registry::HeartbeatReply = "Heartbeat" heartbeat in clusters;
     publish(registry::PublishRequest) -> registry::PublishReply = "Publish" publish in clusters;
+    begin_moves(registry::BeginMovesRequest) -> registry::BeginMovesReply = "BeginMoves" begin_moves in clusters;
     get_ticket_rules(registry::TicketRulesRequest) -> registry::TicketRules = "GetTicketRules" get_ticket_rules in clusters;
 } }

@@ -106,9 +106,8 @@ async fn open_in_memory(
         key,
         opening: log::Opening { upload_id: 0, upload: Some(upload), generation: cluster.generation.get() },
         terms,
-        since: context.clock.now(),
     };
-    context.sessions.open(context, epoch, opening).await.map(Some)
+    context.sessions.open(context, epoch, opening, context.clock.now()).await.map(Some)
 }
 
 /// Chooses the cluster for a new session; `None` if no cluster can be chosen but the key already has a session.

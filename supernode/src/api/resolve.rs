@@ -38,8 +38,8 @@ pub(super) fn reply(
     found: Resolved,
     takes_content: bool,
 ) -> Result<wire::ResolveReply, RpcError> {
-    let cluster = match found.holder {
-        Holder::Cluster(cluster) => cluster,
+    let (cluster, stored_as) = match found.holder {
+        Holder::Cluster { cluster, stored_as } => (cluster, stored_as),
         Holder::Names(content) if takes_content => {
             let entry = Some(show::entry(found.entry));
             return Ok(wire::ResolveReply { entry, content: Some(content.into()), ..wire::ResolveReply::default() });
@@ -53,6 +53,7 @@ pub(super) fn reply(
     let purpose = Purpose::Read(ticket::v1::Read {
         version: found.version.get(),
         cluster_id: cluster.id.bytes().to_vec().into(),
+        stored_as: stored_as.map(VersionId::get),
     });
     let ticket = context.keyring.sign(context.now(), lifetime.get(), session.principal, purpose)?;
     Ok(wire::ResolveReply {

@@ -7,11 +7,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use common::ids::{ClusterId, NodeId};
+use common::ids::{ClusterId, NodeId, UploadId, VersionId};
 use consensus::VotePolicy;
 use proto::error::RpcError;
 use proto::names::v1 as wire;
 use rusqlite::Connection;
+use service::row::NUMBER_MAX;
 
 use super::serve::Call;
 use super::session::LoginSession;
@@ -22,7 +23,7 @@ use crate::store::apply::ApplyError;
 use crate::store::cluster::{self, Cluster};
 use crate::store::read::totals::{Total, UPLOADS_COUNTED_MAX, installation};
 use crate::store::read::uploads::open_count;
-use crate::store::{bucket, subtree_totals};
+use crate::store::{bucket, moves, subtree_totals};
 
 struct StatusRows {
     clusters: Vec<Cluster>,
@@ -53,7 +54,7 @@ pub(super) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         .iter()
         .filter(|cluster| !cluster.retired)
         .map(|cluster| show(cluster, &mut reports, facts.uploads_open.is_some()));
-    let clusters = clusters.collect();
+    let clusters = name_moved_versions(context, clusters.collect()).await?;
     let unrecorded = || context.group.epoch().map_or(0, |ours| context.sessions.count(ours));
     let uploads_open = facts.uploads_open.map_or(0, |recorded| recorded + unrecorded());
     let lanes = [&context.clients, &context.lookups, &context.changes, &context.clusters, &context.scans];
@@ -67,6 +68,23 @@ pub(super) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         buckets_with_one_copy: facts.buckets_with_one_copy,
         requests_queued,
     })
+}
+
+/// Clusters report a damaged file that has moved to them under the number of its move. Replaces that by its version.
+async fn name_moved_versions(
+    context: &Context,
+    mut clusters: Vec<wire::ClusterStatus>,
+) -> Result<Vec<wire::ClusterStatus>, RpcError> {
+    let repairs = clusters.iter_mut().filter_map(|cluster| cluster.repair.as_mut());
+    for repair in repairs.filter(|repair| !repair.damaged_versions.is_empty()) {
+        let reported = std::mem::take(&mut repair.damaged_versions);
+        let name = move |tables: &Connection| {
+            let version = |number| Ok(moves::version_of(tables, UploadId::new(number))?.map_or(number, VersionId::get));
+            reported.into_iter().filter(|number| *number <= NUMBER_MAX).map(version).collect()
+        };
+        repair.damaged_versions = context.read_local(name).await?;
+    }
+    Ok(clusters)
 }
 
 fn read_status_rows(tables: &Connection, session: LoginSession) -> Result<StatusRows, ApplyError> {

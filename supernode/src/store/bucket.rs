@@ -1,6 +1,6 @@
 //! Rows of buckets, and the check whether a caller may use a path.
 
-use common::ids::{BucketId, DirectoryId, UserId};
+use common::ids::{BucketId, DirectoryId, UserId, VersionId};
 use common::path::RemotePath;
 use proto::COPIES_DEFAULT;
 use rusqlite::Connection;
@@ -51,6 +51,12 @@ pub(crate) fn set_copies(connection: &Connection, bucket: BucketId, copies: u32)
 pub(crate) fn copies_at(connection: &Connection, path: &str) -> rusqlite::Result<u32> {
     let name = path.trim_start_matches('/').split('/').next().unwrap_or_default();
     Ok(by_name(connection, name)?.map_or(COPIES_DEFAULT, |bucket| bucket.copies))
+}
+
+/// The copies that the bucket of `version` wants now.
+pub(crate) fn copies_of(connection: &Connection, version: VersionId) -> rusqlite::Result<u32> {
+    let query = "SELECT copies FROM versions JOIN buckets USING (bucket_id) WHERE version_id = ?1";
+    row::one(connection, query, [sql(version)])
 }
 
 pub(crate) fn owner(connection: &Connection, bucket: BucketId) -> rusqlite::Result<UserId> {

@@ -16,10 +16,23 @@ pub(crate) fn insert(connection: &Connection, version: VersionId, content: &[u8]
     counter::INLINE_BYTES.add(connection, amount(content.len() as u64)?).map(drop)
 }
 
+pub(crate) fn find(connection: &Connection, version: VersionId) -> rusqlite::Result<Option<Vec<u8>>> {
+    row::first(connection, "SELECT content FROM contents WHERE version_id = ?1", [sql(version)])
+}
+
+/// The versions above `after` with the length of their content, the oldest first, at most `limit`.
+pub(crate) fn sizes_after(
+    connection: &Connection,
+    after: VersionId,
+    limit: u32,
+) -> rusqlite::Result<Vec<(VersionId, u64)>> {
+    let query = "SELECT version_id, length(content) FROM contents WHERE version_id > ?1 ORDER BY version_id LIMIT ?2";
+    row::all(connection, query, (sql(after), limit))
+}
+
 /// The content of a version of `size_bytes`, which the names group keeps.
 pub(crate) fn of(connection: &Connection, version: VersionId, size_bytes: u64) -> rusqlite::Result<Vec<u8>> {
-    let query = "SELECT content FROM contents WHERE version_id = ?1";
-    let content: Vec<u8> = row::one(connection, query, [sql(version)])?;
+    let content = find(connection, version)?.ok_or_else(|| unreadable(format!("version {version} has no content")))?;
     if content.len() as u64 == size_bytes {
         return Ok(content);
     }

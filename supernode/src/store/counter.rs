@@ -1,4 +1,4 @@
-//! The counters of the names group. All but three assign numbers that never repeat.
+//! The counters of the names group. Most assign numbers that never repeat.
 
 use service::counter::Counter;
 
@@ -15,6 +15,8 @@ pub(crate) const KEYS_REFUSED_BEFORE: Counter = Counter("keys_refused_before");
 pub(crate) const TRASH: Counter = Counter("trash");
 /// Assigns nothing. Bytes of content in the table `contents`.
 pub(crate) const INLINE_BYTES: Counter = Counter("inline_bytes");
+/// Assigns nothing. The content of small files up to this version has been given to clusters.
+pub(crate) const MOVED_UP_TO: Counter = Counter("moved_up_to");
 /// Cluster numbers in the tables.
 pub(crate) const CLUSTER: Counter = Counter("cluster");
 pub(crate) const SIGNING_KEY: Counter = Counter("signing_key");

@@ -18,12 +18,13 @@ impl Machine for NamesMachine {
     type Reply = log::Reply;
 
     fn level(&self) -> FeatureLevel {
-        schema::SECOND
+        schema::THIRD
     }
 
     fn level_of(command: &log::Command) -> FeatureLevel {
         match command.body {
             Some(Command::PutFile(_) | Command::SetRole(_)) => schema::SECOND,
+            Some(Command::BeginMoves(_)) => schema::THIRD,
             _ => FeatureLevel::FIRST,
         }
     }

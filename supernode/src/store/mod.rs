@@ -19,6 +19,7 @@ pub(crate) mod cluster;
 pub(crate) mod content;
 pub(crate) mod key;
 pub(crate) mod lost;
+pub(crate) mod moves;
 pub(crate) mod name_change;
 pub(crate) mod revocation;
 pub(crate) mod session;

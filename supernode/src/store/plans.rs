@@ -172,6 +172,8 @@ fn costs(mut bench: TestGroup) -> Vec<(&'static str, u64)> {
         }),
     );
     measure("put a file", Command::PutFile(small));
+    let moves = log::BeginMoves { cluster_id: ALPHA.to_vec().into(), kept_bytes_max: 0, lease_millis: 0 };
+    measure("begin moves", Command::BeginMoves(moves));
     measure("open", Command::OpenUpload(opening));
     measure("record", Command::RecordUploads(log::RecordUploads { openings: vec![unrecorded] }));
     measure(

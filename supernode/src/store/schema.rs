@@ -245,10 +245,24 @@ fn create_name_changes(connection: &Connection) -> rusqlite::Result<()> {
 /// user can be changed.
 pub(crate) const SECOND: FeatureLevel = FeatureLevel::new(2);
 
+/// What the feature level [`THIRD`] adds: the uploads that take content from `contents` to clusters.
+const MOVES: &str = "
+CREATE TABLE moves (
+    version_id INTEGER PRIMARY KEY,
+    upload_id INTEGER NOT NULL UNIQUE,
+    finished INTEGER NOT NULL
+) STRICT;
+CREATE INDEX moves_unfinished ON moves (version_id) WHERE finished = 0;
+";
+
+/// From this feature level on, the content of small files can move to clusters.
+pub(crate) const THIRD: FeatureLevel = FeatureLevel::new(3);
+
 /// Changes the tables of the level below `to` into those of `to`.
 pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Result<()> {
     match to {
         SECOND => connection.execute_batch(CONTENTS).and_then(|()| create_name_changes(connection)),
+        THIRD => connection.execute_batch(MOVES),
         _ => Ok(()),
     }
 }
@@ -267,7 +281,7 @@ pub(crate) fn create(connection: &Connection) -> rusqlite::Result<()> {
 #[cfg(test)]
 pub(crate) fn create_latest(connection: &Connection) -> rusqlite::Result<()> {
     create(connection)?;
-    migrate(connection, SECOND)
+    [SECOND, THIRD].into_iter().try_for_each(|level| migrate(connection, level))
 }
 
 /// Checks that this build can read the tables.

@@ -7,6 +7,7 @@ use common::ids::{ClusterGeneration, ClusterId, IdempotencyKey, UploadId, UserId
 use common::lifecycle::{Session as State, SessionEvent};
 use common::time::ClusterTime;
 use proto::names_log::v1 as log;
+use proto::ticket::Principal;
 use rusqlite::Connection;
 use service::row::{self, Encoded, TableRow, amount, sql, unreadable};
 
@@ -71,6 +72,11 @@ pub(crate) struct UploadTerms {
 }
 
 impl UploadSession {
+    /// Whether it takes the content of a small file to its cluster, and makes no version.
+    pub(crate) fn is_move(&self) -> bool {
+        self.user == Principal::NOBODY.user
+    }
+
     pub(crate) const fn opener(&self) -> Opener {
         Opener { user: self.user, login: self.login }
     }

@@ -9,7 +9,7 @@ use service::row::{self, Encoded, amount, sql, unreadable};
 
 use super::cluster::ClusterNumber;
 use super::user::Change;
-use super::{bucket, cluster, content, user};
+use super::{bucket, cluster, content, moves, user};
 use crate::core::metadata::entry_weight;
 
 service::row! {
@@ -66,6 +66,10 @@ pub(crate) fn transition(
     )
 }
 
+pub(crate) fn set_cluster(connection: &Connection, id: VersionId, cluster: ClusterNumber) -> rusqlite::Result<()> {
+    row::execute(connection, "UPDATE versions SET cluster = ?2 WHERE version_id = ?1", (sql(id), sql(cluster)))
+}
+
 /// Releases a version from the trash: deletes its row and the content that the names group keeps, or adds it to its cluster's
 /// outbox until the cluster has recorded the release. This cannot be undone (P6: the intent was committed before, and the version has waited in
 /// the trash). Returns its size in bytes.
@@ -75,8 +79,9 @@ pub(crate) fn release(connection: &Connection, id: VersionId) -> rusqlite::Resul
     row::execute(connection, "DELETE FROM versions WHERE version_id = ?1", [sql(id)])?;
     match version.cluster {
         ClusterNumber::NONE => content::remove(connection, id)?,
-        cluster => cluster::add_release(connection, cluster, id)?,
+        cluster => cluster::add_release(connection, cluster, moves::stored_as(connection, id)?.unwrap_or(id))?,
     }
+    moves::remove(connection, id)?;
     let Change { used, entries, .. } = version.totals()?;
     let owner = bucket::owner(connection, version.bucket)?;
     user::change(connection, owner, Change { used: -used, entries: -entries, ..Change::default() })?;

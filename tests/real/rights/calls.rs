@@ -206,6 +206,11 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
             cluster_id: world.cluster.clone(),
             ..registry::PublishRequest::default()
         })),
+        "registry.v1.Registry/BeginMoves" => {
+            ask!(
+                RegistryClient.begin_moves(registry::BeginMovesRequest { cluster_id: world.cluster.clone(), epoch: 0 })
+            )
+        }
         "registry.v1.Registry/GetTicketRules" => {
             ask!(
                 RegistryClient.get_ticket_rules(registry::TicketRulesRequest {

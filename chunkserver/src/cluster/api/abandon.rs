@@ -11,7 +11,7 @@ use proto::ticket::Body;
 
 use crate::cluster::Cluster;
 
-pub(super) async fn abandon(
+pub(crate) async fn abandon(
     cluster: Arc<Cluster>,
     request: wire::AbandonRequest,
     ticket: Body,

@@ -62,7 +62,7 @@ pub(super) async fn get_manifest(
     let row = &page.version;
     let lifetime = cluster.config.timings.grant_lifetime;
     Ok(wire::GetManifestReply {
-        version: version.get(),
+        version: request.version,
         size: row.size,
         digest: row.digest.bytes().to_vec().into(),
         chunk_bytes: row.chunk_bytes,

@@ -5,16 +5,16 @@
 
 pub(crate) mod manifest_cache;
 
-mod abandon;
+pub(crate) mod abandon;
 mod get_manifest;
 mod get_outcome;
 pub(crate) mod heartbeat;
 pub(crate) mod lease_copies;
 mod locate_chunk;
-mod plan_chunks;
+pub(crate) mod plan_chunks;
 mod report_copies;
 pub(crate) mod report_inventory;
-mod seal;
+pub(crate) mod seal;
 
 mod formation;
 mod locations;

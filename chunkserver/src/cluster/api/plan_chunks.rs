@@ -5,10 +5,11 @@
 //! leader do no harm: attempt ids carry its epoch, and the current leader judges the seal (P7). A grant is for the
 //! bytes that were asked for, and for no more than the quota left for the upload.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use common::error::Kind;
-use common::ids::{ClusterUploadSeq, NodeId, UploadId};
+use common::ids::{ClusterUploadSeq, Epoch, NodeId, UploadId};
 use proto::CHUNKS_PER_VERSION_MAX;
 use proto::bulk::grant::{DataPlaneKey, Grant, Operation};
 use proto::cluster_log::v1::{ReserveNumbers, command::Command, reply::Reply};
@@ -17,6 +18,7 @@ use proto::files::v1 as wire;
 use proto::ticket::{Body, Principal};
 use service::admission::busy;
 use service::group_error::group_error;
+use service::open_uploads::NUMBERS_RESERVED;
 
 use crate::cluster::Cluster;
 use crate::cluster::core::placement::{self, Candidate, Place, Refusal};
@@ -27,9 +29,6 @@ use crate::cluster::open_uploads::OpenUpload;
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::upload;
 
-/// Upload numbers reserved per commit. If the leader dies, the rest of its block is never used. The block must be
-/// small, because lost state is detected only by numbers beyond it.
-const NUMBERS_RESERVED: u32 = 128;
 /// Limit on chunks in one request.
 const CHUNKS_PER_PLAN_MAX: usize = 64;
 /// Limit on nodes to avoid for one chunk.
@@ -38,7 +37,7 @@ const AVOID_NODES_MAX: usize = 64;
 /// that at least half of the space is left to others.
 const REPEATED_SHARE: u64 = 4;
 
-pub(super) async fn plan_chunks(
+pub(crate) async fn plan_chunks(
     cluster: Arc<Cluster>,
     request: wire::PlanChunksRequest,
     ticket: Body,
@@ -108,7 +107,7 @@ impl Cluster {
 
     /// Returns the open upload `upload`. Opens it if it is unknown.
     pub(super) async fn open_upload(
-        &self,
+        self: &Arc<Self>,
         leadership: &Leadership,
         upload: UploadId,
         chunk_bytes: u64,
@@ -131,8 +130,7 @@ impl Cluster {
                     let error = RpcError::new(Kind::Conflict, "E_UPLOAD_ENDED", message);
                     return Err(error.hint("ask for its outcome"));
                 }
-                let now = self.clock.now();
-                let open = leadership.uploads.recorded(upload, row.number, row.chunk_bytes, now);
+                let open = leadership.uploads.recorded(upload, row.number, row.chunk_bytes);
                 return check_chunk_bytes(open, upload, chunk_bytes);
             }
         }
@@ -140,24 +138,16 @@ impl Cluster {
         if leadership.uploads.count() as u64 >= self.config.limits.uploads_open_max {
             return Err(busy("too many uploads are open in this cluster"));
         }
-        let number = self.next_number(leadership).await?;
-        let now = self.clock.now();
-        let open = leadership.uploads.begin(upload, number, chunk_bytes, now);
+        let (number, _) = leadership.numbers.take(|_| Arc::clone(self).reserve_numbers(leadership.epoch)).await?;
+        let open = leadership.uploads.begin(upload, ClusterUploadSeq::new(number), chunk_bytes, self.clock.now());
         check_chunk_bytes(open, upload, chunk_bytes)
     }
 
-    /// Returns an unused upload number. Reserves the next block by a commit when the current one is used up.
-    async fn next_number(&self, leadership: &Leadership) -> Result<ClusterUploadSeq, RpcError> {
-        let mut numbers = leadership.numbers.lock().await;
-        if let Some(number) = numbers.next() {
-            return Ok(ClusterUploadSeq::new(number));
+    async fn reserve_numbers(self: Arc<Self>, epoch: Epoch) -> Result<RangeInclusive<u64>, RpcError> {
+        match self.commit(epoch, Command::ReserveNumbers(ReserveNumbers { count: NUMBERS_RESERVED })).await? {
+            Reply::Numbers(reserved) => Ok(reserved.first..=reserved.last),
+            _ => Err(RpcError::new(Kind::Fatal, "E_COMMAND_UNKNOWN", "the log gave no upload numbers")),
         }
-        let command = Command::ReserveNumbers(ReserveNumbers { count: NUMBERS_RESERVED });
-        let Reply::Numbers(reserved) = self.commit(leadership.epoch, command).await? else {
-            return Err(RpcError::new(Kind::Fatal, "E_COMMAND_UNKNOWN", "the log gave no upload numbers"));
-        };
-        *numbers = reserved.first + 1..reserved.last + 1;
-        Ok(ClusterUploadSeq::new(reserved.first))
     }
 }
 

@@ -39,7 +39,7 @@ const CHUNKS_INLINE_MAX: usize = 32;
 /// Limit on copies in one chunk's receipt.
 pub(super) const COPIES_MAX: usize = 8;
 
-pub(super) async fn seal(
+pub(crate) async fn seal(
     cluster: Arc<Cluster>,
     request: wire::SealRequest,
     ticket: Body,

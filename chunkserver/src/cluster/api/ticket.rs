@@ -31,7 +31,8 @@ impl Cluster {
         Ok((said, principal))
     }
 
-    /// Checks that the verified ticket allows reading `version` at this cluster. Returns the version and the principal.
+    /// Checks that the verified ticket allows reading `version` at this cluster. Returns the number under which this cluster
+    /// knows the version, and the principal.
     /// Errors: as [`Cluster::upload_ticket`].
     pub(super) fn read_ticket(&self, ticket: Body, version: u64) -> Result<(VersionId, Principal), RpcError> {
         let principal = ticket.principal();
@@ -39,7 +40,7 @@ impl Cluster {
             Some(Purpose::Read(said))
                 if said.version == version && said.cluster_id.as_ref() == self.cluster_id().bytes() =>
             {
-                Ok((VersionId::new(version), principal))
+                Ok((VersionId::new(said.stored_as.unwrap_or(version)), principal))
             }
             // An upload ticket also allows reading the version that the upload makes.
             Some(Purpose::Upload(said))

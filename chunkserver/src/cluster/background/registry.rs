@@ -4,6 +4,7 @@
 //! abandoned are reported until the names layer confirms that it has recorded them (P8).
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use common::ids::UploadId;
 use common::lifecycle::Upload;
@@ -51,6 +52,7 @@ pub(super) async fn round((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)
         abandoned_uploads: abandoned.iter().map(|upload| upload.get()).collect(),
     };
     let reply = cluster.supernodes.heartbeat(&request).await?;
+    leadership.moves_wait.store(reply.moves_wait, Ordering::Relaxed);
     // If one side has lost state, the same releases come with every reply, and none of them can be recorded.
     let released = reply.releases.iter().any(|release| release.sequence == releases_recorded + 1);
     release(&cluster, &leadership, reply.releases).await?;

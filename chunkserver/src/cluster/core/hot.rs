@@ -48,7 +48,14 @@ mod tests {
         for (disk, (cpu_permille, bytes)) in (1..).zip(all) {
             let node = NodeId::new(disk as u64);
             let domain = Domain { node, zone: String::new(), host: String::new() };
-            nodes.push(Candidate { domain, cpu_permille, memory_permille: 0, free_bytes: 9, in_flight_bytes: 0 });
+            nodes.push(Candidate {
+                domain,
+                cpu_permille,
+                memory_permille: 0,
+                free_bytes: 9,
+                in_flight_bytes: 0,
+                disk_latency: Default::default(),
+            });
             disks.insert(disk, DiskUse { disk, node, bytes, room: 100, takes_writes: true });
         }
         let copy = |disk: i64| Copy {

@@ -3,7 +3,10 @@
 //! Invariants: two copies are never on one node (P1). A node that is not live, refuses writes, has no room or is to
 //! be avoided is never chosen. Different zones come first, then different hosts, then the bound on pairs
 //! ([`super::copy_sets`]): a chunk exceeds the bound rather than stay in one zone. Among equal nodes the choice is
-//! random, weighted by free disk, CPU, memory and in-flight bytes.
+//! random, weighted by free disk, CPU, memory and in-flight bytes. A node whose disk is far slower than the others' gets very few
+//! chunks (HDFS: slow node detection).
+
+use std::time::Duration;
 
 use common::ids::NodeId;
 use common::random::Random;
@@ -14,6 +17,11 @@ use super::copy_sets::{CopySets, Domain, closeness};
 const IN_FLIGHT_HALF_BYTES: f64 = (256_u64 << 20) as f64;
 /// Minimum of each weight factor, so that a busy node can still be chosen.
 const HEADROOM_MIN: f64 = 0.02;
+/// A disk is slow if a write and a sync take this long, and [`SLOW_TIMES_USUAL`] times the median of the nodes to choose from.
+const SLOW_FROM: Duration = Duration::from_millis(150);
+const SLOW_TIMES_USUAL: u32 = 8;
+/// The weight factor of a slow disk. The chunks that it still gets show when it has recovered.
+const SLOW_WEIGHT: f64 = 0.005;
 
 /// A node that may be chosen: live, with a heartbeat to this leader, accepting writes.
 #[derive(Clone, PartialEq, Debug)]
@@ -27,6 +35,8 @@ pub(crate) struct Candidate {
     pub(crate) free_bytes: u64,
     /// Bytes that the node receives now, and bytes planned for it.
     pub(crate) in_flight_bytes: u64,
+    /// How long a write and a sync take on the disk that gets the chunk; zero if it has written nothing lately.
+    pub(crate) disk_latency: Duration,
 }
 
 /// The nodes chosen for a chunk.
@@ -96,7 +106,11 @@ pub(crate) fn place(
 /// Picks one of `candidates` at random by weight, or returns `None` if there are none.
 fn choose<'a>(candidates: &[&'a Candidate], random: &Random) -> Option<&'a Candidate> {
     let most_free = candidates.iter().map(|candidate| candidate.free_bytes).max().unwrap_or(0);
-    let weights: Vec<f64> = candidates.iter().map(|candidate| weight(candidate, most_free)).collect();
+    let mut latencies: Vec<Duration> = candidates.iter().map(|candidate| candidate.disk_latency).collect();
+    latencies.sort_unstable();
+    let usual = latencies.get(latencies.len().saturating_sub(1) / 2)?;
+    let slow_from = usual.saturating_mul(SLOW_TIMES_USUAL).max(SLOW_FROM);
+    let weights: Vec<f64> = candidates.iter().map(|candidate| weight(candidate, most_free, slow_from)).collect();
     let mut point = random.unit() * weights.iter().sum::<f64>();
     for (candidate, weight) in candidates.iter().zip(&weights) {
         point -= weight;
@@ -107,11 +121,12 @@ fn choose<'a>(candidates: &[&'a Candidate], random: &Random) -> Option<&'a Candi
     candidates.last().copied()
 }
 
-fn weight(candidate: &Candidate, most_free: u64) -> f64 {
+fn weight(candidate: &Candidate, most_free: u64, slow_from: Duration) -> f64 {
     let share = |permille: u32| (1.0 - f64::from(permille.min(1000)) / 1000.0).max(HEADROOM_MIN);
     let space = (candidate.free_bytes as f64 / most_free.max(1) as f64).max(HEADROOM_MIN);
     let flight = IN_FLIGHT_HALF_BYTES / (IN_FLIGHT_HALF_BYTES + candidate.in_flight_bytes as f64);
-    space * share(candidate.cpu_permille) * share(candidate.memory_permille).sqrt() * flight
+    let disk = if candidate.disk_latency >= slow_from { SLOW_WEIGHT } else { 1.0 };
+    disk * space * share(candidate.cpu_permille) * share(candidate.memory_permille).sqrt() * flight
 }
 
 #[cfg(test)]

@@ -162,12 +162,19 @@ impl Names {
     }
 
     pub(super) fn read_ticket(&self, cluster: ClusterId, version: u64) -> prost::bytes::Bytes {
-        self.sign(Purpose::Read(ticket::Read { version, cluster_id: cluster.bytes().to_vec().into() }))
+        self.sign(Purpose::Read(ticket::Read { version, cluster_id: cluster.bytes().to_vec().into(), stored_as: None }))
     }
 }
 
 #[tonic::async_trait]
 impl Registry for Names {
+    async fn begin_moves(
+        &self,
+        _: Request<wire::BeginMovesRequest>,
+    ) -> Result<Response<wire::BeginMovesReply>, Status> {
+        Ok(Response::new(wire::BeginMovesReply::default()))
+    }
+
     async fn heartbeat(
         &self,
         request: Request<wire::HeartbeatRequest>,
@@ -188,6 +195,7 @@ impl Registry for Names {
             abandoned_recorded: request.abandoned_uploads,
             aborted_uploads: state.aborted.iter().copied().collect(),
             order: state.order.clone(),
+            moves_wait: false,
         }))
     }
 

@@ -63,6 +63,11 @@ impl ReadHeat {
         }
     }
 
+    /// Whether the chunk was hot in the last window.
+    pub(crate) fn is_hot(&self, attempt: AttemptId) -> bool {
+        self.state.lock().hot.contains(&attempt)
+    }
+
     /// Returns the hot chunks of a node with `records` chunks, the hottest first. Begins the next window when one is over.
     pub(crate) fn hot(&self, records: u64, now: Instant) -> Vec<AttemptId> {
         let mut state = self.state.lock();

@@ -7,8 +7,9 @@
 //! limited to the few responses that wait on a connection. A reader below the minimum rate loses its slot (P10).
 
 pub(crate) mod heat;
+pub(crate) mod hot_cache;
 
-use chunkstore::reader::BLOCKS_PER_PART_MAX;
+use chunkstore::reader::{BLOCKS_PER_PART_MAX, Part, Reader};
 use common::ids::{AttemptId, NodeId};
 use common::units::BLOCK_BYTES;
 use proto::bulk::frame::RequestNumber;
@@ -95,6 +96,7 @@ impl AdmittedGet {
         let mut reader = plane.store().open_read(self.attempt(), self.offset..self.end).await.map_err(failed)?;
         let mut sent = 0;
         let is_copy = self.grant.principal == Principal::NOBODY;
+        let is_hot = plane.heat().is_hot(self.attempt());
         if is_copy {
             reader.bypass_cache();
         }
@@ -106,6 +108,7 @@ impl AdmittedGet {
             let memory = plane.admit_read(principal, bytes, answers.motion()).await?;
             let next = match is_copy {
                 true => plane.copy_pace().step_of_disk(plane.clock(), reader.next()).await,
+                false if is_hot => self.next_of_hot(plane, &mut reader).await,
                 false => reader.next().await,
             };
             let Some(part) = next.map_err(failed)? else { break };
@@ -129,6 +132,19 @@ impl AdmittedGet {
             plane.heat().record(self.attempt(), sent, chunk_length);
         }
         Ok(Some(GetEnd { chunk_length }))
+    }
+
+    async fn next_of_hot(
+        &self,
+        plane: &DataPlane,
+        reader: &mut Reader,
+    ) -> Result<Option<Part>, chunkstore::error::Error> {
+        let (cache, blocks) = (plane.hot_cache(), reader.next_blocks());
+        if let Some(part) = cache.get(self.attempt(), blocks.clone()) {
+            reader.skip();
+            return Ok(Some(part));
+        }
+        Ok(reader.next().await?.inspect(|part| cache.insert(self.attempt(), blocks, part)))
     }
 
     const fn attempt(&self) -> AttemptId {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use common::disk::buffer::BufferSize;
 use common::error::Kind;
-use common::ids::{Digest, NodeId, UserId};
+use common::ids::{AttemptId, Digest, NodeId, UserId};
 use common::net::{Network, PlaceCounts, limit_by_descriptors};
 use common::random::Random;
 use common::time::Clock;
@@ -30,6 +30,7 @@ use super::request_progress::RequestProgress;
 use super::settings::DataPlaneSettings;
 use crate::data_plane::copy_pace::CopyPace;
 use crate::data_plane::read::heat::ReadHeat;
+use crate::data_plane::read::hot_cache::HotCache;
 use crate::node::{NamesView, NodeContext};
 use chunkstore::Store;
 use service::fair_queue::CapacityGuard;
@@ -86,6 +87,7 @@ struct Inner {
     outside_pipelines: Semaphore,
     copy_pace: CopyPace,
     heat: ReadHeat,
+    hot_cache: HotCache,
     places: PlaceCounts,
 }
 
@@ -126,6 +128,7 @@ impl DataPlane {
             outside_pipelines: Semaphore::new(OUTSIDE_PIPELINES_MAX),
             copy_pace: CopyPace::default(),
             heat: ReadHeat::new(settings.hot_bytes_per_second_min, clock.now()),
+            hot_cache: HotCache::new(settings.hot_cache_bytes_max),
             places: PlaceCounts::default(),
             store,
             context,
@@ -183,6 +186,17 @@ impl DataPlane {
 
     pub(crate) fn heat(&self) -> &ReadHeat {
         &self.0.heat
+    }
+
+    pub(crate) fn hot_cache(&self) -> &HotCache {
+        &self.0.hot_cache
+    }
+
+    /// Returns the hot ones of this node's `records` chunks, and drops the others from the cache.
+    pub(crate) fn hot_chunks(&self, records: u64) -> Vec<AttemptId> {
+        let hot = self.0.heat.hot(records, self.0.clock.now());
+        self.0.hot_cache.retain(&hot);
+        hot
     }
 
     pub(crate) fn clock(&self) -> &Clock {

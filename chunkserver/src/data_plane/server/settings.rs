@@ -59,6 +59,8 @@ common::settings! {
         /// A chunk is hot, and gets two further copies, if its readers cost this node this much per second and far more than
         /// those of its other chunks. Each request counts as 256 KiB. 0: no chunk is hot.
         pub hot_bytes_per_second_min: ByteCount = ByteCount::mib(32),
+        /// Memory for the bytes of hot chunks. 0: they are read from the page cache like all others.
+        pub hot_cache_bytes_max: ByteCount = ByteCount::mib(128),
     }
 }
 

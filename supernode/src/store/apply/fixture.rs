@@ -186,7 +186,8 @@ impl TestGroup {
         self.outcome(command)
     }
 
-    fn outcome(&mut self, command: log::Publish) -> String {
+    /// Returns `ok`, or the code of the refusal of the first item.
+    pub(crate) fn outcome(&mut self, command: log::Publish) -> String {
         match self.run(Command::Publish(command)) {
             Ok(Reply::Outcomes(all)) if all.outcomes[0].published => "ok".to_owned(),
             Ok(Reply::Outcomes(all)) => all.outcomes[0].refused_code.clone(),
@@ -286,6 +287,8 @@ impl TestGroup {
                 + (SELECT count(*) FROM versions v LEFT JOIN contents c USING (version_id)
                    WHERE (v.cluster = 0) != (c.version_id IS NOT NULL) OR v.size_bytes != coalesce(length(c.content), v.size_bytes))
                 + (SELECT count(*) FROM contents WHERE version_id NOT IN (SELECT version_id FROM versions))
+                + (SELECT count(*) FROM moves m LEFT JOIN versions v USING (version_id)
+                   WHERE v.cluster IS NULL OR m.finished != (v.cluster != 0))
                 + (SELECT coalesce(sum(length(content)), 0) FROM contents)
                 - (SELECT coalesce(max(value), 0) FROM counters WHERE name = 'inline_bytes')
                 + (SELECT count(*) FROM clusters c WHERE releases_made - releases_recorded

@@ -10,9 +10,10 @@
 //! | SetQuota, SetBucket | `set_quota` `set_bucket` | |
 //! | OpenUpload | `open_upload` | -> session open |
 //! | PutFile | `put_file` | -> session.published, version.published, version.trashed |
+//! | BeginMoves | `begin_moves` | -> session open, session.aborted |
 //! | CloseUploads, ReserveUploads, RecordUploads | `opening` | -> session open |
 //! | AbortUpload, AbandonedUploads, ExpireSessions | `abort_upload` `abandoned_uploads` `expire_sessions` | session.aborted |
-//! | Publish | `publish` | session.published, session.refused, version.published, version.trashed |
+//! | Publish | `publish` `finish_move` | session.published, session.refused, version.published, version.trashed |
 //! | Forget | `forget` | deletes rows that no accepted key can ask for |
 //! | MakeDirectory, Rename, Delete | `make_directory` `rename` `delete` | version.trashed |
 //! | ExpireTrash | `expire_trash` | version.released |
@@ -30,11 +31,13 @@ mod fields;
 
 mod abandoned_uploads;
 mod abort_upload;
+mod begin_moves;
 mod create_user;
 mod delete;
 mod empty_trash;
 mod expire_sessions;
 mod expire_trash;
+mod finish_move;
 mod forget;
 mod logout;
 mod make_directory;
@@ -98,6 +101,7 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::OpenUpload(command) => Reply::Upload(open_upload::apply(at, command)?),
         Command::AbortUpload(command) => Reply::Upload(abort_upload::apply(at, &command)?),
         Command::PutFile(command) => Reply::Upload(put_file::apply(at, &command)?),
+        Command::BeginMoves(command) => Reply::Moves(begin_moves::apply(at, &command)?),
         Command::Publish(command) => Reply::Outcomes(publish::apply(at, &command)?),
         Command::AbandonedUploads(command) => Reply::Recorded(abandoned_uploads::apply(at, command)?),
         Command::ExpireSessions(command) => Reply::Worked(expire_sessions::apply(at, &command)?),

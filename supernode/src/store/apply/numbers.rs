@@ -126,6 +126,7 @@ impl Largest {
             Command::ReserveUploads(log::ReserveUploads { count: _, closed_up_to }) => self.see(None, &[*closed_up_to]),
             Command::CloseUploads(log::CloseUploads {})
             | Command::ExpireSessions(log::ExpireSessions { idle_millis: _, limit: _, reserving_millis: _ })
+            | Command::BeginMoves(log::BeginMoves { cluster_id: _, kept_bytes_max: _, lease_millis: _ })
             | Command::ExpireTrash(log::ExpireTrash { limit: _ })
             | Command::SettleRetired(log::SettleRetired { limit: _ })
             | Command::AbandonedUploads(log::AbandonedUploads {

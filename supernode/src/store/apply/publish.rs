@@ -14,7 +14,7 @@ use proto::names_log::v1 as log;
 use service::row::{NUMBER_MAX, TableRow};
 
 use super::opening::{self, Found};
-use super::{ApplyContext, ApplyError, check_entries, cluster, path};
+use super::{ApplyContext, ApplyError, check_entries, cluster, finish_move, path};
 use crate::core::limits::VERSION_BYTES_MAX;
 use crate::core::publication::{Publication, check_publication};
 use crate::core::refusal::Refusal;
@@ -130,9 +130,8 @@ fn decide(
         true => session::end(at.tables, session, end, at.now),
         false => session::insert_ended(at.tables, session, end, at.now),
     };
-    match plan_publication(at, session, cluster, item) {
-        Ok(plan) => {
-            publish_version(at, session, item, &plan, retention)?;
+    match publish_open(at, session, cluster, item, retention) {
+        Ok(()) => {
             end(&End::Published { recorded: false })?;
             Ok(published(item.upload_id))
         }
@@ -154,16 +153,21 @@ pub(super) struct Plan {
     digest: Digest,
 }
 
-fn plan_publication(
+/// Publishes the upload of an open session, or refuses it and writes nothing.
+fn publish_open(
     at: ApplyContext<'_>,
     session: &UploadSession,
     cluster: &Cluster,
     item: &log::PublishItem,
-) -> Result<Plan, ApplyError> {
+    retention: TrashRetention,
+) -> Result<(), ApplyError> {
     if session.generation != cluster.generation {
         return Err(Refusal::stale_generation(&cluster.name, cluster.generation, session.generation).into());
     }
-    plan(at, session, item)
+    if session.is_move() {
+        return finish_move::apply(at, session, item);
+    }
+    publish_version(at, session, item, &plan(at, session, item)?, retention)
 }
 
 /// Decides whether `session` may publish the version that `item` describes. Writes nothing.

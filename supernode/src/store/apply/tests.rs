@@ -6,6 +6,7 @@ mod clusters;
 mod damage;
 mod directories;
 mod model;
+mod moves;
 mod openings;
 mod small_files;
 mod uploads;

@@ -10,7 +10,7 @@ use crate::core::refusal::Refusal;
 use crate::store::apply::ApplyError;
 use crate::store::cluster::{self, Cluster, ClusterNumber};
 use crate::store::tree::{self, PathLookup};
-use crate::store::{bucket, content, trash, version};
+use crate::store::{bucket, content, moves, trash, version};
 
 /// A version that the caller may read.
 #[derive(Clone, Debug)]
@@ -24,7 +24,8 @@ pub(crate) struct Resolved {
 /// Who holds the content of a version.
 #[derive(Clone, Debug)]
 pub(crate) enum Holder {
-    Cluster(Cluster),
+    /// `stored_as`: the number under which the cluster knows the version, if that has moved there.
+    Cluster { cluster: Cluster, stored_as: Option<VersionId> },
     /// The names group keeps it itself: this is the content.
     Names(Vec<u8>),
 }
@@ -56,7 +57,10 @@ pub(crate) fn resolve(
     let row = version::by_id(connection, id)?.ok_or_else(absent)?;
     let holder = match row.cluster {
         ClusterNumber::NONE => Holder::Names(content::of(connection, id, row.size_bytes)?),
-        number => Holder::Cluster(cluster::by_number(connection, number)?.ok_or_else(absent)?),
+        number => Holder::Cluster {
+            cluster: cluster::by_number(connection, number)?.ok_or_else(absent)?,
+            stored_as: moves::stored_as(connection, id)?,
+        },
     };
     let entry = of_version(connection, path.as_str().to_owned(), id)?.ok_or_else(absent)?;
     Ok(Resolved { entry, version: id, holder })

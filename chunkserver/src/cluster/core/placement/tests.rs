@@ -15,6 +15,7 @@ fn candidate(node: u64, zone: u64, host: u64) -> Candidate {
         memory_permille: 100,
         free_bytes: 100 * GIB,
         in_flight_bytes: 0,
+        disk_latency: Duration::ZERO,
     }
 }
 
@@ -98,6 +99,24 @@ fn pairs_stay_within_the_copy_sets() {
     }
     assert!(pairs.len() <= sets.pairs(), "{} pairs", pairs.len());
     assert!(sets.pairs() < 24 * 23 / 2);
+}
+
+#[test]
+fn a_slow_disk_gets_few_chunks_unless_all_are_slow_or_its_zone_is_needed() {
+    let chunks_of_first = |zones: [u64; 3], millis: [u64; 3]| {
+        let node = |at: usize| Candidate {
+            disk_latency: Duration::from_millis(millis[at]),
+            ..candidate(at as u64 + 1, zones[at], at as u64)
+        };
+        let (candidates, random) = ([0, 1, 2].map(node), Random::seeded(5));
+        let sets = sets(&candidates);
+        let places = (0..3000).map(|_| place(&candidates, &sets, 2, 1, &[], &random).unwrap());
+        places.filter(|place| place.nodes().any(|node| node.get() == 1)).count()
+    };
+    assert!((1..60).contains(&chunks_of_first([1, 1, 1], [400, 2, 2])));
+    assert!(chunks_of_first([1, 1, 1], [400, 200, 200]) > 1800);
+    assert!(chunks_of_first([1, 1, 1], [40, 1, 1]) > 1800, "a spinning disk among flash is not sick");
+    assert_eq!(chunks_of_first([2, 1, 1], [400, 2, 2]), 3000);
 }
 
 #[test]

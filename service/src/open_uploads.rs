@@ -1,0 +1,162 @@
+//! Uploads that a leader opens without a commit, in either tier (decisions 0007 and 0010).
+//!
+//! Such an upload takes its number from a block that an earlier commit has reserved ([`ReservedNumbers`]), and exists only in the
+//! leader's memory ([`OpenUploads`]). It gets its row from the command that ends it, or from one of its own if it lasts. If the
+//! leader fails before, the client opens it again. Both types belong to one leadership.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::ids::UploadId;
+use common::time::Instant;
+use proto::error::RpcError;
+use tokio::sync::{Mutex, MutexGuard};
+
+/// Numbers that one commit reserves. Those that a failed leader leaves are never used. Keep the block small: lost state is detected
+/// only by numbers beyond it.
+pub const NUMBERS_RESERVED: u32 = 128;
+/// With this many numbers left, the next block is reserved in the background, so that no request waits for it.
+const NUMBERS_LOW: usize = 64;
+
+/// Assigns each reserved number once.
+#[derive(Clone, Debug, Default)]
+pub struct ReservedNumbers(Arc<Mutex<FreeNumbers>>);
+
+#[derive(Debug, Default)]
+pub struct FreeNumbers {
+    /// Reserved and not assigned yet.
+    pub free: VecDeque<u64>,
+    /// Whether the next block is being reserved. It may lie below every number that is known here.
+    pub reserving: bool,
+}
+
+impl ReservedNumbers {
+    /// Returns the next number. Nobody else takes or sees numbers until the guard is dropped. `reserve` commits a block, when needed.
+    /// Errors: there is no number, and `reserve` has failed.
+    pub async fn take<F>(
+        &self,
+        reserve: impl Fn(&FreeNumbers) -> F,
+    ) -> Result<(u64, MutexGuard<'_, FreeNumbers>), RpcError>
+    where
+        F: Future<Output = Result<RangeInclusive<u64>, RpcError>> + Send + 'static,
+    {
+        let mut numbers = self.lock().await;
+        if (1..=NUMBERS_LOW).contains(&numbers.free.len()) && !numbers.reserving {
+            tokio::spawn(self.clone().add_ahead(reserve(&numbers)));
+            numbers.reserving = true;
+        }
+        loop {
+            if let Some(number) = numbers.free.pop_front() {
+                return Ok((number, numbers));
+            }
+            let block = reserve(&numbers).await?;
+            numbers.free.extend(block);
+        }
+    }
+
+    pub async fn lock(&self) -> MutexGuard<'_, FreeNumbers> {
+        self.0.lock().await
+    }
+
+    async fn add_ahead(self, reserving: impl Future<Output = Result<RangeInclusive<u64>, RpcError>>) {
+        let reserved = reserving.await;
+        let mut numbers = self.lock().await;
+        numbers.reserving = false;
+        match reserved {
+            Ok(block) => numbers.free.extend(block),
+            Err(error) => tracing::debug!(%error, "cannot reserve upload numbers; the next upload tries again"),
+        }
+    }
+}
+
+/// What a leader knows of each open upload, and which of them have no row.
+#[derive(Debug)]
+pub struct OpenUploads<T> {
+    open: BTreeMap<UploadId, T>,
+    /// When each upload without a row was opened.
+    unrecorded: BTreeMap<UploadId, Instant>,
+}
+
+impl<T> Default for OpenUploads<T> {
+    fn default() -> Self {
+        Self { open: BTreeMap::new(), unrecorded: BTreeMap::new() }
+    }
+}
+
+impl<T> OpenUploads<T> {
+    /// Adds an upload without a row. If it is open already, returns that one.
+    pub fn begin(&mut self, upload: UploadId, state: T, now: Instant) -> &T {
+        self.open.entry(upload).or_insert_with(|| {
+            self.unrecorded.insert(upload, now);
+            state
+        })
+    }
+
+    /// Adds or replaces an upload that has a row.
+    pub fn insert_recorded(&mut self, upload: UploadId, state: T) {
+        self.unrecorded.remove(&upload);
+        self.open.insert(upload, state);
+    }
+
+    pub fn remove(&mut self, upload: UploadId) -> Option<T> {
+        self.unrecorded.remove(&upload);
+        self.open.remove(&upload)
+    }
+
+    pub fn get(&self, upload: UploadId) -> Option<&T> {
+        self.open.get(&upload)
+    }
+
+    pub fn get_mut(&mut self, upload: UploadId) -> Option<&mut T> {
+        self.open.get_mut(&upload)
+    }
+
+    pub fn count(&self) -> usize {
+        self.open.len()
+    }
+
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = (UploadId, &mut T)> {
+        self.open.iter_mut().map(|(upload, state)| (*upload, state))
+    }
+
+    /// The uploads without a row, in order of id.
+    pub fn unrecorded(&self) -> impl Iterator<Item = (UploadId, &T)> {
+        self.unrecorded.keys().filter_map(|upload| Some((*upload, self.get(*upload)?)))
+    }
+
+    /// Those of them that have been open for `long` at `now`, and need a row.
+    pub fn long_lived(&self, now: Instant, long: Duration) -> impl Iterator<Item = (UploadId, &T)> {
+        let lasting = self.unrecorded.iter().filter(move |(_, since)| now.since(**since) >= long);
+        lasting.filter_map(|(upload, _)| Some((*upload, self.get(*upload)?)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    use common::error::Kind;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn each_number_is_assigned_once_also_when_commits_fail() {
+        let (numbers, commits) = (ReservedNumbers::default(), AtomicU64::new(0));
+        let reserve = |_: &FreeNumbers| {
+            let commit = commits.fetch_add(1, Ordering::Relaxed);
+            let block = commit * 100..=commit * 100 + 99;
+            std::future::ready(
+                (commit % 2 == 1).then_some(block).ok_or_else(|| RpcError::new(Kind::Retry, "E_BUSY", "")),
+            )
+        };
+        assert!(numbers.take(reserve).await.is_err());
+        let mut taken = std::collections::BTreeSet::new();
+        for _ in 0..1000 {
+            // Blocks are reserved ahead, so that no caller waits for a commit or sees it fail.
+            assert!(taken.insert(numbers.take(reserve).await.unwrap().0));
+            tokio::task::yield_now().await;
+        }
+    }
+}

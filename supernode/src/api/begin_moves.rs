@@ -1,0 +1,50 @@
+//! Gives a cluster's leader a batch of the oldest small files to store, with their content.
+
+use std::time::Duration;
+
+use common::ids::{Epoch, VersionId};
+use proto::error::RpcError;
+use proto::names_log::v1 as log;
+use proto::names_log::v1::command::Body as Command;
+use proto::names_log::v1::reply::Body as Reply;
+use proto::registry::v1 as wire;
+
+use super::serve::Call;
+use super::show;
+use crate::names_group::unexpected;
+use crate::store::content;
+
+/// After this time a file is given out again: the reply was lost, or the cluster's leader has failed.
+const LEASE: Duration = Duration::from_secs(10);
+
+pub(super) async fn handle(call: Call, request: wire::BeginMovesRequest) -> Result<wire::BeginMovesReply, RpcError> {
+    let context = &call.context;
+    let id = show::cluster_id(&request.cluster_id)?;
+    let ours = context.leading()?;
+    let cluster = context.registered(ours, id).await?;
+    call.require_cluster(&cluster.name)?;
+    call.require_member(ours, &cluster)?;
+    context.reports.check_epoch(ours, id, Epoch::new(request.epoch))?;
+    if !context.has_moves_for(id).await? {
+        return Ok(wire::BeginMovesReply::default());
+    }
+    let command = log::BeginMoves {
+        cluster_id: request.cluster_id,
+        kept_bytes_max: context.inline_kept_bytes_max(),
+        lease_millis: LEASE.as_millis() as u64,
+    };
+    let Reply::Moves(begun) = context.propose(Command::BeginMoves(command), None).await? else {
+        return Err(unexpected());
+    };
+    common::fail::point("move.begun");
+    let read = move |tables: &rusqlite::Connection| {
+        let mut moves = Vec::new();
+        for log::Move { upload_id, version, copies } in begun.moves {
+            // Without content the file was released a moment ago, and its session expires.
+            let content = content::find(tables, VersionId::new(version))?;
+            moves.extend(content.map(|content| wire::Move { upload_id, copies, content: content.into() }));
+        }
+        Ok(wire::BeginMovesReply { moves })
+    };
+    context.read_local(read).await
+}

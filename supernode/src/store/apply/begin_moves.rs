@@ -1,0 +1,82 @@
+//! Opens uploads that take the content of the oldest small files to a cluster (`docs/decisions/0035`).
+//!
+//! A move is an ordinary upload of no user, so that it ends, is reported and is reclaimed like any other. Only its publication
+//! differs (`finish_move.rs`). Until then the names group keeps the content.
+
+use std::time::Duration;
+
+use common::ids::{IdempotencyKey, VersionId};
+use common::lifecycle::Session as State;
+use proto::names_log::v1 as log;
+use proto::ticket::Principal;
+
+use super::open_upload::{new_session, next_id};
+use super::{ApplyContext, ApplyError, cluster};
+use crate::core::refusal::Refusal;
+use crate::store::cluster::Cluster;
+use crate::store::moves::{self, Unfinished};
+use crate::store::session::{self, End};
+use crate::store::{bucket, content, counter};
+
+/// Most moves that one command begins.
+const MOVES_PER_COMMAND_MAX: usize = 64;
+/// Most unfinished moves. Clusters that fail repeat these, and begin no others.
+const UNFINISHED_MAX: usize = 1024;
+/// Most rows of content that one command reads. Empty files are among them, and stay.
+const ROWS_PER_COMMAND_MAX: u32 = 1000;
+/// The names group has acknowledged two copies at least, also in a bucket that asks for one.
+const COPIES_MIN: u32 = 2;
+
+pub(super) fn apply(at: ApplyContext<'_>, command: &log::BeginMoves) -> Result<log::Moves, ApplyError> {
+    let cluster = cluster(at, &command.cluster_id)?;
+    if cluster.retired {
+        return Err(Refusal::retired(&cluster.name).into());
+    }
+    let mut excess = counter::INLINE_BYTES.get(at.tables)?.saturating_sub(command.kept_bytes_max);
+    let unfinished = moves::unfinished(at.tables)?;
+    let mut room = UNFINISHED_MAX.saturating_sub(unfinished.len());
+    let mut begun = Vec::new();
+    for earlier in unfinished {
+        if excess == 0 || begun.len() == MOVES_PER_COMMAND_MAX {
+            return Ok(log::Moves { moves: begun });
+        }
+        excess = excess.saturating_sub(earlier.size_bytes);
+        if end_if_late(at, earlier, Duration::from_millis(command.lease_millis))? {
+            begun.push(begin(at, &cluster, earlier.version)?);
+        }
+    }
+    let mut reached = VersionId::new(counter::MOVED_UP_TO.get(at.tables)?);
+    for (version, size_bytes) in content::sizes_after(at.tables, reached, ROWS_PER_COMMAND_MAX)? {
+        if excess == 0 || room == 0 || begun.len() == MOVES_PER_COMMAND_MAX {
+            break;
+        }
+        reached = version;
+        if size_bytes > 0 {
+            (excess, room) = (excess.saturating_sub(size_bytes), room - 1);
+            begun.push(begin(at, &cluster, version)?);
+        }
+    }
+    counter::MOVED_UP_TO.raise(at.tables, reached.get())?;
+    Ok(log::Moves { moves: begun })
+}
+
+/// Aborts the upload of a move that has been open for `lease`. Returns whether the upload has ended, now or before.
+fn end_if_late(at: ApplyContext<'_>, earlier: Unfinished, lease: Duration) -> rusqlite::Result<bool> {
+    match session::by_id(at.tables, earlier.upload)?.filter(|session| session.state == State::Open) {
+        Some(open) if at.now < open.opened + lease => Ok(false),
+        Some(late) => session::end(at.tables, &late, &End::Aborted { recorded: false }, at.now).map(|()| true),
+        None => Ok(true),
+    }
+}
+
+fn begin(at: ApplyContext<'_>, cluster: &Cluster, version: VersionId) -> rusqlite::Result<log::Move> {
+    let id = next_id(at)?;
+    // Nobody asks for the session by its key, which only has to be unique.
+    let key = IdempotencyKey::new(u128::from(id.get()).to_be_bytes());
+    let place = (cluster.number, cluster.generation);
+    let session = new_session(at, id, Principal::NOBODY.user, key, place, &log::OpenUpload::default());
+    session::insert(at.tables, &session)?;
+    moves::begin(at.tables, version, id)?;
+    let copies = bucket::copies_of(at.tables, version)?.max(COPIES_MIN);
+    Ok(log::Move { upload_id: id.get(), version: version.get(), copies })
+}

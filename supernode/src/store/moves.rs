@@ -1,0 +1,66 @@
+//! Rows of small files whose content moves to a cluster, or has moved.
+//!
+//! Invariant: a version has at most one row, which names its latest move. The cluster knows the content under the number of
+//! that upload, and not under the version's own. The table exists from feature level 3 on; no version has a row before
+//! `counter::MOVED_UP_TO` has reached it.
+
+use common::ids::{UploadId, VersionId};
+use rusqlite::Connection;
+use service::row::{self, sql};
+
+use super::counter;
+
+/// A move that is not published yet. Its upload is open, or has failed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Unfinished {
+    pub(crate) version: VersionId,
+    pub(crate) upload: UploadId,
+    pub(crate) size_bytes: u64,
+}
+
+/// Records that `upload` takes the content of `version` to its cluster, in place of an earlier one.
+pub(crate) fn begin(connection: &Connection, version: VersionId, upload: UploadId) -> rusqlite::Result<()> {
+    let statement = "INSERT INTO moves (version_id, upload_id, finished) VALUES (?1, ?2, 0)
+                     ON CONFLICT (version_id) DO UPDATE SET upload_id = excluded.upload_id";
+    row::execute(connection, statement, (sql(version), sql(upload)))
+}
+
+pub(crate) fn finish(connection: &Connection, version: VersionId) -> rusqlite::Result<()> {
+    row::execute(connection, "UPDATE moves SET finished = 1 WHERE version_id = ?1", [sql(version)])
+}
+
+/// All unfinished moves, the oldest file first. `apply/begin_moves.rs` bounds their number.
+pub(crate) fn unfinished(connection: &Connection) -> rusqlite::Result<Vec<Unfinished>> {
+    let query = "SELECT version_id, upload_id, size_bytes FROM moves CROSS JOIN versions USING (version_id)
+                 WHERE finished = 0 ORDER BY version_id";
+    let rows: Vec<(VersionId, UploadId, u64)> = row::all(connection, query, [])?;
+    Ok(rows.into_iter().map(|(version, upload, size_bytes)| Unfinished { version, upload, size_bytes }).collect())
+}
+
+/// The version whose latest move is `upload`.
+pub(crate) fn version_of(connection: &Connection, upload: UploadId) -> rusqlite::Result<Option<VersionId>> {
+    if counter::MOVED_UP_TO.get(connection)? == 0 {
+        return Ok(None);
+    }
+    row::first(connection, "SELECT version_id FROM moves WHERE upload_id = ?1", [sql(upload)])
+}
+
+/// The number under which its cluster knows `version`, if that has moved there.
+pub(crate) fn stored_as(connection: &Connection, version: VersionId) -> rusqlite::Result<Option<VersionId>> {
+    if !may_have_row(connection, version)? {
+        return Ok(None);
+    }
+    row::first(connection, "SELECT upload_id FROM moves WHERE version_id = ?1 AND finished = 1", [sql(version)])
+}
+
+/// Deletes the row of a released version. A move that is under way will be refused.
+pub(crate) fn remove(connection: &Connection, version: VersionId) -> rusqlite::Result<()> {
+    if !may_have_row(connection, version)? {
+        return Ok(());
+    }
+    row::execute(connection, "DELETE FROM moves WHERE version_id = ?1", [sql(version)])
+}
+
+fn may_have_row(connection: &Connection, version: VersionId) -> rusqlite::Result<bool> {
+    Ok(version.get() <= counter::MOVED_UP_TO.get(connection)?)
+}
