@@ -167,12 +167,13 @@ async fn a_power_cut_of_all_after_a_purge_loses_nothing_acknowledged() {
         })
         .collect();
     eventually("each log was purged twice", || nodes.iter().all(|node| first_entry(&node.directory()) > 150)).await;
+    // The logs are purged until the members have ended, and all at about the same time.
+    futures::future::join_all(nodes.iter_mut().map(Node::cut_off)).await;
     stop.store(true, Ordering::SeqCst);
     let mut purged = Vec::new();
     for copying in copying {
         purged.push(copying.await.unwrap());
     }
-    futures::future::join_all(nodes.iter_mut().map(Node::cut_off)).await;
     for task in tasks {
         task.await.unwrap();
     }

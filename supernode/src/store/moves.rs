@@ -29,11 +29,11 @@ pub(crate) fn finish(connection: &Connection, version: VersionId) -> rusqlite::R
     row::execute(connection, "UPDATE moves SET finished = 1 WHERE version_id = ?1", [sql(version)])
 }
 
-/// All unfinished moves, the oldest file first. `apply/begin_moves.rs` bounds their number.
-pub(crate) fn unfinished(connection: &Connection) -> rusqlite::Result<Vec<Unfinished>> {
+/// The unfinished moves, the oldest file first, at most `limit`.
+pub(crate) fn unfinished(connection: &Connection, limit: usize) -> rusqlite::Result<Vec<Unfinished>> {
     let query = "SELECT version_id, upload_id, size_bytes FROM moves CROSS JOIN versions USING (version_id)
-                 WHERE finished = 0 ORDER BY version_id";
-    let rows: Vec<(VersionId, UploadId, u64)> = row::all(connection, query, [])?;
+                 WHERE finished = 0 ORDER BY version_id LIMIT ?1";
+    let rows: Vec<(VersionId, UploadId, u64)> = row::all(connection, query, [sql(limit as u64)])?;
     Ok(rows.into_iter().map(|(version, upload, size_bytes)| Unfinished { version, upload, size_bytes }).collect())
 }
 
@@ -50,7 +50,9 @@ pub(crate) fn stored_as(connection: &Connection, version: VersionId) -> rusqlite
     if !may_have_row(connection, version)? {
         return Ok(None);
     }
-    row::first(connection, "SELECT upload_id FROM moves WHERE version_id = ?1 AND finished = 1", [sql(version)])
+    let query = "SELECT upload_id, finished FROM moves WHERE version_id = ?1";
+    let found: Option<(UploadId, bool)> = row::first(connection, query, [sql(version)])?;
+    Ok(found.filter(|(_, finished)| *finished).map(|(upload, _)| upload.version()))
 }
 
 /// Deletes the row of a released version. A move that is under way will be refused.

@@ -33,7 +33,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::BeginMoves) -> Result<l
         return Err(Refusal::retired(&cluster.name).into());
     }
     let mut excess = counter::INLINE_BYTES.get(at.tables)?.saturating_sub(command.kept_bytes_max);
-    let unfinished = moves::unfinished(at.tables)?;
+    let unfinished = moves::unfinished(at.tables, UNFINISHED_MAX)?;
     let mut room = UNFINISHED_MAX.saturating_sub(unfinished.len());
     let mut begun = Vec::new();
     for earlier in unfinished {

@@ -15,7 +15,9 @@ use crate::store::read::entry::stat;
 use crate::store::read::list::{Listing, recursive};
 use crate::store::read::totals::installation;
 use crate::store::read::walk::Budget;
-use crate::store::{bucket, cluster, content, key, lost, revocation, session, subtree_totals, trash, user, version};
+use crate::store::{
+    bucket, cluster, content, key, lost, moves, revocation, session, subtree_totals, trash, user, version,
+};
 
 /// Columns that identify rows: with another value, the query finds another row, or none.
 const NAMES_OF_ROWS: [&str; 14] = [
@@ -44,6 +46,9 @@ fn full() -> TestGroup {
     bench.open_with(opening).unwrap();
     bench.put("ada", "/ada/d/y");
     bench.put_small("ada", "/ada/d/small", b"small");
+    bench
+        .run(Command::BeginMoves(log::BeginMoves { cluster_id: ALPHA.to_vec().into(), ..Default::default() }))
+        .unwrap();
     bench.put("ada", "/ada/z");
     bench.delete("ada", "/ada/z", false);
     bench.put("ada", "/ada/gone");
@@ -119,6 +124,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
         let row = version::by_id(tables, VersionId::new(id))?;
         if let Some(row) = row.filter(|row| row.cluster == ClusterNumber::NONE) {
             content::of(tables, row.id, row.size_bytes)?;
+            moves::stored_as(tables, row.id)?;
         }
     }
     for id in ids(tables, "SELECT directory_id FROM directories") {
@@ -139,6 +145,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
     }
     counter::REVOCATION.get(tables)?;
     counter::INLINE_BYTES.get(tables)?;
+    counter::MOVED_UP_TO.get(tables)?;
     for id in ids(tables, "SELECT first FROM uploads_lost") {
         lost::contains(tables, UploadId::new(id))?;
     }

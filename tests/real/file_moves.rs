@@ -37,7 +37,7 @@ async fn store(client: &Client, number: usize) {
 /// The files that a cluster holds, and all of its chunks.
 fn in_cluster(installation: &Installation) -> Option<(usize, u64)> {
     let listed = installation.run(["list", "--json", "/admin/small"]);
-    let moved = listed.out.matches("\"cluster\":\"alpha\"").count();
+    let moved = listed.out.matches("\"clusters\":[\"alpha\"]").count();
     Some((moved, installation.status()?["clusters"][0]["chunks"].as_u64()?))
 }
 
