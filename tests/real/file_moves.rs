@@ -87,6 +87,14 @@ async fn they_move_to_a_cluster_whichever_leader_dies() {
         .await;
     assert_eq!(client.stat(&path(0)).await.unwrap().version(), before);
     assert_eq!(crate::repair::holders(&installation, "/admin/small/0").unwrap().concat().len(), 2);
+    let manifests = || -> f64 {
+        (1..=3)
+            .map(|node| installation.metric_with(&format!("alpha-{node}"), "dbfs_requests_total", "GetManifest"))
+            .sum()
+    };
+    let asked = manifests();
+    read_whole(&client, &path(0)).await;
+    assert_eq!(manifests() - asked, 1.0, "a read asks for the manifest once");
 
     let options = DeleteOptions { recursive: true, ..DeleteOptions::default() };
     client.delete(&"/admin/small".parse().unwrap(), options).await.unwrap();

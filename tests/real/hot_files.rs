@@ -37,9 +37,7 @@ async fn a_hot_file_has_further_copies_until_it_is_cold() {
     let serves = |node: u32| installation.metric(&format!("alpha-{node}"), "dbfs_data_gets_total") > 9.0;
     until("every node to serve it", || (1..=4).all(serves).then_some(()));
     let of_cache = |metric: &str| -> f64 {
-        let metric = format!("{metric}{{cache=\"hot_chunks\"");
-        let pages: String = (1..=4).map(|node| installation.metrics(&format!("alpha-{node}"))).collect();
-        pages.lines().filter_map(|line| line.strip_prefix(&metric)?.rsplit(' ').next()?.parse::<f64>().ok()).sum()
+        (1..=4).map(|node| installation.metric_with(&format!("alpha-{node}"), metric, "hot_chunks")).sum()
     };
     until("reads from memory", || (of_cache("dbfs_cache_hits_total") > 0.0).then_some(()));
     assert_eq!(copies("/admin/cold"), 2);

@@ -9,7 +9,7 @@ use super::digests::ChunkDigests;
 use super::fetch::Fetcher;
 use super::options::MissingRange;
 use super::part::Part;
-use super::pieces::{Piece, Span, pieces};
+use super::pieces::{Piece, Selection, pieces};
 use super::race::Frame;
 use crate::buffer::IN_PLACE_BYTES_MAX;
 use crate::error::Error;
@@ -27,19 +27,19 @@ pub(super) struct Fetched {
     pub(super) missing: Vec<MissingRange>,
 }
 
-/// Fetches `span` of the version and writes it to `part`, if there is one, from offset 0. With `reuse`, keeps
+/// Fetches `selection` of the version and writes it to `part`, if there is one, from offset 0. With `reuse`, keeps
 /// chunks that the part already holds. With `skip_damaged`, leaves out what cannot be read.
 pub(super) async fn fetch_all(
     fetcher: &Fetcher,
-    span: &Span,
+    selection: &Selection,
     part: Option<Arc<Part>>,
     (reuse, skip_damaged): (bool, bool),
 ) -> Result<Fetched, Error> {
     let settings = &fetcher.version.router.settings;
-    let pieces = pieces(Arc::clone(&fetcher.version), span, span.chunk_bytes);
+    let pieces = pieces(Arc::clone(&fetcher.version), selection, selection.chunk_bytes);
     let fetch = |piece| {
         let (fetcher, part) = (fetcher.clone(), part.clone());
-        ChunkDownload { fetcher, piece: Arc::new(piece), part, base: span.extent.start, reuse, skip_damaged }.run()
+        ChunkDownload { fetcher, piece: Arc::new(piece), part, base: selection.extent.start, reuse, skip_damaged }.run()
     };
     let mut fetched = Fetched::default();
     let done = |chunk: ChunkResult| {

@@ -13,7 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::digests::ChunkDigests;
 use super::fetch::Fetcher;
-use super::pieces::{Piece, Span, pieces};
+use super::pieces::{Piece, Selection, pieces};
 use super::range::Extent;
 use super::sink::Output;
 use crate::error::Error;
@@ -22,15 +22,20 @@ use crate::task::blocking;
 /// The number of bytes per request.
 const PIECE_BYTES: u64 = 4 << 20;
 
-/// Writes `span` of the version to `output`. Returns the digests of the chunks if all of the file was read.
-pub(super) async fn write_all(fetcher: &Fetcher, span: &Span, mut output: Output) -> Result<ChunkDigests, Error> {
+/// Writes `selection` of the version to `output`. Returns the digests of the chunks if all of the file was read.
+pub(super) async fn write_all(
+    fetcher: &Fetcher,
+    selection: &Selection,
+    mut output: Output,
+) -> Result<ChunkDigests, Error> {
     let cannot_write = |error| Error::local("write", "the output", error);
     let window = fetcher.version.router.settings.limits.download_window_bytes_max.get();
     let piece_bytes = PIECE_BYTES.min(window.max(1));
     let at_once = usize::try_from(window / piece_bytes).unwrap_or(1).max(1);
-    let is_whole = span.extent == Extent::whole(fetcher.version.size);
-    let fetching =
-        pieces(Arc::clone(&fetcher.version), span, piece_bytes).map(|piece| fetch(fetcher, piece)).buffered(at_once);
+    let is_whole = selection.extent == Extent::whole(fetcher.version.size);
+    let fetching = pieces(Arc::clone(&fetcher.version), selection, piece_bytes)
+        .map(|piece| fetch(fetcher, piece))
+        .buffered(at_once);
     let mut fetching = std::pin::pin!(fetching);
     let mut digests = ChunkDigests::default();
     let mut hasher = None::<ChunkHasher>;

@@ -48,7 +48,7 @@ use digests::ChunkDigests;
 use fetch::Fetcher;
 use manifest::Version;
 use part::{Part, PartGuard};
-use pieces::Span;
+use pieces::Selection;
 use place::OutputKind;
 use sink::{Output, Target};
 
@@ -90,8 +90,12 @@ async fn read_version(
     options.progress.set_total(extent.length(), touched);
     let fetcher = Fetcher::new(Arc::clone(&version), options.progress.clone(), collector.clone());
     let resume = options.resume && options.range.is_none();
-    let job =
-        Job { fetcher, span: Span { extent, chunk_bytes, first_chunks }, resume, skip_damaged: options.skip_damaged };
+    let job = Job {
+        fetcher,
+        selection: Selection { extent, chunk_bytes, first_chunks },
+        resume,
+        skip_damaged: options.skip_damaged,
+    };
     let Delivered { digest_verified, resumed, damaged } = job.deliver(sink).await?;
     if let Some(collector) = collector {
         collector.store(&version);
@@ -115,7 +119,7 @@ const RESUMABLE: &str = "download";
 
 struct Job {
     fetcher: Fetcher,
-    span: Span,
+    selection: Selection,
     resume: bool,
     skip_damaged: bool,
 }
@@ -138,9 +142,9 @@ impl Job {
     fn at_hand(&self) -> Option<(Bytes, Delivered)> {
         let content = self.version().content.as_ref()?;
         let place = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(content.len());
-        let wanted = content.slice(place(self.span.extent.start)..place(self.span.extent.end));
+        let wanted = content.slice(place(self.selection.extent.start)..place(self.selection.extent.end));
         self.fetcher.progress.moved(wanted.len() as u64);
-        let digest_verified = self.span.extent == Extent::whole(self.version().size);
+        let digest_verified = self.selection.extent == Extent::whole(self.version().size);
         Some((wanted, Delivered { digest_verified, ..Delivered::default() }))
     }
 
@@ -176,7 +180,7 @@ impl Job {
             in_order::write(&mut output, &bytes).await?;
             return Ok(delivered);
         }
-        let digests = in_order::write_all(&self.fetcher, &self.span, output).await?;
+        let digests = in_order::write_all(&self.fetcher, &self.selection, output).await?;
         Ok(Delivered { digest_verified: self.verify(&digests)?, ..Delivered::default() })
     }
 
@@ -211,7 +215,7 @@ impl Job {
             return Ok((delivered, Vec::new()));
         }
         let Fetched { digests, resumed, missing } =
-            by_chunk::fetch_all(&self.fetcher, &self.span, part, (self.resume, skip_damaged)).await?;
+            by_chunk::fetch_all(&self.fetcher, &self.selection, part, (self.resume, skip_damaged)).await?;
         let digest_verified = missing.is_empty() && self.verify(&digests)?;
         Ok((Delivered { digest_verified, resumed, damaged: None }, missing))
     }
@@ -219,10 +223,10 @@ impl Job {
     /// Compares the digest of the file with the version's. Returns `false` for a range, which has none.
     fn verify(&self, digests: &ChunkDigests) -> Result<bool, Error> {
         let version = self.version();
-        if self.span.extent != Extent::whole(version.size) {
+        if self.selection.extent != Extent::whole(version.size) {
             return Ok(false);
         }
-        if digests.of_file(version.size.div_ceil(self.span.chunk_bytes)) != Some(version.digest) {
+        if digests.of_file(version.size.div_ceil(self.selection.chunk_bytes)) != Some(version.digest) {
             return Err(Error::WrongDigest { path: version.path.clone() });
         }
         Ok(true)
@@ -235,7 +239,7 @@ impl Job {
             let random: [u8; 4] = self.version().router.settings.seams.random.bytes();
             format!("{:08x}", u32::from_be_bytes(random))
         };
-        let (keep, length) = (self.resume, self.span.extent.length());
+        let (keep, length) = (self.resume, self.selection.extent.length());
         blocking(move || {
             let guard = Part::open(&target, &tag, keep)?;
             guard.part().set_length(length)?;

@@ -9,7 +9,7 @@ use super::range::Extent;
 use crate::error::Error;
 
 /// The range of a version that is read, with what the first page of its manifest says.
-pub(super) struct Span {
+pub(super) struct Selection {
     pub(super) extent: Extent,
     /// The length of every chunk but the last.
     pub(super) chunk_bytes: u64,
@@ -36,14 +36,14 @@ impl Piece {
     }
 }
 
-/// A stream of the pieces of `span`, at most `piece_bytes` each. Fetches further manifest pages on demand. Ends after the
+/// A stream of the pieces of `selection`, at most `piece_bytes` each. Fetches further manifest pages on demand. Ends after the
 /// first error.
 pub(super) fn pieces(
     version: Arc<Version>,
-    span: &Span,
+    selection: &Selection,
     piece_bytes: u64,
 ) -> impl Stream<Item = Result<Piece, Error>> + Send + use<> {
-    let Span { extent, chunk_bytes, .. } = *span;
+    let Selection { extent, chunk_bytes, .. } = *selection;
     let first = u32::try_from(extent.start / chunk_bytes.max(1)).unwrap_or(u32::MAX);
     let walk = Walk {
         version,
@@ -51,7 +51,7 @@ pub(super) fn pieces(
         piece_bytes,
         next: first,
         end: u32::try_from(extent.end.div_ceil(chunk_bytes.max(1))).unwrap_or(u32::MAX),
-        known: span.first_chunks.iter().skip(first as usize).cloned().collect(),
+        known: selection.first_chunks.iter().skip(first as usize).cloned().collect(),
         ready: Vec::new().into_iter(),
     };
     futures::stream::try_unfold(walk, |mut walk| async move {
