@@ -1,6 +1,8 @@
 //! [`Group`]: the API of this process's member of a Raft group. It opens the member, proposes commands, runs queries,
 //! reports status and shuts the member down. It holds no protocol logic: `propose/`, `state/` and `background/` do.
 
+mod queries;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,7 +11,6 @@ use common::ids::{Digest, Epoch, LogIndex, NodeId};
 use common::shutdown::Shutdown;
 use common::time::ClusterTime;
 use common::tls::{ALPN_CONTROL, Identity, Reloadable};
-use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message;
@@ -39,24 +40,13 @@ use crate::propose::batching::{self, Proposal};
 use crate::propose::log_proposer::LogProposer;
 use crate::propose::read_index::{self, ReadIndexBatcher};
 use crate::settings::Settings;
-use crate::state::{AnyQuery, AnyResult, QueryKind, StateMachine};
+use crate::state::StateMachine;
 use crate::status::{GroupStatus, Member, Reachability};
 use crate::transport::{MESSAGE_BYTES_MAX, MessageFilter, RaftService};
 
 /// A handle to this process's member of a group. Cloning it is cheap.
 pub struct Group<M: Machine> {
     inner: Arc<Inner<M>>,
-}
-
-/// What the tables of a query must contain.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Freshness {
-    /// Every command that any member has acknowledged.
-    Linearizable,
-    /// Every command that this member has applied.
-    Applied,
-    /// What SQLite has committed so far.
-    Lagging,
 }
 
 struct Inner<M: Machine> {
@@ -263,106 +253,6 @@ impl<M: Machine> Group<M> {
     fn gone(&self) -> Error {
         let health = &self.inner.proposer.member_view.health;
         health.check().err().unwrap_or(Error::Closed)
-    }
-
-    /// Runs `query` on tables that contain every command acknowledged by any member before this call: a linearizable
-    /// read, on any member. It costs one round of heartbeats, which all waiting reads share.
-    ///
-    /// # Errors
-    /// [`Error::Retry`] if there is no quorum or no leader, [`Error::Busy`], [`Error::Query`].
-    pub fn read<T, F>(&self, query: F) -> BoxFuture<'_, Result<T, Error>>
-    where
-        T: Send + 'static,
-        F: FnOnce(&rusqlite::Connection) -> rusqlite::Result<T> + Send + 'static,
-    {
-        self.query(Freshness::Linearizable, QueryKind::Rows, query)
-    }
-
-    /// As [`Group::read`], for a query that reads many rows. Scans have their own slots, so that they do not delay
-    /// short queries.
-    pub fn scan<T, F>(&self, query: F) -> BoxFuture<'_, Result<T, Error>>
-    where
-        T: Send + 'static,
-        F: FnOnce(&rusqlite::Connection) -> rusqlite::Result<T> + Send + 'static,
-    {
-        self.query(Freshness::Linearizable, QueryKind::Scan, query)
-    }
-
-    /// As [`Group::read_local`], for a query that reads many rows.
-    pub fn scan_local<T, F>(&self, query: F) -> BoxFuture<'_, Result<T, Error>>
-    where
-        T: Send + 'static,
-        F: FnOnce(&rusqlite::Connection) -> rusqlite::Result<T> + Send + 'static,
-    {
-        self.query(Freshness::Applied, QueryKind::Scan, query)
-    }
-
-    /// Returns once this member has applied every command that any member acknowledged before this call. Several
-    /// [`Group::read_local`] after one barrier are as current as one [`Group::read`] each, and cheaper.
-    pub async fn barrier(&self) -> Result<(), Error> {
-        self.inner.proposer.member_view.health.check()?;
-        let index = self.inner.reads.index().await?;
-        let mut position = self.inner.state.shared.position.subscribe();
-        let applied = position.wait_for(|applied| applied.index().get() >= index);
-        let limit = self.inner.settings.timings.read_timeout;
-        match self.inner.settings.clock.timeout(limit, applied).await {
-            Some(Ok(_)) => Ok(()),
-            Some(Err(_)) => Err(self.gone()),
-            None => Err(Error::retry("this member lags behind")),
-        }
-    }
-
-    /// Runs `query` on the state that this member has applied, without asking the leader. The result includes every
-    /// command that this member has acknowledged. It may lack commands acknowledged by others, and after a restart it
-    /// may be older than before.
-    ///
-    /// # Errors
-    /// [`Error::Busy`], [`Error::Query`].
-    pub fn read_local<T, F>(&self, query: F) -> BoxFuture<'_, Result<T, Error>>
-    where
-        T: Send + 'static,
-        F: FnOnce(&rusqlite::Connection) -> rusqlite::Result<T> + Send + 'static,
-    {
-        self.query(Freshness::Applied, QueryKind::Rows, query)
-    }
-
-    /// Runs `query` on tables that may lack the entries applied in the last few milliseconds. Use it where the caller
-    /// checks again before it acts: the query forces no SQLite commit, so that more entries can share one.
-    pub fn read_lagging<T, F>(&self, query: F) -> BoxFuture<'_, Result<T, Error>>
-    where
-        T: Send + 'static,
-        F: FnOnce(&rusqlite::Connection) -> rusqlite::Result<T> + Send + 'static,
-    {
-        self.query(Freshness::Lagging, QueryKind::Rows, query)
-    }
-
-    fn query<T, F>(&self, freshness: Freshness, kind: QueryKind, query: F) -> BoxFuture<'_, Result<T, Error>>
-    where
-        T: Send + 'static,
-        F: FnOnce(&rusqlite::Connection) -> rusqlite::Result<T> + Send + 'static,
-    {
-        let query: AnyQuery = Box::new(|tables| Ok(Box::new(query(tables)?)));
-        let typed = |result: AnyResult| *result.downcast().expect("the query has returned this type");
-        Box::pin(self.run_query(freshness, kind, query).map_ok(typed))
-    }
-
-    /// Boxed and not generic over the query, so that it is compiled once, and not for each caller (decision 0013).
-    fn run_query(
-        &self,
-        freshness: Freshness,
-        kind: QueryKind,
-        query: AnyQuery,
-    ) -> BoxFuture<'_, Result<AnyResult, Error>> {
-        Box::pin(async move {
-            if freshness == Freshness::Linearizable {
-                self.barrier().await?;
-            }
-            if freshness != Freshness::Lagging {
-                self.inner.state.shared.flush_applied().await.map_err(|_| self.gone())?;
-            }
-            self.inner.proposer.member_view.health.check()?;
-            self.inner.state.shared.readers.run(kind, query).await
-        })
     }
 
     /// The current status of the group, as this member knows it.
