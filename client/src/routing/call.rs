@@ -150,7 +150,9 @@ impl Router {
     /// Creates an idempotency key for one change.
     pub(crate) async fn once(&self) -> Result<ChangeKey, Error> {
         let born = self.names_time().await?;
-        let key = IdempotencyKey::new(self.settings.seams.random.bytes());
+        // As in a UUID of version 7, 48 bits of time come first: new keys are neighbours in the supernodes' indices, and share pages.
+        let random = u128::from_be_bytes(self.settings.seams.random.bytes());
+        let key = IdempotencyKey::new((u128::from(born.as_millis()) << 80 | random >> 48).to_be_bytes());
         Ok(ChangeKey { key, born })
     }
 
