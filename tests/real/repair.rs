@@ -116,12 +116,13 @@ fn a_node_returns_while_it_is_replaced() {
     let digest = write_generated(&source, 400 << 20, 5);
     installation.run(["upload", source.to_str().unwrap(), "/admin/f"]).ok();
     let leader = installation.leader_of("alpha");
-    let victim = ["alpha-1", "alpha-2", "alpha-3"].into_iter().find(|name| *name != leader).unwrap();
+    let victim =
+        &holders(&installation, "/admin/f").unwrap().concat().into_iter().find(|name| *name != leader).unwrap();
     installation.process(victim).kill();
-    until("copies to be under way", || {
-        let repair = installation.status()?["clusters"][0]["repair"].clone();
-        (repair["copying"].as_u64()? > 0).then_some(())
-    });
+    // A counter, because all copies can begin and end between two reports of the cluster.
+    let others = ["alpha-1", "alpha-2", "alpha-3"].into_iter().filter(|name| name != victim);
+    let has_copied = |name| installation.metric(name, "dbfs_data_copied_bytes_total") > 0.0;
+    until("copies to have begun", || others.clone().any(has_copied).then_some(()));
     installation.restart(victim, &[]);
     installation.wait_until_whole();
     wait_for_two_copies(&installation, "/admin/f", "");

@@ -14,7 +14,9 @@ async fn outlives(faults: Faults) {
     })
     .await;
     let sent = content(1, 30 * CHUNK);
-    assert!(matches!(installation.seal(&installation.send(1, &sent).await).await, Outcome::Published(_)));
+    // With these deadlines a busy machine makes nodes suspect, whose chunks are sent again.
+    let mut request = installation.send(1, &sent).await;
+    assert!(matches!(installation.seal_from_copies(1, &mut request).await, Outcome::Published(_)));
     // Those of the leader's node, which has to go on leading.
     let (leader, id) = (installation.leader(), installation.leader_id());
     let [failing, other] = [0, 1].map(|disk| &disks[leader * 2 + disk]);

@@ -131,14 +131,14 @@ async fn histories_under_partitions_are_linearizable() {
         tokio::time::sleep(Duration::from_millis(500 + random.below(3000))).await;
         cuts.heal();
     }
+    let is_long = |history: &Vec<Operation>| history.iter().filter(|it| it.answer.is_some()).count() > 10;
+    eventually("every key has answers", || histories.lock().by_key.iter().all(is_long)).await;
     over.store(true, Ordering::Relaxed);
     for client in clients {
         client.await.unwrap();
     }
     let histories = histories.lock();
     for (key, history) in histories.by_key.iter().enumerate() {
-        let answered = history.iter().filter(|it| it.answer.is_some()).count();
-        assert!(answered > 10, "key {key}: {answered} of {} answered", history.len());
         let wrong = contradiction(history);
         assert!(wrong.is_none(), "key {key}, seed {seed}: {wrong:?}\n{history:?}");
     }
