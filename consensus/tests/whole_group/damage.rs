@@ -7,7 +7,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::orders::order;
-use crate::support::{Node, Set, cluster, copy_directory, eventually, leader, propose_somewhere, running, set, times};
+use crate::support::{
+    Node, Set, cluster, copy_directory, eventually, leader, propose_somewhere, retry_read, running, set, times,
+};
 use dbfs_consensus::{Error, GroupStatus, MemberOrder, Restored, Settings, restore_member};
 use dbfs_tests::partition::Cuts;
 use proto::raft_log::v1::Membership;
@@ -119,7 +121,7 @@ async fn damage_pages_and_heal(scrub_period: Duration, reads: bool) {
     eventually("the member ends", || group.status().fatal.is_some()).await;
     nodes[lost].stop().await;
     nodes[lost].start().await;
-    let read = nodes[lost].group().scan(read).await.unwrap();
+    let read = retry_read(async || nodes[lost].group().scan(read).await).await;
     assert_eq!(read, "31".repeat(20_000));
 }
 

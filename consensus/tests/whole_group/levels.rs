@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::support::{Done, Installation, Node, Set, eventually, set};
+use crate::support::{Done, Installation, Node, Set, eventually, retry_read, set};
 use common::shutdown::Shutdown;
 use dbfs_consensus::{CommandContext, Error, FeatureLevel, Group, GroupStatus, Machine};
 use rusqlite::{Connection, Transaction, params};
@@ -197,7 +197,7 @@ async fn members_are_upgraded_one_by_one() {
     let expected = [("a", "migrated among 2"), ("b", "migrated among 2"), ("c", "new")];
     let expected = expected.map(|(key, label)| (key.to_owned(), label.to_owned()));
     for member in all {
-        assert_eq!(member.group.read(labels).await.unwrap(), expected);
+        assert_eq!(retry_read(async || member.group.read(labels).await).await, expected);
     }
     third.stop().await;
 

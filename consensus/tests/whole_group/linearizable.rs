@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::support::{Counters, cluster, cluster_on, count, eventually, leader, set};
+use crate::support::{Counters, cluster, cluster_on, count, eventually, leader, retry_read, set};
 use common::random::Random;
 use dbfs_consensus::{Error, Group, Role};
 use dbfs_tests::partition::Cuts;
@@ -242,7 +242,7 @@ async fn a_leader_that_is_deposed_answers_no_read_from_what_it_has() {
     }
     cuts.heal();
     eventually("it follows", || old.group().status().role == Role::Follower).await;
-    assert_eq!(recorder.read(old.group()).await.unwrap(), 2);
+    assert_eq!(retry_read(async || recorder.read(old.group()).await).await, 2);
     recorder.check();
     for node in &nodes {
         node.group().shutdown().await;

@@ -339,9 +339,25 @@ pub fn running(nodes: &[Node]) -> Vec<&Group<Counters>> {
     running.map(Node::group).collect()
 }
 
+/// Repeats `read` while it asks for that, as callers do: a member that has just started may not have heard of a leader yet.
+pub async fn retry_read<T>(read: impl AsyncFn() -> Result<T, Error>) -> T {
+    let clock = Clock::real();
+    let begun = clock.now();
+    loop {
+        match read().await {
+            Err(Error::Retry { .. }) if clock.now().since(begun) < Duration::from_secs(30) => {}
+            outcome => return outcome.unwrap(),
+        }
+        clock.sleep(Duration::from_millis(20)).await;
+    }
+}
+
 pub async fn times(group: &Group<Counters>, key: &str) -> u64 {
-    let key = key.to_owned();
-    group.read(move |tables| count(tables, &key)).await.unwrap()
+    retry_read(async || {
+        let key = key.to_owned();
+        group.read(move |tables| count(tables, &key)).await
+    })
+    .await
 }
 
 pub fn count(tables: &rusqlite::Connection, key: &str) -> rusqlite::Result<u64> {
