@@ -423,7 +423,7 @@ impl Installation {
 
     /// Seals the upload. Sends requested chunks again, from the copies that are left.
     pub(crate) async fn seal_from_copies(&self, upload: u64, request: &mut wire::SealRequest) -> Outcome {
-        loop {
+        for _ in 0..10 {
             let need = match self.seal(request).await {
                 Outcome::Need(need) => need,
                 outcome => return outcome,
@@ -434,6 +434,7 @@ impl Installation {
                 *receipt = self.send_chunk(upload, index, &bytes).await;
             }
         }
+        panic!("upload {upload} needs chunks after they were sent ten times");
     }
 
     pub(crate) async fn outcome(&self, upload: u64) -> Outcome {
