@@ -1,8 +1,10 @@
-//! A pool of frame buffers. Reuse pays off: page faults on fresh memory cost more than copying the bytes into it.
+//! A pool of frame buffers, aligned for direct writes. Reuse pays off: page faults on fresh memory cost more than copying the bytes
+//! into it.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use common::disk::buffer::AlignedBuf;
 use parking_lot::Mutex;
 use proto::bulk::frame::DATA_BYTES_MAX;
 
@@ -18,12 +20,12 @@ const IDLE_BUFFERS_MAX: usize = 128;
 
 /// A pool of buffers of [`FRAME_BYTES`]. Clones share it. The callers bound the number of buffers in use.
 #[derive(Clone, Default)]
-pub(crate) struct Buffers(Arc<Mutex<Vec<Vec<u8>>>>);
+pub(crate) struct Buffers(Arc<Mutex<Vec<AlignedBuf>>>);
 
 /// A leased buffer. It returns to the pool when it, or the last [`Bytes`] made of it, is dropped.
 pub(crate) struct Buffer {
-    bytes: Vec<u8>,
-    length: usize,
+    /// `Some` until the buffer is dropped.
+    bytes: Option<AlignedBuf>,
     home: Buffers,
 }
 
@@ -31,33 +33,34 @@ impl Buffers {
     /// Leases a buffer of [`FRAME_BYTES`] with arbitrary content.
     pub(crate) fn lease(&self) -> Buffer {
         let idle = self.0.lock().pop();
-        Buffer { bytes: idle.unwrap_or_else(|| vec![0; FRAME_BYTES]), length: 0, home: self.clone() }
+        Buffer { bytes: Some(idle.unwrap_or_else(|| AlignedBuf::unpooled(FRAME_BYTES))), home: self.clone() }
     }
 }
 
 impl Buffer {
     pub(crate) fn space(&mut self) -> &mut [u8] {
-        &mut self.bytes
+        self.bytes.as_mut().map(AlignedBuf::spare_mut).unwrap_or_default()
     }
 
     /// Converts the first `length` bytes to shared, immutable bytes.
     pub(crate) fn freeze(mut self, length: usize) -> Bytes {
-        self.length = length.min(self.bytes.len());
+        self.bytes.iter_mut().for_each(|bytes| bytes.advance(length));
         Bytes::from_owner(self)
     }
 }
 
 impl AsRef<[u8]> for Buffer {
     fn as_ref(&self) -> &[u8] {
-        self.bytes.get(..self.length).unwrap_or_default()
+        self.bytes.as_ref().map(AlignedBuf::as_slice).unwrap_or_default()
     }
 }
 
 impl Drop for Buffer {
     fn drop(&mut self) {
         let mut idle = self.home.0.lock();
-        if idle.len() < IDLE_BUFFERS_MAX {
-            idle.push(std::mem::take(&mut self.bytes));
+        if let Some(mut bytes) = self.bytes.take().filter(|_| idle.len() < IDLE_BUFFERS_MAX) {
+            bytes.truncate(0);
+            idle.push(bytes);
         }
     }
 }

@@ -150,6 +150,7 @@ impl ChunkDownload {
         let wants_hash = self.piece.is_whole();
         let mut length = 0;
         while let Some(frame) = frames.recv().await {
+            let unallocated = (length == 0).then(|| self.piece.wanted.length());
             length += frame.bytes.len() as u64;
             let (part, at) = (self.part.clone(), chunk.offset + frame.offset - self.base);
             let in_place = part.is_none() && frame.bytes.len() <= IN_PLACE_BYTES_MAX;
@@ -157,7 +158,11 @@ impl ChunkDownload {
                 if wants_hash {
                     hasher.update(&frame.bytes);
                 }
-                part.map_or(Ok(()), |part| part.write(at, &frame.bytes)).map(|()| hasher)
+                if let Some(part) = part {
+                    unallocated.into_iter().for_each(|length| part.allocate(at, length));
+                    part.write(at, &frame.bytes)?;
+                }
+                Ok(hasher)
             };
             hasher = if in_place { work()? } else { blocking(work).await? };
         }

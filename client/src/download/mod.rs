@@ -9,6 +9,7 @@
 mod by_chunk;
 mod cached;
 mod digests;
+mod direct;
 mod fetch;
 mod in_order;
 mod manifest;
@@ -116,6 +117,8 @@ const FIRST_PAGE_CHUNKS: u32 = 16;
 /// The tag in the name of every part file that a later process may resume. A target has at most one such part. If it
 /// holds data of another version or file, chunks with equal digests are reused and the rest is overwritten.
 const RESUMABLE: &str = "download";
+/// Smaller files go through the page cache, where their next reader finds them.
+const DIRECT_FILE_BYTES_MIN: u64 = 8 << 20;
 
 struct Job {
     fetcher: Fetcher,
@@ -240,9 +243,13 @@ impl Job {
             format!("{:08x}", u32::from_be_bytes(random))
         };
         let (keep, length) = (self.resume, self.selection.extent.length());
+        let clock = self.version().router.settings.seams.clock.clone();
         blocking(move || {
             let guard = Part::open(&target, &tag, keep)?;
             guard.part().set_length(length)?;
+            if length >= DIRECT_FILE_BYTES_MIN {
+                guard.part().enable_direct_writes(&clock);
+            }
             Ok(guard)
         })
         .await

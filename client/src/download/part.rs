@@ -5,19 +5,21 @@
 //! later download can resume it: not if the local disk is full, the version is gone, or the part is empty.
 
 use std::ffi::{OsStr, OsString};
-use std::fs::{File, OpenOptions};
+use std::fs::{File, Metadata, OpenOptions};
 use std::io;
 use std::num::NonZeroU64;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use common::digest::ChunkHasher;
 use common::error::Kind;
-use rustix::fs::{Advice, OFlags};
+use common::time::Clock;
+use rustix::fs::{Advice, FallocateFlags, OFlags};
 
+use super::direct::DirectWriter;
 use super::manifest::Chunk;
 use crate::buffer::{Buffers, FRAME_BYTES};
 use crate::durable;
@@ -38,6 +40,7 @@ pub(super) struct Part {
     target: PathBuf,
     /// Whether it holds data that a later download may reuse.
     holds_something: AtomicBool,
+    direct: OnceLock<DirectWriter>,
 }
 
 /// Deletes the part file on drop unless it can be resumed. Dropped with the download, not with the last task that
@@ -107,8 +110,12 @@ fn take_permissions(file: &File, target: &Path, more: u32) {
 
 /// Whether `path` still names `file`.
 fn is_at(file: &File, path: &Path) -> bool {
-    match (file.metadata(), std::fs::symlink_metadata(path)) {
-        (Ok(open), Ok(named)) => (open.dev(), open.ino()) == (named.dev(), named.ino()),
+    is_same(file.metadata(), std::fs::symlink_metadata(path))
+}
+
+fn is_same(one: io::Result<Metadata>, other: io::Result<Metadata>) -> bool {
+    match (one, other) {
+        (Ok(one), Ok(other)) => (one.dev(), one.ino()) == (other.dev(), other.ino()),
         _ => false,
     }
 }
@@ -138,7 +145,13 @@ impl Part {
         // A later download can write to the part even if the target is read-only.
         take_permissions(&file, target, 0o600);
         let held = file.metadata().is_ok_and(|metadata| metadata.blocks() > 0);
-        let part = Self { file, path, target: target.to_owned(), holds_something: AtomicBool::new(held) };
+        let part = Self {
+            file,
+            path,
+            target: target.to_owned(),
+            holds_something: AtomicBool::new(held),
+            direct: OnceLock::new(),
+        };
         let guard =
             PartGuard { part: Arc::new(part), verdict: if resume { Verdict::Resumable } else { Verdict::Useless } };
         if !resume {
@@ -152,9 +165,32 @@ impl Part {
         self.file.set_len(length).map_err(|error| Error::local("write", &self.path, error))
     }
 
+    /// Lets later writes bypass the page cache, if the file system can.
+    pub(super) fn enable_direct_writes(&self, clock: &Clock) {
+        let flags = OFlags::NOFOLLOW | OFlags::DIRECT;
+        let opened = OpenOptions::new().write(true).custom_flags(flags.bits().cast_signed()).open(&self.path);
+        if let Some(file) = opened.ok().filter(|file| is_same(file.metadata(), self.file.metadata())) {
+            self.direct.get_or_init(|| DirectWriter::new(file, clock.clone()));
+        }
+    }
+
+    /// Allocates a range in one piece, which direct writes of several chunks at once would scatter. If that fails, the writes say why.
+    pub(super) fn allocate(&self, offset: u64, length: u64) {
+        if self.direct.get().is_some() {
+            let _ = rustix::fs::fallocate(&self.file, FallocateFlags::KEEP_SIZE, offset, length);
+        }
+    }
+
     pub(super) fn write(&self, offset: u64, bytes: &[u8]) -> Result<(), Error> {
-        self.file.write_all_at(bytes, offset).map_err(|error| Error::local("write", &self.path, error))?;
+        let direct = self.direct.get().map_or(Ok(false), |direct| direct.write(offset, bytes));
+        let written = direct.and_then(|is_done| if is_done { Ok(()) } else { self.write_cached(offset, bytes) });
+        written.map_err(|error| Error::local("write", &self.path, error))?;
         self.holds_something.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn write_cached(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.file.write_all_at(bytes, offset)?;
         if let Some((start, whole)) = ended_by(offset, bytes.len() as u64) {
             // Linux begins to write what is dirty in the range, waits for nothing, and drops only what is clean. Without it the
             // disk rests until the flush at the end.
@@ -292,6 +328,26 @@ mod tests {
         assert_eq!(ranges, [(0, whole), (WRITE_BACK_BYTES, whole)]);
         assert_eq!(ended_by(0, 100), None);
         assert_eq!(ended_by(5, 3 * WRITE_BACK_BYTES).unwrap().1.get(), 3 * WRITE_BACK_BYTES);
+    }
+
+    #[test]
+    fn direct_and_cached_writes_make_one_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let target = directory.path().join("f");
+        let content: Vec<u8> = (0..3 * FRAME_BYTES + 5).map(|at| (at % 251) as u8).collect();
+        let guard = Part::open(&target, "01234567", true).unwrap();
+        let part = guard.part();
+        part.set_length(content.len() as u64).unwrap();
+        part.enable_direct_writes(&Clock::real());
+        part.allocate(0, content.len() as u64);
+        // As the first copy of a chunk that turns out to be wrong.
+        part.write_zeros(1, 2 * FRAME_BYTES as u64).unwrap();
+        for (number, frame) in content.chunks(FRAME_BYTES).enumerate().rev() {
+            let frame = common::disk::buffer::AlignedBuf::copied_from(frame);
+            part.write((number * FRAME_BYTES) as u64, frame.as_slice()).unwrap();
+        }
+        guard.finish().unwrap();
+        assert!(std::fs::read(&target).unwrap() == content);
     }
 
     #[test]

@@ -1,0 +1,84 @@
+//! Writes to a part file past the page cache, as long as its disk keeps up.
+//!
+//! Filling the page cache costs as much CPU time as receiving and verifying the bytes. But a direct write waits for the disk, and
+//! several chunks at once make a spinning disk seek. There, and on network file systems, the page cache is faster.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::time::Duration;
+
+use common::disk::PAGE_BYTES;
+use common::time::Clock;
+use parking_lot::Mutex;
+
+/// What a direct write may take on average. Solid-state disks stay below it with four chunks at once, spinning ones do not.
+const TIME_PER_MIB_MAX: Duration = Duration::from_millis(20);
+/// By how much the writes may fall behind that pace, so that one stall does not end them.
+const LAG_MAX: Duration = Duration::from_secs(2);
+/// Shorter writes, as a slow link delivers them, are cheaper in the page cache, which joins them.
+const WRITE_BYTES_MIN: usize = 256 << 10;
+
+pub(super) struct DirectWriter {
+    /// Opened with `O_DIRECT`.
+    file: File,
+    clock: Clock,
+    /// Guards by how much the writes are behind their pace.
+    lag: Mutex<Duration>,
+}
+
+impl DirectWriter {
+    pub(super) fn new(file: File, clock: Clock) -> Self {
+        Self { file, clock, lag: Mutex::default() }
+    }
+
+    /// Writes `bytes` at `offset`. Returns `false` if the caller has to write them through the page cache.
+    pub(super) fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<bool> {
+        let is_aligned = offset.is_multiple_of(PAGE_BYTES as u64)
+            && bytes.len().is_multiple_of(PAGE_BYTES)
+            && bytes.as_ptr().addr().is_multiple_of(PAGE_BYTES);
+        if !is_aligned || bytes.len() < WRITE_BYTES_MIN || *self.lag.lock() > LAG_MAX {
+            return Ok(false);
+        }
+        let begun = self.clock.now();
+        match self.file.write_all_at(bytes, offset) {
+            // The file system needs another alignment.
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => return Ok(false),
+            written => written?,
+        }
+        self.record(bytes.len(), self.clock.now().since(begun));
+        Ok(true)
+    }
+
+    fn record(&self, bytes: usize, taken: Duration) {
+        let allowed = TIME_PER_MIB_MAX.mul_f64(bytes as f64 / f64::from(1 << 20));
+        let mut lag = self.lag.lock();
+        *lag = (*lag + taken).saturating_sub(allowed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use common::disk::buffer::AlignedBuf;
+    use common::time::ManualTime;
+
+    use super::*;
+
+    #[test]
+    fn only_aligned_writes_to_a_fast_disk_are_direct() {
+        let writer = DirectWriter::new(tempfile::tempfile().unwrap(), ManualTime::default().clock());
+        let buffer = AlignedBuf::copied_from(&vec![7; 2 << 20]);
+        let (all, mib) = (buffer.as_slice(), 1 << 20);
+        for (offset, bytes) in [(1, &all[..mib]), (0, &all[..mib + 1]), (0, &all[1..=mib]), (0, &all[..PAGE_BYTES])] {
+            assert!(!writer.write(offset, bytes).unwrap());
+        }
+        assert_eq!(writer.file.metadata().unwrap().len(), 0);
+        let is_direct_after = |writes, millis| {
+            (0..writes).for_each(|_| writer.record(mib, Duration::from_millis(millis)));
+            writer.write(0, &all[..mib]).unwrap()
+        };
+        assert!(is_direct_after(1, 1500), "one stall");
+        assert!(is_direct_after(1000, 10), "a solid-state disk");
+        assert!(!is_direct_after(60, 60), "a spinning disk");
+    }
+}
