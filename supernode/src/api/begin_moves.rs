@@ -20,11 +20,7 @@ const LEASE: Duration = Duration::from_secs(10);
 pub(super) async fn handle(call: Call, request: wire::BeginMovesRequest) -> Result<wire::BeginMovesReply, RpcError> {
     let context = &call.context;
     let id = show::cluster_id(&request.cluster_id)?;
-    let ours = context.leading()?;
-    let cluster = context.registered(ours, id).await?;
-    call.require_cluster(&cluster.name)?;
-    call.require_member(ours, &cluster)?;
-    context.reports.check_epoch(ours, id, Epoch::new(request.epoch))?;
+    call.require_cluster_leader(id, Epoch::new(request.epoch)).await?;
     if !context.has_moves_for(id).await? {
         return Ok(wire::BeginMovesReply::default());
     }

@@ -26,11 +26,7 @@ const RECORDED_MAX: usize = 10_000;
 pub(super) async fn handle(call: Call, request: wire::PublishRequest) -> Result<wire::PublishReply, RpcError> {
     let context = &call.context;
     let id = show::cluster_id(&request.cluster_id)?;
-    let ours = context.leading()?;
-    let cluster = context.registered(ours, id).await?;
-    call.require_cluster(&cluster.name)?;
-    call.require_member(ours, &cluster)?;
-    context.reports.check_epoch(ours, id, Epoch::new(request.epoch))?;
+    let ours = call.require_cluster_leader(id, Epoch::new(request.epoch)).await?;
     if request.items.len() > ITEMS_MAX || request.outcomes_recorded.len() > RECORDED_MAX {
         return Err(RpcError::new(
             Kind::Invalid,

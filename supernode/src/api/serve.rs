@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::error::Kind;
-use common::ids::{Epoch, IdempotencyKey, UserId};
+use common::ids::{ClusterId, Epoch, IdempotencyKey, UserId};
 use common::net::Holder;
 use common::tls::Role;
 use futures::future::BoxFuture;
@@ -103,6 +103,16 @@ impl Call {
         if let Some(peer) = &self.peer {
             peer.authenticated(user);
         }
+    }
+
+    /// Checks that this supernode leads, and that the peer is the leader of cluster `id` in `epoch`. Returns the supernode's epoch.
+    pub(super) async fn require_cluster_leader(&self, id: ClusterId, epoch: Epoch) -> Result<Epoch, RpcError> {
+        let ours = self.context.leading()?;
+        let cluster = self.context.registered(ours, id).await?;
+        self.require_cluster(&cluster.name)?;
+        self.require_member(ours, &cluster)?;
+        self.context.reports.check_epoch(ours, id, epoch)?;
+        Ok(ours)
     }
 
     /// Checks that the peer's certificate belongs to a chunkserver of the cluster named `cluster`.
