@@ -25,7 +25,7 @@ use super::core::presence::LastHeartbeat;
 use super::core::redundancy::Standing;
 use super::core::reported_copies::ReportedCopies;
 use super::core::write_quota::{self, WriteQuota};
-use super::open_uploads::OpenUploads;
+use super::open_uploads::KnownUploads;
 use super::publish::unpublished::Unpublished;
 use super::repair::repairs::Repairs;
 use super::store::disk::DiskRow;
@@ -50,7 +50,7 @@ pub(crate) struct Leadership {
     nodes: Mutex<BTreeMap<NodeId, NodeReport>>,
     /// Guards the nodes whose identity a refused second process claimed, until the node is informed.
     rivals: Mutex<BTreeSet<NodeId>>,
-    pub(crate) uploads: OpenUploads,
+    pub(crate) uploads: KnownUploads,
     pub(crate) repairs: Repairs,
     /// Guards how the last order of an administrator ended.
     pub(crate) last_order: Mutex<OrderOutcome>,
@@ -77,8 +77,8 @@ pub(crate) struct NodeReport {
     pub(crate) is_compared: bool,
     /// Disks that the same process did not report before, and that were not compared since. Each may be an older copy of itself.
     returned: BTreeSet<DiskId>,
-    /// The last report in which the latency of writes had changed.
-    written: Option<Instant>,
+    /// Whether the node has written lately. If not, its disks count as fast, so that one that was avoided is tried again.
+    pub(crate) latency_is_fresh: bool,
 }
 
 impl NodeReport {
@@ -92,9 +92,6 @@ impl NodeReport {
         self.disks.iter().filter_map(|disk| DiskId::try_from(disk.disk_id.as_ref()).ok()).collect()
     }
 }
-
-/// A disk that is avoided writes nothing, so that its latency stays as it was. After this time it is tried again.
-const LATENCY_FRESH_FOR: Duration = Duration::from_secs(5);
 
 fn write_latency(disk: &DiskStatus) -> Duration {
     Duration::from_micros(disk.write_micros.saturating_add(disk.sync_micros))
@@ -121,7 +118,7 @@ impl NodeReport {
             planned_bytes: 0,
             is_compared: false,
             returned: BTreeSet::new(),
-            written: None,
+            latency_is_fresh: false,
         }
     }
 }
@@ -144,7 +141,7 @@ impl Leadership {
             attempts: Mutex::default(),
             nodes: Mutex::default(),
             rivals: Mutex::default(),
-            uploads: OpenUploads::new(rows_up_to),
+            uploads: KnownUploads::new(rows_up_to),
             repairs: Repairs::default(),
             last_order: Mutex::default(),
             last_status: Mutex::default(),
@@ -199,15 +196,13 @@ impl Leadership {
         }
         let before = nodes.remove(&node);
         let planned_bytes = before.as_ref().map_or(0, |before| before.planned_bytes / 2);
-        let (mut is_compared, mut returned, mut written) = (false, BTreeSet::new(), None);
+        let (mut is_compared, mut returned) = (false, BTreeSet::new());
         if let Some(before) = before.filter(|_| !restarted) {
             let (known, ids) = (before.disk_ids(), said.disk_ids());
             is_compared = before.is_compared && known == ids;
             returned = ids.difference(&known).copied().chain(before.returned).collect();
-            let is_same = before.disks.iter().map(write_latency).eq(said.disks.iter().map(write_latency));
-            written = if is_same { before.written } else { Some(said.at) };
         }
-        nodes.insert(node, NodeReport { planned_bytes, is_compared, returned, written, ..said });
+        nodes.insert(node, NodeReport { planned_bytes, is_compared, returned, ..said });
         if restarted { Heartbeat::Restarted } else { Heartbeat::Usual }
     }
 
@@ -259,13 +254,12 @@ impl Leadership {
                 let disk = writable.max_by_key(|disk| disk.free_bytes)?;
                 // A client that plans and sends nothing must not make a node look full to the others.
                 let planned = said.planned_bytes.min(disk.free_bytes / 2);
-                let is_fresh = said.written.is_some_and(|written| said.at.since(written) < LATENCY_FRESH_FOR);
                 Some(Candidate {
                     domain: domain(row),
                     cpu_permille: said.load.cpu_permille,
                     memory_permille: said.load.memory_permille,
                     free_bytes: disk.free_bytes - planned,
-                    disk_latency: if is_fresh { write_latency(disk) } else { Duration::ZERO },
+                    disk_latency: if said.latency_is_fresh { write_latency(disk) } else { Duration::ZERO },
                     in_flight_bytes: said.load.in_flight_bytes.saturating_add(said.planned_bytes),
                 })
             })
@@ -367,11 +361,11 @@ mod tests {
     #[test]
     fn the_latency_of_a_disk_counts_only_while_it_is_measured() {
         let (leadership, topology) = (leadership(), topology(&[Node::Live]));
-        for (second, write_micros, counted) in [(0, 900, 0), (1, 900, 0), (2, 800, 800), (6, 800, 800), (7, 800, 0)] {
-            let mut said = NodeReport { at: Instant::default() + Duration::from_secs(second), ..report(100, false) };
-            said.disks[0].write_micros = write_micros;
+        for (latency_is_fresh, counted) in [(true, 800), (false, 0)] {
+            let mut said = NodeReport { latency_is_fresh, ..report(100, false) };
+            said.disks[0].write_micros = 800;
             leadership.record_heartbeat(NodeId::new(1), said, Duration::ZERO);
-            assert_eq!(leadership.candidates(&topology)[0].disk_latency, Duration::from_micros(counted), "{second}");
+            assert_eq!(leadership.candidates(&topology)[0].disk_latency, Duration::from_micros(counted));
         }
     }
 

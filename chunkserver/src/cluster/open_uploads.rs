@@ -6,7 +6,7 @@
 //! again at the next leader, under another number, and sends its chunks again.
 //!
 //! Invariants: a number is assigned to one upload only. An upload that may have a row is looked up in the tables
-//! before it gets a number here. While an upload has no row, it is in [`OpenUploads::unrecorded`], so that nothing
+//! before it gets a number here. While an upload has no row, it is in [`KnownUploads::unrecorded`], so that nothing
 //! written for it is taken for dead (P6).
 
 use std::collections::BTreeSet;
@@ -15,7 +15,7 @@ use std::time::Duration;
 use common::ids::{ClusterUploadSeq, UploadId};
 use common::time::Instant;
 use parking_lot::Mutex;
-use service::open_uploads;
+use service::open_uploads::OpenUploads;
 
 /// Limit on ended uploads that are remembered individually.
 const ENDED_MAX: usize = 10_000;
@@ -39,17 +39,17 @@ impl OpenUpload {
 }
 
 /// Guards everything that the leader knows of uploads.
-pub(crate) struct OpenUploads(Mutex<Known>);
+pub(crate) struct KnownUploads(Mutex<Known>);
 
 struct Known {
-    open: open_uploads::OpenUploads<OpenUpload>,
+    open: OpenUploads<OpenUpload>,
     /// Uploads up to this one may have rows that are not loaded here.
     rows_up_to: UploadId,
     /// Uploads above `rows_up_to` that ended in this leadership.
     ended: BTreeSet<UploadId>,
 }
 
-impl OpenUploads {
+impl KnownUploads {
     /// For a leadership that begins while the tables have rows of uploads up to `rows_up_to`.
     pub(crate) fn new(rows_up_to: UploadId) -> Self {
         Self(Mutex::new(Known { open: Default::default(), rows_up_to, ended: BTreeSet::new() }))
@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn an_upload_without_a_row_is_never_forgotten_while_it_is_open() {
-        let uploads = OpenUploads::new(UploadId::new(7));
+        let uploads = KnownUploads::new(UploadId::new(7));
         let open = uploads.begin(UPLOAD, NUMBER, 64, moment(1));
         assert!(!open.recorded);
         assert_eq!(uploads.begin(UPLOAD, ClusterUploadSeq::new(5), 64, moment(2)), open);
@@ -184,7 +184,7 @@ mod tests {
 
     #[test]
     fn what_ended_or_was_there_before_is_looked_for_in_the_tables() {
-        let uploads = OpenUploads::new(UploadId::new(7));
+        let uploads = KnownUploads::new(UploadId::new(7));
         assert!(uploads.may_have_row(UploadId::new(7)));
         assert!(!uploads.may_have_row(UPLOAD));
         uploads.begin(UPLOAD, NUMBER, 64, moment(1));

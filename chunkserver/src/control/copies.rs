@@ -107,7 +107,8 @@ fn share(worker: &CopyWorker) -> u64 {
     let memory = in_flight * 1000 / worker.plane.settings().write_in_flight_bytes_max.get().max(1);
     // The leader puts copies on the disk with the most free space.
     let disks = worker.plane.store().usage().into_iter().filter(|disk| disk.refuses_because.is_none());
-    let latency = disks.max_by_key(|disk| disk.free).map(|disk| disk.latency.write + disk.latency.sync);
+    let latency = disks.max_by_key(|disk| disk.free).map(|disk| disk.latency).filter(|latency| latency.is_fresh);
+    let latency = latency.map(|latency| latency.write + latency.sync);
     let load = &worker.load;
     headroom([load.cpu_permille().into(), memory, load.network_permille().into()], latency.unwrap_or_default())
 }

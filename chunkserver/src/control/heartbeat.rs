@@ -191,6 +191,7 @@ fn request(beat: &HeartbeatSender, unreported: &Unreported) -> wire::HeartbeatRe
         read_micros: micros(disk.latency.read),
         write_micros: micros(disk.latency.write),
         sync_micros: micros(disk.latency.sync),
+        latency_is_fresh: disk.latency.is_fresh,
         unverified_millis: beat.scrubbed.age(disk, now).map(|age| micros(age) / 1000),
     });
     let offline = beat.store.offline().into_iter().map(|disk| wire::DiskReport {

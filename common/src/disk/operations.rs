@@ -11,6 +11,8 @@ use crate::time::{Clock, Instant};
 
 /// Each operation moves the average by one part in this many.
 const SMOOTHING: u32 = 16;
+/// For how long after a write its latency says something about the disk.
+const FRESH_FOR: Duration = Duration::from_secs(5);
 
 /// The kinds of operations whose times are kept apart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,6 +32,8 @@ pub struct Latency {
     pub write: Duration,
     /// Syncs, of files and of the directory.
     pub sync: Duration,
+    /// Whether a write or a sync has ended in the last 5 s. A disk that is avoided for its latency keeps its averages.
+    pub is_fresh: bool,
 }
 
 /// The operations of one disk.
@@ -44,6 +48,8 @@ struct State {
     /// When each running operation began, oldest first.
     running: BTreeMap<u64, Instant>,
     latency: Latency,
+    /// When the last write or sync ended.
+    written: Option<Instant>,
 }
 
 /// An operation that runs until this is dropped.
@@ -79,7 +85,9 @@ impl Operations {
     }
 
     pub(super) fn latency(&self) -> Latency {
-        self.state.lock().latency
+        let state = self.state.lock();
+        let is_fresh = state.written.is_some_and(|written| self.clock.now().since(written) < FRESH_FOR);
+        Latency { is_fresh, ..state.latency }
     }
 }
 
@@ -88,6 +96,9 @@ impl Drop for RunningOperation {
         let now = self.all.clock.now();
         let mut state = self.all.state.lock();
         let taken = state.running.remove(&self.number).map_or(Duration::ZERO, |begun| now.since(begun));
+        if matches!(self.kind, Operation::Write | Operation::Sync) {
+            state.written = Some(now);
+        }
         let average = match self.kind {
             Operation::Read => &mut state.latency.read,
             Operation::Write => &mut state.latency.write,
@@ -123,5 +134,16 @@ mod tests {
         drop(hanging);
         assert_eq!(all.longest(), Duration::ZERO);
         assert_eq!(all.latency(), Latency { read: millis(17), ..Latency::default() });
+    }
+
+    #[test]
+    fn the_latency_of_writes_is_fresh_for_a_while() {
+        let time = ManualTime::default();
+        let all = Operations::new(time.clock());
+        drop(all.begin(Operation::Sync));
+        assert!(all.latency().is_fresh);
+        time.advance(FRESH_FOR);
+        drop(all.begin(Operation::Read));
+        assert!(!all.latency().is_fresh);
     }
 }

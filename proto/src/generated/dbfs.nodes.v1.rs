@@ -30,6 +30,9 @@ pub struct DiskReport {
     /// How long the block was not verified that waits longest. Absent until the scrubber has begun.
     #[prost(uint64, optional, tag = "11")]
     pub unverified_millis: ::core::option::Option<u64>,
+    /// Whether the disk has written in the last seconds. If not, its averages say nothing about the next write.
+    #[prost(bool, tag = "12")]
+    pub latency_is_fresh: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HeartbeatRequest {

@@ -120,7 +120,10 @@ fn read(cluster: &Cluster, request: &wire::HeartbeatRequest) -> NodeReport {
         copies: 0,
     });
     let incarnation = request.incarnation.to_vec();
-    NodeReport::new(cluster.clock.now(), incarnation, request.load.unwrap_or_default(), disks.collect())
+    let mut report =
+        NodeReport::new(cluster.clock.now(), incarnation, request.load.unwrap_or_default(), disks.collect());
+    report.latency_is_fresh = request.disks.iter().any(|disk| disk.latency_is_fresh);
+    report
 }
 
 /// Whether the node differs from its committed row, or is back after it was suspect or dead.
