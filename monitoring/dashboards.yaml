@@ -167,5 +167,6 @@
     - row: Logins and uploads
       panels:
         - {title: Logins by outcome, unit: ops, queries: {'{{outcome}}': 'sum by (outcome) (rate(dbfs_logins_total[5m]))'}}
+        - {title: Look-ups in the shared cache, unit: ops, queries: {'{{outcome}}': 'sum by (outcome) (rate(dbfs_shared_cache_lookups_total[5m]))'}}
         - {title: Uploads under way, unit: short, queries: {uploads: 'max(dbfs_uploads_open)'}}
         - {title: Requests of users, unit: reqps, queries: {'{{call}}': 'sum by (call) (rate(dbfs_requests_total{cluster="supernodes", call!~"Heartbeat|Publish|GetTicketRules"}[5m]))'}}

@@ -138,8 +138,9 @@ impl Client {
     }
 
     /// Waits at most a second until the clusters know which copies could not be read, so that they can repair them, and
-    /// until the shared cache has what was read. Call this after the last download of a process.
+    /// until the shared cache has what was read, and the supernodes its hits. Call this after the last download of a process.
     pub async fn finish_reports(&self) {
+        self.0.report_cache_use(Duration::ZERO);
         self.0.finish_reports(REPORTS_TIME_MAX).await;
     }
 

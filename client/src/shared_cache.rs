@@ -76,6 +76,8 @@ struct State {
     failures: u32,
     left_alone_until: Instant,
     counts: CacheCounts,
+    /// The counts at the last report to the supernodes, and its time.
+    reported: (CacheCounts, Instant),
 }
 
 impl SharedCache {
@@ -93,6 +95,22 @@ impl SharedCache {
 
     pub(crate) fn counts(&self) -> CacheCounts {
         self.state.lock().counts
+    }
+
+    /// Returns the look-ups since the last report, if there are any and that is at least `period` old.
+    pub(crate) fn take_unreported(&self, period: Duration) -> Option<CacheCounts> {
+        let (mut state, now) = (self.state.lock(), self.clock.now());
+        let (all, (before, at)) = (state.counts, state.reported);
+        if all == before || now.since(at) < period {
+            return None;
+        }
+        state.reported = (all, now);
+        Some(CacheCounts {
+            hits: all.hits - before.hits,
+            misses: all.misses - before.misses,
+            wrong: all.wrong - before.wrong,
+            unavailable: all.unavailable - before.unavailable,
+        })
     }
 
     /// Looks for a file of 1 to [`CACHED_BYTES_MAX`] bytes.

@@ -15,6 +15,8 @@ service::metrics! {
         loops: LoopMetrics;
         /// Logins, by outcome: `ok`, `wrong`, or `delayed` after too many wrong passwords.
         logins: IntCounterVec = "dbfs_logins_total" ["outcome"],
+        /// Look-ups in the shared cache that clients have reported, by outcome: `hit`, `miss`, `wrong` or `unavailable`.
+        shared_cache_lookups: IntCounterVec = "dbfs_shared_cache_lookups_total" ["outcome"],
         /// Versions that the process, as leader, released from the trash.
         versions_released: IntCounter = "dbfs_versions_released_total",
         /// 1 while searches use the search index, 0 while it is being built.

@@ -106,6 +106,13 @@ async fn the_shared_cache_changes_nothing_but_speed() {
     grows("hits at the next Redis", |counts| counts.hits, &mut || until("it to fill", || is_filled(&redis)));
     is_over.store(true, Ordering::Relaxed);
     load.await.unwrap();
+    client.finish_reports().await;
+    let CacheCounts { hits, misses, wrong, unavailable } = client.cache_counts().unwrap();
+    for (outcome, count) in [("hit", hits), ("miss", misses), ("wrong", wrong), ("unavailable", unavailable)] {
+        let shown = || installation.metric_with("supernode-1", "dbfs_shared_cache_lookups_total", outcome);
+        until("the metrics to show the look-ups", || (shown() > 0.0).then_some(()));
+        assert!(shown() <= count as f64, "{outcome}");
+    }
 
     // A new version is another entry.
     client.upload(Source::bytes(content(9)), &path(0), UploadOptions::default()).await.unwrap();

@@ -1,11 +1,15 @@
 //! Takes a small file from the shared cache, or leaves it there once it was read from its nodes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
 use super::manifest::Version;
 use crate::shared_cache::{CACHED_BYTES_MAX, CacheKey, Lookup};
+
+/// A client reports its look-ups at most this often.
+const REPORT_PERIOD: Duration = Duration::from_secs(1);
 
 /// Collects the bytes of a file of one chunk while they are delivered. Clones share them.
 #[derive(Clone, Default)]
@@ -15,7 +19,9 @@ pub(super) struct Collector(Arc<Mutex<Vec<u8>>>);
 pub(super) async fn look_up(version: &mut Version) -> Option<Collector> {
     let is_cached = version.content.is_none() && (1..=CACHED_BYTES_MAX).contains(&version.size);
     let cache = version.router.shared_cache.as_ref().filter(|_| is_cached)?;
-    match cache.look_up(key(version)).await {
+    let found = cache.look_up(key(version)).await;
+    version.router.report_cache_use(REPORT_PERIOD);
+    match found {
         Lookup::Hit(content) => {
             version.router.throttle.pass(version.size).await;
             version.content = Some(content);

@@ -11,6 +11,7 @@ mod call;
 mod cluster;
 mod copy_reports;
 mod node_health;
+mod report_cache_use;
 mod report_copies;
 mod request_queue;
 mod time;
@@ -53,7 +54,7 @@ pub(crate) struct Router {
     data_tls: Arc<ClientConfig>,
     supernodes: RemoteGroup,
     clusters: Mutex<BTreeMap<ClusterId, Arc<Cluster>>>,
-    /// The tasks that no download waits for: reports of copies that could not be read, and writes to the shared cache.
+    /// The tasks that no download waits for: reports, and writes to the shared cache.
     pub(crate) reporting: TaskTracker,
     pub(crate) shared_cache: Option<Arc<SharedCache>>,
     token: RwLock<Option<String>>,

@@ -391,6 +391,22 @@ pub struct ResolveReply {
     #[prost(bytes = "bytes", optional, tag = "5")]
     pub content: ::core::option::Option<::prost::bytes::Bytes>,
 }
+/// How the look-ups since the last report have ended.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportCacheUseRequest {
+    #[prost(uint32, tag = "1")]
+    pub hits: u32,
+    #[prost(uint32, tag = "2")]
+    pub misses: u32,
+    /// The cache had other bytes.
+    #[prost(uint32, tag = "3")]
+    pub wrong: u32,
+    /// It did not answer in time, or was not asked for that reason.
+    #[prost(uint32, tag = "4")]
+    pub unavailable: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportCacheUseReply {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StatRequest {
     #[prost(string, tag = "1")]
@@ -1735,6 +1751,31 @@ pub mod names_client {
                 .insert(GrpcMethod::new("dbfs.names.v1.Names", "BatchDelete"));
             self.inner.unary(req, path, codec).await
         }
+        /// Adds the caller's look-ups in the shared cache to the metrics of the supernode. If a reply is lost, they may count twice.
+        pub async fn report_cache_use(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportCacheUseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportCacheUseReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/dbfs.names.v1.Names/ReportCacheUse",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("dbfs.names.v1.Names", "ReportCacheUse"));
+            self.inner.unary(req, path, codec).await
+        }
         /// A file's or directory's entry.
         pub async fn stat(
             &mut self,
@@ -2078,6 +2119,14 @@ pub mod names_server {
             request: tonic::Request<super::BatchDeleteRequest>,
         ) -> std::result::Result<
             tonic::Response<super::BatchDeleteReply>,
+            tonic::Status,
+        >;
+        /// Adds the caller's look-ups in the shared cache to the metrics of the supernode. If a reply is lost, they may count twice.
+        async fn report_cache_use(
+            &self,
+            request: tonic::Request<super::ReportCacheUseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportCacheUseReply>,
             tonic::Status,
         >;
         /// A file's or directory's entry.
@@ -3061,6 +3110,51 @@ pub mod names_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = BatchDeleteSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/dbfs.names.v1.Names/ReportCacheUse" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReportCacheUseSvc<T: Names>(pub Arc<T>);
+                    impl<
+                        T: Names,
+                    > tonic::server::UnaryService<super::ReportCacheUseRequest>
+                    for ReportCacheUseSvc<T> {
+                        type Response = super::ReportCacheUseReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportCacheUseRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Names>::report_cache_use(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportCacheUseSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

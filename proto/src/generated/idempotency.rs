@@ -19,6 +19,7 @@ impl crate::Idempotency for crate::names::v1::ResolveRequest { const IS_IDEMPOTE
 impl crate::Idempotency for crate::names::v1::BatchStatRequest { const IS_IDEMPOTENT: bool = true; }
 impl crate::Idempotency for crate::names::v1::BatchResolveRequest { const IS_IDEMPOTENT: bool = true; }
 impl crate::Idempotency for crate::names::v1::BatchDeleteRequest { const IS_IDEMPOTENT: bool = true; }
+impl crate::Idempotency for crate::names::v1::ReportCacheUseRequest { const IS_IDEMPOTENT: bool = true; }
 impl crate::Idempotency for crate::names::v1::StatRequest { const IS_IDEMPOTENT: bool = true; }
 impl crate::Idempotency for crate::names::v1::ListRequest { const IS_IDEMPOTENT: bool = true; }
 impl crate::Idempotency for crate::names::v1::SearchRequest { const IS_IDEMPOTENT: bool = true; }

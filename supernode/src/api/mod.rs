@@ -47,6 +47,7 @@ mod put_files;
 mod batch_resolve;
 mod batch_stat;
 mod list;
+mod report_cache_use;
 mod resolve;
 mod search;
 mod stat;
@@ -124,6 +125,7 @@ calls! { Names for NamesService {
     get_upload(wire::GetUploadRequest) -> wire::UploadStatus = "GetUpload" get_upload in clients;
     abort_upload(wire::AbortUploadRequest) -> wire::UploadStatus = "AbortUpload" abort_upload in changes * weight::abort_upload;
     resolve(wire::ResolveRequest) -> wire::ResolveReply = "Resolve" resolve in lookups;
+    report_cache_use(wire::ReportCacheUseRequest) -> wire::ReportCacheUseReply = "ReportCacheUse" report_cache_use in lookups;
     stat(wire::StatRequest) -> wire::Entry = "Stat" stat in lookups;
     list(wire::ListRequest) -> wire::ListReply = "List" list in clients;
     search(wire::SearchRequest) -> wire::SearchReply = "Search" search in clients;

@@ -86,6 +86,7 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "names.v1.Names/Hello" => ask!(NamesClient.hello(hello())),
         "names.v1.Names/Login" => ask!(NamesClient.login(login("owner", PASSWORD))),
         "names.v1.Names/WhoAmI" => ask!(NamesClient.who_am_i(names::WhoAmIRequest {})),
+        "names.v1.Names/ReportCacheUse" => ask!(NamesClient.report_cache_use(names::ReportCacheUseRequest::default())),
         // Without a password it ends after the right was checked.
         "names.v1.Names/CreateUser" => ask!(NamesClient.create_user(names::CreateUserRequest::default())),
         "names.v1.Names/ListUsers" => ask!(NamesClient.list_users(names::ListUsersRequest {})),

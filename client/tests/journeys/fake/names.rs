@@ -11,9 +11,9 @@ use proto::names::v1::{
     BatchStatRequest, Bucket, CreateUserRequest, DeleteReply, DeleteRequest, Endpoint, Entry, GetUploadRequest,
     GroupMember, GroupStatus, HelloReply, HelloRequest, ListBucketsReply, ListBucketsRequest, ListReply, ListRequest,
     ListUsersReply, ListUsersRequest, LoginReply, LoginRequest, LogoutRequest, MakeDirectoryRequest, OpenUploadRequest,
-    RenameRequest, ResolveReply, ResolveRequest, SearchReply, SearchRequest, SetBucketRequest, SetPasswordRequest,
-    SetQuotaRequest, SetRoleRequest, SetUserEnabledRequest, StatRequest, StatusReply, StatusRequest, UploadSession,
-    UploadState, UploadStatus, User, WhoAmIRequest,
+    RenameRequest, ReportCacheUseReply, ReportCacheUseRequest, ResolveReply, ResolveRequest, SearchReply,
+    SearchRequest, SetBucketRequest, SetPasswordRequest, SetQuotaRequest, SetRoleRequest, SetUserEnabledRequest,
+    StatRequest, StatusReply, StatusRequest, UploadSession, UploadState, UploadStatus, User, WhoAmIRequest,
 };
 use tonic::{Request, Response, Status};
 
@@ -251,6 +251,10 @@ impl Names for Supernode {
 
     async fn stat(&self, request: Request<StatRequest>) -> Answer<Entry> {
         self.any("stat", request, |state, asked| state.entry(&asked.path)).await
+    }
+
+    async fn report_cache_use(&self, _: Request<ReportCacheUseRequest>) -> Answer<ReportCacheUseReply> {
+        Err(Status::unimplemented("as at an older supernode"))
     }
 
     async fn batch_stat(&self, _: Request<BatchStatRequest>) -> Answer<BatchStatReply> {

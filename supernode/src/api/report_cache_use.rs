@@ -1,0 +1,20 @@
+//! Adds a client's look-ups in the shared cache to the metrics: clients have no metrics port.
+
+use proto::error::RpcError;
+use proto::names::v1 as wire;
+
+use super::serve::Call;
+use super::session::LoginSession;
+
+pub(super) async fn handle(
+    call: Call,
+    request: wire::ReportCacheUseRequest,
+) -> Result<wire::ReportCacheUseReply, RpcError> {
+    let session = LoginSession::of(&call).await?;
+    call.context.read(move |tables| session.user(tables)).await?;
+    let wire::ReportCacheUseRequest { hits, misses, wrong, unavailable } = request;
+    for (outcome, count) in [("hit", hits), ("miss", misses), ("wrong", wrong), ("unavailable", unavailable)] {
+        call.context.metrics.shared_cache_lookups.with_label_values(&[outcome]).inc_by(count.into());
+    }
+    Ok(wire::ReportCacheUseReply {})
+}
