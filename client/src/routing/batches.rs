@@ -12,7 +12,7 @@ use proto::names::v1 as names;
 use tokio::sync::oneshot;
 
 use super::call::{ChangeKey, rpc};
-use super::request_queue::{REQUEST_BYTES_MAX, RequestQueue, StoredFile};
+use super::request_queue::{Overlap, REQUEST_BYTES_MAX, RequestQueue, StoredFile};
 use super::{CallSpec, Router};
 use crate::error::Error;
 
@@ -22,6 +22,7 @@ type Outcomes<R> = Result<Vec<Result<R, Error>>, Error>;
 /// A message of which one request carries several.
 trait Item: Message + Sized + 'static {
     type Reply: Send;
+    const OVERLAP: Overlap;
 
     fn queue(router: &Router) -> &RequestQueue<Self, Self::Reply>;
 
@@ -83,7 +84,7 @@ impl Router {
 
     async fn enqueue<I: Item>(self: &Arc<Self>, item: I) -> Result<I::Reply, Error> {
         let (waiter, outcome) = oneshot::channel();
-        if I::queue(self).add(item, waiter) {
+        if I::queue(self).add(item, waiter, I::OVERLAP) {
             tokio::spawn(Arc::clone(self).send_queued::<I>());
         }
         outcome.await.unwrap_or(Err(Error::Interrupted))
@@ -91,7 +92,7 @@ impl Router {
 
     async fn send_queued<I: Item>(self: Arc<Self>) {
         let _busy = self.queues.begin_call();
-        while let Some((items, waiters)) = I::queue(&self).next_request() {
+        while let Some((items, waiters)) = I::queue(&self).next_request(I::OVERLAP) {
             let all_fail = |error: Error| waiters.iter().map(|_| Err(error.shared())).collect();
             let outcomes = match I::send(&self, items).await {
                 Ok(outcomes) if outcomes.len() == waiters.len() => outcomes,
@@ -117,6 +118,7 @@ impl Router {
 
 impl Item for names::FilePut {
     type Reply = StoredFile;
+    const OVERLAP: Overlap = Overlap::WhenFull;
 
     fn queue(router: &Router) -> &RequestQueue<Self, Self::Reply> {
         &router.queues.files
@@ -133,6 +135,7 @@ impl Item for names::FilePut {
 
 impl Item for names::StatRequest {
     type Reply = names::Entry;
+    const OVERLAP: Overlap = Overlap::Always;
 
     fn queue(router: &Router) -> &RequestQueue<Self, Self::Reply> {
         &router.queues.stats
@@ -147,6 +150,7 @@ impl Item for names::StatRequest {
 
 impl Item for names::ResolveRequest {
     type Reply = names::ResolveReply;
+    const OVERLAP: Overlap = Overlap::Always;
 
     fn queue(router: &Router) -> &RequestQueue<Self, Self::Reply> {
         &router.queues.resolves
@@ -161,6 +165,7 @@ impl Item for names::ResolveRequest {
 
 impl Item for names::Deletion {
     type Reply = names::DeleteReply;
+    const OVERLAP: Overlap = Overlap::WhenFull;
 
     fn queue(router: &Router) -> &RequestQueue<Self, Self::Reply> {
         &router.queues.deletions

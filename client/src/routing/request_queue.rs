@@ -1,7 +1,7 @@
 //! Items of one kind that wait for a request to the supernodes.
 //!
 //! While requests are under way, further items wait, and the next request takes them all. So a lone item never waits, and many
-//! share the cost of a call.
+//! share the cost of a call. Changes also share a round of Raft, which costs as much as ten of them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,6 +19,15 @@ use crate::error::Error;
 const REQUESTS_MAX: usize = 2;
 /// The most bytes in one request: the servers take 64 KiB from a client.
 pub(super) const REQUEST_BYTES_MAX: usize = 56 << 10;
+
+/// When a second request begins while one is under way.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Overlap {
+    /// As soon as an item waits.
+    Always,
+    /// Once it is full. The leader commits one entry at a time, so two half requests would take two rounds.
+    WhenFull,
+}
 
 /// The outcome of one small file, with what the reply says about all of them.
 pub(crate) struct StoredFile {
@@ -71,21 +80,33 @@ impl<Q, R> Default for RequestQueue<Q, R> {
     }
 }
 
+impl<Q: Message, R> Waiting<Q, R> {
+    /// Whether a request may begin beside so many `others`.
+    fn may_send(&self, others: usize, overlap: Overlap) -> bool {
+        others == 0
+            || overlap == Overlap::Always
+            || self.items.len() >= ITEMS_PER_REQUEST_MAX
+            || self.items.iter().map(|(item, _)| item.encoded_len()).sum::<usize>() >= REQUEST_BYTES_MAX
+    }
+}
+
 impl<Q: Message, R> RequestQueue<Q, R> {
     /// Adds an item. Returns whether the caller must start another task that sends requests.
-    pub(super) fn add(&self, item: Q, waiter: Waiter<R>) -> bool {
+    pub(super) fn add(&self, item: Q, waiter: Waiter<R>, overlap: Overlap) -> bool {
         let mut waiting = self.0.lock();
         waiting.items.push_back((item, waiter));
-        let needs_sender = waiting.senders < REQUESTS_MAX;
+        let needs_sender = waiting.senders < REQUESTS_MAX && waiting.may_send(waiting.senders, overlap);
         waiting.senders += usize::from(needs_sender);
         needs_sender
     }
 
-    /// The items of the next request, without those whose callers have given up. `None` ends the task that asks: none waits.
-    pub(super) fn next_request(&self) -> Option<(Vec<Q>, Vec<Waiter<R>>)> {
+    /// The items of the next request, without those whose callers have given up. `None` ends the task that asks: none waits,
+    /// or the other task will send them.
+    pub(super) fn next_request(&self, overlap: Overlap) -> Option<(Vec<Q>, Vec<Waiter<R>>)> {
         let mut waiting = self.0.lock();
         let (mut items, mut bytes) = (Vec::new(), 0);
-        while let Some((item, _)) = waiting.items.front() {
+        let may_send = waiting.may_send(waiting.senders - 1, overlap);
+        while may_send && let Some((item, _)) = waiting.items.front() {
             bytes += item.encoded_len();
             if !items.is_empty() && (bytes > REQUEST_BYTES_MAX || items.len() == ITEMS_PER_REQUEST_MAX) {
                 break;
@@ -110,14 +131,34 @@ mod tests {
         let mut senders = 0;
         let mut add = |bytes| {
             let (waiter, outcome) = oneshot::channel();
-            senders += usize::from(queue.add("x".repeat(bytes), waiter));
+            senders += usize::from(queue.add("x".repeat(bytes), waiter, Overlap::Always));
             outcome
         };
         drop(add(1));
         let sizes = [1; ITEMS_PER_REQUEST_MAX + 1].into_iter().chain([REQUEST_BYTES_MAX / 2; 2]);
         let _awaited: Vec<_> = sizes.map(add).collect();
         assert_eq!(senders, REQUESTS_MAX);
-        let requests: Vec<_> = std::iter::from_fn(|| queue.next_request()).map(|(items, _)| items.len()).collect();
+        let requests: Vec<_> =
+            std::iter::from_fn(|| queue.next_request(Overlap::Always)).map(|(items, _)| items.len()).collect();
         assert_eq!(requests, [ITEMS_PER_REQUEST_MAX, 2, 1]);
+    }
+
+    #[test]
+    fn a_second_request_of_changes_waits_until_it_is_full() {
+        let queue = RequestQueue::<String, ()>::default();
+        let mut awaited = Vec::new();
+        let mut starts_sender = || {
+            let (waiter, outcome) = oneshot::channel();
+            awaited.push(outcome);
+            queue.add("x".to_owned(), waiter, Overlap::WhenFull)
+        };
+        let next = || queue.next_request(Overlap::WhenFull).map(|(items, _)| items.len());
+        assert!(starts_sender());
+        assert_eq!(next(), Some(1));
+        assert!((1..ITEMS_PER_REQUEST_MAX).all(|_| !starts_sender()));
+        assert!(starts_sender() && !starts_sender());
+        assert_eq!(next(), Some(ITEMS_PER_REQUEST_MAX));
+        // The task whose answer comes first ends, and the other one sends the rest.
+        assert_eq!([next(), next(), next()], [None, Some(1), None]);
     }
 }
