@@ -2,7 +2,7 @@
 
 use rusqlite::Connection;
 
-use crate::row::{self, sql};
+use crate::row::{self, amount, sql};
 
 /// A counter, by its name in the table. It is 0 until it is first set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,16 +29,22 @@ impl Counter {
 
     /// Adds one and returns the new value.
     pub fn next(self, tables: &Connection) -> rusqlite::Result<u64> {
-        self.add(tables, 1)
+        self.advance(tables, 1)
     }
 
-    /// Adds `change`, never below 0, and returns the new value.
-    pub fn add(self, tables: &Connection, change: i64) -> rusqlite::Result<u64> {
+    /// Adds `count` and returns the new value. Two statements are faster than `RETURNING`, for which SQLite builds a table.
+    pub fn advance(self, tables: &Connection, count: u64) -> rusqlite::Result<u64> {
+        self.add(tables, amount(count)?)?;
+        self.get(tables)
+    }
+
+    /// Adds `change`, never below 0.
+    pub fn add(self, tables: &Connection, change: i64) -> rusqlite::Result<()> {
         if change == 0 {
-            return self.get(tables);
+            return Ok(());
         }
         let statement = "INSERT INTO counters (name, value) VALUES (?1, max(0, ?2))
-                         ON CONFLICT (name) DO UPDATE SET value = max(0, value + ?2) RETURNING value";
-        row::one(tables, statement, (self.0, change))
+                         ON CONFLICT (name) DO UPDATE SET value = max(0, value + ?2)";
+        row::execute(tables, statement, (self.0, change))
     }
 }

@@ -13,7 +13,7 @@ use super::counter;
 pub(crate) fn insert(connection: &Connection, version: VersionId, content: &[u8]) -> rusqlite::Result<()> {
     let statement = "INSERT INTO contents (version_id, content) VALUES (?1, ?2)";
     row::execute(connection, statement, (sql(version), content))?;
-    counter::INLINE_BYTES.add(connection, amount(content.len() as u64)?).map(drop)
+    counter::INLINE_BYTES.add(connection, amount(content.len() as u64)?)
 }
 
 pub(crate) fn find(connection: &Connection, version: VersionId) -> rusqlite::Result<Option<Vec<u8>>> {
@@ -42,5 +42,5 @@ pub(crate) fn of(connection: &Connection, version: VersionId, size_bytes: u64) -
 pub(crate) fn remove(connection: &Connection, version: VersionId) -> rusqlite::Result<()> {
     let statement = "DELETE FROM contents WHERE version_id = ?1 RETURNING length(content)";
     let bytes: u64 = row::one(connection, statement, [sql(version)])?;
-    counter::INLINE_BYTES.add(connection, -amount(bytes)?).map(drop)
+    counter::INLINE_BYTES.add(connection, -amount(bytes)?)
 }

@@ -95,7 +95,7 @@ pub(super) fn abandons_reported(tables: &Connection, uploads: &[u64]) -> rusqlit
 /// Reserves `count` numbers, at least one.
 pub(super) fn reserve(tables: &Connection, count: u32) -> rusqlite::Result<log::NumbersReply> {
     let count = count.max(1);
-    let last = counter::UPLOAD_NUMBER.add(tables, count.into())?;
+    let last = counter::UPLOAD_NUMBER.advance(tables, count.into())?;
     Ok(log::NumbersReply { first: last - u64::from(count) + 1, last })
 }
 

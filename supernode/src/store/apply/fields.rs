@@ -40,11 +40,12 @@ pub(super) fn path_in_bucket(
 
 /// Checks that the user `owner` may have `more` files and directories.
 pub(super) fn check_entries(at: ApplyContext<'_>, owner: UserId, more: usize) -> Result<(), ApplyError> {
-    if more == 0 || at.entries_max == u64::MAX {
-        return Ok(());
-    }
-    let entries = user::by_id(at.tables, owner)?.map_or(0, |owner| owner.entries);
-    if entries.saturating_add(more as u64) <= at.entries_max {
+    check_more_entries(at, user::by_id(at.tables, owner)?.map_or(0, |owner| owner.entries), more)
+}
+
+/// As [`check_entries`], for an owner who has so many `entries`.
+pub(super) fn check_more_entries(at: ApplyContext<'_>, entries: u64, more: usize) -> Result<(), ApplyError> {
+    if more == 0 || entries.saturating_add(more as u64) <= at.entries_max {
         return Ok(());
     }
     Err(Refusal::too_many_entries(entries, at.entries_max).into())

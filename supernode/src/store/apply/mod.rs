@@ -60,7 +60,7 @@ mod set_role;
 mod set_user_enabled;
 
 use context::reply;
-use fields::{account, caller, check_entries, cluster, cluster_id, key, path, path_in_bucket};
+use fields::{account, caller, check_entries, check_more_entries, cluster, cluster_id, key, path, path_in_bucket};
 
 pub(crate) use context::{ApplyContext, ApplyError, decode_refusal};
 pub(crate) use forget::may_be_forgotten;

@@ -10,7 +10,7 @@ use common::time::ClusterTime;
 use proto::names_log::v1 as log;
 use service::row::Encoded;
 
-use super::{ApplyContext, ApplyError, check_entries, cluster_id, key, path, requests};
+use super::{ApplyContext, ApplyError, check_more_entries, cluster_id, key, path, requests};
 use crate::core::dedupe;
 use crate::core::limits::VERSION_BYTES_MAX;
 use crate::core::publication::{Condition, Publication, check_publication};
@@ -154,7 +154,7 @@ fn check_opening(at: ApplyContext<'_>, caller: &User, command: &log::OpenUpload)
         size_bytes,
         quota: owner.quota(0),
     })?;
-    check_entries(at, owner.id, target.missing())?;
+    check_more_entries(at, owner.entries, target.missing())?;
     Ok(owner)
 }
 

@@ -6,7 +6,6 @@
 
 use common::ids::{ClusterGeneration, UploadId, UserId};
 use proto::names_log::v1 as log;
-use service::row::amount;
 
 use super::{ApplyContext, ApplyError, cluster_id, key, open_upload, path};
 use crate::store::cluster;
@@ -98,6 +97,6 @@ pub(super) fn close(at: ApplyContext<'_>) -> Result<log::Worked, ApplyError> {
 pub(super) fn reserve(at: ApplyContext<'_>, command: &log::ReserveUploads) -> Result<log::Reserved, ApplyError> {
     counter::UPLOADS_CLOSED.raise(at.tables, command.closed_up_to)?;
     let count = command.count.clamp(1, NUMBERS_PER_COMMAND_MAX);
-    let last = counter::UPLOAD.add(at.tables, amount(count)?)?;
+    let last = counter::UPLOAD.advance(at.tables, count)?;
     Ok(log::Reserved { first: last - (count - 1), last })
 }

@@ -14,7 +14,7 @@ use proto::names_log::v1 as log;
 use service::row::{NUMBER_MAX, TableRow};
 
 use super::opening::{self, Found};
-use super::{ApplyContext, ApplyError, check_entries, cluster, finish_move, path};
+use super::{ApplyContext, ApplyError, check_more_entries, cluster, finish_move, path};
 use crate::core::limits::VERSION_BYTES_MAX;
 use crate::core::publication::{Publication, check_publication};
 use crate::core::refusal::Refusal;
@@ -193,7 +193,7 @@ pub(super) fn plan(at: ApplyContext<'_>, session: &UploadSession, item: &log::Pu
         size_bytes: item.size,
         quota: owner.quota(session.reserved_bytes),
     })?;
-    check_entries(at, owner.id, target.missing())?;
+    check_more_entries(at, owner.entries, target.missing())?;
     Ok(Plan { bucket, path, target, replaced, digest })
 }
 
