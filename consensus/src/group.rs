@@ -36,7 +36,7 @@ use crate::member::start::{self, Started};
 use crate::membership::member_view::MemberView;
 use crate::membership::orders::MemberOrder;
 use crate::membership::{Departures, MembershipTargets};
-use crate::propose::batching::{self, Proposal};
+use crate::propose::batching::{self, Plug, Proposal};
 use crate::propose::log_proposer::LogProposer;
 use crate::propose::read_index::{self, ReadIndexBatcher};
 use crate::settings::Settings;
@@ -56,6 +56,7 @@ struct Inner<M: Machine> {
     state: StateMachine,
     service: RaftServer<RaftService>,
     proposals: mpsc::Sender<Proposal<M::Reply>>,
+    plug: Plug,
     reads: ReadIndexBatcher,
     status: watch::Receiver<GroupStatus>,
     /// Stops the background loops.
@@ -119,7 +120,8 @@ impl<M: Machine> Group<M> {
         let (here, anywhere) = read_index::open(&settings, &proposer, &started.peers);
         let (proposals, waiting) = mpsc::channel(settings.limits.proposals_waiting_max);
         let loops = Shutdown::new();
-        spawn(&loops, batching::run(waiting, proposer.clone(), settings.limits));
+        let plug = Plug::default();
+        spawn(&loops, batching::run(waiting, plug.clone(), proposer.clone(), settings.limits));
         let status = spawn_loops(&settings, &proposer, &started, &loops);
         let service = service(&settings, &started, &proposer, here);
         let group = Self {
@@ -129,6 +131,7 @@ impl<M: Machine> Group<M> {
                 state: started.state,
                 service,
                 proposals,
+                plug,
                 reads: anywhere,
                 status,
                 loops,
@@ -182,6 +185,11 @@ impl<M: Machine> Group<M> {
     /// As [`Group::propose`], and [`Error::Stale`].
     pub async fn propose_in(&self, epoch: Epoch, command: M::Command) -> Result<M::Reply, Error> {
         self.put(Some(epoch), &command).await
+    }
+
+    /// Runs `proposing`. The commands that it proposes before it first waits share a log entry, as far as they fit.
+    pub async fn together<F: Future>(&self, proposing: F) -> F::Output {
+        self.inner.plug.during(proposing).await
     }
 
     /// Checks whether the disks of the voters have room for a command that adds data. Only the leader knows the disks

@@ -3,11 +3,13 @@
 //! While an entry is in flight, the commands for the next one accumulate. So a lone caller never waits, and the more a group
 //! has to do, the more commands share an entry. Each command gets its own outcome.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 
 use common::ids::Epoch;
 use prost::bytes::Bytes;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, RwLock, Semaphore, mpsc, oneshot};
 
 use crate::engine::{Answer, Outcome};
 use crate::error::Error;
@@ -22,9 +24,34 @@ pub(crate) struct Proposal<R> {
     pub(crate) reply: oneshot::Sender<Result<R, Error>>,
 }
 
+/// Delays the next entry while a caller queues several commands, as plugging does in Linux's block layer. Otherwise the first
+/// command would leave alone, and the others wait for its round. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct Plug(Arc<RwLock<()>>);
+
+impl Plug {
+    /// Runs `proposing`, plugged until it first waits.
+    pub(crate) async fn during<F: Future>(&self, proposing: F) -> F::Output {
+        let mut proposing = pin!(proposing);
+        // Fails if an entry waits already, so that callers who follow each other cannot delay it for ever.
+        let plugged = self.0.try_read();
+        let first = futures::poll!(&mut proposing);
+        drop(plugged);
+        match first {
+            Poll::Ready(output) => output,
+            Poll::Pending => proposing.await,
+        }
+    }
+
+    async fn pulled(&self) {
+        drop(self.0.write().await);
+    }
+}
+
 /// Runs until all senders of proposals are dropped.
 pub(crate) async fn run<R: Send + 'static>(
     mut waiting: mpsc::Receiver<Proposal<R>>,
+    plug: Plug,
     proposer: LogProposer,
     limits: Limits,
 ) {
@@ -36,6 +63,7 @@ pub(crate) async fn run<R: Send + 'static>(
         let Ok(slot) = Arc::clone(&slots).acquire_owned().await else {
             return;
         };
+        plug.pulled().await;
         submit(gather(first, &mut waiting, &limits), slot, &proposer).await;
     }
 }

@@ -447,3 +447,16 @@ async fn members_that_stay_away_make_room_are_forgotten_and_may_come_back() {
     .await;
     assert_eq!(times(nodes[3].group(), "k").await, 1);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commands_that_are_proposed_together_share_an_entry() {
+    let (_installation, nodes) = cluster(1, |_| {}).await;
+    let group = nodes[leader(&nodes).await].group();
+    let propose = async |number: u32| {
+        // Long enough for another thread to take what is queued.
+        std::thread::sleep(Duration::from_millis(5));
+        group.propose(set(format!("key-{number}"))).await.unwrap().index
+    };
+    let indices = group.together(futures::future::join_all((0..10).map(propose))).await;
+    assert_eq!(indices, [indices[0]; 10]);
+}

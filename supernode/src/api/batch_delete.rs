@@ -22,5 +22,5 @@ pub(super) async fn handle(call: Call, request: wire::BatchDeleteRequest) -> Res
         let (reply, refusal) = batch::outcome(delete::commit(context, session, &request, Some(key), total).await)?;
         Ok::<_, RpcError>(wire::DeleteOutcome { reply, refusal })
     });
-    Ok(wire::BatchDeleteReply { outcomes: try_join_all(deletions).await? })
+    Ok(wire::BatchDeleteReply { outcomes: context.group.together(try_join_all(deletions)).await? })
 }

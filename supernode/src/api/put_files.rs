@@ -31,7 +31,7 @@ pub(super) async fn handle(call: Call, request: wire::PutFilesRequest) -> Result
         let (status, refusal) = batch::outcome(put(context, session, file, (bytes_max, copies)).await)?;
         Ok::<_, RpcError>(wire::PutOutcome { status, refusal })
     };
-    let outcomes = try_join_all(request.files.into_iter().map(put)).await?;
+    let outcomes = context.group.together(try_join_all(request.files.into_iter().map(put))).await?;
     let status = context.group.status();
     let voters = || status.members.iter().filter(|member| member.voter);
     Ok(wire::PutFilesReply {

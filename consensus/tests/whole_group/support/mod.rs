@@ -47,6 +47,8 @@ pub struct Done {
     pub now: u64,
     #[prost(uint64, tag = "4")]
     pub epoch: u64,
+    #[prost(uint64, tag = "5")]
+    pub index: u64,
 }
 
 impl Machine for Counters {
@@ -69,7 +71,13 @@ impl Machine for Counters {
 
     fn apply(&mut self, tx: &Transaction<'_>, at: &CommandContext, command: Set) -> rusqlite::Result<Done> {
         std::thread::sleep(Duration::from_millis(self.slow_millis.load(Ordering::Relaxed)));
-        let mut done = Done { times: 0, sequence: at.sequence, now: at.now.as_millis(), epoch: at.epoch.get() };
+        let mut done = Done {
+            times: 0,
+            sequence: at.sequence,
+            now: at.now.as_millis(),
+            epoch: at.epoch.get(),
+            index: at.index.get(),
+        };
         match command.key.as_str() {
             "" => return Ok(done),
             "break" => return Err(rusqlite::Error::InvalidQuery),
