@@ -1,10 +1,9 @@
-//! A pool of frame buffers, aligned for direct writes. Reuse pays off: page faults on fresh memory cost more than copying the bytes
-//! into it.
+//! A pool of frame buffers. Reuse pays off: page faults on fresh memory cost more than copying the bytes into it.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use common::disk::buffer::AlignedBuf;
+use common::disk::PAGE_BYTES;
 use parking_lot::Mutex;
 use proto::bulk::frame::DATA_BYTES_MAX;
 
@@ -20,12 +19,14 @@ const IDLE_BUFFERS_MAX: usize = 128;
 
 /// A pool of buffers of [`FRAME_BYTES`]. Clones share it. The callers bound the number of buffers in use.
 #[derive(Clone, Default)]
-pub(crate) struct Buffers(Arc<Mutex<Vec<AlignedBuf>>>);
+pub(crate) struct Buffers(Arc<Mutex<Vec<Vec<u8>>>>);
 
 /// A leased buffer. It returns to the pool when it, or the last [`Bytes`] made of it, is dropped.
 pub(crate) struct Buffer {
-    /// `Some` until the buffer is dropped.
-    bytes: Option<AlignedBuf>,
+    /// Has a page to spare, so that the frame can begin at a page, as direct writes need. An aligned allocation would be resident at
+    /// once, however little of it is used.
+    bytes: Vec<u8>,
+    length: usize,
     home: Buffers,
 }
 
@@ -33,34 +34,39 @@ impl Buffers {
     /// Leases a buffer of [`FRAME_BYTES`] with arbitrary content.
     pub(crate) fn lease(&self) -> Buffer {
         let idle = self.0.lock().pop();
-        Buffer { bytes: Some(idle.unwrap_or_else(|| AlignedBuf::unpooled(FRAME_BYTES))), home: self.clone() }
+        Buffer { bytes: idle.unwrap_or_else(|| vec![0; FRAME_BYTES + PAGE_BYTES]), length: 0, home: self.clone() }
     }
 }
 
 impl Buffer {
     pub(crate) fn space(&mut self) -> &mut [u8] {
-        self.bytes.as_mut().map(AlignedBuf::spare_mut).unwrap_or_default()
+        let start = self.start();
+        self.bytes.get_mut(start..start + FRAME_BYTES).unwrap_or_default()
+    }
+
+    fn start(&self) -> usize {
+        let address = self.bytes.as_ptr().addr();
+        address.next_multiple_of(PAGE_BYTES) - address
     }
 
     /// Converts the first `length` bytes to shared, immutable bytes.
     pub(crate) fn freeze(mut self, length: usize) -> Bytes {
-        self.bytes.iter_mut().for_each(|bytes| bytes.advance(length));
+        self.length = length.min(FRAME_BYTES);
         Bytes::from_owner(self)
     }
 }
 
 impl AsRef<[u8]> for Buffer {
     fn as_ref(&self) -> &[u8] {
-        self.bytes.as_ref().map(AlignedBuf::as_slice).unwrap_or_default()
+        self.bytes.get(self.start()..self.start() + self.length).unwrap_or_default()
     }
 }
 
 impl Drop for Buffer {
     fn drop(&mut self) {
         let mut idle = self.home.0.lock();
-        if let Some(mut bytes) = self.bytes.take().filter(|_| idle.len() < IDLE_BUFFERS_MAX) {
-            bytes.truncate(0);
-            idle.push(bytes);
+        if idle.len() < IDLE_BUFFERS_MAX {
+            idle.push(std::mem::take(&mut self.bytes));
         }
     }
 }
@@ -77,6 +83,7 @@ mod tests {
         let bytes = buffer.freeze(3);
         let clone = bytes.clone();
         assert_eq!(clone, b"abc"[..]);
+        assert!(clone.as_ptr().addr().is_multiple_of(PAGE_BYTES));
         drop(bytes);
         assert_eq!(buffers.0.lock().len(), 0);
         drop(clone);
