@@ -18,6 +18,7 @@ use crate::repair::{damage, holders};
 const EMPTY: &[(&str, &str)] = &[
     ("increase(dbfs_raft_leaderships_total[1m])", "no leader changes until a process is killed"),
     ("outcome!=\"ok\"", "no loop fails while everything runs"),
+    ("dbfs_shared_cache_lookups_total", "no client has a shared cache"),
     ("dbfs_data_failures_total", "no put and no get fails while everything runs"),
 ];
 
