@@ -167,7 +167,8 @@ impl Part {
 
     /// Lets later writes bypass the page cache, if the file system can.
     pub(super) fn enable_direct_writes(&self, clock: &Clock) {
-        let flags = OFlags::NOFOLLOW | OFlags::DIRECT;
+        // Something else may have taken the name, and opening a pipe would wait.
+        let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::DIRECT;
         let opened = OpenOptions::new().write(true).custom_flags(flags.bits().cast_signed()).open(&self.path);
         if let Some(file) = opened.ok().filter(|file| is_same(file.metadata(), self.file.metadata())) {
             self.direct.get_or_init(|| DirectWriter::new(file, clock.clone()));
@@ -232,6 +233,10 @@ impl Part {
     /// Flushes the part and renames it to `target`.
     fn take_name(&self, target: &Path) -> Result<(), Error> {
         durable::sync(&self.file, &self.path).map_err(|error| Error::local("write", &self.path, error))?;
+        if self.direct.get().is_some() {
+            // Not every file system drops the pages that were read ahead of a direct write, and are outdated since.
+            let _ = rustix::fs::fadvise(&self.file, 0, None, Advice::DontNeed);
+        }
         // The target may have been replaced during the download.
         let free = match std::fs::symlink_metadata(target) {
             Ok(found) => found.is_file(),
