@@ -140,7 +140,9 @@ fn main() -> anyhow::Result<()> {
 }
 
 fn start(args: &Args) -> anyhow::Result<Running> {
-    let first = Installation::start(Shape::ONE_CLUSTER);
+    // With its directories, a tree of 10⁷ files is above the default.
+    let limits = [("DBFS__SUPERNODE__LIMITS__ENTRIES_PER_USER_MAX", "1000000000")];
+    let first = Installation::start_with(Shape::ONE_CLUSTER, &limits);
     let scratch = first.scratch().to_owned();
     let mut running = Running { peers: Vec::new(), installations: vec![("DBFS", first)] };
     if let Some(program) = &args.other_build {
