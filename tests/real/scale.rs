@@ -112,6 +112,10 @@ async fn measure_reads(client: &Client) {
         })
         .await;
     }
+    print_median("a directory of 1000 names", async || {
+        client.list(&"/admin/00765".parse().unwrap(), ListOptions::default()).all().await.unwrap();
+    })
+    .await;
     for count in [1, 100] {
         print_median(&format!("{count} pages of 1000 names"), async || {
             let mut pages = client.list(&RemotePath::root(), ListOptions { recursive: true, ..ListOptions::default() });
