@@ -37,8 +37,9 @@ const PATIENCE: Duration = Duration::from_secs(180);
 /// What a disk without chunks may hold more than a new one: heads of segments, and the journal.
 const OWN_FILES_BYTES_MAX: u64 = 8 << 20;
 
-/// Everything that normally takes days happens within seconds: deletion, repair and scrubbing meet the faults.
-const FAST: [(&str, &str); 12] = [
+/// Everything that normally takes minutes or days happens within seconds: deletion, repair, inventories and scrubbing meet the faults.
+/// Each time in the table "what is left by" of `docs/security.md` has to fit into [`PATIENCE`].
+const FAST: [(&str, &str); 13] = [
     ("DBFS__SUPERNODE__TIMINGS__TRASH_KEEP", "500ms"),
     ("DBFS__SUPERNODE__TIMINGS__TIDY_PERIOD", "200ms"),
     ("DBFS__CHUNKSERVER__STORE__SEGMENT_BYTES", "64MiB"),
@@ -49,6 +50,7 @@ const FAST: [(&str, &str); 12] = [
     ("DBFS__CHUNKSERVER__TIMINGS__DROP_DELAY", "20s"),
     ("DBFS__CHUNKSERVER__TIMINGS__MARK_UNDO_WINDOW", "1s"),
     ("DBFS__CHUNKSERVER__TIMINGS__RECLAIM_PERIOD", "200ms"),
+    ("DBFS__CHUNKSERVER__TIMINGS__INVENTORY_PERIOD", "15s"),
     ("DBFS__CHUNKSERVER__TIMINGS__SCRUB_PERIOD", "10s"),
     ("DBFS__CHUNKSERVER__TIMINGS__UPLOAD_SILENCE_MAX", "60s"),
 ];
@@ -97,13 +99,12 @@ pub(super) fn run() {
     clients.iter_mut().for_each(Load::read_all);
     let orphans = torture.orphans(&mut clients);
     let tallies: Vec<Tally> = clients.into_iter().map(|client| client.tally).collect();
-    report(&tallies, healed, orphans.as_ref().map_or(0, |(count, _)| *count));
-    let violations: Vec<String> =
-        tallies.into_iter().flat_map(|tally| tally.violations).chain(orphans.map(|(_, text)| text)).collect();
+    report(&tallies, healed, orphans.len());
+    let violations: Vec<String> = tallies.into_iter().flat_map(|tally| tally.violations).chain(orphans).collect();
     assert!(violations.is_empty(), "DBFS_TORTURE_SEED={seed}\n{}", violations.join("\n"));
 }
 
-fn report(tallies: &[Tally], healed: Duration, orphaned: u64) {
+fn report(tallies: &[Tally], healed: Duration, orphaned: usize) {
     let sum = |field: fn(&Tally) -> u64| tallies.iter().map(field).sum::<u64>();
     let gap = tallies.iter().map(|tally| tally.longest_gap).max().unwrap();
     eprintln!(
@@ -256,36 +257,34 @@ impl Torture {
         healed
     }
 
-    /// Deletes all files, and returns what is left of them in the end, if anything is.
+    /// Deletes all files, and returns what is left of them in the end.
     #[allow(clippy::disallowed_methods, reason = "a test watches real processes by the real clock")]
-    fn orphans(&self, clients: &mut [Load]) -> Option<(u64, String)> {
+    fn orphans(&self, clients: &mut [Load]) -> Vec<String> {
         let begun = Instant::now();
         loop {
             // An upload whose outcome was unknown may still appear.
             clients.iter_mut().for_each(Load::delete_all);
             let left = self.left();
-            if left.is_none() || begun.elapsed() > PATIENCE {
-                eprintln!("{} orphans after {:.1?}", if left.is_some() { "some" } else { "no" }, begun.elapsed());
+            if left.is_empty() || begun.elapsed() > PATIENCE {
+                eprintln!("{} orphans after {:.1?}", if left.is_empty() { "no" } else { "some" }, begun.elapsed());
                 return left;
             }
             pass(Duration::from_secs(1));
         }
     }
 
-    /// Counts and describes what outlasts the deletion of all files: files, uploads, chunks, and disks that are not empty.
-    fn left(&self) -> Option<(u64, String)> {
-        let Some(status) = self.installation.status() else { return Some((1, "orphaned: no status".to_owned())) };
-        let cluster = &status["clusters"][0];
-        let none = |value: &serde_json::Value| value == 0;
+    /// Describes what outlasts the deletion of all files, a line each: files, uploads, chunks, and disks that are not empty.
+    fn left(&self) -> Vec<String> {
+        let Some(status) = self.installation.status() else { return vec!["orphaned: no status".to_owned()] };
+        let counts = ["/files", "/uploads_open", "/clusters/0/uploads_open", "/clusters/0/chunks"];
+        let counts = counts.into_iter().map(|name| (name, status.pointer(name).unwrap()));
+        let rows = counts.filter(|(_, count)| **count != 0).map(|(name, count)| format!("orphaned: {name} is {count}"));
         let is_empty = |disk: &serde_json::Value| {
-            none(&disk["copies"]) && disk["used_bytes"].as_u64().is_some_and(|used| used <= OWN_FILES_BYTES_MAX)
+            disk["copies"] == 0 && disk["used_bytes"].as_u64().is_some_and(|used| used <= OWN_FILES_BYTES_MAX)
         };
-        let nodes = cluster["nodes"].as_array().into_iter().flatten();
+        let nodes = status["clusters"][0]["nodes"].as_array().into_iter().flatten();
         let disks = nodes.flat_map(|node| node["disks"].as_array().into_iter().flatten());
-        let rows = [&status["files"], &status["uploads_open"], &cluster["uploads_open"], &cluster["chunks"]];
-        let rows: u64 = rows.iter().map(|count| count.as_u64().unwrap_or(1)).sum();
-        let count = rows + disks.filter(|disk| !is_empty(disk)).count() as u64;
-        (count > 0).then(|| (count, format!("orphaned: {status:#}")))
+        rows.chain(disks.filter(|disk| !is_empty(disk)).map(|disk| format!("orphaned: on {disk}"))).collect()
     }
 }
 
