@@ -77,8 +77,8 @@ pub(crate) struct NodeReport {
     pub(crate) is_compared: bool,
     /// Disks that the same process did not report before, and that were not compared since. Each may be an older copy of itself.
     returned: BTreeSet<DiskId>,
-    /// Whether the node has written lately. If not, its disks count as fast, so that one that was avoided is tried again.
-    pub(crate) latency_is_fresh: bool,
+    /// Disks that have written lately. The others count as fast, so that one that was avoided is tried again.
+    pub(crate) fresh_latencies: BTreeSet<DiskId>,
 }
 
 impl NodeReport {
@@ -91,10 +91,12 @@ impl NodeReport {
     fn disk_ids(&self) -> BTreeSet<DiskId> {
         self.disks.iter().filter_map(|disk| DiskId::try_from(disk.disk_id.as_ref()).ok()).collect()
     }
-}
 
-fn write_latency(disk: &DiskStatus) -> Duration {
-    Duration::from_micros(disk.write_micros.saturating_add(disk.sync_micros))
+    /// How long a write and its fsync take on `disk`; zero if that was not measured lately.
+    fn write_latency(&self, disk: &DiskStatus) -> Duration {
+        let is_fresh = DiskId::try_from(disk.disk_id.as_ref()).is_ok_and(|id| self.fresh_latencies.contains(&id));
+        Duration::from_micros(if is_fresh { disk.write_micros.saturating_add(disk.sync_micros) } else { 0 })
+    }
 }
 
 /// Which process sent a heartbeat.
@@ -118,7 +120,7 @@ impl NodeReport {
             planned_bytes: 0,
             is_compared: false,
             returned: BTreeSet::new(),
-            latency_is_fresh: false,
+            fresh_latencies: BTreeSet::new(),
         }
     }
 }
@@ -259,7 +261,7 @@ impl Leadership {
                     cpu_permille: said.load.cpu_permille,
                     memory_permille: said.load.memory_permille,
                     free_bytes: disk.free_bytes - planned,
-                    disk_latency: if said.latency_is_fresh { write_latency(disk) } else { Duration::ZERO },
+                    disk_latency: said.write_latency(disk),
                     in_flight_bytes: said.load.in_flight_bytes.saturating_add(said.planned_bytes),
                 })
             })
@@ -361,8 +363,10 @@ mod tests {
     #[test]
     fn the_latency_of_a_disk_counts_only_while_it_is_measured() {
         let (leadership, topology) = (leadership(), topology(&[Node::Live]));
-        for (latency_is_fresh, counted) in [(true, 800), (false, 0)] {
-            let mut said = NodeReport { latency_is_fresh, ..report(100, false) };
+        let (own, other) = (DiskId::new([1; 16]), DiskId::new([2; 16]));
+        for (fresh, counted) in [(own, 800), (other, 0)] {
+            let mut said = NodeReport { fresh_latencies: BTreeSet::from([fresh]), ..report(100, false) };
+            said.disks[0].disk_id = own.bytes().to_vec().into();
             said.disks[0].write_micros = 800;
             leadership.record_heartbeat(NodeId::new(1), said, Duration::ZERO);
             assert_eq!(leadership.candidates(&topology)[0].disk_latency, Duration::from_micros(counted));

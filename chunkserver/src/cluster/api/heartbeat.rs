@@ -122,7 +122,8 @@ fn read(cluster: &Cluster, request: &wire::HeartbeatRequest) -> NodeReport {
     let incarnation = request.incarnation.to_vec();
     let mut report =
         NodeReport::new(cluster.clock.now(), incarnation, request.load.unwrap_or_default(), disks.collect());
-    report.latency_is_fresh = request.disks.iter().any(|disk| disk.latency_is_fresh);
+    let fresh = request.disks.iter().filter(|disk| disk.latency_is_fresh);
+    report.fresh_latencies = fresh.filter_map(|disk| DiskId::try_from(disk.disk_id.as_ref()).ok()).collect();
     report
 }
 
