@@ -117,8 +117,6 @@ const FIRST_PAGE_CHUNKS: u32 = 16;
 /// The tag in the name of every part file that a later process may resume. A target has at most one such part. If it
 /// holds data of another version or file, chunks with equal digests are reused and the rest is overwritten.
 const RESUMABLE: &str = "download";
-/// Smaller files go through the page cache, where their next reader finds them.
-const DIRECT_FILE_BYTES_MIN: u64 = 8 << 20;
 
 struct Job {
     fetcher: Fetcher,
@@ -244,14 +242,6 @@ impl Job {
         };
         let (keep, length) = (self.resume, self.selection.extent.length());
         let clock = self.version().router.settings.seams.clock.clone();
-        blocking(move || {
-            let guard = Part::open(&target, &tag, keep)?;
-            guard.part().set_length(length)?;
-            if length >= DIRECT_FILE_BYTES_MIN {
-                guard.part().enable_direct_writes(&clock);
-            }
-            Ok(guard)
-        })
-        .await
+        blocking(move || Part::open(&target, &tag, keep, length, &clock)).await
     }
 }

@@ -11,8 +11,8 @@ use std::num::NonZeroU64;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use common::digest::ChunkHasher;
 use common::error::Kind;
@@ -33,6 +33,9 @@ const STEM_BYTES_MAX: usize = 100;
 /// alone. File systems allocate each in one piece.
 const WRITE_BACK_BYTES: u64 = 8 << 20;
 
+/// Smaller files go through the page cache, where their next reader finds them.
+const DIRECT_FILE_BYTES_MIN: u64 = 8 << 20;
+
 /// A locked part file. All methods block on the disk.
 pub(super) struct Part {
     file: File,
@@ -40,7 +43,7 @@ pub(super) struct Part {
     target: PathBuf,
     /// Whether it holds data that a later download may reuse.
     holds_something: AtomicBool,
-    direct: OnceLock<DirectWriter>,
+    direct: Option<DirectWriter>,
 }
 
 /// Deletes the part file on drop unless it can be resumed. Dropped with the download, not with the last task that
@@ -120,10 +123,18 @@ fn is_same(one: io::Result<Metadata>, other: io::Result<Metadata>) -> bool {
     }
 }
 
+/// Opens `file`, which is at `path`, for writes that bypass the page cache. `None` if the file system cannot do that.
+fn open_direct(file: &File, path: &Path) -> Option<File> {
+    // Something else may have taken the name, and opening a pipe would wait.
+    let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::DIRECT;
+    let opened = OpenOptions::new().write(true).custom_flags(flags.bits().cast_signed()).open(path);
+    opened.ok().filter(|opened| is_same(opened.metadata(), file.metadata()))
+}
+
 impl Part {
-    /// Opens or creates the part of `target` with `tag`. With `resume`, its data is kept for reuse and it may outlive
-    /// a failure; otherwise it starts empty.
-    pub(super) fn open(target: &Path, tag: &str, resume: bool) -> Result<PartGuard, Error> {
+    /// Opens or creates the part of `target` with `tag`, `length` bytes long. With `resume`, its data is kept for reuse and it may
+    /// outlive a failure. What was not written reads as zeros.
+    pub(super) fn open(target: &Path, tag: &str, resume: bool, length: u64, clock: &Clock) -> Result<PartGuard, Error> {
         let name = target.file_name().ok_or_else(|| Error::Invalid(format!("{} names no file", target.display())))?;
         let mut part_name = stem(name);
         part_name.push(format!("{tag}.part"));
@@ -145,45 +156,36 @@ impl Part {
         // A later download can write to the part even if the target is read-only.
         take_permissions(&file, target, 0o600);
         let held = file.metadata().is_ok_and(|metadata| metadata.blocks() > 0);
+        let direct = if length >= DIRECT_FILE_BYTES_MIN { open_direct(&file, &path) } else { None };
         let part = Self {
             file,
             path,
             target: target.to_owned(),
             holds_something: AtomicBool::new(held),
-            direct: OnceLock::new(),
+            direct: direct.map(|file| DirectWriter::new(file, clock.clone())),
         };
         let guard =
             PartGuard { part: Arc::new(part), verdict: if resume { Verdict::Resumable } else { Verdict::Useless } };
         if !resume {
             guard.part.set_length(0)?;
         }
+        guard.part.set_length(length)?;
         Ok(guard)
     }
 
-    /// Sets the length. Added bytes read as zeros.
-    pub(super) fn set_length(&self, length: u64) -> Result<(), Error> {
+    fn set_length(&self, length: u64) -> Result<(), Error> {
         self.file.set_len(length).map_err(|error| Error::local("write", &self.path, error))
-    }
-
-    /// Lets later writes bypass the page cache, if the file system can.
-    pub(super) fn enable_direct_writes(&self, clock: &Clock) {
-        // Something else may have taken the name, and opening a pipe would wait.
-        let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::DIRECT;
-        let opened = OpenOptions::new().write(true).custom_flags(flags.bits().cast_signed()).open(&self.path);
-        if let Some(file) = opened.ok().filter(|file| is_same(file.metadata(), self.file.metadata())) {
-            self.direct.get_or_init(|| DirectWriter::new(file, clock.clone()));
-        }
     }
 
     /// Allocates a range in one piece, which direct writes of several chunks at once would scatter. If that fails, the writes say why.
     pub(super) fn allocate(&self, offset: u64, length: u64) {
-        if self.direct.get().is_some() {
+        if self.direct.is_some() {
             let _ = rustix::fs::fallocate(&self.file, FallocateFlags::KEEP_SIZE, offset, length);
         }
     }
 
     pub(super) fn write(&self, offset: u64, bytes: &[u8]) -> Result<(), Error> {
-        let direct = self.direct.get().map_or(Ok(false), |direct| direct.write(offset, bytes));
+        let direct = self.direct.as_ref().map_or(Ok(false), |direct| direct.write(offset, bytes));
         let written = direct.and_then(|is_done| if is_done { Ok(()) } else { self.write_cached(offset, bytes) });
         written.map_err(|error| Error::local("write", &self.path, error))?;
         self.holds_something.store(true, Ordering::Relaxed);
@@ -233,7 +235,7 @@ impl Part {
     /// Flushes the part and renames it to `target`.
     fn take_name(&self, target: &Path) -> Result<(), Error> {
         durable::sync(&self.file, &self.path).map_err(|error| Error::local("write", &self.path, error))?;
-        if self.direct.get().is_some() {
+        if self.direct.is_some() {
             // Not every file system drops the pages that were read ahead of a direct write, and are outdated since.
             let _ = rustix::fs::fadvise(&self.file, 0, None, Advice::DontNeed);
         }
@@ -307,13 +309,17 @@ impl Drop for PartGuard {
 mod tests {
     use super::*;
 
+    fn open(target: &Path, resume: bool, length: u64) -> PartGuard {
+        Part::open(target, "01234567", resume, length, &Clock::real()).unwrap()
+    }
+
     #[test]
     fn names_of_parts_fit_wherever_the_name_fits() {
         let longest = ["x".repeat(255), "\u{e4}".repeat(127), "\u{20ac}".repeat(85), "\u{1f600}".repeat(63)];
         let directory = tempfile::tempdir().unwrap();
         for name in longest {
             let target = directory.path().join(&name);
-            let guard = Part::open(&target, "01234567", true).unwrap();
+            let guard = open(&target, true, 0);
             let part = guard.part.path.file_name().unwrap().to_owned();
             assert!(part.len() <= 143 && part.to_str().is_some(), "{part:?}");
             guard.part.write(0, b"all").unwrap();
@@ -339,11 +345,9 @@ mod tests {
     fn direct_and_cached_writes_make_one_file() {
         let directory = tempfile::tempdir().unwrap();
         let target = directory.path().join("f");
-        let content: Vec<u8> = (0..3 * FRAME_BYTES + 5).map(|at| (at % 251) as u8).collect();
-        let guard = Part::open(&target, "01234567", true).unwrap();
+        let content: Vec<u8> = (0..DIRECT_FILE_BYTES_MIN + 5).map(|at| (at % 251) as u8).collect();
+        let guard = open(&target, true, content.len() as u64);
         let part = guard.part();
-        part.set_length(content.len() as u64).unwrap();
-        part.enable_direct_writes(&Clock::real());
         part.allocate(0, content.len() as u64);
         // As the first copy of a chunk that turns out to be wrong.
         part.write_zeros(1, 2 * FRAME_BYTES as u64).unwrap();
@@ -379,8 +383,7 @@ mod tests {
             (false, true, Error::Interrupted, false),
             (true, true, Error::Interrupted, true),
         ] {
-            let guard = Part::open(&target, "01234567", resume).unwrap();
-            guard.part.set_length(100).unwrap();
+            let guard = open(&target, resume, 100);
             if written {
                 guard.part.write(0, b"half").unwrap();
             }
@@ -390,9 +393,9 @@ mod tests {
             assert_eq!(left(), usize::from(stays), "{error}");
         }
         // The download stopped without a result: the data of an earlier one remains.
-        drop(Part::open(&target, "01234567", true).unwrap());
+        drop(open(&target, true, 100));
         assert_eq!(left(), 1);
-        drop(Part::open(&target, "01234567", false).unwrap());
+        drop(open(&target, false, 100));
         assert_eq!(left(), 0);
     }
 
@@ -400,7 +403,7 @@ mod tests {
     fn what_is_no_file_is_never_replaced() {
         let directory = tempfile::tempdir().unwrap();
         let target = directory.path().join("f");
-        let guard = Part::open(&target, "01234567", true).unwrap();
+        let guard = open(&target, true, 0);
         std::os::unix::fs::symlink("elsewhere", &target).unwrap();
         guard.finish().unwrap_err();
         assert!(std::fs::symlink_metadata(&target).unwrap().is_symlink());
