@@ -70,23 +70,25 @@ pub(super) struct RequestQueue<Q, R>(Mutex<Waiting<Q, R>>);
 
 struct Waiting<Q, R> {
     items: VecDeque<(Q, Waiter<R>)>,
+    /// The encoded length of all `items`.
+    bytes: usize,
     /// Tasks that send requests until no item waits.
     senders: usize,
 }
 
 impl<Q, R> Default for RequestQueue<Q, R> {
     fn default() -> Self {
-        Self(Mutex::new(Waiting { items: VecDeque::new(), senders: 0 }))
+        Self(Mutex::new(Waiting { items: VecDeque::new(), bytes: 0, senders: 0 }))
     }
 }
 
-impl<Q: Message, R> Waiting<Q, R> {
+impl<Q, R> Waiting<Q, R> {
     /// Whether a request may begin beside so many `others`.
     fn may_send(&self, others: usize, overlap: Overlap) -> bool {
         others == 0
             || overlap == Overlap::Always
             || self.items.len() >= ITEMS_PER_REQUEST_MAX
-            || self.items.iter().map(|(item, _)| item.encoded_len()).sum::<usize>() >= REQUEST_BYTES_MAX
+            || self.bytes >= REQUEST_BYTES_MAX
     }
 }
 
@@ -94,6 +96,7 @@ impl<Q: Message, R> RequestQueue<Q, R> {
     /// Adds an item. Returns whether the caller must start another task that sends requests.
     pub(super) fn add(&self, item: Q, waiter: Waiter<R>, overlap: Overlap) -> bool {
         let mut waiting = self.0.lock();
+        waiting.bytes += item.encoded_len();
         waiting.items.push_back((item, waiter));
         let needs_sender = waiting.senders < REQUESTS_MAX && waiting.may_send(waiting.senders, overlap);
         waiting.senders += usize::from(needs_sender);
@@ -107,10 +110,12 @@ impl<Q: Message, R> RequestQueue<Q, R> {
         let (mut items, mut bytes) = (Vec::new(), 0);
         let may_send = waiting.may_send(waiting.senders - 1, overlap);
         while may_send && let Some((item, _)) = waiting.items.front() {
-            bytes += item.encoded_len();
+            let item_bytes = item.encoded_len();
+            bytes += item_bytes;
             if !items.is_empty() && (bytes > REQUEST_BYTES_MAX || items.len() == ITEMS_PER_REQUEST_MAX) {
                 break;
             }
+            waiting.bytes -= item_bytes;
             items.extend(waiting.items.pop_front().filter(|(_, waiter)| !waiter.is_closed()));
         }
         if items.is_empty() {
@@ -160,5 +165,18 @@ mod tests {
         assert_eq!(next(), Some(ITEMS_PER_REQUEST_MAX));
         // The task whose answer comes first ends, and the other one sends the rest.
         assert_eq!([next(), next(), next()], [None, Some(1), None]);
+    }
+
+    #[test]
+    fn only_bytes_that_still_wait_fill_a_request() {
+        let queue = RequestQueue::<String, ()>::default();
+        let mut awaited = Vec::new();
+        let mut starts_sender = || {
+            let (waiter, outcome) = oneshot::channel();
+            awaited.push(outcome);
+            queue.add("x".repeat(REQUEST_BYTES_MAX / 2), waiter, Overlap::WhenFull)
+        };
+        assert!(starts_sender() && queue.next_request(Overlap::WhenFull).is_some());
+        assert_eq!([starts_sender(), starts_sender()], [false, true]);
     }
 }
