@@ -30,6 +30,26 @@ use crate::admission::Admission;
 use crate::group_error::{OUTCOME_UNKNOWN, group_error, outcome_unknown};
 use crate::metrics::RequestMetrics;
 
+/// The reply to a call, once it is ready.
+pub type Answer<'a, R> = BoxFuture<'a, Result<Response<R>, Status>>;
+
+/// Implements a gRPC service for a tuple struct around an `Arc<$state>`. Each call has a closure from that `Arc` and the request to an
+/// [`Answer`].
+///
+/// The closures stand outside of the methods. Under the bounds on lifetimes that `async_trait` declares, the compiler proves for each
+/// method anew that the state is `Sync`, which takes longer than checking all the rest of a server.
+#[macro_export]
+macro_rules! calls {
+    ($service:ident for $server:ident($state:ty) { $($call:ident($request:ty) -> $reply:ty = $answer:expr;)+ }) => {
+        impl $service for $server {
+            $(fn $call<'a: 'b, 'b>(&'a self, request: tonic::Request<$request>) -> $crate::dispatch::Answer<'b, $reply> {
+                const ANSWER: fn(&std::sync::Arc<$state>, tonic::Request<$request>) -> $crate::dispatch::Answer<'_, $reply> = $answer;
+                ANSWER(&self.0, request)
+            })+
+        }
+    };
+}
+
 /// Runs the handlers of one server's requests.
 #[derive(Clone, Debug)]
 pub struct Dispatcher {
@@ -85,7 +105,7 @@ impl Dispatcher {
         call: &'static str,
         request: Request<Q>,
         handler: impl FnOnce(Q) -> F,
-    ) -> BoxFuture<'a, Result<Response<R>, Status>>
+    ) -> Answer<'a, R>
     where
         Q: Message + Idempotency,
         R: Message + 'static,

@@ -13,7 +13,6 @@ use proto::registry::v1 as registry;
 use proto::registry::v1::registry_server::Registry;
 use proto::trash::v1 as trash;
 use proto::trash::v1::trash_server::Trash;
-use tonic::{Request, Response, Status};
 
 use crate::context::Context;
 
@@ -73,8 +72,6 @@ mod publish;
 
 use serve::serve;
 
-type Answer<T> = Result<Response<T>, Status>;
-
 #[derive(Clone, Debug)]
 pub(crate) struct NamesService(pub(crate) Arc<Context>);
 
@@ -91,16 +88,15 @@ macro_rules! calls {
     ($service:ident for $server:ident {
         $($call:ident($request:ty) -> $reply:ty = $name:literal $module:ident in $lane:ident $(* $weight:path)? $(, then $finish:path)?;)+
     }) => {
-        #[tonic::async_trait]
-        impl $service for $server {
-            $(async fn $call(&self, request: Request<$request>) -> Answer<$reply> {
-                let lane = &self.0.$lane;
+        service::calls! { $service for $server(Context) {
+            $($call($request) -> $reply = |context, request| Box::pin(async move {
+                let lane = &context.$lane;
                 $(let lane = &lane.weighted($weight(request.get_ref()));)?
-                let answer = serve(&self.0, lane, $name, request, $module::handle).await;
-                $($finish(&self.0, &answer).await;)?
+                let answer = serve(context, lane, $name, request, $module::handle).await;
+                $($finish(context, &answer).await;)?
                 answer
-            })+
-        }
+            });)+
+        }}
     };
 }
 

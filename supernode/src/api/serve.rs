@@ -9,7 +9,6 @@ use common::error::Kind;
 use common::ids::{ClusterId, Epoch, IdempotencyKey, UserId};
 use common::net::Holder;
 use common::tls::Role;
-use futures::future::BoxFuture;
 use prost::Message;
 use proto::control::Peer;
 use proto::error::RpcError;
@@ -18,8 +17,9 @@ use proto::names_log::v1::command::Body as Command;
 use proto::{AUTHORIZATION_HEADER, IDEMPOTENCY_BORN_HEADER, IDEMPOTENCY_KEY_HEADER, Idempotency};
 use rusqlite::Connection;
 use service::admission::{Admission, RequestPermit};
+use service::dispatch::Answer;
+use tonic::Request;
 use tonic::metadata::MetadataMap;
-use tonic::{Request, Response, Status};
 
 use crate::context::Context;
 use crate::core::fingerprint;
@@ -163,7 +163,7 @@ pub(super) fn serve<'a, Q, R, H, F>(
     name: &'static str,
     request: Request<Q>,
     handle: H,
-) -> BoxFuture<'a, Result<Response<R>, Status>>
+) -> Answer<'a, R>
 where
     Q: Message + Idempotency + 'static,
     R: Message + 'static,

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use common::error::Kind;
 use common::ids::NodeId;
 use common::tls::Role;
-use futures::future::BoxFuture;
 use prost::Message;
 use proto::Idempotency;
 use proto::control::Peer;
@@ -17,7 +16,8 @@ use proto::nodes::v1 as nodes;
 use proto::nodes::v1::nodes_server::Nodes;
 use proto::ticket::Body;
 use service::admission::Admission;
-use tonic::{Request, Response, Status};
+use service::dispatch::Answer;
+use tonic::Request;
 
 use super::{
     abandon, get_manifest, get_outcome, heartbeat, lease_copies, locate_chunk, plan_chunks, report_copies,
@@ -40,7 +40,7 @@ impl Cluster {
         call: &'static str,
         request: Request<Q>,
         handler: impl FnOnce(Arc<Self>, Q) -> F,
-    ) -> BoxFuture<'a, Result<Response<R>, Status>>
+    ) -> Answer<'a, R>
     where
         Q: Message + Idempotency,
         R: Message + 'static,
@@ -58,7 +58,7 @@ impl Cluster {
         request: Request<Q>,
         ticket: impl Fn(&Q) -> &[u8],
         handler: impl FnOnce(Arc<Self>, Q, Body) -> F,
-    ) -> BoxFuture<'a, Result<Response<R>, Status>>
+    ) -> Answer<'a, R>
     where
         Q: Message + Idempotency,
         R: Message + 'static,
@@ -75,12 +75,30 @@ impl Cluster {
         self.serve(lane, call, request, handler)
     }
 
+    /// Answers with `handler` the request of a node, which says in it which `node` it is.
+    fn serve_node<'a, Q, R, F>(
+        self: &'a Arc<Self>,
+        call: &'static str,
+        request: Request<Q>,
+        node: impl Fn(&Q) -> u64,
+        handler: impl FnOnce(Arc<Self>, Q) -> F,
+    ) -> Answer<'a, R>
+    where
+        Q: Message + Idempotency,
+        R: Message + 'static,
+        F: Future<Output = Result<R, RpcError>> + Send + 'static,
+    {
+        match self.check_node(&request, node(request.get_ref())) {
+            Ok(()) => self.serve(&self.node_requests, call, request, handler),
+            Err(refusal) => Box::pin(std::future::ready(Err(refusal.into()))),
+        }
+    }
+
     /// Refuses callers that have no certificate of a node of this cluster, or not the key of `node`, which they say they
     /// are. Only the leader knows the keys of all nodes; the others refuse the call anyway.
-    #[allow(clippy::result_large_err, reason = "tonic's own error type")]
-    fn check_node<T>(&self, request: &Request<T>, node: u64) -> Result<(), Status> {
+    fn check_node<T>(&self, request: &Request<T>, node: u64) -> Result<(), RpcError> {
         let role = Role::Chunkserver(self.config.cluster.clone());
-        let denied = |message| Err(RpcError::new(Kind::Denied, "E_NOT_A_NODE", message).into());
+        let denied = |message| Err(RpcError::new(Kind::Denied, "E_NOT_A_NODE", message));
         let Some(peer) = Peer::of(request).filter(|peer| peer.has_role(&role)) else {
             return denied(format!("only nodes of cluster '{}' may call this", self.config.cluster));
         };
@@ -92,95 +110,28 @@ impl Cluster {
     }
 }
 
-#[tonic::async_trait]
-impl Files for FilesService {
-    async fn plan_chunks(
-        &self,
-        request: Request<files::PlanChunksRequest>,
-    ) -> Result<Response<files::PlanChunksReply>, Status> {
-        self.0
-            .serve_client(&self.0.lookups, "PlanChunks", request, |request| &request.ticket, plan_chunks::plan_chunks)
-            .await
-    }
+service::calls! { Files for FilesService(Cluster) {
+    plan_chunks(files::PlanChunksRequest) -> files::PlanChunksReply = |cluster, request|
+        cluster.serve_client(&cluster.lookups, "PlanChunks", request, |request| &request.ticket, plan_chunks::plan_chunks);
+    seal(files::SealRequest) -> files::SealReply = |cluster, request|
+        cluster.serve_client(&cluster.requests, "Seal", request, |request| &request.ticket, seal::seal);
+    locate_chunk(files::LocateChunkRequest) -> files::ChunkLocation = |cluster, request|
+        cluster.serve_client(&cluster.lookups, "LocateChunk", request, |request| &request.ticket, locate_chunk::locate_chunk);
+    get_outcome(files::GetOutcomeRequest) -> files::SealReply = |cluster, request|
+        cluster.serve_client(&cluster.requests, "GetOutcome", request, |request| &request.ticket, get_outcome::get_outcome);
+    abandon(files::AbandonRequest) -> files::AbandonReply = |cluster, request|
+        cluster.serve_client(&cluster.requests, "Abandon", request, |request| &request.ticket, abandon::abandon);
+    get_manifest(files::GetManifestRequest) -> files::GetManifestReply = |cluster, request|
+        cluster.serve_client(&cluster.lookups, "GetManifest", request, |request| &request.ticket, get_manifest::get_manifest);
+    report_copies(files::ReportCopiesRequest) -> files::ReportCopiesReply = |cluster, request|
+        cluster.serve(&cluster.requests, "ReportCopies", request, report_copies::report_copies);
+}}
 
-    async fn seal(&self, request: Request<files::SealRequest>) -> Result<Response<files::SealReply>, Status> {
-        self.0.serve_client(&self.0.requests, "Seal", request, |request| &request.ticket, seal::seal).await
-    }
-
-    async fn locate_chunk(
-        &self,
-        request: Request<files::LocateChunkRequest>,
-    ) -> Result<Response<files::ChunkLocation>, Status> {
-        self.0
-            .serve_client(
-                &self.0.lookups,
-                "LocateChunk",
-                request,
-                |request| &request.ticket,
-                locate_chunk::locate_chunk,
-            )
-            .await
-    }
-
-    async fn get_outcome(
-        &self,
-        request: Request<files::GetOutcomeRequest>,
-    ) -> Result<Response<files::SealReply>, Status> {
-        self.0
-            .serve_client(&self.0.requests, "GetOutcome", request, |request| &request.ticket, get_outcome::get_outcome)
-            .await
-    }
-
-    async fn abandon(&self, request: Request<files::AbandonRequest>) -> Result<Response<files::AbandonReply>, Status> {
-        self.0.serve_client(&self.0.requests, "Abandon", request, |request| &request.ticket, abandon::abandon).await
-    }
-
-    async fn get_manifest(
-        &self,
-        request: Request<files::GetManifestRequest>,
-    ) -> Result<Response<files::GetManifestReply>, Status> {
-        self.0
-            .serve_client(
-                &self.0.lookups,
-                "GetManifest",
-                request,
-                |request| &request.ticket,
-                get_manifest::get_manifest,
-            )
-            .await
-    }
-
-    async fn report_copies(
-        &self,
-        request: Request<files::ReportCopiesRequest>,
-    ) -> Result<Response<files::ReportCopiesReply>, Status> {
-        self.0.serve(&self.0.requests, "ReportCopies", request, report_copies::report_copies).await
-    }
-}
-
-#[tonic::async_trait]
-impl Nodes for NodesService {
-    async fn heartbeat(
-        &self,
-        request: Request<nodes::HeartbeatRequest>,
-    ) -> Result<Response<nodes::HeartbeatReply>, Status> {
-        self.0.check_node(&request, request.get_ref().node_id)?;
-        self.0.serve(&self.0.node_requests, "Heartbeat", request, heartbeat::heartbeat).await
-    }
-
-    async fn lease_copies(
-        &self,
-        request: Request<nodes::LeaseCopiesRequest>,
-    ) -> Result<Response<nodes::LeaseCopiesReply>, Status> {
-        self.0.check_node(&request, request.get_ref().node_id)?;
-        self.0.serve(&self.0.node_requests, "LeaseCopies", request, lease_copies::lease_copies).await
-    }
-
-    async fn report_inventory(
-        &self,
-        request: Request<nodes::InventoryRequest>,
-    ) -> Result<Response<nodes::InventoryReply>, Status> {
-        self.0.check_node(&request, request.get_ref().node_id)?;
-        self.0.serve(&self.0.node_requests, "ReportInventory", request, report_inventory::report_inventory).await
-    }
-}
+service::calls! { Nodes for NodesService(Cluster) {
+    heartbeat(nodes::HeartbeatRequest) -> nodes::HeartbeatReply = |cluster, request|
+        cluster.serve_node("Heartbeat", request, |request| request.node_id, heartbeat::heartbeat);
+    lease_copies(nodes::LeaseCopiesRequest) -> nodes::LeaseCopiesReply = |cluster, request|
+        cluster.serve_node("LeaseCopies", request, |request| request.node_id, lease_copies::lease_copies);
+    report_inventory(nodes::InventoryRequest) -> nodes::InventoryReply = |cluster, request|
+        cluster.serve_node("ReportInventory", request, |request| request.node_id, report_inventory::report_inventory);
+}}
