@@ -344,7 +344,7 @@ impl<M: Machine> Group<M> {
         orders::needed_because(&self.inner.proposer, node)
     }
 
-    /// The number of voters.
+    /// The number of voters. Until a change of voters is committed, the lower of the numbers before and after it.
     pub fn voters(&self) -> usize {
         self.inner.proposer.member_view.voters()
     }

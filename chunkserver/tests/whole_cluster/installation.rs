@@ -175,6 +175,9 @@ impl Installation {
             self.start_node(node);
         }
         self.live_nodes(3).await;
+        let nodes = self.names.said(|said| said.status.clone().unwrap().nodes);
+        let all_vote = nodes.iter().all(|node| node.member.as_ref().unwrap().voter);
+        assert!(all_vote, "the cluster accepts files before it can lose any one node: {nodes:?}");
         self
     }
 

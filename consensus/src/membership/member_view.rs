@@ -162,8 +162,12 @@ impl MemberView {
         self.state.members.borrow().iter().map(of).collect()
     }
 
+    /// The size of the smallest set of voters whose majority the group needs, or may need again if a change is not committed.
     pub(crate) fn voters(&self) -> usize {
-        self.voter_ids().len()
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let both = [metrics.committed_membership_config.membership(), metrics.membership_config.membership()];
+        both.into_iter().flat_map(|membership| membership.get_joint_config()).map(BTreeSet::len).min().unwrap_or(0)
     }
 
     /// How many members have a committed entry for certain.
