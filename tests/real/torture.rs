@@ -277,7 +277,7 @@ impl Torture {
     fn left(&self) -> Vec<String> {
         let Some(status) = self.installation.status() else { return vec!["orphaned: no status".to_owned()] };
         let counts = ["/files", "/uploads_open", "/clusters/0/uploads_open", "/clusters/0/chunks"];
-        let counts = counts.into_iter().map(|name| (name, status.pointer(name).unwrap()));
+        let counts = counts.into_iter().map(|name| (name, status.pointer(name).unwrap_or(&serde_json::Value::Null)));
         let rows = counts.filter(|(_, count)| **count != 0).map(|(name, count)| format!("orphaned: {name} is {count}"));
         let is_empty = |disk: &serde_json::Value| {
             disk["copies"] == 0 && disk["used_bytes"].as_u64().is_some_and(|used| used <= OWN_FILES_BYTES_MAX)
