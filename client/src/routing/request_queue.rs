@@ -148,15 +148,20 @@ mod tests {
         assert_eq!(requests, [ITEMS_PER_REQUEST_MAX, 2, 1]);
     }
 
+    /// Each call adds an awaited change of `bytes`, and returns whether that starts a sender.
+    fn adder(queue: &RequestQueue<String, ()>, bytes: usize) -> impl FnMut() -> bool {
+        let mut awaited = Vec::new();
+        move || {
+            let (waiter, outcome) = oneshot::channel();
+            awaited.push(outcome);
+            queue.add("x".repeat(bytes), waiter, Overlap::WhenFull)
+        }
+    }
+
     #[test]
     fn a_second_request_of_changes_waits_until_it_is_full() {
         let queue = RequestQueue::<String, ()>::default();
-        let mut awaited = Vec::new();
-        let mut starts_sender = || {
-            let (waiter, outcome) = oneshot::channel();
-            awaited.push(outcome);
-            queue.add("x".to_owned(), waiter, Overlap::WhenFull)
-        };
+        let mut starts_sender = adder(&queue, 1);
         let next = || queue.next_request(Overlap::WhenFull).map(|(items, _)| items.len());
         assert!(starts_sender());
         assert_eq!(next(), Some(1));
@@ -170,12 +175,7 @@ mod tests {
     #[test]
     fn only_bytes_that_still_wait_fill_a_request() {
         let queue = RequestQueue::<String, ()>::default();
-        let mut awaited = Vec::new();
-        let mut starts_sender = || {
-            let (waiter, outcome) = oneshot::channel();
-            awaited.push(outcome);
-            queue.add("x".repeat(REQUEST_BYTES_MAX / 2), waiter, Overlap::WhenFull)
-        };
+        let mut starts_sender = adder(&queue, REQUEST_BYTES_MAX / 2);
         assert!(starts_sender() && queue.next_request(Overlap::WhenFull).is_some());
         assert_eq!([starts_sender(), starts_sender()], [false, true]);
     }
