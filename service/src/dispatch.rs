@@ -126,12 +126,7 @@ impl Dispatcher {
     }
 
     /// Boxed and not generic, so that it is compiled once, and not for each call of each service (decision 0013).
-    fn answer<'a>(
-        &'a self,
-        lane: &'a Admission,
-        received: Received,
-        handler: AnyHandler,
-    ) -> BoxFuture<'a, Result<Response<AnyReply>, Status>> {
+    fn answer<'a>(&'a self, lane: &'a Admission, received: Received, handler: AnyHandler) -> Answer<'a, AnyReply> {
         Box::pin(self.run(lane, received, handler))
     }
 
