@@ -35,8 +35,9 @@ const HONEST_BYTES: u64 = MIB / 4;
 /// Headers, journals and checkpoints.
 const OVERHEAD: u64 = 4 * MIB;
 
-/// Clean-up in seconds. Inventories would do it later, too, and come too late here.
-const TIMINGS: [(&str, &str); 5] = [
+/// Clean-up in seconds, and by drop orders alone: no inventory helps.
+const TIMINGS: [(&str, &str); 6] = [
+    ("DBFS__CHUNKSERVER__TIMINGS__INVENTORY_DELAY", "2h"),
     ("DBFS__CHUNKSERVER__TIMINGS__GRANT_LIFETIME", "4s"),
     ("DBFS__CHUNKSERVER__TIMINGS__DROP_DELAY", "4s"),
     ("DBFS__CHUNKSERVER__TIMINGS__MARK_UNDO_WINDOW", "1s"),
@@ -89,6 +90,17 @@ impl Hostile {
         };
         let plan = self.files.plan_chunks(request).await.ok()?.into_inner().plans.remove(0);
         self.put(upload, plan).await.ok()
+    }
+
+    /// Stores the first chunk of an upload as soon as the charge for earlier uploads allows it. That charge ends a little
+    /// after their bytes are gone.
+    async fn store_when_allowed(&mut self, upload: &names::UploadSession) {
+        let storing = async {
+            while self.store(upload).await.is_none() {
+                Clock::real().sleep(Duration::from_millis(100)).await;
+            }
+        };
+        Clock::real().timeout(Duration::from_secs(60), storing).await.expect("the charge for freed bytes ends");
     }
 
     async fn put(&self, upload: &names::UploadSession, plan: files::ChunkPlan) -> Result<files::ChunkReceipt, Error> {
@@ -155,12 +167,16 @@ enum Way {
     IsRefused,
 }
 
-async fn act(hostile: &mut Hostile, way: Way, opened: &names::UploadSession) {
+async fn act(hostile: &mut Hostile, way: Way, round: u64, opened: &names::UploadSession) {
     let upload = match way {
         Way::NeverEnds | Way::IsRefused => opened.clone(),
         Way::Aborts | Way::PublishesAndDeletes => hostile.open().await,
     };
-    hostile.store(&upload).await;
+    if round == 0 {
+        hostile.store_when_allowed(&upload).await;
+    } else {
+        hostile.store(&upload).await;
+    }
     let stored = hostile.store(&upload).await;
     match (way, stored) {
         (Way::Aborts, _) => {
@@ -206,7 +222,7 @@ async fn a_quota_limits_what_is_on_the_disks() {
                 used(&here)
             });
             let upload = &opened[round as usize % opened.len()];
-            let ((), used) = tokio::join!(act(&mut hostile, way, upload), honest);
+            let ((), used) = tokio::join!(act(&mut hostile, way, round, upload), honest);
             most = most.max(used.unwrap());
         }
         expected += ROUNDS * 2 * HONEST_BYTES;
