@@ -104,7 +104,6 @@ fn a_client_that_dies_leaves_nothing_visible_and_its_upload_is_abandoned() {
     let silence = [
         // A busy machine takes seconds for a chunk.
         ("DBFS__CHUNKSERVER__TIMINGS__GRANT_LIFETIME", "10s"),
-        // Clients that need no plans send a sign of life every 10 s.
         ("DBFS__CHUNKSERVER__TIMINGS__UPLOAD_SILENCE_MAX", "20s"),
         ("DBFS__CHUNKSERVER__TIMINGS__DROP_DELAY", "10s"),
     ];

@@ -22,8 +22,10 @@ use crate::task::TaskHandle;
 
 /// The queue length for plan requests: more than there are chunks in flight.
 const PLAN_REQUESTS_MAX: usize = 64;
-/// The interval of keep-alive requests for an idle upload.
-const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(10);
+/// The longest interval of keep-alive requests for an idle upload.
+const KEEP_ALIVE_INTERVAL_MAX: Duration = Duration::from_secs(10);
+/// The shortest, whatever a plan says.
+const KEEP_ALIVE_INTERVAL_MIN: Duration = Duration::from_millis(500);
 
 /// How long the planner insists on plans without failed nodes before it accepts those nodes again.
 const AVOIDING_MAX: Duration = Duration::from_secs(1);
@@ -74,7 +76,14 @@ pub(super) fn start(session: &Arc<OpenedUpload>, mut cache: PlanCache) -> Plans 
         cache.failed(node, now);
     }
     let (orders, inbox) = mpsc::channel(PLAN_REQUESTS_MAX);
-    let planner = Planner { session: Arc::clone(session), cache, inbox, wants: Vec::new(), may_plan_ahead: true };
+    let planner = Planner {
+        session: Arc::clone(session),
+        cache,
+        inbox,
+        wants: Vec::new(),
+        may_plan_ahead: true,
+        keep_alive_interval: KEEP_ALIVE_INTERVAL_MAX,
+    };
     Plans { orders, planner: TaskHandle::new(tokio::spawn(planner.run())) }
 }
 
@@ -85,6 +94,8 @@ struct Planner {
     wants: Vec<PlanRequest>,
     /// False after a full or partial refusal: the planner then requests only the chunks that senders wait for.
     may_plan_ahead: bool,
+    /// A third of a grant's lifetime, within limits: a cluster tolerates at least that lifetime of silence.
+    keep_alive_interval: Duration,
 }
 
 /// A request in flight: resolves to the requested chunks and the result.
@@ -110,7 +121,7 @@ impl Planner {
                     call = None;
                     self.take(&asked, answer, clock.now());
                 }
-                () = clock.sleep(KEEP_ALIVE_EVERY), if call.is_none() => {
+                () = clock.sleep(self.keep_alive_interval), if call.is_none() => {
                     call = Some(Box::pin(request_plans(Arc::clone(&self.session), Vec::new())));
                 }
             }
@@ -139,6 +150,10 @@ impl Planner {
         let (refusal, planned) = match answer {
             Ok(plans) => {
                 let planned: Vec<u32> = plans.iter().map(|plan| plan.index).collect();
+                if let Some(plan) = plans.first() {
+                    let third = plan.expires.since(now) / 3;
+                    self.keep_alive_interval = third.clamp(KEEP_ALIVE_INTERVAL_MIN, KEEP_ALIVE_INTERVAL_MAX);
+                }
                 self.cache.put(plans.into_iter());
                 let none = RpcError::new(Kind::Stale, "E_NO_PLAN", "the cluster has no usable plan for a chunk");
                 (none, planned)

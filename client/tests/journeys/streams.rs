@@ -7,6 +7,7 @@ use client::upload::{Source, UploadOptions, UploadReceipt};
 use client::{Client, Error};
 use common::error::Kind;
 use common::shutdown::Shutdown;
+use common::time::Clock;
 use tokio::io::AsyncWriteExt;
 use tokio::task::JoinHandle;
 
@@ -168,4 +169,25 @@ async fn a_stream_without_any_copy_left_fails_and_says_so() {
     let error = send(&client, &content(2 * CHUNK, 9)).await.unwrap_err();
     assert!(matches!(&error, Error::UploadFailed { .. }), "{error:?}");
     assert_eq!((error.kind(), error.code()), (Kind::Retry, "E_COPIES_LOST"));
+}
+
+/// A cluster may abandon an upload that is silent for as long as a grant lives.
+#[tokio::test]
+async fn an_idle_stream_sends_keep_alives_within_the_lifetime_of_a_grant() {
+    let fake = Fake::start(1, 3).await;
+    fake.world.state().grant_life = Duration::from_secs(2);
+    let client = fake.client().await;
+    let (pipe, input) = tokio::io::duplex(CHUNK);
+    let upload =
+        tokio::spawn(async move { client.upload(Source::stream(input), &path("/me/f"), Default::default()).await });
+    let keep_alives = || fake.world.state().plan_requests.iter().filter(|request| request.chunks.is_empty()).count();
+    let waiting = async {
+        while keep_alives() < 4 {
+            Clock::real().sleep(Duration::from_millis(50)).await;
+        }
+    };
+    // At the interval for long-lived grants they take 40 s.
+    Clock::real().timeout(Duration::from_secs(25), waiting).await.expect("four keep-alives");
+    drop(pipe);
+    upload.await.unwrap().unwrap();
 }
