@@ -250,6 +250,10 @@ impl From<common::tls::Error> for Failure {
     fn from(error: common::tls::Error) -> Self {
         match error {
             common::tls::Error::Exposed(exposed) => exposed.into(),
+            common::tls::Error::Name(_) => Self::usage(error.to_string()),
+            common::tls::Error::Reserved(_) => {
+                Self::usage(error.to_string()).hint("give --host the machine's own DNS name or IP address")
+            }
             error => Self::of("E_TLS", chain(&error)),
         }
     }

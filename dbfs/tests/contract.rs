@@ -577,7 +577,11 @@ fn identities_are_made_by_hand() {
     place.dbfs(&["cert", "init", "--ca-dir", &ca]).fails(6, "E_EXISTS");
     place.dbfs(&["cert", "issue", "--ca-dir", &ca, "--chunkserver", "alpha", "--host", "127.0.0.1", &node]).succeeds();
     common::tls::Identity::load(Path::new(&node)).unwrap();
-    place.dbfs(&["cert", "issue", "--ca-dir", &ca, "--chunkserver", "Al pha", &node]).fails(1, "E_TLS");
+    place.dbfs(&["cert", "issue", "--ca-dir", &ca, "--chunkserver", "Al pha", &node]).fails(2, "E_USAGE");
+    for host in ["supernode.dbfs.internal", "*.example.org"] {
+        let issue = ["cert", "issue", "--ca-dir", &ca, "--chunkserver", "alpha", "--host", host, &node];
+        place.dbfs(&issue).fails(2, "E_USAGE").hints();
+    }
     place.dbfs(&["cert", "issue", "--ca-dir", &ca, &node]).fails(2, "E_USAGE");
     let shown = place.dbfs(&["cert", "fingerprint", &format!("{ca}/ca.pem")]);
     assert_eq!(shown.out().lines().count(), 1);
