@@ -44,6 +44,6 @@ async fn a_hot_file_has_further_copies_until_it_is_cold() {
     assert!(!reading.is_finished(), "no read fails");
     reading.abort();
     until("the further copies to go", || (copies("/admin/hot") == 2).then_some(()));
-    assert_eq!(of_cache("dbfs_cache_bytes"), 0.0);
+    until("the chunk to leave the memory", || (of_cache("dbfs_cache_bytes") == 0.0).then_some(()));
     installation.run(["download", "/admin/hot", "-"]).ok();
 }

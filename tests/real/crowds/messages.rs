@@ -112,10 +112,11 @@ async fn no_message_takes_a_servers_memory() {
         let grown: Vec<f64> = now.iter().zip(&before).map(|(now, before)| now - before).collect();
         assert!(grown.iter().all(|grown| *grown < BUFFERS_KEPT_MAX), "{crowd}: {grown:?}");
     };
-    for crowd in strangers(&known).into_iter().chain(users(&known)) {
+    for crowd in strangers(&known) {
         let what = crowd.what;
         besiege(&installation, &source, vec![crowd], || check(what), |_| true).await;
     }
-    let refused = |process: &Process| installation.metric(&process.name, "dbfs_refused_total") > 0.0;
-    assert!(refused(&installation.processes[0]), "the supernode has refused some");
+    let has_refused = || installation.metric_with("supernode-1", "dbfs_refused_total", "memory") > 0.0;
+    besiege(&installation, &source, users(&known), || check("unread replies"), |_| has_refused()).await;
+    check("unread replies");
 }
