@@ -40,13 +40,17 @@ impl PlannedCopy {
     }
 }
 
-/// A copy may take this long, plus the time that its bytes need at [`BYTES_PER_SECOND_MIN`].
 const GRACE: Duration = Duration::from_secs(30);
 const BYTES_PER_SECOND_MIN: u64 = 64 << 10;
 
+/// The time after which a copy of `length` bytes fails: 18 min for 64 MiB.
+pub(crate) fn duration_max(length: u64) -> Duration {
+    GRACE + Duration::from_secs(length / BYTES_PER_SECOND_MIN)
+}
+
 /// Makes the copy. Returns when it is durable.
 pub(crate) async fn copy(plane: &DataPlane, copy: &PlannedCopy) -> Result<Stored, Failure> {
-    let limit = GRACE + Duration::from_secs(copy.length / BYTES_PER_SECOND_MIN);
+    let limit = duration_max(copy.length);
     let copied = plane.clock().timeout(limit, Box::pin(copy_chunk(plane, copy))).await;
     copied.unwrap_or_else(|| Err(failure::too_slow(plane.me(), format!("the copy took longer than {limit:?}"))))
 }

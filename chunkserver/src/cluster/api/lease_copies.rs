@@ -27,6 +27,7 @@ use crate::cluster::repair::queue::Lack;
 use crate::cluster::store::chunk::ChunkRow;
 use crate::cluster::store::topology::{ClusterTopology, domain};
 use crate::cluster::store::version;
+use crate::data_plane::copy;
 use crate::id_list;
 
 /// Limit on copies in one reply.
@@ -247,6 +248,8 @@ fn planned_copy(
     // work.
     let mut sources: Vec<&Copy> = pick.copies.iter().filter(|copy| copy.is_source()).collect();
     sources.sort_by_cached_key(|source| (!source.is_good(), source.node == node, cluster.random.number()));
+    // A copy cannot renew its grant as a reader does. No drop waits for this long: a copy whose source is dropped uses the next one.
+    let lifetime = cluster.config.timings.grant_lifetime.get() + copy::duration_max(chunk.length);
     let grant = |source: &Copy| Grant {
         operation: Operation::Copy { peer: node },
         node: source.node,
@@ -256,7 +259,7 @@ fn planned_copy(
         index: chunk.index,
         length_max: chunk.length,
         epoch: leadership.epoch,
-        expires: cluster.group.now() + cluster.config.timings.grant_lifetime.get(),
+        expires: cluster.group.now() + lifetime,
         principal: Principal::NOBODY,
     };
     let sources = sources

@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use common::ids::{AttemptId, ReplicaId};
+use proto::bulk::grant::{self, Grant};
 use proto::files::v1::seal_reply::Outcome;
-use proto::nodes::v1::LeaseCopiesRequest;
+use proto::nodes::v1::{LeaseCopiesRequest, PlannedCopy};
 use proto::registry::v1::{ClusterOrder, RepairOrder, cluster_order::Order};
 
-use super::support::{DISK, Member, until};
+use super::support::{self, DISK, Member, until};
 use crate::cluster::orders;
 use crate::cluster::repair::chunk_copies::suspect_copies;
+use crate::data_plane::copy;
 use crate::id_list;
 
 /// As after a seal that was committed while its leader no longer waited for it.
@@ -36,9 +38,8 @@ async fn order(member: &Member, repair: RepairOrder) {
     assert_eq!(outcome.unwrap().refused, None);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stop_cancels_the_copies_that_a_pause_lets_finish() {
-    let member = Member::start().await;
+/// Stores a chunk, reports its only copy as damaged, and leases the copy that replaces it.
+async fn lease_a_copy(member: &Member) -> PlannedCopy {
     let request = member.store(1, b"damaged").await;
     let first = ReplicaId::first(AttemptId::try_from(request.receipts[0].attempt.as_ref()).unwrap());
     assert!(matches!(member.seal(request).await, Outcome::Published(_)));
@@ -57,13 +58,31 @@ async fn a_stop_cancels_the_copies_that_a_pause_lets_finish() {
         loop {
             member.beat().await;
             if let Some(copy) = member.nodes().lease_copies(request.clone()).await.unwrap().into_inner().copies.pop() {
-                return copy.replica;
+                return copy;
             }
             cluster.clock.sleep(Duration::from_millis(20)).await;
         }
     };
-    let copy = cluster.clock.timeout(Duration::from_secs(60), leasing).await.expect("a copy to make");
+    cluster.clock.timeout(Duration::from_secs(60), leasing).await.expect("a copy to make")
+}
 
+/// A copy that gives way to users, or crosses a slow link, takes longer than other grants last. It would begin anew for ever.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_grant_for_a_copy_lasts_as_long_as_the_copy_may_take() {
+    let member = Member::start().await;
+    let keys = support::keys(&member.beat().await);
+    let before = member.cluster.group.now();
+    let copy = lease_a_copy(&member).await;
+    let lifetime = member.cluster.config.timings.grant_lifetime.get() + copy::duration_max(copy.length);
+    let open = |now| Grant::open(&copy.sources[0].grant, &keys, member.cluster.node_id(), now);
+    assert!(open(before).unwrap().expires >= before + lifetime);
+    assert_eq!(open(member.cluster.group.now() + lifetime), Err(grant::Error::Expired));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stop_cancels_the_copies_that_a_pause_lets_finish() {
+    let member = Member::start().await;
+    let copy = lease_a_copy(&member).await.replica;
     let (none, yes) = (RepairOrder::default(), Some(true));
     order(&member, RepairOrder { paused: yes, ..none }).await;
     order(&member, RepairOrder { rebalance_paused: yes, cancel_copies: true, ..none }).await;

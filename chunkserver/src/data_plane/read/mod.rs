@@ -1,8 +1,8 @@
 //! Sends a chunk, or a range of it, to a client or node with a grant.
 //!
 //! **Invariants.** Only blocks that match their checksums leave this node (P3): the store verifies them and marks a
-//! damaged record as suspect. Nothing is sent after the grant has expired: a drop waits for the longest grant, so that
-//! it never removes bytes that a read still needs (P7). Nor is anything sent after the login of the grant has ended
+//! damaged record as suspect. Nothing is sent after the grant has expired: a drop waits for the longest grant of a user, so
+//! that it never removes bytes that a read still needs (P7). Nor is anything sent after the login of the grant has ended
 //! (P9). Each part has its memory reserved before it is read, until it is written; users take turns. The read-ahead is
 //! limited to the few responses that wait on a connection. A reader below the minimum rate loses its slot (P10).
 
