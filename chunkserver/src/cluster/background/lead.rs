@@ -20,6 +20,9 @@ use crate::cluster::store;
 
 /// Longest delay after a leadership that failed to start.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// What reclaiming takes beyond its delays, in heartbeats: the release, the drop order and the report each wait for one, and
+/// each delay ends at a tick of the cluster time.
+const HEARTBEATS_UNTIL_DROPPED: u32 = 10;
 
 pub(crate) async fn run(cluster: Arc<Cluster>, shutdown: Shutdown) {
     let mut status = cluster.group.watch();
@@ -67,7 +70,10 @@ async fn begin(cluster: &Arc<Cluster>, epoch: Epoch) -> Result<Arc<Leadership>, 
     let write_terms = Terms {
         spare_bytes: cluster.config.limits.quota_spare_bytes.get(),
         drop_delay,
-        settled_after: timings.mark_undo_window.get() + drop_delay + 2 * timings.reclaim_period.get(),
+        settled_after: timings.mark_undo_window.get()
+            + drop_delay
+            + 2 * timings.reclaim_period.get()
+            + HEARTBEATS_UNTIL_DROPPED * timings.heartbeat_period.get(),
     };
     let leadership = Leadership::new(epoch, cluster.clock.now(), usable, rows_up_to, write_terms);
     let leadership = Arc::new(leadership);
