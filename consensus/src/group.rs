@@ -303,10 +303,9 @@ impl<M: Machine> Group<M> {
         member_view.renewed.notify_one();
     }
 
-    /// The leader, if it is another member; `None` if this member leads or knows no leader.
+    /// The leader, if it is another member; `None` if this member leads, knows no leader, or no longer hears from it.
     pub fn other_leader(&self) -> Option<Member> {
-        let member_view = &self.inner.proposer.member_view;
-        member_view.leader().filter(|leader| leader.node_id != member_view.identity.node)
+        self.inner.proposer.member_view.other_leader()
     }
 
     /// Whether the group has a quorum, as far as this member knows: a command proposed now would be committed.

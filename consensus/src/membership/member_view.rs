@@ -69,11 +69,14 @@ impl MemberView {
         members.iter().find(|member| member.node_id.get() == leader).cloned()
     }
 
+    /// The leader, if it is another member and this one still hears from it. Callers wait long for a leader that is named.
+    pub(crate) fn other_leader(&self) -> Option<Member> {
+        self.leader().filter(|leader| leader.node_id != self.identity.node && !self.lost_quorum())
+    }
+
     /// The error for callers that take this member for the leader.
     pub(crate) fn not_leader(&self) -> Error {
-        let us = self.identity.node;
-        let leader = self.leader().filter(|leader| leader.node_id != us);
-        Error::NotLeader { leader: leader.map(Box::new) }
+        Error::NotLeader { leader: self.other_leader().map(Box::new) }
     }
 
     /// Whether a quorum answered this leader recently.

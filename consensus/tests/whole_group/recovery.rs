@@ -326,6 +326,7 @@ async fn a_follower_cut_off_and_back_disturbs_nobody() {
     nodes[at].group().propose(set("k")).await.unwrap();
     let refused = cuts.refused();
     assert!(refused < 500, "{refused} attempts to reach who is away");
+    eventually("it names no leader that it does not hear", || nodes[away].group().other_leader().is_none()).await;
     cuts.heal();
     assert_eq!(times(nodes[away].group(), "k").await, 1);
     assert_eq!(nodes[at].group().status().epoch, epoch, "pre-vote keeps the leader in place");

@@ -4,7 +4,8 @@
 //! Invariant: a call is retried only after errors that may pass, with growing waits and within a deadline (P10). A busy
 //! answer is a sign of life: it has a longer deadline of its own, and the other one begins anew. So is the answer that a
 //! request was not finished in time, which a server sends only while its group works. A member that takes new connections
-//! and does not answer has more work than it can do: the first deadline is then as long as the other one.
+//! and does not answer has more work than it can do, and so has a silent leader that its followers still name: the first
+//! deadline is then as long as the other one.
 //! Consecutive calls to one group share the deadline, so that a caller without a quorum fails in time however many
 //! calls it makes. A silent process delays a call by at most `FIRST_TRY_MAX` before the next one is asked. What is known
 //! of a group ([`RemoteGroup`]) consists of hints only.
@@ -161,7 +162,7 @@ impl GroupClient {
         let shares_deadline = ask.of_group && ask.give_up_after.is_none();
         let mut since = if shares_deadline { ask.group.unanswered_since(begun) } else { begun };
         let mut retries = RetryState::new();
-        // Whether a member took a new connection and did not answer, and none has said since what is wrong.
+        // Whether a member that did not answer is known to live, and none has said since what is wrong.
         let mut is_slow = false;
         loop {
             let Some(address) = retries.pick(&ask.group.order(ask.of_leader)) else {
@@ -179,7 +180,7 @@ impl GroupClient {
                     return Ok(value);
                 }
                 Err(Failure::Error(error)) => {
-                    is_slow &= error.code == E_TRANSPORT;
+                    is_slow = retries.names_silent_leader(&error) || (is_slow && error.code == E_TRANSPORT);
                     error
                 }
                 Err(Failure::Silence { lives }) => {

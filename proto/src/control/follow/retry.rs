@@ -111,6 +111,11 @@ impl RetryState {
         self.backed_off.push((address.to_owned(), now + BACKED_OFF_FOR));
     }
 
+    /// Whether `error` redirects to a member that has timed out during this call.
+    pub(super) fn names_silent_leader(&self, error: &RpcError) -> bool {
+        self.backed_off.iter().any(|(who, _)| error.leader.as_ref() == Some(who))
+    }
+
     /// The leader to which `address` redirects with `error`, unless that one timed out a moment ago.
     pub(super) fn redirect<'a>(&self, address: &str, error: &'a RpcError, now: Instant) -> Option<&'a str> {
         let leader = error.leader.as_deref().filter(|_| error.kind == Kind::NotLeader)?;

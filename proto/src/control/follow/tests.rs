@@ -105,6 +105,18 @@ const SITUATIONS: &[Situation] = &[
         &["a@0, b@1.5, c@4.5, a@10.5, ok"],
     ),
     (
+        "the leader has more to do than it can, and its followers hear from it: an answer is waited for",
+        Some("b"),
+        [&[Leads("b")], &[Nothing, Nothing, Nothing, Yes], &[Leads("b")]],
+        &["b@0, a@1.5, c@1.5, b@1.5, a@4.5, .., ok"],
+    ),
+    (
+        "the leader is silent for good, which its only follower notices later",
+        Some("b"),
+        [&[Leads("b"), NoLeader], &[Nothing], &[Down]],
+        &["b@0, a@1.5, c@1.5, b@1.5, a@4.5, .., E_TRANSPORT after 7 s"],
+    ),
+    (
         "no quorum, which a member notices only later",
         Some("a"),
         [&[Slow, NoLeader], &[Down], &[Down]],
