@@ -20,6 +20,7 @@ use proto::files::v1 as files;
 use proto::files::v1::files_client::FilesClient;
 use proto::names::v1 as names;
 use proto::names::v1::names_client::NamesClient;
+use tokio::runtime::Handle;
 use tonic::transport::Channel;
 
 use crate::rights::callers::Caller;
@@ -92,17 +93,6 @@ impl Hostile {
         self.put(upload, plan).await.ok()
     }
 
-    /// Stores the first chunk of an upload as soon as the charge for earlier uploads allows it. That charge ends a little
-    /// after their bytes are gone.
-    async fn store_when_allowed(&mut self, upload: &names::UploadSession) {
-        let storing = async {
-            while self.store(upload).await.is_none() {
-                Clock::real().sleep(Duration::from_millis(100)).await;
-            }
-        };
-        Clock::real().timeout(Duration::from_secs(60), storing).await.expect("the charge for freed bytes ends");
-    }
-
     async fn put(&self, upload: &names::UploadSession, plan: files::ChunkPlan) -> Result<files::ChunkReceipt, Error> {
         let cluster = ClusterId::try_from(upload.cluster.as_ref().unwrap().cluster_id.as_ref()).unwrap();
         let tls = Arc::clone(&self.user.bulk);
@@ -173,7 +163,9 @@ async fn act(hostile: &mut Hostile, way: Way, round: u64, opened: &names::Upload
         Way::Aborts | Way::PublishesAndDeletes => hostile.open().await,
     };
     if round == 0 {
-        hostile.store_when_allowed(&upload).await;
+        // The charge for the previous way ends a little after its bytes are gone.
+        let store = || Handle::current().block_on(hostile.store(&upload));
+        tokio::task::block_in_place(|| until("the charge for freed bytes to end", store));
     } else {
         hostile.store(&upload).await;
     }
