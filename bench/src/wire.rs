@@ -237,7 +237,6 @@ mod tests {
 
     #[tokio::test]
     async fn all_bytes_arrive() {
-        common::tls::install_provider();
         let (clock, network) = (Clock::real(), Network::tcp(None));
         let tls = Wire::tls(clock.clone(), network.clone()).unwrap();
         for wire in [tls, Wire::plain(clock, network)] {

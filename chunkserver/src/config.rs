@@ -10,7 +10,7 @@ use common::address;
 use common::tls::is_cluster_name;
 use common::units::{ByteCount, Span};
 use serde::{Deserialize, Serialize};
-use service::config::{Invalid, Section};
+use server::config::{Invalid, Section};
 
 use crate::data_plane::server::settings::DataPlaneSettings;
 use chunkstore::config::StoreConfig;

@@ -28,5 +28,5 @@ mod run;
 
 pub use config::Config;
 pub use run::{RestoredNode, restore, run};
+pub use server::seams::Seams;
 pub use service::process::Error;
-pub use service::seams::Seams;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use chunkstore::Store;
 use prometheus::Registry;
 use proto::names::v1::{ClusterStatus, GroupMember, NodeStatus};
-use service::metrics::{MetricTable, PrometheusError, member_names, register_queue};
+use server::metrics::{MetricTable, PrometheusError, register_queue};
+use service::raft_metrics::member_names;
 
 use crate::cluster::Cluster;
 use crate::control::load::LoadView;

@@ -2,7 +2,7 @@
 //! `metric_sources.rs` sets those that are read.
 
 use prometheus::{Histogram, IntCounter, IntCounterVec};
-use service::metrics::{LoopMetrics, ReadCounter, ReadGauge, RequestMetrics, Section, section};
+use server::metrics::{LoopMetrics, ReadCounter, ReadGauge, RequestMetrics, Section, section};
 
 use crate::data_plane::server::counters::DataPlaneCounters;
 
@@ -11,7 +11,7 @@ pub fn sections() -> Vec<Section> {
     vec![section::<Metrics>(), section::<ClusterMetrics>(), section::<NodeMetrics>(), section::<DataPlaneCounters>()]
 }
 
-service::metrics! {
+server::metrics! {
     /// Chunkservers: what they do for their cluster
     pub(crate) struct Metrics {
         requests: RequestMetrics;
@@ -43,7 +43,7 @@ service::metrics! {
     }
 }
 
-service::metrics! {
+server::metrics! {
     /// Chunks and nodes, as the leader of a cluster knows them
     pub(crate) struct ClusterMetrics {
         /// Chunks stored.
@@ -71,7 +71,7 @@ service::metrics! {
     }
 }
 
-service::metrics! {
+server::metrics! {
     /// A node, its disks and its caches
     pub(crate) struct NodeMetrics {
         /// Busy share of the machine's processors.

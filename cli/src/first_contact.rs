@@ -11,7 +11,7 @@ use common::tls::{ALPN_CONTROL, Role, expected_name, to_pem};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
+use rustls::{DigitallySignedStruct, SignatureScheme};
 
 use super::failure::{Exit, Failure};
 use client::Seams;
@@ -24,12 +24,9 @@ pub(super) async fn presented_ca(seams: &Seams, address: &str) -> Result<String,
         Failure::new(Exit::Unavailable, "E_UNREACHABLE", format!("cannot reach {address}: {reason}"))
             .hint("check the address and that a supernode runs there")
     };
-    let provider = CryptoProvider::get_default()
-        .cloned()
-        .ok_or_else(|| Failure::new(Exit::Other, "E_TLS", "no TLS provider is installed"))?;
-    let mut config = ClientConfig::builder()
+    let mut config = common::tls::client_builder()
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate(provider)))
+        .with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate(common::tls::provider())))
         .with_no_client_auth();
     config.alpn_protocols = vec![ALPN_CONTROL.to_vec()];
     let stream = seams.network.connect(address).await.map_err(|error| unreachable(error.to_string()))?;
@@ -104,7 +101,7 @@ impl ServerCertVerifier for AcceptAnyCertificate {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::tls::{Authority, Identity, fingerprint, install_provider};
+    use common::tls::{Authority, Identity, fingerprint};
 
     async fn serve(directory: &std::path::Path, seams: &Seams) -> String {
         let config = Identity::load(directory).unwrap().server_config(ALPN_CONTROL).unwrap();
@@ -122,7 +119,6 @@ mod tests {
 
     #[tokio::test]
     async fn the_authority_is_shown() {
-        install_provider();
         let directory = tempfile::tempdir().unwrap();
         let authority = Authority::open_or_create(directory.path()).unwrap();
         authority.issue(&Role::Supernode, &[], &directory.path().join("id")).unwrap();
@@ -136,7 +132,6 @@ mod tests {
 
     #[tokio::test]
     async fn nobody_there_is_told() {
-        install_provider();
         let seams = Seams::real();
         let address = seams.network.bind("127.0.0.1:0").await.unwrap().address();
         let failure = presented_ca(&seams, &address).await.unwrap_err();

@@ -5,43 +5,26 @@ use std::time::Duration;
 use common::telemetry::is_deceptive;
 use common::time::WallTime;
 use common::units::{ByteCount, Span};
+use time::{Date, Month, UtcDateTime};
+use unicode_width::UnicodeWidthStr;
 
 use super::failure::Failure;
 
 /// `2026-11-21 02:11:28` (UTC).
 pub fn date(time: WallTime) -> String {
-    let seconds = time.as_millis() / 1000;
-    let (year, month, day) = civil(seconds / 86_400);
-    let of_day = seconds % 86_400;
-    format!("{year:04}-{month:02}-{day:02} {:02}:{:02}:{:02}", of_day / 3600, of_day / 60 % 60, of_day % 60)
+    let seconds = i64::try_from(time.as_millis() / 1000).unwrap_or(i64::MAX);
+    let time = UtcDateTime::from_unix_timestamp(seconds).unwrap_or(UtcDateTime::MAX);
+    format!("{} {:02}:{:02}:{:02}", time.date(), time.hour(), time.minute(), time.second())
 }
 
-/// The date `days` days after 1970-01-01 (Hinnant, "chrono-compatible low-level date algorithms").
-fn civil(days: u64) -> (u64, u64, u64) {
-    let shifted = days + 719_468;
-    let era = shifted / 146_097;
-    let of_era = shifted % 146_097;
-    let year_of_era = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted_month = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * shifted_month + 2) / 5 + 1;
-    let month = if shifted_month < 10 { shifted_month + 3 } else { shifted_month - 9 };
-    (year_of_era + era * 400 + u64::from(month <= 2), month, day)
-}
-
-/// The inverse of `civil`; `None` for a day that does not exist, or after the year 9999.
-fn days_of(year: u64, month: u64, day: u64) -> Option<u64> {
-    if year > 9999 || month > 12 || day > 31 {
-        return None;
-    }
-    let year_from_march = year.checked_sub(u64::from(month <= 2))?;
-    let era = year_from_march / 400;
-    let year_of_era = year_from_march % 400;
-    let shifted_month = if month > 2 { month - 3 } else { month.checked_add(9)? };
-    let of_year = (153 * shifted_month + 2) / 5 + day.checked_sub(1)?;
-    let of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + of_year;
-    let days = (era * 146_097 + of_era).checked_sub(719_468)?;
-    (civil(days) == (year, month, day)).then_some(days)
+/// Parses `2026-11-21` as midnight UTC. Returns `None` for a day that does not exist or is before 1970.
+fn midnight_of(text: &str) -> Option<WallTime> {
+    let (year, rest) = text.split_once('-')?;
+    let (month, day) = rest.split_once('-')?;
+    let month = Month::try_from(month.parse::<u8>().ok()?).ok()?;
+    let date = Date::from_calendar_date(year.parse().ok()?, month, day.parse().ok()?).ok()?;
+    let seconds = u64::try_from(date.midnight().as_utc().unix_timestamp()).ok()?;
+    Some(WallTime::from_millis(seconds * 1000))
 }
 
 /// `1.2 GiB/s`.
@@ -110,13 +93,9 @@ pub fn time(text: &str, now: WallTime) -> Result<WallTime, Failure> {
     if let Ok(age) = text.parse::<Span>() {
         return Ok(WallTime::from_millis(now.as_millis().saturating_sub(age.as_millis())));
     }
-    let parts: Vec<Option<u64>> = text.split('-').map(|part| part.parse().ok()).collect();
-    if let [Some(year), Some(month), Some(day)] = parts.as_slice()
-        && let Some(days) = days_of(*year, *month, *day)
-    {
-        return Ok(WallTime::from_millis(days * 86_400_000));
-    }
-    Err(Failure::usage(format!("'{text}' is neither an age nor a date")).hint("use for example 36h, 7d or 2026-11-21"))
+    midnight_of(text).ok_or_else(|| {
+        Failure::usage(format!("'{text}' is neither an age nor a date")).hint("use for example 36h, 7d or 2026-11-21")
+    })
 }
 
 /// Formats rows in aligned columns. `right` selects right-aligned columns. The last cell of a row is not padded,
@@ -146,19 +125,11 @@ pub fn table(rows: &[Vec<String>], right: &[bool]) -> Vec<String> {
     rows.iter().map(line).collect()
 }
 
-/// The number of visible characters: all except colour sequences.
+/// The number of terminal columns that `text` takes. Colour sequences take none.
 fn visible(text: &str) -> usize {
-    let mut count = 0;
-    let mut inside = false;
-    for c in text.chars() {
-        match c {
-            '\u{1b}' => inside = true,
-            'm' if inside => inside = false,
-            _ if inside => {}
-            _ => count += 1,
-        }
-    }
-    count
+    let mut parts = text.split('\u{1b}');
+    let first = parts.next().map_or(0, str::width);
+    first + parts.filter_map(|part| part.split_once('m')).map(|(_, shown)| shown.width()).sum::<usize>()
 }
 
 /// Escapes a name for a terminal or a single line. Escapes control characters and Unicode direction marks, so that a
@@ -234,13 +205,11 @@ mod tests {
         ] {
             assert_eq!(date(WallTime::from_millis(millis)), text);
         }
-        for days in (0..60_000).step_by(7) {
-            let (year, month, day) = civil(days);
-            assert_eq!(days_of(year, month, day), Some(days));
+        assert_eq!(date(WallTime::from_millis(u64::MAX)), "9999-12-31 23:59:59");
+        assert_eq!(midnight_of("2000-02-29"), Some(WallTime::from_millis(951_782_400_000)));
+        for text in ["2026-02-29", "2026-13-01", "2026-00-01", "1969-12-31", "10000-01-01", "2026-01-01-01"] {
+            assert_eq!(midnight_of(text), None, "{text}");
         }
-        assert_eq!(days_of(2026, 2, 29), None);
-        assert_eq!(days_of(2026, 13, 1), None);
-        assert_eq!(days_of(2026, 0, 1), None);
     }
 
     #[test]
@@ -278,6 +247,8 @@ mod tests {
         assert_eq!(lines, ["a      1  x", "bcd  \u{1b}[31m200\u{1b}[0m"]);
         let names = [vec!["f ".to_owned()], vec!["longer".to_owned()]];
         assert_eq!(table(&names, &[]), ["f ", "longer"]);
+        let wide = ["\u{65e5}\u{672c}", "e\u{301}"].map(|name| vec![name.to_owned(), "x".to_owned()]);
+        assert_eq!(table(&wide, &[]), ["\u{65e5}\u{672c}  x", "e\u{301}     x"]);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use crate::upload::{Condition, ResumeState, UploadKey, UploadOptions};
 fn state() -> ResumeState {
     let receipt =
         ChunkReceipt { index: 3, attempt: vec![1; 16].into(), digest: vec![2; 32].into(), ..ChunkReceipt::default() };
-    let receipt = receipt.encode_to_vec().iter().map(|byte| format!("{byte:02x}")).collect();
+    let receipt = hex::encode(receipt.encode_to_vec());
     ResumeState {
         format: 2,
         key: UploadKey { key: IdempotencyKey::new([7; 16]), born: ClusterTime::from_millis(9) },

@@ -35,7 +35,6 @@ pub mod fail;
 pub mod reload;
 pub mod retry;
 pub mod shutdown;
-pub mod standing;
 pub mod telemetry;
 
 #[cfg(test)]

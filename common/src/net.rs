@@ -20,10 +20,6 @@ use tokio::runtime::Handle;
 
 use crate::time::Clock;
 
-mod places;
-
-pub use places::{HeldBytes, Holder, Place, PlaceCounts, PlaceLimits, Places, Refused, network_of};
-
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const ACCEPT_BACKLOG: u32 = 1024;
 

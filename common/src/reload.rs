@@ -102,11 +102,10 @@ mod tests {
 
     use super::*;
     use crate::time::ManualTime;
-    use crate::tls::{ALPN_CONTROL, Authority, Reloadable, Role, install_provider};
+    use crate::tls::{ALPN_CONTROL, Authority, Reloadable, Role};
 
     #[tokio::test]
     async fn an_identity_is_replaced_on_request_and_when_it_changes_but_never_by_a_broken_one() {
-        install_provider();
         let directory = tempfile::tempdir().unwrap();
         let authority = Authority::open_or_create(directory.path()).unwrap();
         let own = directory.path().join("own");

@@ -19,11 +19,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig, WantsVerifier};
 
 use crate::ids::Digest;
 use crate::private::check_private;
@@ -40,8 +41,20 @@ pub const ALPN_CONTROL: &[u8] = b"h2";
 /// ALPN of the bulk data plane.
 pub const ALPN_BULK: &[u8] = b"dbfs-bulk/1";
 
-/// Makes aws-lc-rs the process's default crypto provider. Call it first in `main` and in tests; repeating it has no
-/// effect.
+/// The crypto provider of all connections. It is passed explicitly and never installed as the default of the process,
+/// because an application that uses the client library may enable a second provider or install its own.
+pub fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::aws_lc_rs::default_provider())
+}
+
+/// Starts a client configuration with [`provider`].
+pub fn client_builder() -> ConfigBuilder<ClientConfig, WantsVerifier> {
+    ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions().expect(SUPPORTS_VERSIONS)
+}
+
+const SUPPORTS_VERSIONS: &str = "aws-lc-rs supports the default TLS versions";
+
+/// Makes [`provider`] the default of the process. DBFS does not need this; it remains for applications that call it.
 pub fn install_provider() {
     // An error means that a provider is installed already.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
@@ -143,11 +156,13 @@ impl Identity {
     /// # Errors
     /// The key does not belong to the certificate.
     pub fn server_config(&self, alpn: &[u8]) -> Result<ServerConfig, Error> {
-        let verifier = WebPkiClientVerifier::builder(Arc::clone(&self.roots))
+        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&self.roots), provider())
             .allow_unauthenticated()
             .build()
             .map_err(|error| Error::Config(error.into()))?;
-        let mut config = ServerConfig::builder()
+        let mut config = ServerConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .expect(SUPPORTS_VERSIONS)
             .with_client_cert_verifier(verifier)
             .with_single_cert(self.chain.clone(), self.key.clone_key())
             .map_err(|error| Error::Config(error.into()))?;
@@ -160,7 +175,7 @@ impl Identity {
     /// # Errors
     /// The key does not belong to the certificate.
     pub fn client_config(&self, alpn: &[u8]) -> Result<ClientConfig, Error> {
-        let mut config = ClientConfig::builder()
+        let mut config = client_builder()
             .with_root_certificates(Arc::clone(&self.roots))
             .with_client_auth_cert(self.chain.clone(), self.key.clone_key())
             .map_err(|error| Error::Config(error.into()))?;
@@ -175,7 +190,7 @@ impl Identity {
 /// `ca_pem` holds no certificate.
 pub fn client_config(ca_pem: &str, alpn: &[u8]) -> Result<ClientConfig, Error> {
     let roots = trusted(Path::new("the CA certificate"), ca_pem)?;
-    let mut config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let mut config = client_builder().with_root_certificates(roots).with_no_client_auth();
     config.alpn_protocols = vec![alpn.to_vec()];
     Ok(config)
 }
@@ -240,7 +255,6 @@ mod tests {
 
     #[test]
     fn an_identity_is_valid_for_its_role_alone() {
-        install_provider();
         let directory = tempfile::tempdir().unwrap();
         let authority = Authority::open_or_create(directory.path()).unwrap();
         let role = Role::Chunkserver("alpha".to_owned());

@@ -18,10 +18,10 @@ use common::net::Network;
 use common::random::Random;
 use common::shutdown::Shutdown;
 use common::time::Clock;
-use common::tls::{self, ALPN_CONTROL, Authority, Identity, Reloadable, Role};
+use common::tls::{ALPN_CONTROL, Authority, Identity, Reloadable, Role};
 use dbfs_consensus::{CommandContext, Group, Limits, Machine, MemberRecord, Settings, Timings};
-use proto::control::{Limits as ServerLimits, Routes, serve};
 use rusqlite::{Transaction, params};
+use server::control::{Limits as ServerLimits, Routes, serve};
 
 struct Rows;
 
@@ -144,7 +144,6 @@ async fn measure_reads(member: &Group<Rows>, readers: u64, seconds: u64, what: &
 }
 
 async fn run(seconds: u64) {
-    tls::install_provider();
     common::telemetry::start("error").unwrap();
     let root = tempfile::tempdir().unwrap();
     let authority = Authority::open_or_create(root.path()).unwrap();

@@ -16,7 +16,6 @@ use crate::status::MemberRecord;
 
 /// Settings of a single member without peers.
 pub(crate) fn settings(directory: &Path) -> Settings {
-    common::tls::install_provider();
     let files = tempfile::tempdir().unwrap();
     let authority = common::tls::Authority::open_or_create(files.path()).unwrap();
     let own = files.path().join("own");

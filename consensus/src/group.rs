@@ -14,9 +14,9 @@ use common::tls::{ALPN_CONTROL, Identity, Reloadable};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message;
-use proto::control::Routes;
 use proto::raft::v1::raft_server::RaftServer;
 use rustls::ClientConfig;
+use server::control::Routes;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use crate::background::maintenance::Maintenance;

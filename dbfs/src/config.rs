@@ -26,7 +26,7 @@ pub(crate) fn print_defaults(context: &Context) -> Result<(), Failure> {
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Config {
     pub(crate) log: Log,
-    pub(crate) metrics: crate::metrics::Config,
+    pub(crate) metrics: server::probes::Config,
     pub(crate) network: Network,
     pub(crate) supernode: supernode::Config,
     pub(crate) chunkserver: chunkserver::Config,

@@ -14,7 +14,7 @@ use cli::failure::Failure;
 use common::telemetry::{self, Exporter};
 use common::time::Clock;
 
-use crate::metrics::Owner;
+use server::probes::Owner;
 
 /// Starts logging to stderr, as text or JSON. Spans also go to `exporter`.
 pub(crate) fn start(context: &Context, filter: &str, exporter: Option<Exporter>) -> Result<(), String> {

@@ -8,7 +8,6 @@ mod command_line;
 mod config;
 mod descriptors;
 mod logs;
-mod metrics;
 mod monitoring;
 mod role;
 mod signals;
@@ -48,7 +47,6 @@ use local::launch::RUNTIME_THREADS;
 const END_WITHIN: Duration = Duration::from_millis(500);
 
 fn main() -> ExitCode {
-    common::tls::install_provider();
     let line = match command_line::parse(std::env::args_os()) {
         Ok(line) => line,
         Err(exit) => return exit.into(),

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use cli::context::Context;
 use cli::failure::Failure;
 use serde_json::json;
-use service::metrics::{Description, Section, section};
+use server::metrics::{Description, Section, section};
+use service::raft_metrics::RaftMetrics;
 
 use crate::local::layout::{Plan, installation_dir};
-use crate::metrics::ProcessMetrics;
 
 const HEADER: &str = "\
 # Metrics
@@ -81,8 +81,8 @@ fn configuration(plan: &Plan, rules: Option<String>) -> String {
 
 /// The text of `docs/metrics.md`.
 fn page() -> String {
-    let mut sections = vec![section::<ProcessMetrics>()];
-    sections.extend(service::metrics::sections());
+    let mut sections = server::metrics::sections();
+    sections.push(section::<RaftMetrics>());
     sections.extend(supernode::metrics::sections());
     sections.extend(chunkserver::metrics::sections());
     let mut text = HEADER.to_owned();

@@ -16,13 +16,14 @@ use cli::context::Context;
 use cli::failure::{Exit, Failure};
 use common::error::{Kind, chain};
 use common::private::{check_private, check_private_files};
-use common::standing::Readiness;
 use common::tls::Identity;
 use prometheus::Registry;
+use server::probes;
+use server::readiness::Readiness;
 use tokio::sync::watch;
 
 use crate::config::{self, Config};
-use crate::{logs, metrics, signals};
+use crate::{logs, signals};
 
 /// A file in the `data_dir` of a node that asks it to read its disks from the configuration again. The node deletes it.
 pub(crate) const RELOAD_FILE: &str = "reload";
@@ -72,18 +73,22 @@ pub(crate) async fn supernode(context: &Context, args: Args) -> Result<(), Failu
 }
 
 /// The process as its metrics and traces name it. Without a name, its address counts, as it does for its group.
-fn owner(cluster: &str, names: [&String; 3]) -> metrics::Owner {
+fn owner(cluster: &str, names: [&String; 3]) -> probes::Owner {
     let node = names.into_iter().find(|name| !name.is_empty());
-    metrics::Owner { cluster: cluster.to_owned(), node: node.cloned().unwrap_or_default() }
+    probes::Owner { cluster: cluster.to_owned(), node: node.cloned().unwrap_or_default() }
 }
 
 /// Starts the endpoint for metrics and probes. Returns what the server takes from this process.
-async fn observe(context: &Context, config: &Config, owner: &metrics::Owner) -> Result<supernode::Seams, Failure> {
+async fn observe(context: &Context, config: &Config, owner: &probes::Owner) -> Result<supernode::Seams, Failure> {
     let mut seams = seams(context);
+    probes::serve(&config.metrics, owner, &seams).await.map_err(|error| match error {
+        probes::Error::Listen { .. } => Failure::of("E_ADDRESS", chain(&error))
+            .hint("configure another address at metrics.listen, or leave it empty"),
+        probes::Error::Metrics(_) => Failure::of("E_PROCESS", chain(&error)),
+    })?;
     if let Some(name) = config.network.congestion_control()? {
         seams.network = common::net::Network::tcp(Some(name));
     }
-    metrics::serve(&config.metrics, owner, &seams.metrics, &seams.standing, &context.seams, &context.shutdown).await?;
     Ok(seams)
 }
 
@@ -95,7 +100,7 @@ pub(crate) fn seams(context: &Context) -> supernode::Seams {
         network: context.seams.network.clone(),
         shutdown: context.shutdown.clone(),
         metrics: Registry::new(),
-        standing: Readiness::default(),
+        readiness: Readiness::default(),
         reload: context.reload.clone(),
     }
 }
@@ -147,8 +152,8 @@ async fn reread_disks(
 fn prepare(
     context: &Context,
     args: &Args,
-    owner: impl Fn(&Config) -> metrics::Owner,
-) -> Result<(Config, metrics::Owner), Failure> {
+    owner: impl Fn(&Config) -> probes::Owner,
+) -> Result<(Config, probes::Owner), Failure> {
     // Only the server's own user may read its files (P9): secrets, password hashes, file contents.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
     let mut config = config::load(&args.config, &context.environment, &args.set)?;

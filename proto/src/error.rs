@@ -95,6 +95,12 @@ impl RpcError {
         };
         Self { leader, ..Self::new(Kind::NotLeader, "E_NO_LEADER", message) }
     }
+
+    /// The error for a command that may or may not have been applied. `kind` says whether the caller may repeat it.
+    pub fn outcome_unknown(kind: Kind) -> Self {
+        Self::new(kind, "E_OUTCOME_UNKNOWN", "the request may or may not have been applied")
+            .hint("check its effect before you send it again, or send it with an idempotency key")
+    }
 }
 
 fn grpc_code(kind: Kind) -> Code {

@@ -12,7 +12,7 @@ pub fn group_error(error: &Error) -> RpcError {
         }
         // The command changed nothing, and callers do not know epochs: they can send it to the next leader.
         Error::Stale { .. } => return RpcError::not_leader(None),
-        Error::OutcomeUnknown => return outcome_unknown(Kind::Retry),
+        Error::OutcomeUnknown => return RpcError::outcome_unknown(Kind::Retry),
         Error::Order { code, reason, hint } => return RpcError::new(error.kind(), code, reason).hint(*hint),
         Error::Retry { .. } | Error::Closed => "E_NO_LEADER",
         Error::Busy => "E_BUSY",
@@ -30,15 +30,6 @@ pub fn group_error(error: &Error) -> RpcError {
         }
     };
     RpcError::new(error.kind(), code, error.to_string())
-}
-
-/// The code of [`outcome_unknown`].
-pub const OUTCOME_UNKNOWN: &str = "E_OUTCOME_UNKNOWN";
-
-/// The error for a command that may or may not have been applied. `kind` says whether the caller may repeat it.
-pub fn outcome_unknown(kind: Kind) -> RpcError {
-    RpcError::new(kind, OUTCOME_UNKNOWN, "the request may or may not have been carried out")
-        .hint("look before you send it again, or send it with an idempotency key")
 }
 
 #[cfg(test)]

@@ -5,8 +5,8 @@ use proto::server::v1::server_server::Server;
 use proto::server::v1::{InspectReply, InspectRequest};
 use tonic::{Request, Response, Status};
 
-use crate::admission::Admission;
-use crate::dispatch::Dispatcher;
+use server::admission::Admission;
+use server::dispatch::Dispatcher;
 
 pub struct InspectService<M: Machine> {
     pub group: Group<M>,

@@ -1,30 +1,19 @@
-//! What the servers of both tiers do in the same way, above their replicated state machines.
+//! The parts that Raft-backed servers add to the `server` crate.
 //!
-//! **Owns**: the life of a process (start, threads, watch, stop), the path of a request (admission, metrics, a task and a time
-//! limit), the errors that callers get from a group, background loops, uploads that have no row yet, fail points around
-//! commands, and how the tables store numbers and messages.
+//! **Owns**: the lifecycle of a process around its group member, the errors that callers get from a group, Raft
+//! metrics, uploads that have no row yet, fail points around commands, and the mapping of table rows.
 //!
-//! **Never knows**: a request, a command or a table of either tier.
+//! **Never knows**: a request, a command or a table of the supernodes or of a cluster.
 //!
-//! Read [`process`] first, then [`dispatch`].
+//! Read [`process`] first.
 
 pub mod process;
 
-pub mod config;
-pub mod seams;
-pub mod threads;
-
-pub mod dispatch;
-pub mod inspect;
-
-pub mod admission;
-pub mod fair_queue;
-pub mod metrics;
-
-pub mod background;
-pub mod open_uploads;
-
 pub mod group_error;
+pub mod inspect;
+pub mod raft_metrics;
+
+pub mod open_uploads;
 pub mod transition;
 
 pub mod counter;

@@ -18,14 +18,15 @@ use common::time::Clock;
 use common::tls::{self, Identity, Reloadable};
 use consensus::{Group, Machine, MemberRecord, Settings};
 use parking_lot::Mutex;
-use proto::control::{Limits, Routes, serve};
+use server::control::{Limits, Routes, serve};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
-use crate::config::Invalid;
-use crate::metrics::{CertificateState, register_certificate, register_connections, register_group};
-use crate::seams::Seams;
-use crate::threads::Threads;
+use crate::raft_metrics::register_group;
+use server::config::Invalid;
+use server::metrics::{CertificateState, register_certificate, register_connections};
+use server::seams::Seams;
+use server::threads::Threads;
 
 /// Longest time to hand over leadership at shutdown.
 const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(5);
@@ -117,7 +118,7 @@ impl<M: Machine> Process<M> {
         };
         let group = opened.map_err(Error::Group)?;
         let asked = group.clone();
-        seams.standing.set_quorum(move || asked.sees_quorum());
+        seams.readiness.set_quorum(move || asked.sees_quorum());
         register_group(&seams.metrics, &group)?;
         let status = group.status();
         tracing::info!(
@@ -199,12 +200,12 @@ impl<M: Machine> Process<M> {
     pub async fn run_until_shutdown(mut self, started: Result<(), Error>) -> Result<(), Error> {
         let outcome = match started {
             Ok(()) => {
-                self.seams.standing.set_ready(!self.seams.shutdown.is_triggered());
+                self.seams.readiness.set_ready(!self.seams.shutdown.is_triggered());
                 self.watch().await
             }
             failed => failed,
         };
-        self.seams.standing.set_ready(false);
+        self.seams.readiness.set_ready(false);
         let handing_over = self.group.shutdown();
         if self.seams.clock.timeout(HAND_OVER_TIME_MAX, handing_over).await.is_none() {
             tracing::warn!("leadership handover timed out; the {} shuts down without it", self.role);

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use common::address;
 use common::units::{ByteCount, Span};
 use serde::{Deserialize, Serialize};
-use service::config::{Invalid, Section};
+use server::config::{Invalid, Section};
 
 const SECTION: Section = Section("supernode");
 

@@ -10,9 +10,9 @@ use common::time::Clock;
 use common::units::ByteCount;
 use parking_lot::Mutex;
 use proto::error::RpcError;
-use service::admission::Admission;
-use service::background::PeriodicLoop;
-use service::dispatch::Dispatcher;
+use server::admission::Admission;
+use server::background::PeriodicLoop;
+use server::dispatch::Dispatcher;
 
 use crate::active_users::ActiveUsers;
 use crate::cluster_orders::ClusterOrders;

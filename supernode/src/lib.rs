@@ -40,5 +40,5 @@ mod fuzz;
 
 pub use config::Config;
 pub use run::run;
+pub use server::seams::Seams;
 pub use service::process::Error;
-pub use service::seams::Seams;

@@ -23,11 +23,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::error::Kind;
-use common::net::network_of;
 use common::time::{Clock, Instant};
 use parking_lot::Mutex;
 use proto::error::RpcError;
-use service::admission::busy;
+use server::admission::busy;
+use server::slots::network_of;
 
 /// After this time without a wrong password a counter begins anew.
 const MEMORY: Duration = Duration::from_secs(15 * 60);

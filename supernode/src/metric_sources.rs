@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use prometheus::Registry;
-use service::metrics::{MetricTable, PrometheusError, register_queue};
+use server::metrics::{MetricTable, PrometheusError, register_queue};
 
 use crate::context::Context;
 use crate::metrics::{CensusMetrics, ClusterMetrics};

@@ -1,14 +1,14 @@
 //! The metrics that only supernodes have. `metric_sources.rs` sets those that are read.
 
 use prometheus::{IntCounter, IntCounterVec, IntGauge};
-use service::metrics::{LoopMetrics, ReadGauge, RequestMetrics, Section, section};
+use server::metrics::{LoopMetrics, ReadGauge, RequestMetrics, Section, section};
 
 /// The tables of this crate.
 pub fn sections() -> Vec<Section> {
     vec![section::<Metrics>(), section::<ClusterMetrics>(), section::<CensusMetrics>()]
 }
 
-service::metrics! {
+server::metrics! {
     /// Supernodes
     pub(crate) struct Metrics {
         requests: RequestMetrics;
@@ -24,7 +24,7 @@ service::metrics! {
     }
 }
 
-service::metrics! {
+server::metrics! {
     /// Clusters, as the leader of the supernodes sees them: by this load it chooses one for a new file
     pub(crate) struct ClusterMetrics {
         /// Time since the last report of the cluster.
@@ -46,7 +46,7 @@ service::metrics! {
     }
 }
 
-service::metrics! {
+server::metrics! {
     /// Files and users, as the leader of the supernodes counts them
     pub(crate) struct CensusMetrics {
         /// Files that paths name.

@@ -13,12 +13,12 @@ use argon2::password_hash::phc::{Output, ParamsString, PasswordHash, Salt};
 use argon2::{ARGON2ID_IDENT, Argon2, Block, Params, Version};
 use common::error::Kind;
 use common::ids::UserId;
-use common::net::Holder;
 use common::random::Random;
 use common::time::Clock;
 use parking_lot::Mutex;
 use proto::error::RpcError;
-use service::admission::{Admission, RequestPermit};
+use server::admission::{Admission, RequestPermit};
+use server::slots::Holder;
 use tokio::sync::oneshot;
 use zeroize::Zeroizing;
 

@@ -10,14 +10,15 @@ const EMPTY_NAMES: [&str; 8] =
     ["utils.rs", "util.rs", "helpers.rs", "helper.rs", "misc.rs", "types.rs", "manager.rs", "common.rs"];
 
 /// The crates of this workspace that each crate may depend on, in layers.
-const EDGES: [(&str, &[&str]); 11] = [
+const EDGES: [(&str, &[&str]); 12] = [
     ("common", &[]),
     ("proto", &["common"]),
-    ("consensus", &["common", "proto"]),
-    ("service", &["common", "proto", "consensus"]),
-    ("supernode", &["common", "proto", "consensus", "service"]),
+    ("server", &["common", "proto"]),
+    ("consensus", &["common", "proto", "server"]),
+    ("service", &["common", "proto", "server", "consensus"]),
+    ("supernode", &["common", "proto", "server", "consensus", "service"]),
     ("chunkstore", &["common"]),
-    ("chunkserver", &["common", "proto", "consensus", "service", "chunkstore"]),
+    ("chunkserver", &["common", "proto", "server", "consensus", "service", "chunkstore"]),
     ("client", &["common", "proto"]),
     ("bench", &["common", "proto", "client"]),
     ("cli", &["common", "proto", "client"]),

@@ -11,9 +11,9 @@ use consensus::{Group, Member};
 use parking_lot::RwLock;
 use proto::error::RpcError;
 use rusqlite::Connection;
-use service::admission::Admission;
-use service::background::PeriodicLoop;
-use service::dispatch::{Dispatcher, QuorumCheck};
+use server::admission::Admission;
+use server::background::PeriodicLoop;
+use server::dispatch::{Dispatcher, QuorumCheck};
 use service::group_error::group_error;
 
 use super::api::manifest_cache::ManifestCache;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use common::ids::{ClusterUploadSeq, Digest, DiskId, NodeId, ReplicaId, VersionId};
 use proto::error::RpcError;
 use proto::nodes::v1 as wire;
-use service::background::Step;
+use server::background::Step;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinSet;

@@ -17,7 +17,7 @@ use proto::bulk::grant::{DataPlaneKey, DataPlaneKeys};
 use proto::error::RpcError;
 use proto::names::v1::Load;
 use proto::nodes::v1 as wire;
-use service::background::{PeriodicLoop, Step};
+use server::background::{PeriodicLoop, Step};
 use tokio::sync::{Notify, watch};
 
 use super::LeaderLink;

@@ -19,7 +19,7 @@ use common::error::Kind;
 use common::ids::{DiskId, Epoch, ReplicaId};
 use proto::error::RpcError;
 use proto::nodes::v1 as wire;
-use service::background::Step;
+use server::background::Step;
 use tokio::sync::Notify;
 
 use super::LeaderLink;

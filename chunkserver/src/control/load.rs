@@ -7,7 +7,7 @@ use std::time::Duration;
 use common::error::Kind;
 use parking_lot::Mutex;
 use proto::error::RpcError;
-use service::background::{PeriodicLoop, Step};
+use server::background::{PeriodicLoop, Step};
 use sysinfo::{MemoryRefreshKind, System};
 
 use super::network_load::NetworkLoad;

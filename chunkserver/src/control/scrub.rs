@@ -16,7 +16,7 @@ use common::error::Kind;
 use common::ids::{DiskId, ReplicaId};
 use common::time::{ClusterTime, Instant};
 use parking_lot::Mutex;
-use service::background::Step;
+use server::background::Step;
 use tokio::task::{AbortHandle, JoinSet};
 
 use crate::cluster::Cluster;

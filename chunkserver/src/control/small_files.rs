@@ -23,7 +23,7 @@ use proto::files::v1 as files;
 use proto::files::v1::seal_reply::Outcome;
 use proto::registry::v1 as registry;
 use proto::ticket::{self, Body, Purpose};
-use service::background::Step;
+use server::background::Step;
 use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
 

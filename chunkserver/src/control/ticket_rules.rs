@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use proto::error::RpcError;
 use proto::registry::v1::TicketRulesRequest;
-use service::background::Step;
+use server::background::Step;
 
 use crate::cluster::Cluster;
 

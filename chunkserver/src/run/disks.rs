@@ -10,9 +10,9 @@ use chunkstore::disk_identity::Identity as DiskOwner;
 use chunkstore::recovery::Recovered;
 use common::net::Listen;
 use common::time::Clock;
-use service::metrics::{MetricTable, register_connections};
+use server::metrics::{MetricTable, register_connections};
+use server::seams::Seams;
 use service::process::{Error, Process};
-use service::seams::Seams;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 
@@ -50,7 +50,7 @@ impl Node {
             return Ok(None);
         };
         let plane = self.start_data_plane(process, listener, &store, counters)?;
-        register_connections(&self.seams.metrics, "data", plane.places())?;
+        register_connections(&self.seams.metrics, "data", plane.slots())?;
         plane.register_queues(&self.seams.metrics)?;
 
         let Self { cluster, disks, seams, data, .. } = self;

@@ -6,9 +6,9 @@
 use chunkstore::disk_identity::{Identity as DiskOwner, owner_at};
 use common::tls::Identity;
 use consensus::{Restored, restore_member};
-use service::config::Invalid;
+use server::config::Invalid;
+use server::seams::Seams;
 use service::process::Error;
-use service::seams::Seams;
 
 use super::settings;
 use crate::config::{Config, SECTION};

@@ -33,7 +33,7 @@ use proto::bulk::message::{GetRequest, PutBegin};
 use proto::bulk::receipt::Receipt;
 use proto::registry::v1::TicketRules;
 use proto::ticket::Principal;
-use service::metrics::MetricTable;
+use server::metrics::MetricTable;
 
 pub(crate) const CLUSTER: &str = "alpha";
 pub(crate) const CLUSTER_ID: ClusterId = ClusterId::new([0xc1; 16]);

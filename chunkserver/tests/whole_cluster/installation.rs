@@ -191,7 +191,7 @@ impl Installation {
             network: self.nodes[node].hush.network(network),
             shutdown: shutdown.clone(),
             metrics: metrics.clone(),
-            standing: common::standing::Readiness::default(),
+            readiness: server::readiness::Readiness::default(),
             reload: common::reload::Reload::default(),
         };
         let config = self.nodes[node].config.clone();

@@ -17,6 +17,7 @@ use ratatui::text::{Line as Row, Span};
 use ratatui::widgets::Paragraph;
 use ratatui::{DefaultTerminal, Frame};
 use tokio::sync::mpsc;
+use unicode_width::UnicodeWidthStr;
 
 use super::feed::Feed;
 use super::throughput::{History, Throughput};
@@ -182,7 +183,7 @@ impl Screen {
         self.draw_lines(frame, top, &head, 0);
         if let Some(installation) = &self.installation {
             let body = view::body(installation, self.order, middle.width.into());
-            let length = |line: &Line| line.iter().map(|cell| cell.text.chars().count()).sum::<usize>();
+            let length = |line: &Line| line.iter().map(|cell| cell.text.width()).sum::<usize>();
             let width = body.iter().map(length).max().unwrap_or(0);
             self.page = middle.height.into();
             self.top = self.top.min(body.len().saturating_sub(self.page));

@@ -2,6 +2,7 @@
 
 use client::names::{ClusterState, DiskInfo, Installation, Load, Member, NodeInfo, NodeState, Replication};
 use common::units::ByteCount;
+use unicode_width::UnicodeWidthStr;
 
 use super::throughput::Throughput;
 use crate::console::Colour;
@@ -94,7 +95,7 @@ pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
     for word in text.split(' ') {
         match lines.last_mut() {
             Some(line) if line.is_empty() => line.push_str(word),
-            Some(line) if line.chars().count() + 1 + word.chars().count() <= width => {
+            Some(line) if line.width() + 1 + word.width() <= width => {
                 line.push(' ');
                 line.push_str(word);
             }
@@ -106,7 +107,7 @@ pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
 
 /// Aligns the columns of `rows`, the first of which is the heading.
 fn table(rows: Vec<Line>) -> Vec<Line> {
-    let length = |cell: &Cell| cell.text.chars().count();
+    let length = |cell: &Cell| cell.text.width();
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width = |column| rows.iter().filter_map(|row| row.get(column)).map(length).max().unwrap_or(0);
     let widths: Vec<usize> = (0..columns).map(width).collect();

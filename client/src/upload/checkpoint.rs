@@ -112,11 +112,10 @@ impl ResumeState {
 pub(super) const FORMAT: u32 = 2;
 
 pub(super) fn encode(receipt: &Receipt) -> String {
-    files::ChunkReceipt::from(receipt).encode_to_vec().iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(files::ChunkReceipt::from(receipt).encode_to_vec())
 }
 
 pub(super) fn decode(text: &str) -> Option<Receipt> {
-    let byte = |at: usize| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
-    let bytes: Option<Vec<u8>> = (0..text.len()).step_by(2).map(byte).collect();
-    Receipt::try_from(&files::ChunkReceipt::decode(bytes?.as_slice()).ok()?).ok()
+    let bytes = hex::decode(text).ok()?;
+    Receipt::try_from(&files::ChunkReceipt::decode(bytes.as_slice()).ok()?).ok()
 }

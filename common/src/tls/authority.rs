@@ -153,7 +153,7 @@ impl Authority {
 
     /// The key which signs, with the name in its certificate, which another program may have made.
     fn issuer(&self) -> Result<Issuer<'static, &KeyPair>, Error> {
-        let subject = self.own().and_then(|own| subject_of(own).ok());
+        let subject = self.own().and_then(subject_of);
         let mut params = authority_params();
         params.distinguished_name = subject.ok_or_else(|| Error::Subject(self.directory.clone()))?;
         Ok(Issuer::new(params, self.signing_key()?))
@@ -352,7 +352,7 @@ fn write_keys(path: &Path, keys: &[KeyPair]) -> Result<(), Error> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Identity, install_provider, peer_has_role};
+    use super::super::{Identity, peer_has_role};
     use super::*;
 
     /// The certificates that the process with the identity in `directory` shows.
@@ -363,7 +363,6 @@ mod tests {
 
     #[test]
     fn no_host_name_makes_a_role() {
-        install_provider();
         let directory = tempfile::tempdir().unwrap();
         let authority = Authority::open_or_create(directory.path()).unwrap();
         let own = directory.path().join("own");
@@ -408,7 +407,6 @@ mod tests {
 
     #[test]
     fn a_certificate_is_renewed_with_what_it_states() {
-        install_provider();
         let directory = tempfile::tempdir().unwrap();
         let authority = Authority::open_or_create(directory.path()).unwrap();
         let own = directory.path().join("own");
@@ -432,7 +430,6 @@ mod tests {
     /// The files as they are when the process ends after each write.
     #[test]
     fn an_interrupted_renewal_leaves_a_certificate_with_its_key() {
-        install_provider();
         let directory = tempfile::tempdir().unwrap();
         let authority = Authority::open_or_create(directory.path()).unwrap();
         let own = directory.path().join("own");
@@ -464,7 +461,6 @@ mod tests {
 
     #[test]
     fn an_authority_is_replaced_by_overlap() {
-        install_provider();
         let directory = tempfile::tempdir().unwrap();
         let open = || Authority::open(directory.path()).unwrap();
         let [first, second, client] = ["first", "second", "client"].map(|name| directory.path().join(name));

@@ -1,7 +1,7 @@
-//! Certificates and keys as files and peers show them: what a certificate states, and whose it is.
+//! Reads certificates: the role, host names, validity and issuer.
 //!
-//! Only the subject counts as a role. Host names are among the alternative names, where the name of the role stands once
-//! more for clients that verify names alone.
+//! Only the subject determines the role. The subject alternative names hold the host names, and repeat the name of the
+//! role for clients that verify only those names.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -13,9 +13,8 @@ use rcgen::{DistinguishedName, DnType, DnValue};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
-use yasna::models::TaggedDerValue;
-use yasna::tags::{TAG_IA5STRING, TAG_PRINTABLESTRING, TAG_SEQUENCE, TAG_UTF8STRING};
-use yasna::{ASN1Error, ASN1ErrorKind, ASN1Result, BERReader, Tag};
+use x509_parser::asn1_rs::Tag;
+use x509_parser::prelude::{ASN1Time, AttributeTypeAndValue, GeneralName, X509Certificate};
 
 use crate::disk::write_durably;
 use crate::ids::Digest;
@@ -52,18 +51,14 @@ impl Role {
         }
     }
 
-    /// Whether `subject` (DER) is that of a certificate for this role: one common name. Authorities write it as a UTF-8 or as
-    /// a printable string.
-    fn is_subject(&self, subject: &[u8]) -> bool {
-        // The object identifier 2.5.4.3.
-        const COMMON_NAME: [u8; 5] = [0x06, 3, 0x55, 4, 3];
-        let name = self.server_name();
-        let Some(length) = u8::try_from(name.len()).ok().filter(|length| *length < 100) else {
-            return false;
+    /// Whether the subject of `certificate` is this role: exactly one common name, as a UTF-8 or printable string.
+    fn is_subject_of(&self, certificate: &X509Certificate<'_>) -> bool {
+        let subject = certificate.subject();
+        let is_role = |name: &AttributeTypeAndValue<'_>| {
+            matches!(name.attr_value().tag(), Tag::Utf8String | Tag::PrintableString)
+                && name.as_slice() == self.server_name().as_bytes()
         };
-        let head = [0x31, length + 9, 0x30, length + 7];
-        let is_written = |string: u8| subject == [&head[..], &COMMON_NAME, &[string, length], name.as_bytes()].concat();
-        is_written(TAG_UTF8STRING.tag_number as u8) || is_written(TAG_PRINTABLESTRING.tag_number as u8)
+        subject.iter_attributes().count() == 1 && subject.iter_common_name().any(is_role)
     }
 }
 
@@ -124,11 +119,7 @@ pub fn fingerprint(ca_pem: &str) -> Result<String, Error> {
 
 /// Whether the certificate that the peer presented states `role`.
 pub fn peer_has_role(shown: Option<&[CertificateDer<'_>]>, role: &Role) -> bool {
-    let certificate = shown.and_then(<[_]>::first).map(EndEntityCert::try_from);
-    let Some(Ok(certificate)) = certificate else {
-        return false;
-    };
-    role.is_subject(certificate.subject())
+    shown.and_then(<[_]>::first).and_then(parse).is_some_and(|certificate| role.is_subject_of(&certificate))
 }
 
 /// The BLAKE3 digest of the public key in `certificate`. A renewed certificate for the same key has the same digest.
@@ -207,11 +198,11 @@ impl CertificateContent {
 
     /// Reads a certificate. Returns `None` if it is not one of a process of an installation.
     pub fn read(certificate: &CertificateDer<'_>) -> Option<Self> {
-        let Fields { valid_from, valid_until, names } = read_fields(certificate).ok()?;
-        let role = names.iter().find_map(|name| Role::of_name(name))?;
-        if !peer_has_role(Some(std::slice::from_ref(certificate)), &role) {
-            return None;
-        }
+        let certificate = parse(certificate)?;
+        let names = alternative_names(&certificate)?;
+        let role = names.iter().find_map(|name| Role::of_name(name)).filter(|role| role.is_subject_of(&certificate))?;
+        let validity = certificate.validity();
+        let (valid_from, valid_until) = (wall_time(validity.not_before), wall_time(validity.not_after));
         let own = role.server_name();
         Some(Self { role, hosts: names.into_iter().filter(|name| *name != own).collect(), valid_from, valid_until })
     }
@@ -219,107 +210,48 @@ impl CertificateContent {
 
 /// When a certificate expires, whoever issued it. Returns `None` if it cannot be read.
 pub fn expiry_of(certificate: &CertificateDer<'_>) -> Option<WallTime> {
-    read_fields(certificate).ok().map(|fields| fields.valid_until)
+    parse(certificate).map(|certificate| wall_time(certificate.validity().not_after))
 }
 
-/// What [`webpki`] verifies in a certificate and does not show.
-struct Fields {
-    valid_from: WallTime,
-    valid_until: WallTime,
-    /// DNS names and IP addresses.
-    names: Vec<String>,
+/// Parses a certificate without verifying it. Returns `None` if it is malformed or followed by other bytes.
+fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
+    let (rest, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    rest.is_empty().then_some(parsed)
 }
 
-/// Reads the fields of RFC 5280, section 4.1.
-fn read_fields(certificate: &[u8]) -> ASN1Result<Fields> {
-    const ALTERNATIVE_NAMES: [u64; 4] = [2, 5, 29, 17];
-    yasna::parse_der(certificate, |reader| {
-        reader.read_sequence(|reader| {
-            let fields = reader.next().read_sequence(|reader| {
-                for _version_serial_algorithm_issuer in 0..4 {
-                    reader.next().read_der()?;
-                }
-                let (valid_from, valid_until) =
-                    reader.next().read_sequence(|reader| Ok((read_time(reader.next())?, read_time(reader.next())?)))?;
-                for _subject_key in 0..2 {
-                    reader.next().read_der()?;
-                }
-                let mut names = Vec::new();
-                reader.next().read_tagged(Tag::context(3), |reader| {
-                    reader.read_sequence_of(|reader| {
-                        reader.read_sequence(|reader| {
-                            let extension = reader.next().read_oid()?;
-                            reader.read_default(false, |reader| reader.read_bool())?;
-                            let value = reader.next().read_bytes()?;
-                            if *extension.components() == ALTERNATIVE_NAMES {
-                                names = yasna::parse_der(&value, read_names)?;
-                            }
-                            Ok(())
-                        })
-                    })
-                })?;
-                Ok(Fields { valid_from, valid_until, names })
-            })?;
-            for _algorithm_signature in 0..2 {
-                reader.next().read_der()?;
-            }
-            Ok(fields)
-        })
-    })
-}
-
-fn read_names(reader: BERReader<'_, '_>) -> ASN1Result<Vec<String>> {
-    let (dns_name, ip_address) = (Tag::context(2), Tag::context(7));
-    let mut names = Vec::new();
-    reader.read_sequence_of(|reader| {
-        let name = reader.read_tagged_der()?;
-        if name.tag() == dns_name {
-            names.push(String::from_utf8_lossy(name.value()).into_owned());
-        } else if name.tag() == ip_address {
-            let four = <[u8; 4]>::try_from(name.value()).map(IpAddr::from);
-            let address = four.or_else(|_| <[u8; 16]>::try_from(name.value()).map(IpAddr::from));
-            names.extend(address.map(|address| address.to_string()));
+/// The DNS names and IP addresses among the subject alternative names.
+fn alternative_names(certificate: &X509Certificate<'_>) -> Option<Vec<String>> {
+    let text = |name: &GeneralName<'_>| match *name {
+        GeneralName::DNSName(name) => Some(name.to_owned()),
+        GeneralName::IPAddress(bytes) => {
+            let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+            v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok().map(|address| address.to_string())
         }
-        Ok(())
-    })?;
-    Ok(names)
-}
-
-fn read_time(reader: BERReader<'_, '_>) -> ASN1Result<WallTime> {
-    let seconds = match reader.lookahead_tag()? {
-        yasna::tags::TAG_UTCTIME => reader.read_utctime()?.datetime().unix_timestamp(),
-        _ => reader.read_generalized_time()?.datetime().unix_timestamp(),
+        _ => None,
     };
-    Ok(WallTime::from_millis(u64::try_from(seconds).unwrap_or(0).saturating_mul(1000)))
+    let extension = certificate.subject_alternative_name().ok()??;
+    Some(extension.value.general_names.iter().filter_map(text).collect())
 }
 
-/// The subject of `authority`, by which the certificates that it signs name it. Fails if it has a part that rcgen cannot write.
-pub(super) fn subject_of(authority: &CertificateDer<'_>) -> ASN1Result<DistinguishedName> {
-    let invalid = || ASN1Error::new(ASN1ErrorKind::Invalid);
-    let parsed = EndEntityCert::try_from(authority).map_err(|_| invalid())?;
-    let whole = TaggedDerValue::from_tag_and_bytes(TAG_SEQUENCE, parsed.subject().to_vec());
-    let whole = yasna::construct_der(|writer| writer.write_tagged_der(&whole));
+fn wall_time(time: ASN1Time) -> WallTime {
+    WallTime::from_millis(u64::try_from(time.timestamp()).unwrap_or(0).saturating_mul(1000))
+}
+
+/// The subject of `authority`, which is the issuer name of the certificates that it signs. Returns `None` if it has
+/// an attribute that rcgen cannot write.
+pub(super) fn subject_of(authority: &CertificateDer<'_>) -> Option<DistinguishedName> {
     let mut name = DistinguishedName::new();
-    yasna::parse_der(&whole, |reader| {
-        reader.read_sequence_of(|reader| {
-            reader.read_set_of(|reader| {
-                reader.read_sequence(|reader| {
-                    let kind = DnType::CustomDnType(reader.next().read_oid()?.components().clone());
-                    let value = reader.next().read_tagged_der()?;
-                    let text = String::from_utf8(value.value().to_vec()).map_err(|_| invalid())?;
-                    let value = match value.tag() {
-                        TAG_UTF8STRING => DnValue::Utf8String(text),
-                        TAG_PRINTABLESTRING => DnValue::PrintableString(text.try_into().map_err(|_| invalid())?),
-                        TAG_IA5STRING => DnValue::Ia5String(text.try_into().map_err(|_| invalid())?),
-                        _ => return Err(invalid()),
-                    };
-                    name.push(kind, value);
-                    Ok(())
-                })
-            })
-        })
-    })?;
-    Ok(name)
+    for attribute in parse(authority)?.subject().iter_attributes() {
+        let text = String::from_utf8(attribute.as_slice().to_vec()).ok()?;
+        let value = match attribute.attr_value().tag() {
+            Tag::Utf8String => DnValue::Utf8String(text),
+            Tag::PrintableString => DnValue::PrintableString(text.try_into().ok()?),
+            Tag::Ia5String => DnValue::Ia5String(text.try_into().ok()?),
+            _ => return None,
+        };
+        name.push(DnType::CustomDnType(attribute.attr_type().iter()?.collect()), value);
+    }
+    Some(name)
 }
 
 /// Whether the key of `authority` signed `certificate`, which may have expired.

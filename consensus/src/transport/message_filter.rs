@@ -23,9 +23,9 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::entry::RaftEntry;
 use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
-use proto::control::Peer;
 use proto::error::RpcError;
 use proto::raft::v1 as pb;
+use server::control::Peer;
 use tonic::Status;
 
 use crate::engine::{Entry, Types, Vote};

@@ -9,10 +9,10 @@ use futures::stream::{self, BoxStream, StreamExt};
 use openraft::Snapshot;
 use parking_lot::Mutex;
 use prost::Message;
-use proto::control::Peer;
 use proto::error::RpcError;
 use proto::raft::v1 as pb;
 use proto::raft::v1::raft_server::Raft as RaftRpc;
+use server::control::Peer;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status, Streaming};
 

@@ -115,6 +115,7 @@ impl BufferedFrames {
 pub(super) fn register() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
+        configure();
         // SAFETY: a null name returns the default VFS, which exists and lives for ever. Our copy of its table is
         // leaked, so it does too. Only `xOpen`, the name and the file size differ from the original.
         unsafe {
@@ -129,6 +130,19 @@ pub(super) fn register() {
             assert_eq!(registered, ffi::SQLITE_OK, "SQLite registers a VFS");
         }
     });
+}
+
+/// Sets SQLite's process-wide options. This is done at run time, because `cargo install --git` ignores the build flags
+/// in `.cargo/config.toml`. It has no effect once SQLite is initialized.
+fn configure() {
+    // SAFETY: the arguments have the types that SQLite documents for each option. Servers open every database through
+    // `register`, so no other thread uses SQLite yet.
+    unsafe {
+        // Memory statistics take a global lock for every allocation, and nothing reads them.
+        ffi::sqlite3_config(ffi::SQLITE_CONFIG_MEMSTATUS, 0 as c_int);
+        // By default every temporary table of a statement allocates 20 pages, which dominates the cost of small writes.
+        ffi::sqlite3_config(ffi::SQLITE_CONFIG_PAGECACHE, ptr::null_mut::<c_void>(), 0 as c_int, 0 as c_int);
+    }
 }
 
 /// Reserves the checksum bytes in the pages of a new database; has no effect on one that has pages.

@@ -225,7 +225,7 @@ fn end_of(path: &Path) -> io::Result<String> {
 }
 
 /// Asks a process for its metrics.
-async fn metrics(context: &Context, config: &crate::metrics::Config) -> Result<String, String> {
+async fn metrics(context: &Context, config: &server::probes::Config) -> Result<String, String> {
     let (address, token) = (&config.listen, &config.token);
     if address.is_empty() {
         return Err("the process has no address for metrics".to_owned());

@@ -188,7 +188,6 @@ mod tests {
 
     #[test]
     fn a_new_installation_can_be_started() {
-        common::tls::install_provider();
         let directory = tempfile::tempdir().unwrap();
         let home = InstallationDir::new(directory.path().join("local"));
         let size = Size { supernodes: 3, clusters: 1, nodes: 3 };

@@ -20,7 +20,7 @@ const HELD_BYTES_MAX: usize = 16 << 10;
 
 /// A stream that buffers writes until the next flush.
 #[derive(Debug)]
-pub(super) struct CoalescingWriter<S> {
+pub struct CoalescingWriter<S> {
     stream: S,
     held: BytesMut,
     /// A flush waits for the end of `turn`.
@@ -43,7 +43,8 @@ impl Wake for YieldToReadyTasks {
 }
 
 impl<S: AsyncWrite + Unpin> CoalescingWriter<S> {
-    pub(super) fn new(stream: S) -> Self {
+    /// Wraps `stream`.
+    pub fn new(stream: S) -> Self {
         Self { stream, held: BytesMut::new(), flushing: false, turn: Arc::default() }
     }
 

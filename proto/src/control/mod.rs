@@ -1,37 +1,26 @@
-//! The control plane's transport: gRPC over TLS. It has its own accept loop and connects through [`common::net`], so
-//! that certificates can be reloaded, connections counted and a whole installation simulated.
+//! The client side of the control plane: gRPC over TLS. The server side is `server::control`.
 //!
-//! Invariant (P10): the server bounds connections, handshakes and the memory of messages, and every channel detects a lost peer by itself
-//! (HTTP/2 keepalive). A peer's certificate states its role. Handlers read it from [`Peer`], which [`serve`] adds to
-//! the extensions of every request.
+//! Connections are opened through [`common::net`], so that certificates can be reloaded and tests can replace the
+//! network. Every channel detects a lost peer with HTTP/2 keepalives (P10).
 //!
-//! Read [`serve`] first, then [`GroupClient`], which finds and follows the leaders of groups.
+//! Read [`GroupClient`] first, which finds and follows the leaders of groups.
 
-mod accept;
 mod channels;
 mod coalescing_writer;
 mod connect;
 mod follow;
-mod messages;
-mod peer;
-mod routes;
 mod shape;
 
-pub use accept::{Limits, serve};
 pub use channels::ChannelPool;
+pub use coalescing_writer::CoalescingWriter;
 pub(crate) use connect::Untrusted;
 pub use connect::{ServerCheck, connect, connect_to_key};
 pub use follow::{CallError, CallSpec, GroupClient, MemberChannel, Patience, RemoteGroup};
-pub use messages::CLIENT_REQUEST_BYTES_MAX;
-pub use peer::Peer;
-pub use routes::{GrpcService, Routes};
+pub use shape::{decoded_bytes, is_single};
 #[cfg(test)]
-pub(crate) use shape::{decoded_bytes, example, fuzz_targets};
+pub(crate) use shape::{example, fuzz_targets};
 
 /// Flow-control window of one HTTP/2 stream of the control plane.
-pub(crate) const STREAM_WINDOW_BYTES: u32 = 2 << 20;
+pub const STREAM_WINDOW_BYTES: u32 = 2 << 20;
 /// Flow-control window of one HTTP/2 connection of the control plane.
-pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
-
-#[cfg(test)]
-mod tests;
+pub const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;

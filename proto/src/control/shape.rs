@@ -28,12 +28,12 @@ include!(concat!(env!("CARGO_MANIFEST_DIR"), "/src/generated/request_shapes.rs")
 
 /// The memory that the decoded `message` takes besides the bytes of the message itself; `None` if it is malformed. `path` is
 /// that of the call. Returns 0 for a path that is not known.
-pub(crate) fn decoded_bytes(path: &str, message: &[u8]) -> Option<usize> {
+pub fn decoded_bytes(path: &str, message: &[u8]) -> Option<usize> {
     shape_of(path).map_or(Some(0), |shape| shape.decoded_bytes(message))
 }
 
 /// Whether a request at `path` is one message and not a stream.
-pub(super) fn is_single(path: &str) -> bool {
+pub fn is_single(path: &str) -> bool {
     shape_of(path).is_some()
 }
 

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use common::error::Kind;
-use common::net::{Holder, network_of};
 use proto::error::RpcError;
 use proto::names::v1 as wire;
+use server::slots::{Holder, network_of};
 use tonic::{Response, Status};
 use zeroize::Zeroizing;
 

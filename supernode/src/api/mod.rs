@@ -1,6 +1,6 @@
 //! The requests of a supernode: one file per call, named as in the `.proto`. The services here only dispatch.
 //!
-//! Every call runs through `service::dispatch`: admission, a request id, a time limit, counters. Generated types stay
+//! Every call runs through `server::dispatch`: admission, a request id, a time limit, counters. Generated types stay
 //! in this folder.
 //!
 //! Read `serve.rs` first, then `open_upload.rs` and `publish.rs`: the two ends of an upload.
@@ -88,7 +88,7 @@ macro_rules! calls {
     ($service:ident for $server:ident {
         $($call:ident($request:ty) -> $reply:ty = $name:literal $module:ident in $lane:ident $(* $weight:path)? $(, then $finish:path)?;)+
     }) => {
-        service::calls! { $service for $server(Context) {
+        server::calls! { $service for $server(Context) {
             $($call($request) -> $reply = |context, request| Box::pin(async move {
                 let lane = &context.$lane;
                 $(let lane = &lane.weighted($weight(request.get_ref()));)?

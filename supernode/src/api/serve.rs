@@ -1,5 +1,5 @@
 //! What a handler knows of its call besides the message: the caller's token, idempotency key and certificate.
-//! `service::dispatch` admits the call, counts it and limits its time.
+//! `server::dispatch` admits the call, counts it and limits its time.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -7,17 +7,17 @@ use std::time::Duration;
 
 use common::error::Kind;
 use common::ids::{ClusterId, Epoch, IdempotencyKey, UserId};
-use common::net::Holder;
 use common::tls::Role;
 use prost::Message;
-use proto::control::Peer;
 use proto::error::RpcError;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::{AUTHORIZATION_HEADER, IDEMPOTENCY_BORN_HEADER, IDEMPOTENCY_KEY_HEADER, Idempotency};
 use rusqlite::Connection;
-use service::admission::{Admission, RequestPermit};
-use service::dispatch::Answer;
+use server::admission::{Admission, RequestPermit};
+use server::control::Peer;
+use server::dispatch::Answer;
+use server::slots::Holder;
 use tonic::Request;
 use tonic::metadata::MetadataMap;
 

@@ -5,7 +5,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use service::background::Step;
+use server::background::Step;
 
 use crate::context::Context;
 

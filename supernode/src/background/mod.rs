@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use common::ids::Epoch;
 use proto::error::RpcError;
-use service::background::{Loops, Step};
+use server::background::{Loops, Step};
 
 use crate::context::Context;
 

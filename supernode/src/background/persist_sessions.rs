@@ -7,7 +7,7 @@ use common::ids::Epoch;
 use proto::error::RpcError;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
-use service::background::Step;
+use server::background::Step;
 
 use crate::context::Context;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use common::error::Kind;
 use proto::error::RpcError;
-use service::background::Step;
+use server::background::Step;
 
 use crate::context::Context;
 use crate::search_index::{Error, Progress};

@@ -8,7 +8,7 @@ use proto::error::RpcError;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
-use service::background::Step;
+use server::background::Step;
 
 use crate::context::Context;
 

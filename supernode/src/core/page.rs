@@ -12,8 +12,7 @@ const VERSION: &str = "1";
 
 /// Encodes a position. An empty token means that there is no next page.
 pub(crate) fn token(position: &str) -> String {
-    let digits = position.bytes().map(|byte| format!("{byte:02x}"));
-    VERSION.chars().map(String::from).chain(digits).collect()
+    format!("{VERSION}{}", hex::encode(position))
 }
 
 /// Decodes a token into its position; `None` for the first page.
@@ -23,13 +22,8 @@ pub(crate) fn position(token: &str) -> Result<Option<String>, Refusal> {
         return Ok(None);
     }
     let decode = || {
-        let digits = token.strip_prefix(VERSION)?;
-        if digits.len() > TOKEN_BYTES_MAX || digits.len() % 2 != 0 || !digits.is_ascii() {
-            return None;
-        }
-        let bytes: Option<Vec<u8>> =
-            (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok()).collect();
-        String::from_utf8(bytes?).ok()
+        let digits = token.strip_prefix(VERSION).filter(|digits| digits.len() <= TOKEN_BYTES_MAX)?;
+        String::from_utf8(hex::decode(digits).ok()?).ok()
     };
     decode().map(Some).ok_or_else(not_a_token)
 }

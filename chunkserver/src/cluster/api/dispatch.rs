@@ -1,4 +1,4 @@
-//! The gRPC services. `service::dispatch` admits each call, counts it and runs it in a task.
+//! The gRPC services. `server::dispatch` admits each call, counts it and runs it in a task.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -8,15 +8,15 @@ use common::ids::NodeId;
 use common::tls::Role;
 use prost::Message;
 use proto::Idempotency;
-use proto::control::Peer;
 use proto::error::RpcError;
 use proto::files::v1 as files;
 use proto::files::v1::files_server::Files;
 use proto::nodes::v1 as nodes;
 use proto::nodes::v1::nodes_server::Nodes;
 use proto::ticket::Body;
-use service::admission::Admission;
-use service::dispatch::Answer;
+use server::admission::Admission;
+use server::control::Peer;
+use server::dispatch::Answer;
 use tonic::Request;
 
 use super::{
@@ -110,7 +110,7 @@ impl Cluster {
     }
 }
 
-service::calls! { Files for FilesService(Cluster) {
+server::calls! { Files for FilesService(Cluster) {
     plan_chunks(files::PlanChunksRequest) -> files::PlanChunksReply = |cluster, request|
         cluster.serve_client(&cluster.lookups, "PlanChunks", request, |request| &request.ticket, plan_chunks::plan_chunks);
     seal(files::SealRequest) -> files::SealReply = |cluster, request|
@@ -127,7 +127,7 @@ service::calls! { Files for FilesService(Cluster) {
         cluster.serve(&cluster.requests, "ReportCopies", request, report_copies::report_copies);
 }}
 
-service::calls! { Nodes for NodesService(Cluster) {
+server::calls! { Nodes for NodesService(Cluster) {
     heartbeat(nodes::HeartbeatRequest) -> nodes::HeartbeatReply = |cluster, request|
         cluster.serve_node("Heartbeat", request, |request| request.node_id, heartbeat::heartbeat);
     lease_copies(nodes::LeaseCopiesRequest) -> nodes::LeaseCopiesReply = |cluster, request|

@@ -16,7 +16,7 @@ use proto::cluster_log::v1::{ReserveNumbers, command::Command, reply::Reply};
 use proto::error::RpcError;
 use proto::files::v1 as wire;
 use proto::ticket::{Body, Principal};
-use service::admission::busy;
+use server::admission::busy;
 use service::group_error::group_error;
 use service::open_uploads::NUMBERS_RESERVED;
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use common::ids::{AttemptId, VersionId};
 use proto::error::RpcError;
 use rusqlite::Connection;
-use service::background::Step;
+use server::background::Step;
 
 use crate::cluster::Cluster;
 use crate::cluster::leadership::Leadership;

@@ -7,7 +7,7 @@ use common::ids::NodeId;
 use common::lifecycle::Node;
 use proto::cluster_log::v1::{MoveNode, MoveNodes, NodeMove, command::Command as C};
 use proto::error::RpcError;
-use service::background::Step;
+use server::background::Step;
 
 use crate::cluster::Cluster;
 use crate::cluster::leadership::Leadership;

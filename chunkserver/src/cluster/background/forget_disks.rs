@@ -12,7 +12,7 @@ use proto::cluster_log::v1::ForgetReplicas;
 use proto::cluster_log::v1::{command::Command as C, reply::Reply};
 use proto::error::RpcError;
 use rusqlite::Connection;
-use service::background::Step;
+use server::background::Step;
 
 use crate::cluster::Cluster;
 use crate::cluster::leadership::Leadership;

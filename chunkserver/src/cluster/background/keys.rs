@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use proto::cluster_log::v1::{RotateKeys, command::Command as C};
 use proto::error::RpcError;
-use service::background::Step;
+use server::background::Step;
 
 use crate::cluster::Cluster;
 use crate::cluster::leadership::Leadership;

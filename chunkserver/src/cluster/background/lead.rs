@@ -9,7 +9,7 @@ use common::ids::Epoch;
 use common::shutdown::Shutdown;
 use consensus::GroupStatus;
 use proto::error::RpcError;
-use service::background::Step;
+use server::background::Step;
 use tokio::sync::watch;
 
 use super::keys;

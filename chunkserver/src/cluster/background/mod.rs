@@ -18,7 +18,7 @@ pub(crate) mod upload_expiry;
 use std::sync::Arc;
 use std::time::Duration;
 
-use service::background::Loops;
+use server::background::Loops;
 
 use super::handle::Cluster;
 use super::leadership::Leadership;

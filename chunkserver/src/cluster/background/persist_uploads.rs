@@ -7,7 +7,7 @@ use common::ids::{ClusterUploadSeq, UploadId};
 use futures::stream::{self, StreamExt};
 use proto::cluster_log::v1::{OpenUpload, command::Command as C, opened_reply::Result as Opened, reply::Reply};
 use proto::error::RpcError;
-use service::background::Step;
+use server::background::Step;
 
 use crate::cluster::Cluster;
 use crate::cluster::leadership::Leadership;

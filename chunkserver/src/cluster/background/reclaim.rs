@@ -7,7 +7,7 @@ use common::ids::AttemptId;
 use proto::cluster_log::v1::{DoomChunks, ForgetReplicas, MarkVersions, ReclaimedReply};
 use proto::cluster_log::v1::{command::Command as C, reply::Reply};
 use proto::error::RpcError;
-use service::background::Step;
+use server::background::Step;
 
 use crate::cluster::Cluster;
 use crate::cluster::leadership::Leadership;

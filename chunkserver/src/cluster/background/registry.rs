@@ -15,7 +15,7 @@ use proto::error::RpcError;
 use proto::registry::v1 as wire;
 use proto::trace::TraceParent;
 use proto::trace_span;
-use service::background::Step;
+use server::background::Step;
 use tracing::{Instrument, Span};
 
 use crate::cluster::Cluster;

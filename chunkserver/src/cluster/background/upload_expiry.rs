@@ -9,7 +9,7 @@ use common::time::ClusterTime;
 use proto::cluster_log::v1::{AbandonUploads, ForgetUploads, TouchUploads};
 use proto::cluster_log::v1::{command::Command as C, reply::Reply};
 use proto::error::RpcError;
-use service::background::Step;
+use server::background::Step;
 
 use crate::cluster::Cluster;
 use crate::cluster::leadership::Leadership;

@@ -10,7 +10,7 @@ use proto::files::v1::seal_reply::Outcome;
 use proto::files::v1::{CopyPlace, Pending, Published, Refused, SealReply};
 use proto::names::v1 as names;
 use proto::registry::v1::PublishOutcome;
-use service::admission::busy;
+use server::admission::busy;
 
 use super::refusal_code;
 use super::unpublished::Sealed;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use common::ids::AttemptId;
 use proto::error::RpcError;
-use service::background::Step;
+use server::background::Step;
 
 use super::survey::read;
 use crate::cluster::Cluster;

@@ -14,7 +14,7 @@ use common::lifecycle::Replica;
 use common::time::Instant;
 use proto::error::RpcError;
 use rusqlite::Connection;
-use service::background::Step;
+use server::background::Step;
 
 use super::chunk_copies::{drop_surplus, with_copies};
 use super::moves::{Evenness, Move};

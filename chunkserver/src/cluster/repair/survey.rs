@@ -13,7 +13,7 @@ use common::lifecycle::Replica;
 use common::time::Instant;
 use proto::error::RpcError;
 use rusqlite::Connection;
-use service::background::Step;
+use server::background::Step;
 
 use super::chunk_copies::{drop_surplus, end_copies, lack, with_copies};
 use crate::cluster::Cluster;

@@ -9,11 +9,11 @@ use common::shutdown::Shutdown;
 use common::time::Clock;
 use common::tls::{ALPN_CONTROL, Identity, Reloadable};
 use parking_lot::Mutex;
-use proto::control::{Limits, Routes, serve};
 use proto::registry::v1 as wire;
 use proto::registry::v1::cluster_order::Order;
 use proto::registry::v1::registry_server::{Registry, RegistryServer};
 use proto::ticket::{Body, Purpose, SigningKey, v1 as ticket};
+use server::control::{Limits, Routes, serve};
 use tokio::runtime::Handle;
 use tonic::{Request, Response, Status};
 

@@ -15,7 +15,6 @@ use common::units::Span;
 use consensus::{Group, MemberRecord, Settings};
 use proto::bulk::grant::{DataPlaneKey, DataPlaneKeys, Grant};
 use proto::bulk::receipt::{Copy, Receipt, Statement};
-use proto::control::{Limits, Routes, serve};
 use proto::error::RpcError;
 use proto::files::v1 as wire;
 use proto::files::v1::files_client::FilesClient;
@@ -23,10 +22,11 @@ use proto::files::v1::files_server::FilesServer;
 use proto::nodes::v1 as nodes;
 use proto::nodes::v1::nodes_client::NodesClient;
 use proto::nodes::v1::nodes_server::NodesServer;
+use server::control::{Limits, Routes, serve};
 use tokio::runtime::Handle;
 use tonic::transport::Channel;
 
-use service::metrics::MetricTable;
+use server::metrics::MetricTable;
 
 use super::names::Names;
 use crate::cluster::api::{FilesService, NodesService};

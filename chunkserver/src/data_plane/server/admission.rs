@@ -4,7 +4,7 @@
 //! until the last of its buffers is returned. An admitted put therefore never waits for memory that another put
 //! holds, and the sum of all reservations is bounded. Puts of clients and puts of other nodes have separate budgets:
 //! a client's put may wait for another node, but a node's put waits only for this node's disk, so nodes cannot
-//! deadlock. Principals take turns, and none holds more than its share ([`service::fair_queue`]). Peers that are too slow
+//! deadlock. Principals take turns, and none holds more than its share ([`server::fair_queue`]). Peers that are too slow
 //! give way to those that wait (`awaited_peers.rs`).
 //!
 //! A get has a turn, and takes memory for one part after the other until the part is written to its connection.
@@ -21,8 +21,8 @@ use prometheus::IntGauge;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::awaited_peers::AwaitedPeers;
-use service::fair_queue::{CapacityGuard, FairQueue};
-use service::metrics::Usage;
+use server::fair_queue::{CapacityGuard, FairQueue};
+use server::metrics::Usage;
 
 /// Requests that wait for their turn in one queue.
 pub(super) const WAITING_MAX: usize = 2048;

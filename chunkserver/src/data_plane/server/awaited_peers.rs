@@ -13,7 +13,7 @@ use common::shutdown::Shutdown;
 use common::time::{Clock, Instant};
 use parking_lot::Mutex;
 use prometheus::IntCounter;
-use service::fair_queue::{CapacityGuard, FairQueue};
+use server::fair_queue::{CapacityGuard, FairQueue};
 
 /// The rate at which a peer never gives way, however many others wait.
 const BYTES_PER_SECOND_SAFE: u64 = 256 << 10;

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use common::error::Kind;
 use common::ids::UserId;
-use common::net::Place;
 use common::shutdown::Shutdown;
 use common::time::Instant;
 use proto::bulk::activity::{Activity, while_moving};
@@ -20,6 +19,7 @@ use proto::bulk::grant;
 use proto::bulk::message::{Failure, GetRequest, Goodbye, PutBegin, PutEnd};
 use proto::bulk::transport::{self, Frame, FrameReader};
 use proto::ticket::Principal;
+use server::slots::ConnectionSlot;
 use tokio::io::AsyncRead;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;
@@ -39,7 +39,7 @@ pub(super) struct ServedConnection<'a, R> {
     peer: Peer,
     /// Set while the peer says that it is a node and is not known as such.
     claim: Option<NodeClaim>,
-    place: &'a Place,
+    slot: &'a ConnectionSlot,
     /// The login whose grant gave a client's connection its place. The connection ends with it.
     login: Arc<OnceLock<Principal>>,
     activity: Activity,
@@ -86,7 +86,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
     pub(super) fn new(
         plane: DataPlane,
         (peer, claim): (Peer, Option<NodeClaim>),
-        place: &'a Place,
+        slot: &'a ConnectionSlot,
         activity: Activity,
         reader: FrameReader<R>,
         responses: ResponseWriter,
@@ -95,13 +95,13 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         let slots = Arc::new(Semaphore::new(requests_max));
         let (free, motion) = (Arc::clone(&slots), responses.motion().clone());
         // A transfer may take minutes, so its start says little about the use of the connection.
-        place.busy_while(move || free.available_permits() < requests_max || motion.is_writing());
+        slot.busy_while(move || free.available_permits() < requests_max || motion.is_writing());
         Self {
             opened: plane.clock().now(),
             plane,
             peer,
             claim,
-            place,
+            slot,
             login: Arc::default(),
             activity,
             reader,
@@ -173,7 +173,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
                 false => idle.saturating_mul(1000),
             };
             let count = || self.activity.read();
-            let awaiting = due.then(|| await_writer(&self.plane, self.peer, self.writer, self.place));
+            let awaiting = due.then(|| await_writer(&self.plane, self.peer, self.writer, self.slot));
             let next = while_moving(plane.clock(), limit, count, self.reader.next(), || {});
             let next = plane.clock().timeout(longest, next).await.flatten();
             self.writer.1 = awaiting.map_or(Duration::ZERO, |wait| wait.end(0, plane.clock().now()));
@@ -255,9 +255,9 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         let Some(claim) = self.claim.take() else {
             return;
         };
-        let (shown, from) = (claim.certificates.as_slice(), self.place.address());
+        let (shown, from) = (claim.certificates.as_slice(), self.slot.address());
         let is_node = self.plane.is_node(claim.node, Some(shown), from);
-        if is_node && shown.first().is_some_and(|own| self.place.admit_member(own)) {
+        if is_node && shown.first().is_some_and(|own| self.slot.admit_member(own)) {
             self.peer = Peer::Node(claim.node);
         } else {
             self.claim = Some(claim);
@@ -312,7 +312,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
             self.fail(frame.request, failure).await;
             return Ok(());
         };
-        let awaiting = await_writer(&self.plane, self.peer, self.writer, self.place);
+        let awaiting = await_writer(&self.plane, self.peer, self.writer, self.slot);
         let (settings, clock) = (self.plane.settings(), self.plane.clock());
         let (limit, longest) = (settings.progress_timeout.get(), settings.allowance(frame.data_length as u64));
         let count = || self.activity.read();
@@ -366,7 +366,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
     /// Gives a client's connection a place of the principal of its first valid grant. Ends the connection if the
     /// principal has its share of them, so that its client uses another one.
     fn belongs_to(&self, principal: Principal) -> Result<(), End> {
-        if self.place.admit_principal(principal.user) {
+        if self.slot.admit_principal(principal.user) {
             if self.peer == Peer::Client {
                 // Only the first login counts.
                 let _ = self.login.set(principal);
@@ -388,8 +388,8 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
 }
 
 /// Begins to wait for bytes of a put of `user`, whose peer is `delay` behind.
-fn await_writer(plane: &DataPlane, peer: Peer, (user, delay): (UserId, Duration), place: &Place) -> Awaiting {
-    plane.writers(peer != Peer::Client).wait_for(user, plane.clock().now(), delay, place.end())
+fn await_writer(plane: &DataPlane, peer: Peer, (user, delay): (UserId, Duration), slot: &ConnectionSlot) -> Awaiting {
+    plane.writers(peer != Peer::Client).wait_for(user, plane.clock().now(), delay, slot.end())
 }
 
 /// Why a connection ends when its login has ended.

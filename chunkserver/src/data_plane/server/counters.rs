@@ -3,7 +3,7 @@
 use common::error::Kind;
 use prometheus::{IntCounter, IntCounterVec, IntGauge};
 
-service::metrics! {
+server::metrics! {
     /// Chunk bytes between clients, nodes and disks
     pub struct DataPlaneCounters {
         /// Payload received for storage.

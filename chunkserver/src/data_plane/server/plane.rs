@@ -5,7 +5,7 @@ use std::sync::Arc;
 use common::disk::buffer::BufferSize;
 use common::error::Kind;
 use common::ids::{AttemptId, Digest, NodeId, UserId};
-use common::net::{Network, PlaceCounts, limit_by_descriptors};
+use common::net::{Network, limit_by_descriptors};
 use common::random::Random;
 use common::time::Clock;
 use common::tls::{self, Reloadable, Role};
@@ -20,6 +20,7 @@ use proto::ticket::Principal;
 use proto::trace::TraceParent;
 use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
+use server::slots::ConnectionCounts;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::admission::{BufferReservation, MemoryBudget, ReadBudget};
@@ -33,8 +34,8 @@ use crate::data_plane::read::heat::ReadHeat;
 use crate::data_plane::read::hot_cache::HotCache;
 use crate::node::{NamesView, NodeContext};
 use chunkstore::Store;
-use service::fair_queue::CapacityGuard;
-use service::metrics::{PrometheusError, register_queue};
+use server::fair_queue::CapacityGuard;
+use server::metrics::{PrometheusError, register_queue};
 
 /// The error code for a refusal because of the memory for puts.
 pub(crate) const E_WRITES_BUSY: &str = "E_WRITES_BUSY";
@@ -88,7 +89,7 @@ struct Inner {
     copy_pace: CopyPace,
     heat: ReadHeat,
     hot_cache: HotCache,
-    places: PlaceCounts,
+    slots: ConnectionCounts,
 }
 
 impl DataPlane {
@@ -129,7 +130,7 @@ impl DataPlane {
             copy_pace: CopyPace::default(),
             heat: ReadHeat::new(settings.hot_bytes_per_second_min, clock.now()),
             hot_cache: HotCache::new(settings.hot_cache_bytes_max),
-            places: PlaceCounts::default(),
+            slots: ConnectionCounts::default(),
             store,
             context,
             is_node,
@@ -147,8 +148,8 @@ impl DataPlane {
     }
 
     /// Connections by kind, those in their handshake included.
-    pub fn places(&self) -> &PlaceCounts {
-        &self.0.places
+    pub fn slots(&self) -> &ConnectionCounts {
+        &self.0.slots
     }
 
     /// Shows what waits for memory and for turns.

@@ -11,7 +11,7 @@ use proto::bulk::frame::RequestNumber;
 use proto::bulk::message::{Failure, GetEnd, Goodbye};
 use proto::bulk::receipt::Receipt;
 use proto::bulk::transport::FrameWriter;
-use service::fair_queue::CapacityGuard;
+use server::fair_queue::CapacityGuard;
 use tokio::io::AsyncWrite;
 use tokio::sync::mpsc;
 

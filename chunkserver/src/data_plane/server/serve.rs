@@ -1,12 +1,12 @@
 //! The accept loop of the data listener.
 //!
 //! Invariant (P10): a connection takes one of the listener's places before its handshake and keeps it until it is
-//! closed. Unauthenticated connections, users and nodes have separate places ([`Places`]).
+//! closed. Unauthenticated connections, users and nodes have separate places ([`ConnectionSlots`]).
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::net::{Connection as Stream, Duplex, Listen, Place, Places};
+use common::net::{Connection as Stream, Duplex, Listen};
 use common::shutdown::Shutdown;
 use common::tls::Reloadable;
 use proto::bulk::activity::Activity;
@@ -14,6 +14,7 @@ use proto::bulk::frame::RequestNumber;
 use proto::bulk::handshake;
 use proto::bulk::message::{Goodbye, Hello};
 use proto::bulk::transport::{Error as TransportError, FrameReader, FrameWriter};
+use server::slots::{ConnectionSlot, ConnectionSlots};
 use tokio::io::{AsyncWrite, ReadHalf, WriteHalf};
 use tokio_util::task::TaskTracker;
 
@@ -28,13 +29,13 @@ const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 /// Serves the data plane on `listener` until `shutdown`. Requests that wait for blocks then end at once; requests
 /// that wait for a disk get a grace period.
 pub async fn serve(mut listener: Box<dyn Listen>, tls: Reloadable, plane: DataPlane, shutdown: Shutdown) {
-    let (limits, counts) = (plane.settings().places(), plane.places().clone());
-    let places = Places::new("data", limits, counts, plane.clock().clone());
+    let (limits, counts) = (plane.settings().slots(), plane.slots().clone());
+    let slots = ConnectionSlots::new("data", limits, counts, plane.clock().clone());
     let acceptor = Arc::new(Acceptor { tls, plane: plane.clone(), shutdown: shutdown.clone() });
     let tracker = TaskTracker::new();
-    while let Some((stream, place)) = places.accept(listener.as_mut(), &shutdown).await {
+    while let Some((stream, slot)) = slots.accept(listener.as_mut(), &shutdown).await {
         let acceptor = Arc::clone(&acceptor);
-        tracker.spawn(async move { acceptor.receive(stream, place).await });
+        tracker.spawn(async move { acceptor.receive(stream, slot).await });
     }
     tracker.close();
     // The runtime drops the tasks that remain after the grace period; none of them has acknowledged anything.
@@ -56,9 +57,9 @@ struct HandshakenConnection {
 }
 
 impl Acceptor {
-    async fn receive(&self, stream: Stream, place: Place) {
+    async fn receive(&self, stream: Stream, slot: ConnectionSlot) {
         let limit = self.plane.settings().handshake_timeout.get();
-        let handshake = place.handshake(limit, self.complete_handshake(stream, &place));
+        let handshake = slot.handshake(limit, self.complete_handshake(stream, &slot));
         let Some(Some(HandshakenConnection { peer, claim, activity, reader, writer })) =
             self.shutdown.guard(handshake).await
         else {
@@ -67,9 +68,9 @@ impl Acceptor {
         let connections = &self.plane.counters().connections;
         connections.inc();
         // Triggered as soon as the connection gives way: both of its halves then end at once.
-        let gone = place.end().child();
+        let gone = slot.end().child();
         let responses = responses::start(writer, activity.clone(), self.plane.clone(), gone.clone());
-        ServedConnection::new(self.plane.clone(), (peer, claim), &place, activity, reader, responses)
+        ServedConnection::new(self.plane.clone(), (peer, claim), &slot, activity, reader, responses)
             .run(&gone, &self.shutdown)
             .await;
         // Hold the place until the last response is written or has failed.
@@ -80,9 +81,9 @@ impl Acceptor {
     async fn complete_handshake(
         &self,
         stream: Stream,
-        place: &Place,
+        slot: &ConnectionSlot,
     ) -> Result<HandshakenConnection, handshake::Error> {
-        let stream = place.accept_tls(self.tls.current(), stream).await.map_err(TransportError::from)?;
+        let stream = slot.accept_tls(self.tls.current(), stream).await.map_err(TransportError::from)?;
         let certificates = stream.get_ref().1.peer_certificates().map(<[_]>::to_vec);
         let stream: Box<dyn Duplex> = stream;
         let (reading, writing) = tokio::io::split(stream);
@@ -92,9 +93,9 @@ impl Acceptor {
         let ours = Hello::of(self.plane.context().cluster_id(), Some(self.plane.me()));
         let theirs = handshake::answer(&mut reader, &mut writer, &ours).await?;
         let shown = certificates.as_deref();
-        let node = theirs.node.filter(|node| self.plane.is_node(*node, shown, place.address()));
+        let node = theirs.node.filter(|node| self.plane.is_node(*node, shown, slot.address()));
         let peer = match (node, shown.and_then(<[_]>::first)) {
-            (Some(node), Some(own)) if place.admit_member(own) => Peer::Node(node),
+            (Some(node), Some(own)) if slot.admit_member(own) => Peer::Node(node),
             (Some(_), _) => {
                 let goodbye = self.plane.no_connection();
                 refuse(writer, &goodbye).await.map_err(TransportError::from)?;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use common::net::PlaceLimits;
 use common::units::{ByteCount, Span};
 use serde::{Deserialize, Serialize};
+use server::slots::ConnectionLimits;
 
 common::settings! {
     /// Limits and deadlines of the data plane (P10).
@@ -71,8 +71,8 @@ impl DataPlaneSettings {
         self.transfer_grace.get() + Duration::from_millis(bytes.saturating_mul(1000) / rate)
     }
 
-    pub(super) fn places(&self) -> PlaceLimits {
-        PlaceLimits {
+    pub(super) fn slots(&self) -> ConnectionLimits {
+        ConnectionLimits {
             unauthenticated_max: self.unauthenticated_connections_max as usize,
             principals_max: self.client_connections_max as usize,
             principal_share_percent: self.principal_share_percent,

@@ -18,10 +18,10 @@ use common::net::Network;
 use common::shutdown::Shutdown;
 use common::time::Clock;
 use common::tls::{ALPN_BULK, ALPN_CONTROL, Authority, Identity, Reloadable, Role, install_provider};
-use proto::control::{Limits, Routes, serve};
 use proto::files::v1::files_server::FilesServer;
 use proto::names::v1::names_server::NamesServer;
 use proto::trash::v1::trash_server::TrashServer;
+use server::control::{Limits, Routes, serve};
 
 use data::Node;
 use world::World;

@@ -15,9 +15,9 @@ use dbfs_consensus::{
     CommandContext, Error, Group, GroupStatus, Limits, Machine, MemberRecord, Settings, SpaceUse, Timings,
 };
 use dbfs_tests::own_ports;
-use proto::control::{Limits as ServerLimits, Routes, serve};
 use proto::raft::v1::raft_client::RaftClient;
 use rusqlite::{OptionalExtension, Transaction, params};
+use server::control::{Limits as ServerLimits, Routes, serve};
 use tokio::runtime::Handle;
 use tonic::transport::Channel;
 

@@ -180,9 +180,8 @@ struct Installation {
 
 impl Installation {
     fn new(leader: Option<&str>, says: [&[Says]; 3]) -> Self {
-        tls::install_provider();
         let trusted = RootCertStore::empty();
-        let tls = ClientConfig::builder().with_root_certificates(trusted).with_no_client_auth();
+        let tls = tls::client_builder().with_root_certificates(trusted).with_no_client_auth();
         let group = RemoteGroup::new("supernodes", Role::Supernode, Vec::new());
         let names = ["a", "b", "c"];
         let endpoint =

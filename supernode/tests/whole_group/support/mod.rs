@@ -145,7 +145,7 @@ impl Supernode {
             })),
             shutdown: shutdown.clone(),
             metrics: metrics.clone(),
-            standing: common::standing::Readiness::default(),
+            readiness: server::readiness::Readiness::default(),
             reload: common::reload::Reload::default(),
         };
         let work = tokio::spawn(dbfs_supernode::run(config, seams));

@@ -22,10 +22,10 @@ use tokio::sync::Notify;
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::{Connection, Listen, limit_by_descriptors};
-use crate::ids::{Digest, UserId};
-use crate::shutdown::Shutdown;
-use crate::time::{Clock, Instant};
+use common::ids::{Digest, UserId};
+use common::net::{Connection, Listen, limit_by_descriptors};
+use common::shutdown::Shutdown;
+use common::time::{Clock, Instant};
 
 mod held_bytes;
 
@@ -41,7 +41,7 @@ const ACCEPT_ERROR_PAUSE: Duration = Duration::from_millis(50);
 
 /// How many connections a listener has. Fewer if the process may open few files.
 #[derive(Clone, Copy, Debug)]
-pub struct PlaceLimits {
+pub struct ConnectionLimits {
     /// Connections that have shown neither a valid token or grant nor a certificate.
     pub unauthenticated_max: usize,
     /// Connections that have shown a valid token or grant of a user, the principal.
@@ -50,13 +50,13 @@ pub struct PlaceLimits {
     pub principal_share_percent: u32,
     /// Connections that have shown a certificate of the installation.
     pub members_max: usize,
-    /// The memory that the requests and replies of each of these kinds may take ([`Place::hold`]).
+    /// The memory that the requests and replies of each of these kinds may take ([`ConnectionSlot::hold`]).
     pub held_bytes_max: u64,
 }
 
 /// The numbers of a listener's connections, for metrics. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct PlaceCounts(Arc<Counts>);
+pub struct ConnectionCounts(Arc<Counts>);
 
 #[derive(Debug, Default)]
 struct Counts {
@@ -93,7 +93,7 @@ impl Refused {
     ];
 }
 
-impl PlaceCounts {
+impl ConnectionCounts {
     /// The open connections by kind.
     pub fn open(&self) -> [(&'static str, u64); 3] {
         let Counts { unauthenticated, principals, members, .. } = &*self.0;
@@ -143,7 +143,7 @@ pub enum Holder {
 
 /// The places of one listener. Clones share them.
 #[derive(Clone)]
-pub struct Places(Arc<Inner>);
+pub struct ConnectionSlots(Arc<Inner>);
 
 struct Inner {
     clock: Clock,
@@ -151,7 +151,7 @@ struct Inner {
     closing: Shutdown,
     /// Notified when an unauthenticated connection leaves its place.
     freed: Notify,
-    counts: PlaceCounts,
+    counts: ConnectionCounts,
     /// Guards the connections.
     state: Mutex<State>,
 }
@@ -204,16 +204,16 @@ struct Open {
 }
 
 /// The place of one connection. It is free again when it is dropped.
-pub struct Place {
-    places: Places,
+pub struct ConnectionSlot {
+    slots: ConnectionSlots,
     number: u64,
     address: String,
     end: Shutdown,
 }
 
-impl Places {
+impl ConnectionSlots {
     /// The places of `listener`, a word for logs.
-    pub fn new(listener: &'static str, limits: PlaceLimits, counts: PlaceCounts, clock: Clock) -> Self {
+    pub fn new(listener: &'static str, limits: ConnectionLimits, counts: ConnectionCounts, clock: Clock) -> Self {
         let kind = |name, wanted, share_percent: u32| {
             let count_max = limit_by_descriptors(wanted, DESCRIPTORS_EACH);
             let bytes_max = limits.held_bytes_max;
@@ -242,14 +242,14 @@ impl Places {
 
     /// Waits for the next connection, and for a place for it. Returns `None` after `shutdown`. Start the handshake in a
     /// task of its own, then call `accept` again.
-    pub async fn accept(&self, listener: &mut dyn Listen, shutdown: &Shutdown) -> Option<(Connection, Place)> {
+    pub async fn accept(&self, listener: &mut dyn Listen, shutdown: &Shutdown) -> Option<(Connection, ConnectionSlot)> {
         loop {
             // Lets the last connection read what its peer has sent, before the next one judges it by its silence.
             tokio::task::yield_now().await;
             match shutdown.guard(listener.accept()).await? {
                 Ok((stream, address)) => {
-                    let place = shutdown.guard(self.enter(address)).await?;
-                    return Some((stream, place));
+                    let slot = shutdown.guard(self.enter(address)).await?;
+                    return Some((stream, slot));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");
@@ -264,12 +264,12 @@ impl Places {
         self.0.closing.trigger();
     }
 
-    async fn enter(&self, address: String) -> Place {
+    async fn enter(&self, address: String) -> ConnectionSlot {
         let source = Holder::Source(network_of(&address));
         loop {
             let freed = self.0.freed.notified();
             match self.try_enter(&source) {
-                Ok((number, end)) => return Place { places: self.clone(), number, address, end },
+                Ok((number, end)) => return ConnectionSlot { slots: self.clone(), number, address, end },
                 Err(wait_max) => {
                     let _ = self.0.clock.timeout(wait_max, freed).await;
                 }
@@ -392,7 +392,7 @@ impl Kind {
     }
 }
 
-impl Place {
+impl ConnectionSlot {
     /// Runs the TLS handshake. The connection counts as silent until the peer has sent its whole first message.
     ///
     /// # Errors
@@ -405,7 +405,7 @@ impl Place {
         // On the heap, because the buffers of a handshake would be part of every future that awaits it.
         let handshake = async {
             let begun = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await?;
-            if let Some(open) = self.places.0.state.lock().unauthenticated.open.get_mut(&self.number) {
+            if let Some(open) = self.slots.0.state.lock().unauthenticated.open.get_mut(&self.number) {
                 open.is_silent = false;
             }
             begun.into_stream(tls).await.map(Box::new)
@@ -420,7 +420,7 @@ impl Place {
         time_max: Duration,
         handshake: impl Future<Output = Result<T, E>>,
     ) -> Option<T> {
-        let limited = self.places.0.clock.timeout(time_max, handshake);
+        let limited = self.slots.0.clock.timeout(time_max, handshake);
         let reason = match self.end.guard(limited).await {
             Some(Some(Ok(done))) => return Some(done),
             Some(Some(Err(error))) => error.to_string(),
@@ -445,7 +445,7 @@ impl Place {
     }
 
     fn admit(&self, holder: Holder) -> bool {
-        let inner = &self.places.0;
+        let inner = &self.slots.0;
         let mut state = inner.state.lock();
         let State { ticks, unauthenticated, principals, members } = &mut *state;
         *ticks += 1;
@@ -472,7 +472,7 @@ impl Place {
     /// Lets the connection give way only after the idle ones of its holder while `is_busy` returns true. `is_busy` must
     /// not block.
     pub fn busy_while(&self, is_busy: impl Fn() -> bool + Send + 'static) {
-        let mut state = self.places.0.state.lock();
+        let mut state = self.slots.0.state.lock();
         let State { unauthenticated, principals, members, .. } = &mut *state;
         let kinds = [unauthenticated, principals, members];
         if let Some(open) = kinds.into_iter().find_map(|kind| kind.open.get_mut(&self.number)) {
@@ -482,7 +482,7 @@ impl Place {
 
     /// Whose connection it is.
     pub fn holder(&self) -> Holder {
-        let state = self.places.0.state.lock();
+        let state = self.slots.0.state.lock();
         let kinds = [&state.principals, &state.members];
         let open = kinds.into_iter().find_map(|kind| kind.open.get(&self.number));
         open.map_or_else(|| Holder::Source(network_of(&self.address)), |open| open.holder.clone())
@@ -490,12 +490,12 @@ impl Place {
 
     /// Counts something that was turned away.
     pub fn count_refused(&self, why: Refused) {
-        self.places.0.counts.0.refused(why).fetch_add(1, Ordering::Relaxed);
+        self.slots.0.counts.0.refused(why).fetch_add(1, Ordering::Relaxed);
     }
 
     /// The clock of the listener.
     pub fn clock(&self) -> &Clock {
-        &self.places.0.clock
+        &self.slots.0.clock
     }
 
     /// Triggered when the connection has to end.
@@ -509,15 +509,15 @@ impl Place {
     }
 }
 
-impl std::fmt::Debug for Place {
+impl std::fmt::Debug for ConnectionSlot {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Place({} of {})", self.number, self.address)
+        write!(f, "ConnectionSlot({} of {})", self.number, self.address)
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        let inner = &self.places.0;
+        let inner = &self.slots.0;
         let mut state = inner.state.lock();
         let State { unauthenticated, principals, members, .. } = &mut *state;
         for kind in [unauthenticated, principals, members] {

@@ -5,7 +5,7 @@
 //!
 //! Invariants (P10): a service for members reads nothing from callers without a certificate. A request has a largest size,
 //! as it arrives and as it is decoded, and a least rate. All bytes of requests and replies count for their connection
-//! ([`Place::hold`](common::net::Place::hold)) until they are sent or dropped.
+//! ([`ConnectionSlot::hold`](crate::slots::ConnectionSlot::hold)) until they are sent or dropped.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -14,19 +14,19 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use crate::slots::{HeldBytes, Refused};
 use bytes::{Bytes, BytesMut};
 use common::error::Kind;
-use common::net::{HeldBytes, Refused};
 use hyper::body::Frame;
+use proto::CONTROL_MESSAGE_BYTES_MAX;
+use proto::control::{decoded_bytes, is_single};
+use proto::error::RpcError;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::BoxFuture;
 use tonic::codegen::http::{Request, Response};
 
 use super::peer::Peer;
-use super::shape;
-use crate::CONTROL_MESSAGE_BYTES_MAX;
-use crate::error::RpcError;
 
 /// The largest request of a client, but for [`SEAL`].
 pub const CLIENT_REQUEST_BYTES_MAX: usize = 64 << 10;
@@ -78,15 +78,15 @@ async fn exchange(route: &Route, peer: &Peer, request: Request<Body>) -> Result<
         return Err(refuse(peer, Refused::Certificate, RpcError::new(Kind::Denied, "E_CERTIFICATE", message)));
     }
     let path = request.uri().path().to_owned();
-    if !shape::is_single(&path) {
+    if !is_single(&path) {
         return Ok(route.call(request).await);
     }
     let bytes_max =
         if route.for_members || path == SEAL { CONTROL_MESSAGE_BYTES_MAX } else { CLIENT_REQUEST_BYTES_MAX };
-    let mut memory = peer.place().hold(CALL_BYTES).ok_or_else(|| no_memory(peer))?;
+    let mut memory = peer.slot().hold(CALL_BYTES).ok_or_else(|| no_memory(peer))?;
     let (mut head, body) = request.into_parts();
     let message = receive(peer, body, bytes_max, &mut memory).await?;
-    let decoded = shape::decoded_bytes(&path, message.get(PREFIX_BYTES..).unwrap_or_default());
+    let decoded = decoded_bytes(&path, message.get(PREFIX_BYTES..).unwrap_or_default());
     let decoded = decoded.ok_or_else(|| malformed("the request is malformed"))?;
     if decoded > bytes_max.saturating_mul(DECODED_MAX) {
         return Err(too_large(peer, bytes_max));
@@ -116,7 +116,7 @@ async fn exchange(route: &Route, peer: &Peer, request: Request<Body>) -> Result<
 
 /// Receives a whole request: its prefix and one message.
 async fn receive(peer: &Peer, mut body: Body, bytes_max: usize, memory: &mut HeldBytes) -> Result<Bytes, Status> {
-    let clock = peer.place().clock();
+    let clock = peer.slot().clock();
     let (begun, mut received) = (clock.now(), BytesMut::new());
     loop {
         let needed = Duration::from_secs(received.len() as u64 / BYTES_PER_SECOND_MIN);
@@ -154,7 +154,7 @@ async fn frame(body: &mut Body) -> Option<Result<Frame<Bytes>, Status>> {
 }
 
 fn refuse(peer: &Peer, why: Refused, error: RpcError) -> Status {
-    peer.place().count_refused(why);
+    peer.slot().count_refused(why);
     tracing::debug!(from = peer.address(), code = error.code, "refused a request: {error}");
     error.into()
 }

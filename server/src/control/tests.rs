@@ -5,12 +5,16 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use crate::slots::ConnectionLimits;
 use common::error::Kind;
-use common::net::{Network, PlaceLimits};
+use common::net::Network;
 use common::shutdown::Shutdown;
 use common::time::Clock;
 use common::tls::{self, ALPN_CONTROL, Authority, Identity, Reloadable, Role};
 use futures::stream::{self, StreamExt};
+use proto::control::connect;
+use proto::error::{E_UNTRUSTED, RpcError};
+use proto::files::v1::{ChunkReceipt, SealRequest};
 use tokio::runtime::Handle;
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Response};
@@ -19,9 +23,7 @@ use tonic::server::NamedService;
 use tonic::transport::Channel;
 use tonic_prost::ProstCodec;
 
-use super::{Limits, Peer, Routes, connect, serve};
-use crate::error::{E_UNTRUSTED, RpcError};
-use crate::files::v1::{ChunkReceipt, SealRequest};
+use super::{Limits, Peer, Routes, serve};
 
 /// Answers every call with the role that the peer's certificate proves.
 #[derive(Clone)]
@@ -89,7 +91,6 @@ impl Fixture {
     }
 
     async fn start_with(limits: Limits, clients: Handle) -> Self {
-        tls::install_provider();
         let directory = tempfile::tempdir().unwrap();
         let authority = Authority::open_or_create(directory.path()).unwrap();
         authority.issue(&Role::Supernode, &[], &directory.path().join("s")).unwrap();
@@ -168,9 +169,9 @@ async fn peers_are_told_from_clients_and_services_by_name() {
     assert_eq!(call(&impostor, "/test.WhoAmI/Ask").await.code(), tonic::Code::Unavailable);
 }
 
-fn with_places(unauthenticated_max: usize) -> Limits {
+fn with_slots(unauthenticated_max: usize) -> Limits {
     let limits = Limits::default();
-    Limits { connections: PlaceLimits { unauthenticated_max, ..limits.connections }, ..limits }
+    Limits { connections: ConnectionLimits { unauthenticated_max, ..limits.connections }, ..limits }
 }
 
 #[tokio::test]
@@ -191,8 +192,8 @@ async fn a_wrong_certificate_is_told_from_silence() {
 }
 
 #[tokio::test]
-async fn each_newcomer_is_served_and_peers_keep_their_places() {
-    let limits = with_places(1);
+async fn each_newcomer_is_served_and_peers_keep_their_slots() {
+    let limits = with_slots(1);
     let counts = limits.counts.clone();
     let fixture = Fixture::start(limits).await;
     let peer = fixture.channel(true, &Role::Supernode);
@@ -227,7 +228,7 @@ fn of_size(bytes: usize) -> SealRequest {
 
 fn with_memory(held_bytes_max: u64) -> Limits {
     let limits = Limits::default();
-    Limits { connections: PlaceLimits { held_bytes_max, ..limits.connections }, ..limits }
+    Limits { connections: ConnectionLimits { held_bytes_max, ..limits.connections }, ..limits }
 }
 
 async fn eventually(what: &str, check: impl Fn() -> bool) {
@@ -303,7 +304,7 @@ async fn silent_connections_block_nobody_and_shutdown_ends() {
     let limits = Limits {
         handshake_timeout: Duration::from_secs(600),
         shutdown_grace: Duration::from_millis(50),
-        ..with_places(2)
+        ..with_slots(2)
     };
     let fixture = Fixture::start(limits).await;
     let mut silent = Vec::new();

@@ -1,7 +1,7 @@
 //! The accept loop of the control plane.
 //!
 //! Invariant (P10): a peer that is slow, silent or hostile never delays the next connection, and connections of
-//! clients take no places of the nodes ([`Places`]). Handshakes and the connections of clients run on a runtime of their own:
+//! clients take no places of the nodes ([`ConnectionSlots`]). Handshakes and the connections of clients run on a runtime of their own:
 //! tasks of one runtime wait in one queue, where a heartbeat would wait behind every request of a crowd.
 
 use std::io;
@@ -10,12 +10,14 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use common::net::{Connection, Listen, Place, PlaceCounts, PlaceLimits, Places, Refused, move_to_runtime};
+use crate::slots::{ConnectionCounts, ConnectionLimits, ConnectionSlot, ConnectionSlots, Refused};
+use common::net::{Connection, Listen, move_to_runtime};
 use common::shutdown::Shutdown;
 use common::time::{Clock, Instant};
 use common::tls::{self, Reloadable};
 use futures::stream::{self, StreamExt};
 use parking_lot::Mutex;
+use proto::control::{CONNECTION_WINDOW_BYTES, CoalescingWriter, STREAM_WINDOW_BYTES};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -23,10 +25,8 @@ use tokio::task::{JoinError, JoinSet};
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::{Connected, Server};
 
-use super::coalescing_writer::CoalescingWriter;
 use super::peer::Peer;
 use super::routes::Routes;
-use super::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 
 /// Connections that wait for the server after their handshake.
 const ACCEPTED_WAITING_MAX: usize = 64;
@@ -43,7 +43,7 @@ common::settings! {
     #[derive(Clone, Debug)]
     pub struct Limits {
         /// Concurrent connections.
-        pub connections: PlaceLimits = PlaceLimits {
+        pub connections: ConnectionLimits = ConnectionLimits {
             unauthenticated_max: 512,
             principals_max: 4096,
             principal_share_percent: 75,
@@ -51,7 +51,7 @@ common::settings! {
             held_bytes_max: 128 << 20,
         },
         /// Counts the connections.
-        pub counts: PlaceCounts = PlaceCounts::default(),
+        pub counts: ConnectionCounts = ConnectionCounts::default(),
         /// How long a handshake may take.
         pub handshake_timeout: Duration = Duration::from_secs(5),
         /// Concurrent calls on one connection. Further ones wait at their client, where they cost the server nothing: if it
@@ -95,8 +95,8 @@ pub async fn serve(
         members_runtime: Handle::current(),
         untrusted_logged: Mutex::default(),
     };
-    let places = Places::new("control", limits.connections, limits.counts, clock.clone());
-    let accepting = clients.spawn(accept_until(listener, places.clone(), acceptor, shutdown.clone()));
+    let slots = ConnectionSlots::new("control", limits.connections, limits.counts, clock.clone());
+    let accepting = clients.spawn(accept_until(listener, slots.clone(), acceptor, shutdown.clone()));
     let serving = async {
         while let Some(ended) = servers.join_next().await {
             match ended.map_err(JoinError::try_into_panic) {
@@ -119,7 +119,7 @@ pub async fn serve(
     accepting.abort();
     // The listener is closed once the task has ended: the next server may bind the address.
     let _ = accepting.await;
-    places.close();
+    slots.close();
     outcome
 }
 
@@ -153,21 +153,21 @@ struct Acceptor {
     untrusted_logged: Mutex<Option<Instant>>,
 }
 
-async fn accept_until(mut listener: Box<dyn Listen>, places: Places, acceptor: Acceptor, shutdown: Shutdown) {
+async fn accept_until(mut listener: Box<dyn Listen>, slots: ConnectionSlots, acceptor: Acceptor, shutdown: Shutdown) {
     let acceptor = Arc::new(acceptor);
-    while let Some((stream, place)) = places.accept(listener.as_mut(), &shutdown).await {
+    while let Some((stream, slot)) = slots.accept(listener.as_mut(), &shutdown).await {
         let (acceptor, shutdown) = (Arc::clone(&acceptor), shutdown.clone());
-        tokio::spawn(async move { shutdown.guard(acceptor.admit(stream, place)).await });
+        tokio::spawn(async move { shutdown.guard(acceptor.admit(stream, slot)).await });
     }
 }
 
 impl Acceptor {
-    async fn admit(&self, stream: Connection, place: Place) {
+    async fn admit(&self, stream: Connection, slot: ConnectionSlot) {
         let handshake = async {
-            let accepted = place.accept_tls(self.tls.current(), stream).await;
-            accepted.inspect_err(|error| self.log_untrusted(place.address(), error))
+            let accepted = slot.accept_tls(self.tls.current(), stream).await;
+            accepted.inspect_err(|error| self.log_untrusted(slot.address(), error))
         };
-        let Some(mut stream) = place.handshake(self.handshake_timeout, handshake).await else {
+        let Some(mut stream) = slot.handshake(self.handshake_timeout, handshake).await else {
             return;
         };
         let shown = stream.get_ref().1.peer_certificates().unwrap_or_default();
@@ -175,17 +175,17 @@ impl Acceptor {
         let server = match certificates.first() {
             None => &self.clients,
             Some(own) => {
-                if !place.admit_member(own) || move_to_runtime(stream.get_mut().0, &self.members_runtime).is_err() {
+                if !slot.admit_member(own) || move_to_runtime(stream.get_mut().0, &self.members_runtime).is_err() {
                     return;
                 }
                 &self.members
             }
         };
-        let place = Arc::new(place);
+        let slot = Arc::new(slot);
         let accepted = Accepted {
             stream: CoalescingWriter::new(stream),
-            end: Box::pin(ends(Arc::clone(&place))),
-            peer: Peer::new(certificates, place),
+            end: Box::pin(ends(Arc::clone(&slot))),
+            peer: Peer::new(certificates, slot),
         };
         // The receiver is dropped when the server has ended.
         let _ = server.send(accepted).await;
@@ -206,10 +206,10 @@ impl Acceptor {
 }
 
 /// Returns when the connection gives way, or when its peer takes no replies.
-async fn ends(place: Arc<Place>) {
-    if place.end().guard(place.stalls(REPLY_TIMEOUT)).await.is_some() {
-        place.count_refused(Refused::Slow);
-        tracing::debug!(from = place.address(), "ended a connection whose peer takes no replies");
+async fn ends(slot: Arc<ConnectionSlot>) {
+    if slot.end().guard(slot.stalls(REPLY_TIMEOUT)).await.is_some() {
+        slot.count_refused(Refused::Slow);
+        tracing::debug!(from = slot.address(), "ended a connection whose peer takes no replies");
     }
 }
 

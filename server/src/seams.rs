@@ -1,10 +1,10 @@
 //! What the processes of both tiers take from outside.
 
+use crate::readiness::Readiness;
 use common::net::Network;
 use common::random::Random;
 use common::reload::Reload;
 use common::shutdown::Shutdown;
-use common::standing::Readiness;
 use common::time::Clock;
 
 /// What the process takes from its environment: time, randomness, network, signals. Tests replace it.
@@ -18,7 +18,7 @@ pub struct Seams {
     /// The server registers its metrics here. The binary serves them.
     pub metrics: prometheus::Registry,
     /// Readiness and quorum, as health probes see them.
-    pub standing: Readiness,
+    pub readiness: Readiness,
     /// Requests to reload what can change while the process runs.
     pub reload: Reload,
 }

@@ -13,11 +13,13 @@
 
 use std::time::Duration;
 
+use crate::metrics::{MetricTable, ProcessMetrics, label};
+use crate::readiness::Readiness;
+use crate::seams::Seams;
+use crate::slots::{ConnectionCounts, ConnectionLimits, ConnectionSlot, ConnectionSlots};
 use bytes::Bytes;
-use cli::failure::Failure;
-use common::net::{Connection, Listen, Place, PlaceCounts, PlaceLimits, Places};
+use common::net::{Connection, Listen};
 use common::shutdown::Shutdown;
-use common::standing::Readiness;
 use common::time::Clock;
 use http_body_util::Full;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
@@ -27,9 +29,8 @@ use hyper_util::rt::TokioIo;
 use prometheus::proto::{LabelPair, MetricFamily};
 use prometheus::{Registry, TextEncoder};
 use serde::{Deserialize, Serialize};
-use service::metrics::{MetricTable, ReadGauge, label};
 
-const LIMITS: PlaceLimits = PlaceLimits {
+const LIMITS: ConnectionLimits = ConnectionLimits {
     unauthenticated_max: 16,
     principals_max: 0,
     principal_share_percent: 0,
@@ -41,66 +42,52 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The `metrics` section of the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct Config {
+pub struct Config {
     /// `host:port` to serve metrics on; empty: nowhere.
-    pub(crate) listen: String,
+    pub listen: String,
     /// Readers of `/metrics` must show it as a bearer token; empty: everybody may read.
-    pub(crate) token: String,
-}
-
-service::metrics! {
-    /// Processes
-    pub(crate) struct ProcessMetrics {
-        /// 1, with the version of the program.
-        build: ReadGauge = "dbfs_build_info" ["version"],
-        /// The clock of the machine, in seconds since 1970.
-        time: ReadGauge = "dbfs_time_seconds",
-        /// 1 once the process serves requests, as `/readyz` answers.
-        ready: ReadGauge = "dbfs_ready",
-        /// 1 while the process's Raft group has a quorum, as `/quorumz` answers.
-        quorum: ReadGauge = "dbfs_quorum",
-    }
+    pub token: String,
 }
 
 /// Who the process is. Series that do not say whom they are about get these labels.
 #[derive(Clone, Debug)]
-pub(crate) struct Owner {
+pub struct Owner {
     /// Its cluster, or `supernodes`.
-    pub(crate) cluster: String,
-    pub(crate) node: String,
+    pub cluster: String,
+    pub node: String,
 }
 
-/// Binds the endpoint and serves it in the background until `shutdown`. Does nothing if no address is configured.
-pub(crate) async fn serve(
-    config: &Config,
-    owner: &Owner,
-    registry: &Registry,
-    standing: &Readiness,
-    seams: &client::Seams,
-    shutdown: &Shutdown,
-) -> Result<(), Failure> {
+/// Why the endpoint could not start.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("cannot serve metrics on {address}")]
+    Listen { address: String, source: std::io::Error },
+    #[error("cannot register metrics")]
+    Metrics(#[from] prometheus::Error),
+}
+
+/// Binds the endpoint and serves it in the background until shutdown. Does nothing if no address is configured.
+pub async fn serve(config: &Config, owner: &Owner, seams: &Seams) -> Result<(), Error> {
+    let Seams { metrics: registry, readiness, shutdown, .. } = seams;
     if config.listen.is_empty() {
         return Ok(());
     }
-    let mut listener = seams.network.bind(&config.listen).await.map_err(|error| {
-        Failure::of("E_ADDRESS", format!("cannot serve metrics on {}: {error}", config.listen))
-            .hint("configure another address at metrics.listen, or leave it empty")
-    })?;
+    let bound = seams.network.bind(&config.listen).await;
+    let mut listener = bound.map_err(|source| Error::Listen { address: config.listen.clone(), source })?;
     // Probes must get through while the process refuses other connections, or a supervisor would restart it.
     listener.use_reserve();
     tracing::info!(address = listener.address(), "serving metrics");
     let token = (!config.token.is_empty()).then(|| blake3::hash(config.token.as_bytes()));
-    let (shown, clock) = (standing.clone(), seams.clock.clone());
+    let (shown, clock) = (readiness.clone(), seams.clock.clone());
     let read = move |metrics: &ProcessMetrics| {
         metrics.build.set([env!("CARGO_PKG_VERSION")], 1.0);
         metrics.time.set([], clock.wall().as_millis() as f64 / 1000.0);
         metrics.ready.set([], f64::from(u8::from(shown.is_ready())));
         metrics.quorum.set([], f64::from(u8::from(shown.has_quorum())));
     };
-    ProcessMetrics::read_with(registry, &[], read)
-        .map_err(|error| Failure::of("E_PROCESS", format!("cannot register metrics: {error}")))?;
+    ProcessMetrics::read_with(registry, &[], read)?;
     let labels = vec![label("cluster", &owner.cluster), label("node", &owner.node)];
-    let sources = Sources { registry: registry.clone(), standing: standing.clone(), token, labels };
+    let sources = Sources { registry: registry.clone(), readiness: readiness.clone(), token, labels };
     tokio::spawn(accept(listener, sources, seams.clock.clone(), shutdown.clone()));
     Ok(())
 }
@@ -109,7 +96,7 @@ pub(crate) async fn serve(
 #[derive(Clone)]
 struct Sources {
     registry: Registry,
-    standing: Readiness,
+    readiness: Readiness,
     /// The digest of the token that readers of the metrics must show.
     token: Option<blake3::Hash>,
     /// Those of the process.
@@ -117,21 +104,21 @@ struct Sources {
 }
 
 async fn accept(mut listener: Box<dyn Listen>, sources: Sources, clock: Clock, shutdown: Shutdown) {
-    let places = Places::new("metrics", LIMITS, PlaceCounts::default(), clock.clone());
-    while let Some((connection, place)) = places.accept(listener.as_mut(), &shutdown).await {
+    let slots = ConnectionSlots::new("metrics", LIMITS, ConnectionCounts::default(), clock.clone());
+    while let Some((connection, slot)) = slots.accept(listener.as_mut(), &shutdown).await {
         let (clock, sources) = (clock.clone(), sources.clone());
         tokio::spawn(async move {
             // A connection that is slow or sends no valid HTTP is dropped.
-            let answering = clock.timeout(CONNECTION_TIMEOUT, answer_one(connection, sources, &place));
-            let _ = place.end().guard(answering).await;
+            let answering = clock.timeout(CONNECTION_TIMEOUT, answer_one(connection, sources, &slot));
+            let _ = slot.end().guard(answering).await;
         });
     }
 }
 
 /// Answers one request and closes the connection.
-async fn answer_one(connection: Connection, sources: Sources, place: &Place) -> hyper::Result<()> {
+async fn answer_one(connection: Connection, sources: Sources, slot: &ConnectionSlot) -> hyper::Result<()> {
     let service = service_fn(|request| {
-        place.busy_while(|| true);
+        slot.busy_while(|| true);
         std::future::ready(answer(&request, &sources))
     });
     let mut server = hyper::server::conn::http1::Builder::new();
@@ -157,10 +144,10 @@ fn answer<B>(request: &Request<B>, sources: &Sources) -> hyper::http::Result<Res
         },
         (&Method::GET | &Method::HEAD, "/livez" | "/healthz") => (StatusCode::OK, "ok\n".to_owned()),
         (&Method::GET | &Method::HEAD, "/readyz") => {
-            probe(sources.standing.is_ready(), "the process does not serve yet\n")
+            probe(sources.readiness.is_ready(), "the process does not serve yet\n")
         }
         (&Method::GET | &Method::HEAD, "/quorumz") => {
-            probe(sources.standing.has_quorum(), "the Raft group of the process has no quorum\n")
+            probe(sources.readiness.has_quorum(), "the Raft group of the process has no quorum\n")
         }
         _ => (StatusCode::NOT_FOUND, "not found: use /metrics, /livez, /readyz or /quorumz\n".to_owned()),
     };
@@ -194,8 +181,20 @@ mod tests {
     use super::*;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+    fn seams() -> Seams {
+        Seams {
+            clock: Clock::real(),
+            random: common::random::Random::seeded(1),
+            network: common::net::Network::tcp(None),
+            shutdown: Shutdown::new(),
+            metrics: Registry::new(),
+            readiness: Readiness::default(),
+            reload: common::reload::Reload::default(),
+        }
+    }
+
     async fn get(address: &str, path: &str) -> String {
-        let mut stream = client::Seams::real().network.connect(address).await.unwrap();
+        let mut stream = seams().network.connect(address).await.unwrap();
         let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut text = String::new();
@@ -205,14 +204,14 @@ mod tests {
 
     #[tokio::test]
     async fn numbers_can_be_read() {
-        let seams = client::Seams::real();
+        let seams = seams();
         let listener = seams.network.bind("127.0.0.1:0").await.unwrap();
         let address = listener.address();
         let registry = Registry::new();
-        let standing = Readiness::default();
+        let readiness = Readiness::default();
         let sources = Sources {
             registry: registry.clone(),
-            standing: standing.clone(),
+            readiness: readiness.clone(),
             token: None,
             labels: vec![label("node", "a")],
         };
@@ -241,22 +240,22 @@ mod tests {
         assert_eq!(answers().await, [200, 200, 503, 503]);
         let quorum = Arc::new(std::sync::atomic::AtomicBool::new(true));
         let asked = Arc::clone(&quorum);
-        standing.set_quorum(move || asked.load(std::sync::atomic::Ordering::Relaxed));
-        standing.set_ready(true);
+        readiness.set_quorum(move || asked.load(std::sync::atomic::Ordering::Relaxed));
+        readiness.set_ready(true);
         assert_eq!(answers().await, [200, 200, 200, 200]);
         quorum.store(false, std::sync::atomic::Ordering::Relaxed);
         assert_eq!(answers().await, [200, 200, 200, 503]);
         assert!(get(&address, "/secret").await.starts_with("HTTP/1.1 404"));
         let taken = Config { listen: address, ..Config::default() };
         let owner = Owner { cluster: "alpha".to_owned(), node: "a".to_owned() };
-        let failure = serve(&taken, &owner, &registry, &standing, &seams, &Shutdown::new()).await.unwrap_err();
-        assert_eq!(failure.code, "E_ADDRESS");
+        let failure = serve(&taken, &owner, &seams).await.unwrap_err();
+        assert!(matches!(failure, Error::Listen { .. }), "{failure}");
     }
 
     #[test]
     fn metrics_can_require_a_token_and_probes_do_not() {
         let token = Some(blake3::hash(b"sesame"));
-        let sources = Sources { registry: Registry::new(), standing: Readiness::default(), token, labels: Vec::new() };
+        let sources = Sources { registry: Registry::new(), readiness: Readiness::default(), token, labels: Vec::new() };
         let ask = |path: &str, authorization: &str| {
             let request = Request::get(path).header("authorization", authorization).body(()).unwrap();
             answer(&request, &sources).unwrap().status().as_u16()

@@ -3,7 +3,7 @@
 use std::task::{Context, Poll, Waker};
 
 use super::*;
-use crate::time::ManualTime;
+use common::time::ManualTime;
 
 const ANNA: UserId = UserId::new(1);
 const BERT: UserId = UserId::new(2);
@@ -16,95 +16,95 @@ fn now<F: Future>(future: F) -> Option<F::Output> {
     }
 }
 
-fn places(count_max: usize, time: &ManualTime) -> Places {
-    let limits = PlaceLimits {
+fn slots(count_max: usize, time: &ManualTime) -> ConnectionSlots {
+    let limits = ConnectionLimits {
         unauthenticated_max: count_max,
         principals_max: count_max,
         principal_share_percent: 75,
         members_max: count_max,
         held_bytes_max: 100,
     };
-    Places::new("test", limits, PlaceCounts::default(), time.clock())
+    ConnectionSlots::new("test", limits, ConnectionCounts::default(), time.clock())
 }
 
 /// Takes a place for a connection from `host`, if one is free or gives way at once.
-fn enter(places: &Places, host: u8) -> Option<Place> {
-    now(places.enter(format!("10.0.0.{host}:7")))
+fn enter(slots: &ConnectionSlots, host: u8) -> Option<ConnectionSlot> {
+    now(slots.enter(format!("10.0.0.{host}:7")))
 }
 
-fn begin_handshake(place: &Place) {
-    let mut state = place.places.0.state.lock();
-    state.unauthenticated.open.get_mut(&place.number).unwrap().is_silent = false;
+fn begin_handshake(slot: &ConnectionSlot) {
+    let mut state = slot.slots.0.state.lock();
+    state.unauthenticated.open.get_mut(&slot.number).unwrap().is_silent = false;
 }
 
-fn ended(places: &[&Place]) -> Vec<bool> {
-    places.iter().map(|place| place.end().is_triggered()).collect()
+fn ended(slots: &[&ConnectionSlot]) -> Vec<bool> {
+    slots.iter().map(|slot| slot.end().is_triggered()).collect()
 }
 
 #[test]
 fn silence_keeps_nobody_out_and_a_crowd_displaces_itself() {
     let time = ManualTime::default();
-    let places = places(4, &time);
-    let alone = enter(&places, 1).unwrap();
-    let crowd: Vec<Place> = (0..3).map(|_| enter(&places, 2).unwrap()).collect();
+    let slots = slots(4, &time);
+    let alone = enter(&slots, 1).unwrap();
+    let crowd: Vec<ConnectionSlot> = (0..3).map(|_| enter(&slots, 2).unwrap()).collect();
     // The oldest connection is that of another address, which has only one.
-    let _newcomer = enter(&places, 3).unwrap();
+    let _newcomer = enter(&slots, 3).unwrap();
     assert_eq!(ended(&[&alone, &crowd[0], &crowd[1], &crowd[2]]), [false, true, false, false]);
     begin_handshake(&crowd[1]);
-    let _newcomer = enter(&places, 4).unwrap();
+    let _newcomer = enter(&slots, 4).unwrap();
     assert_eq!(ended(&[&alone, &crowd[1], &crowd[2]]), [false, false, true]);
-    assert_eq!(places.0.counts.evicted(), 2);
+    assert_eq!(slots.0.counts.evicted(), 2);
 }
 
 #[test]
-fn a_handshake_that_has_begun_keeps_its_place_for_a_while() {
+fn a_handshake_that_has_begun_keeps_its_slot_for_a_while() {
     let time = ManualTime::default();
-    let places = places(2, &time);
-    let (first, second) = (enter(&places, 1).unwrap(), enter(&places, 1).unwrap());
+    let slots = slots(2, &time);
+    let (first, second) = (enter(&slots, 1).unwrap(), enter(&slots, 1).unwrap());
     begin_handshake(&first);
     begin_handshake(&second);
-    let mut waiting = std::pin::pin!(places.enter("10.0.0.1:7".to_owned()));
+    let mut waiting = std::pin::pin!(slots.enter("10.0.0.1:7".to_owned()));
     assert!(now(waiting.as_mut()).is_none());
     time.advance(PATIENCE);
     let third = now(waiting.as_mut()).unwrap();
     assert_eq!(ended(&[&first, &second]), [true, false]);
     begin_handshake(&third);
-    let fourth = enter(&places, 1).unwrap();
+    let fourth = enter(&slots, 1).unwrap();
     assert!(second.end().is_triggered(), "its time is up");
     begin_handshake(&fourth);
     // A place that becomes free ends the wait, too.
-    let mut waiting = std::pin::pin!(places.enter("10.0.0.1:7".to_owned()));
+    let mut waiting = std::pin::pin!(slots.enter("10.0.0.1:7".to_owned()));
     assert!(now(waiting.as_mut()).is_none());
     drop(third);
     assert!(now(waiting.as_mut()).is_some() && !fourth.end().is_triggered());
 }
 
 #[test]
-fn strangers_take_no_place_of_principals_or_members() {
+fn strangers_take_no_slot_of_principals_or_members() {
     let time = ManualTime::default();
-    let places = places(2, &time);
-    let (user, node) = (enter(&places, 1).unwrap(), enter(&places, 1).unwrap());
+    let slots = slots(2, &time);
+    let (user, node) = (enter(&slots, 1).unwrap(), enter(&slots, 1).unwrap());
     assert!(user.admit_principal(ANNA) && node.admit_member(b"certificate"));
-    let strangers: Vec<Place> = (0..9).map(|_| enter(&places, 1).unwrap()).collect();
+    let strangers: Vec<ConnectionSlot> = (0..9).map(|_| enter(&slots, 1).unwrap()).collect();
     assert_eq!(ended(&[&user, &node]), [false, false]);
-    assert_eq!(places.0.counts.open(), [("unauthenticated", 2), ("principal", 1), ("member", 1)]);
+    assert_eq!(slots.0.counts.open(), [("unauthenticated", 2), ("principal", 1), ("member", 1)]);
     assert!(!strangers[0].admit_principal(BERT), "it has given way");
     assert!(user.admit_principal(BERT), "it is Anna's, whoever uses it");
     drop((user, node, strangers));
-    assert_eq!(places.0.counts.open(), [("unauthenticated", 0), ("principal", 0), ("member", 0)]);
-    let state = places.0.state.lock();
+    assert_eq!(slots.0.counts.open(), [("unauthenticated", 0), ("principal", 0), ("member", 0)]);
+    let state = slots.0.state.lock();
     assert!([&state.unauthenticated, &state.principals, &state.members].iter().all(|kind| kind.held.is_empty()));
 }
 
 #[test]
 fn a_principal_has_its_share_and_gives_way_to_those_with_less() {
     let time = ManualTime::default();
-    let places = places(4, &time);
+    let slots = slots(4, &time);
     let of = |principal| {
-        let place = enter(&places, 1).unwrap();
-        place.admit_principal(principal).then_some(place)
+        let slot = enter(&slots, 1).unwrap();
+        slot.admit_principal(principal).then_some(slot)
     };
-    let annas: Vec<Place> = (0..3).map(|_| of(ANNA).unwrap()).collect();
+    let annas: Vec<ConnectionSlot> = (0..3).map(|_| of(ANNA).unwrap()).collect();
     assert!(of(ANNA).is_none(), "three quarters of four");
     let first = of(BERT).unwrap();
     assert!(annas[0].admit_principal(ANNA), "it is in use");
@@ -118,11 +118,11 @@ fn a_principal_has_its_share_and_gives_way_to_those_with_less() {
 #[test]
 fn a_connection_with_requests_gives_way_after_the_idle_ones_of_its_holder() {
     let time = ManualTime::default();
-    let places = places(4, &time);
+    let slots = slots(4, &time);
     let of = |principal| {
-        let place = enter(&places, 1).unwrap();
-        assert!(place.admit_principal(principal));
-        place
+        let slot = enter(&slots, 1).unwrap();
+        assert!(slot.admit_principal(principal));
+        slot
     };
     let annas = [of(ANNA), of(ANNA), of(ANNA)];
     annas[0].busy_while(|| true);
@@ -131,57 +131,57 @@ fn a_connection_with_requests_gives_way_after_the_idle_ones_of_its_holder() {
 }
 
 #[test]
-fn a_crowd_is_over_when_a_quarter_of_the_places_is_free() {
+fn a_crowd_is_over_when_a_quarter_of_the_slots_is_free() {
     let time = ManualTime::default();
-    let places = places(8, &time);
-    let mut taken: Vec<_> = (0..8).map(|_| enter(&places, 1).unwrap()).collect();
-    let is_crowded = || places.0.state.lock().unauthenticated.is_crowded;
+    let slots = slots(8, &time);
+    let mut taken: Vec<_> = (0..8).map(|_| enter(&slots, 1).unwrap()).collect();
+    let is_crowded = || slots.0.state.lock().unauthenticated.is_crowded;
     assert!(!is_crowded());
-    taken.push(enter(&places, 1).unwrap());
+    taken.push(enter(&slots, 1).unwrap());
     assert!(is_crowded());
     // One connection ends, and the next one takes its place at once.
     taken.pop();
-    taken.push(enter(&places, 1).unwrap());
+    taken.push(enter(&slots, 1).unwrap());
     assert!(is_crowded());
     taken.truncate(7);
-    drop(enter(&places, 1));
+    drop(enter(&slots, 1));
     assert!(!is_crowded());
 }
 
 #[test]
 fn who_has_the_most_memory_gives_way_to_who_needs_some() {
     let time = ManualTime::default();
-    let places = places(8, &time);
+    let slots = slots(8, &time);
     let of = |principal| {
-        let place = Arc::new(enter(&places, 1).unwrap());
-        place.admit_principal(principal).then_some(place).unwrap()
+        let slot = Arc::new(enter(&slots, 1).unwrap());
+        slot.admit_principal(principal).then_some(slot).unwrap()
     };
     let (annas, bert, third) = ([of(ANNA), of(ANNA)], of(BERT), of(UserId::new(3)));
     let mut most = annas[0].hold(40).unwrap();
     let rest = annas[1].hold(35).unwrap();
     assert!(annas[1].hold(1).is_none() && !most.grow(1), "three quarters of 100");
     let berts = bert.hold(25).unwrap();
-    assert_eq!((places.0.counts.held_bytes(), places.0.counts.evicted()), (100, 0));
+    assert_eq!((slots.0.counts.held_bytes(), slots.0.counts.evicted()), (100, 0));
     let thirds = third.hold(10).unwrap();
     assert!(annas[0].end().is_triggered() && !annas[1].end().is_triggered() && !bert.end().is_triggered());
     assert!(annas[0].hold(1).is_none(), "it has given way");
     assert!(bert.hold(36).is_none(), "nobody has more than he would have");
     drop((most, rest, berts, thirds));
-    assert_eq!(places.0.counts.held_bytes(), 0);
+    assert_eq!(slots.0.counts.held_bytes(), 0);
 }
 
 #[test]
 fn a_peer_that_takes_nothing_stalls() {
     let time = ManualTime::default();
-    let place = Arc::new(enter(&places(8, &time), 1).unwrap());
+    let slot = Arc::new(enter(&slots(8, &time), 1).unwrap());
     let limit = Duration::from_secs(60);
-    let mut stalls = std::pin::pin!(place.stalls(limit));
+    let mut stalls = std::pin::pin!(slot.stalls(limit));
     let mut is_over = || {
         time.advance(limit);
         now(stalls.as_mut()).is_some()
     };
     assert!(!is_over() && !is_over(), "nothing is there to be taken");
-    let mut reply = place.hold(10).unwrap();
+    let mut reply = slot.hold(10).unwrap();
     assert!(!is_over());
     drop(reply.split(5));
     assert!(!is_over(), "a part was taken");

@@ -12,14 +12,14 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::control::Peer;
+use crate::slots::{HeldBytes, Holder};
 use common::error::Kind;
-use common::net::{HeldBytes, Holder};
 use common::random::Random;
 use common::time::Clock;
 use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use prost::Message;
-use proto::control::Peer;
 use proto::error::{E_DEADLINE, RpcError};
 use proto::trace::{REQUEST_ID_HEADER, TRACE_PARENT_HEADER, TraceParent};
 use proto::{IDEMPOTENCY_KEY_HEADER, Idempotency, trace_span};
@@ -27,7 +27,6 @@ use tonic::{Request, Response, Status};
 use tracing::Instrument;
 
 use crate::admission::Admission;
-use crate::group_error::{OUTCOME_UNKNOWN, group_error, outcome_unknown};
 use crate::metrics::RequestMetrics;
 
 /// The reply to a call, once it is ready.
@@ -161,7 +160,7 @@ impl Dispatcher {
             None => admitted.await,
         };
         let outcome = outcome.map_err(|error| match error.code.as_str() {
-            E_DEADLINE | "E_PANIC" | OUTCOME_UNKNOWN if !repeatable => outcome_unknown(Kind::Conflict),
+            E_DEADLINE | "E_PANIC" | "E_OUTCOME_UNKNOWN" if !repeatable => RpcError::outcome_unknown(Kind::Conflict),
             _ => error,
         });
         let counted = outcome.as_ref().map(|reply| reply.bytes).map_err(|error| error.kind);
@@ -193,15 +192,15 @@ impl Dispatcher {
         F: Future<Output = Result<R, RpcError>> + Send + 'static,
     {
         let begun = self.clock.now();
-        let place = lane.admit_for(holder).await;
+        let permit = lane.admit_for(holder).await;
         self.metrics.wait_seconds.observe(self.clock.now().since(begun).as_secs_f64());
-        let place = place?;
+        let permit = permit?;
         let task = async move {
             // Runs after the tasks that are ready now. Otherwise, of many requests that arrive together, each would end before
             // the next one asks for a permit: none would queue for its turn, and the requests of others would wait for all.
             tokio::task::yield_now().await;
             let outcome = handler.await;
-            drop(place);
+            drop(permit);
             outcome
         };
         let running = tokio::spawn(task.in_current_span());
@@ -224,7 +223,7 @@ impl Dispatcher {
         if (self.has_quorum.0)() {
             RpcError::new(Kind::Retry, E_DEADLINE, "the request took too long; it may still be carried out")
         } else {
-            group_error(&consensus::Error::Retry { reason: "no majority of the group works together".to_owned() })
+            RpcError::new(Kind::Retry, "E_NO_LEADER", "the group cannot answer now: it has no quorum")
         }
     }
 }
@@ -398,15 +397,15 @@ mod tests {
             let error = RpcError::from(status);
             (error.kind, error.code)
         };
-        let lost = || Err(group_error(&consensus::Error::OutcomeUnknown));
+        let lost = || Err(RpcError::outcome_unknown(Kind::Retry));
         let cases: [(Handler, bool, &str); 3] = [
             (|| Ok(Entry::default()), true, E_DEADLINE),
             (|| panic!("as the test asked"), false, "E_PANIC"),
-            (lost, false, OUTCOME_UNKNOWN),
+            (lost, false, "E_OUTCOME_UNKNOWN"),
         ];
         for (handler, hangs, code) in cases {
             assert_eq!(ended(handler, hangs, true).await, (Kind::Retry, code.to_owned()));
-            let unknown = (Kind::Conflict, OUTCOME_UNKNOWN.to_owned());
+            let unknown = (Kind::Conflict, "E_OUTCOME_UNKNOWN".to_owned());
             assert_eq!(ended(handler, hangs, false).await, unknown, "{code}");
         }
         let refused = || Err(RpcError::not_leader(None));

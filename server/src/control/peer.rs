@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use crate::slots::{ConnectionSlot, Holder};
 use common::ids::{Digest, UserId};
-use common::net::{Holder, Place};
 use common::tls::{self, Role};
 use rustls::pki_types::CertificateDer;
 
@@ -11,12 +11,12 @@ use rustls::pki_types::CertificateDer;
 #[derive(Clone, Debug)]
 pub struct Peer {
     certificates: Arc<[CertificateDer<'static>]>,
-    place: Arc<Place>,
+    slot: Arc<ConnectionSlot>,
 }
 
 impl Peer {
-    pub(super) fn new(certificates: Arc<[CertificateDer<'static>]>, place: Arc<Place>) -> Self {
-        Self { certificates, place }
+    pub(super) fn new(certificates: Arc<[CertificateDer<'static>]>, slot: Arc<ConnectionSlot>) -> Self {
+        Self { certificates, slot }
     }
 
     /// The sender of `request`; `None` if the request did not come through [`serve`](super::serve).
@@ -33,8 +33,8 @@ impl Peer {
         !self.certificates.is_empty()
     }
 
-    pub(super) fn place(&self) -> &Arc<Place> {
-        &self.place
+    pub(super) fn slot(&self) -> &Arc<ConnectionSlot> {
+        &self.slot
     }
 
     /// The digest of the public key that the peer proved to own; `None` if it presented no certificate.
@@ -44,17 +44,17 @@ impl Peer {
 
     /// The address from which the peer connects (`host:port`), for logs and limits by source.
     pub fn address(&self) -> &str {
-        self.place.address()
+        self.slot.address()
     }
 
     /// Whose connection it is, for limits on requests.
     pub fn holder(&self) -> Holder {
-        self.place.holder()
+        self.slot.holder()
     }
 
     /// Records that a request on the connection carried a valid token or ticket of `user`. The connection then no
     /// longer gives way to unauthenticated ones. If the user has too many, it stays among those.
     pub fn authenticated(&self, user: UserId) {
-        self.place.admit_principal(user);
+        self.slot.admit_principal(user);
     }
 }

@@ -7,20 +7,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Holder, Holdings, Inner, Kind, Place, State};
+use super::{ConnectionSlot, Holder, Holdings, Inner, Kind, State};
 
 /// Bytes that count for a connection until this is dropped.
 #[derive(Debug)]
 pub struct HeldBytes {
-    place: Arc<Place>,
+    slot: Arc<ConnectionSlot>,
     bytes: u64,
 }
 
-impl Place {
+impl ConnectionSlot {
     /// Counts `bytes` of memory for the requests and replies of the connection. Returns `None` if its holder has its share
     /// of the memory, or if all is used up and no other holder has more.
     pub fn hold(self: &Arc<Self>, bytes: u64) -> Option<HeldBytes> {
-        self.take_bytes(bytes).then(|| HeldBytes { place: Arc::clone(self), bytes })
+        self.take_bytes(bytes).then(|| HeldBytes { slot: Arc::clone(self), bytes })
     }
 
     /// Returns once the connection has held memory for `limit` and none of it has moved: its peer takes no replies.
@@ -38,13 +38,13 @@ impl Place {
 
     /// How often the memory of the connection has changed; `None` if it has none.
     fn bytes_changes(&self) -> Option<u64> {
-        let mut state = self.places.0.state.lock();
+        let mut state = self.slots.0.state.lock();
         let open = state.kind_of(self.number)?.open.get(&self.number)?;
         (open.bytes > 0).then_some(open.bytes_changes)
     }
 
     fn take_bytes(&self, bytes: u64) -> bool {
-        let inner = &self.places.0;
+        let inner = &self.slots.0;
         let mut state = inner.state.lock();
         let taken = state.kind_of(self.number).is_some_and(|kind| kind.take_bytes(inner, self.number, bytes));
         inner.count(&state);
@@ -52,7 +52,7 @@ impl Place {
     }
 
     fn return_bytes(&self, bytes: u64) {
-        let inner = &self.places.0;
+        let inner = &self.slots.0;
         let mut state = inner.state.lock();
         if let Some(kind) = state.kind_of(self.number) {
             kind.change_bytes(self.number, |held| held.saturating_sub(bytes));
@@ -62,10 +62,10 @@ impl Place {
 }
 
 impl HeldBytes {
-    /// Counts `more` bytes. Returns false, and counts nothing, if [`Place::hold`] would return `None`.
+    /// Counts `more` bytes. Returns false, and counts nothing, if [`ConnectionSlot::hold`] would return `None`.
     #[must_use]
     pub fn grow(&mut self, more: u64) -> bool {
-        let grown = self.place.take_bytes(more);
+        let grown = self.slot.take_bytes(more);
         if grown {
             self.bytes += more;
         }
@@ -77,13 +77,13 @@ impl HeldBytes {
     pub fn split(&mut self, bytes: u64) -> Self {
         let bytes = bytes.min(self.bytes);
         self.bytes -= bytes;
-        Self { place: Arc::clone(&self.place), bytes }
+        Self { slot: Arc::clone(&self.slot), bytes }
     }
 }
 
 impl Drop for HeldBytes {
     fn drop(&mut self) {
-        self.place.return_bytes(self.bytes);
+        self.slot.return_bytes(self.bytes);
     }
 }
 

@@ -5,14 +5,13 @@
 //! series that have none ([`crate::seams::Seams`]).
 
 mod queue;
-mod raft;
 mod table;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::slots::ConnectionCounts;
 use common::error::Kind;
-use common::net::PlaceCounts;
 use common::time::WallTime;
 use parking_lot::Mutex;
 pub use prometheus::Error as PrometheusError;
@@ -20,20 +19,32 @@ pub use prometheus::core::Collector;
 use prometheus::{Histogram, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Registry};
 
 pub use queue::{QueueMetrics, Usage, register_queue};
-pub(crate) use raft::register_group;
-pub use raft::{RaftMetrics, member_names};
 pub use table::{Description, Metric, MetricTable, ReadCounter, ReadGauge, Reading, Section, label, section};
 
 /// The tables of this crate.
 pub fn sections() -> Vec<Section> {
     vec![
+        section::<ProcessMetrics>(),
         section::<RequestMetrics>(),
         section::<QueueMetrics>(),
         section::<ConnectionMetrics>(),
         section::<LoopMetrics>(),
         section::<CertificateMetrics>(),
-        section::<RaftMetrics>(),
     ]
+}
+
+crate::metrics! {
+    /// Processes
+    pub struct ProcessMetrics {
+        /// 1, with the version of the program.
+        build: ReadGauge = "dbfs_build_info" ["version"],
+        /// The clock of the machine, in seconds since 1970.
+        time: ReadGauge = "dbfs_time_seconds",
+        /// 1 once the process serves requests, as `/readyz` answers.
+        ready: ReadGauge = "dbfs_ready",
+        /// 1 while the process's Raft group has a quorum, as `/quorumz` answers.
+        quorum: ReadGauge = "dbfs_quorum",
+    }
 }
 
 crate::metrics! {
@@ -119,7 +130,11 @@ crate::metrics! {
 
 /// Shows the connections of `listener`.
 /// Errors: they are registered already.
-pub fn register_connections(registry: &Registry, listener: &str, counts: &PlaceCounts) -> Result<(), PrometheusError> {
+pub fn register_connections(
+    registry: &Registry,
+    listener: &str,
+    counts: &ConnectionCounts,
+) -> Result<(), PrometheusError> {
     let counts = counts.clone();
     ConnectionMetrics::read_with(registry, &[("listener", listener)], move |metrics| {
         for (kind, count) in counts.open() {
@@ -145,17 +160,14 @@ crate::metrics! {
 
 /// What is known of the certificate that this process uses.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct CertificateState {
-    pub(crate) expires: Option<WallTime>,
+pub struct CertificateState {
+    pub expires: Option<WallTime>,
     /// How often another one could not be used.
-    pub(crate) failures: u64,
+    pub failures: u64,
 }
 
 /// Shows when the certificate of this process expires, and whether its replacement fails.
-pub(crate) fn register_certificate(
-    registry: &Registry,
-    state: Arc<Mutex<CertificateState>>,
-) -> Result<(), PrometheusError> {
+pub fn register_certificate(registry: &Registry, state: Arc<Mutex<CertificateState>>) -> Result<(), PrometheusError> {
     CertificateMetrics::read_with(registry, &[], move |metrics| {
         let CertificateState { expires, failures } = state.lock().clone();
         if let Some(expires) = expires {

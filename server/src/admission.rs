@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
+use crate::slots::Holder;
 use common::error::Kind;
-use common::net::Holder;
 use common::time::Clock;
 use proto::error::RpcError;
 
@@ -39,22 +39,22 @@ pub struct RequestPermit {
 
 impl Admission {
     /// Allows `places_max` concurrent requests, and `waiting_max` more that wait at most `wait_max` each.
-    pub fn new(places_max: u32, waiting_max: u32, wait_max: Duration, clock: Clock) -> Self {
-        Self::with(places_max, 100, waiting_max, wait_max, clock)
+    pub fn new(permits_max: u32, waiting_max: u32, wait_max: Duration, clock: Clock) -> Self {
+        Self::with(permits_max, 100, waiting_max, wait_max, clock)
     }
 
     /// Like [`Admission::new`], for requests of many holders, who take turns. None has more than three quarters.
-    pub fn shared(places_max: u32, waiting_max: u32, wait_max: Duration, clock: Clock) -> Self {
-        Self::with(places_max, SHARE_PERCENT, waiting_max, wait_max, clock)
+    pub fn shared(permits_max: u32, waiting_max: u32, wait_max: Duration, clock: Clock) -> Self {
+        Self::with(permits_max, SHARE_PERCENT, waiting_max, wait_max, clock)
     }
 
     /// Like [`Admission::shared`], for a few long requests. No holder has more than half of the permits.
-    pub fn halved(places_max: u32, waiting_max: u32, wait_max: Duration, clock: Clock) -> Self {
-        Self::with(places_max, 50, waiting_max, wait_max, clock)
+    pub fn halved(permits_max: u32, waiting_max: u32, wait_max: Duration, clock: Clock) -> Self {
+        Self::with(permits_max, 50, waiting_max, wait_max, clock)
     }
 
-    fn with(places_max: u32, share: u32, waiting_max: u32, wait_max: Duration, clock: Clock) -> Self {
-        Self { permits: FairQueue::new(places_max.into(), share, waiting_max as usize), weight: 1, wait_max, clock }
+    fn with(permits_max: u32, share: u32, waiting_max: u32, wait_max: Duration, clock: Clock) -> Self {
+        Self { permits: FairQueue::new(permits_max.into(), share, waiting_max as usize), weight: 1, wait_max, clock }
     }
 
     /// The same permits, for a request that does the work of `weight` others. It must not exceed their number.
@@ -152,8 +152,8 @@ mod tests {
         let admission = Admission::shared(4, 0, Duration::from_secs(60), Clock::real());
         let of = |user| Some(Holder::Principal(common::ids::UserId::new(user)));
         let mut running = Vec::new();
-        while let Ok(place) = admission.admit_for(of(1)).await {
-            running.push(place);
+        while let Ok(permit) = admission.admit_for(of(1)).await {
+            running.push(permit);
         }
         assert_eq!(running.len(), 3);
         assert!(admission.admit_for(of(2)).await.is_ok());

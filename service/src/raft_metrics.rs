@@ -4,11 +4,9 @@ use std::collections::BTreeMap;
 
 use consensus::{Condition, Group, GroupStatus, Machine};
 use prometheus::Registry;
+use server::metrics::{MetricTable, ReadCounter, ReadGauge, Usage, register_queue};
 
-use super::queue::{Usage, register_queue};
-use super::table::{MetricTable, ReadCounter, ReadGauge};
-
-crate::metrics! {
+server::metrics! {
     /// Raft groups: the supernodes, and the voters of each cluster
     pub struct RaftMetrics {
         /// 1 while the process leads its group, and a majority answers.

@@ -1,0 +1,18 @@
+//! The server side of the control plane: gRPC over TLS. It has its own accept loop, so that certificates can be
+//! reloaded and connections limited.
+//!
+//! Invariant (P10): connections, handshakes and the memory of messages are bounded. A peer's certificate states its
+//! role. Handlers read it from [`Peer`], which [`serve`] adds to the extensions of every request.
+
+mod accept;
+mod messages;
+mod peer;
+mod routes;
+
+pub use accept::{Limits, serve};
+pub use messages::CLIENT_REQUEST_BYTES_MAX;
+pub use peer::Peer;
+pub use routes::{GrpcService, Routes};
+
+#[cfg(test)]
+mod tests;

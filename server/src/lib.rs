@@ -1,0 +1,25 @@
+//! The parts that every server needs, whether or not it is a member of a Raft group.
+//!
+//! **Owns**: listeners and their connection limits, the path of a request (admission, metrics, time limit), background
+//! loops, metric tables, and the HTTP endpoint for probes and metrics.
+//!
+//! **Never knows**: Raft, SQLite, or the meaning of a request. The `service` crate adds the Raft-backed parts.
+//!
+//! Read [`control`] first, then [`dispatch`].
+
+pub mod config;
+pub mod seams;
+pub mod threads;
+
+pub mod control;
+pub mod slots;
+
+pub mod admission;
+pub mod dispatch;
+pub mod fair_queue;
+
+pub mod background;
+
+pub mod metrics;
+pub mod probes;
+pub mod readiness;
