@@ -8,6 +8,7 @@ use super::console::Console;
 use super::context::Context;
 use super::failure::{Failure, RUN_AGAIN};
 use super::options::Options;
+use proto::error::ErrorCode;
 
 /// The most names per side that are kept for the summary.
 const NAMES_MAX: usize = 1000;
@@ -159,7 +160,7 @@ impl BatchResult {
             None => RUN_AGAIN.to_owned(),
         };
         let message = format!("{failed} of {total} were not {}; the first: {}", self.verb, first.message);
-        Err(Failure::of("E_PARTIAL", message).hint(hint).sides(self.done.kept, self.failed.kept))
+        Err(Failure::of(ErrorCode::Partial, message).hint(hint).sides(self.done.kept, self.failed.kept))
     }
 
     /// Prints which items were completed and which were not.

@@ -1,6 +1,7 @@
 //! `dbfs cluster`: retires a whole cluster, and orders who votes and leads in the group of one, or of the supernodes.
 
 use client::names::{NodeOrder, Replication, VotePolicy};
+use proto::error::ErrorCode;
 
 use super::connection::Connection;
 use super::context::Context;
@@ -96,5 +97,5 @@ async fn next_leader(context: &Context, connection: &Connection, group: &str) ->
     members
         .into_iter()
         .find(can_lead)
-        .ok_or_else(|| Failure::of("E_NODE_UNFIT", format!("no other member of {group} can lead now")).at(group))
+        .ok_or_else(|| Failure::of(ErrorCode::NodeUnfit, format!("no other member of {group} can lead now")).at(group))
 }

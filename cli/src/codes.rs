@@ -1,10 +1,12 @@
-//! All error codes, with their meaning and a hint. `dbfs explain CODE` prints them; a test finds missing codes.
+//! The meaning of each error code, with its exit status and a hint. `dbfs explain CODE` prints them.
+
+use proto::error::ErrorCode;
 
 use super::failure::{Exit, Failure};
 
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Code {
-    pub(super) name: &'static str,
+#[derive(Clone, Debug)]
+pub(super) struct Explanation {
+    pub(super) code: ErrorCode,
     /// The exit code of a command that fails with it. A server's code may end differently if it concerns only a part.
     pub(super) exit: Exit,
     /// What the code means.
@@ -14,385 +16,396 @@ pub(super) struct Code {
 }
 
 macro_rules! codes {
-    ($($name:ident, $exit:ident, $text:literal, $hint:literal;)*) => {
-        /// All codes, sorted by name.
-        pub(super) const CODES: &[Code] =
-            &[$(Code { name: stringify!($name), exit: Exit::$exit, text: $text, hint: $hint },)*];
+    ($($code:ident, $exit:ident, $text:literal, $hint:literal;)*) => {
+        /// Returns `None` for a code of a newer build. A code without a row below does not compile.
+        fn explain(code: &ErrorCode) -> Option<Explanation> {
+            let (exit, text, hint) = match code {
+                $(ErrorCode::$code => (Exit::$exit, $text, $hint),)*
+                ErrorCode::Unknown(_) => return None,
+            };
+            Some(Explanation { code: code.clone(), exit, text, hint })
+        }
     };
 }
 
 codes! {
-    E_ABANDONED, Unavailable, "The cluster abandoned the upload because it received no request for it for too \
+    Abandoned, Unavailable, "The cluster abandoned the upload because it received no request for it for too \
         long. Nothing of it will appear.", "run the command again";
-    E_ABSENT, NotFound, "The path has no file to replace or update. It may have been deleted or moved in the \
+    Absent, NotFound, "The path has no file to replace or update. It may have been deleted or moved in the \
         meantime.", "check the path with `dbfs stat`; `dbfs upload` creates a file";
-    E_ADDRESS, Unavailable, "A configured address cannot be used: another process listens on it, or it does not \
+    Address, Unavailable, "A configured address cannot be used: another process listens on it, or it does not \
         belong to this machine.", "find the process with `ss -ltnp`, or configure another address";
-    E_ATTEMPT_CONFLICT, Conflict, "A node already holds other bytes for this attempt at a chunk, and refused the \
+    AttemptConflict, Conflict, "A node already holds other bytes for this attempt at a chunk, and refused the \
         new ones. The client sends the chunk again as a new attempt.", "";
-    E_BAD_RECEIPT, Integrity, "A node acknowledged something other than what it was sent. The client sends the \
+    BadReceipt, Integrity, "A node acknowledged something other than what it was sent. The client sends the \
         chunk to other nodes.", "if it happens again, check the memory and the network of that node";
-    E_BLOCK_CORRUPT, Integrity, "A block of stored data failed its checksum. Readers use another copy.", "if it \
+    BlockCorrupt, Integrity, "A block of stored data failed its checksum. Readers use another copy.", "if it \
         happens more than once on one node, replace its disk";
-    E_BUCKET, Usage, "Buckets cannot be moved or deleted like directories: a bucket exists as long as its \
+    Bucket, Usage, "Buckets cannot be moved or deleted like directories: a bucket exists as long as its \
         user.", "move or delete its content";
-    E_BUCKET_NOT_FOUND, NotFound, "No bucket has this name.", "`dbfs bucket list` shows all buckets";
-    E_BUSY, Unavailable, "A server has reached one of its limits and did nothing. The command has already waited \
+    BucketNotFound, NotFound, "No bucket has this name.", "`dbfs bucket list` shows all buckets";
+    Busy, Unavailable, "A server has reached one of its limits and did nothing. The command has already waited \
         and retried.", "run the command later, or with fewer files at once (-j)";
-    E_CERTIFICATE, Denied, "A process presented no certificate, or one of another cluster than the one it reports for.",
+    Certificate, Denied, "A process presented no certificate, or one of another cluster than the one it reports for.",
         "issue an identity for its cluster with `dbfs cert issue`";
-    E_CHILD_ENDED, Other, "A process of the local installation ended. The message shows the end of its log; the \
+    ChildEnded, Other, "A process of the local installation ended. The message shows the end of its log; the \
         whole log is in the installation's logs directory.", "remove the cause and run `dbfs up` again; no \
         stored data is lost";
-    E_CHUNK_LENGTH, Usage, "Chunks of the upload do not have the length with which it began.", "upload the file \
+    ChunkLength, Usage, "Chunks of the upload do not have the length with which it began.", "upload the file \
         from the beginning with --no-resume";
-    E_CHUNK_NOT_HERE, NotFound, "A node does not have the copy of a chunk that it should have. Readers use \
+    ChunkNotHere, NotFound, "A node does not have the copy of a chunk that it should have. Readers use \
         another copy.", "";
-    E_CHUNK_NOT_READABLE, Unavailable, "No copy of a chunk can be read at the moment. Two nodes that hold its \
+    ChunkNotReadable, Unavailable, "No copy of a chunk can be read at the moment. Two nodes that hold its \
         copies may be down.", "`dbfs placement PATH` shows the nodes; start those that are down: their data is \
         still there";
-    E_CHUNK_NOT_STORED, Unavailable, "No planned node stored a chunk, in several attempts.", "check with `dbfs \
+    ChunkNotStored, Unavailable, "No planned node stored a chunk, in several attempts.", "check with `dbfs \
         status` that at least two live nodes of the cluster have free space";
-    E_CLIENT_VERSION, Usage, "The supernodes keep this small file themselves, and the client is too old to read it from \
+    ClientVersion, Usage, "The supernodes keep this small file themselves, and the client is too old to read it from \
         them.", "install the version of the servers";
-    E_CLUSTER_ALIVE, Conflict, "The cluster still reports to the supernodes, so it is not lost.", "stop its \
+    ClusterAlive, Conflict, "The cluster still reports to the supernodes, so it is not lost.", "stop its \
         nodes first if you want to retire it";
-    E_CLUSTER_EPOCH, Unavailable, "A deposed leader of a cluster reported to the supernodes. It notices this \
+    ClusterEpoch, Unavailable, "A deposed leader of a cluster reported to the supernodes. It notices this \
         without help.", "";
-    E_CLUSTER_EXISTS, Conflict, "Another cluster is registered under this name. The cluster was probably founded \
+    ClusterExists, Conflict, "Another cluster is registered under this name. The cluster was probably founded \
         twice.", "give the new cluster another name, or restore the data of the old one";
-    E_CLUSTER_ID, Usage, "A request contains an invalid cluster id. Its sender is not a compatible build.", "";
-    E_CLUSTER_NAME, Conflict, "The cluster is registered under another name, and clusters cannot be renamed.",
+    ClusterId, Usage, "A request contains an invalid cluster id. Its sender is not a compatible build.", "";
+    ClusterName, Conflict, "The cluster is registered under another name, and clusters cannot be renamed.",
         "restore the old value of chunkserver.cluster";
-    E_CLUSTER_NOT_FOUND, NotFound, "No cluster has this name.", "`dbfs status` shows all clusters";
-    E_CLUSTER_RETIRED, Conflict, "An administrator retired the cluster. The supernodes accept nothing from it \
+    ClusterNotFound, NotFound, "No cluster has this name.", "`dbfs status` shows all clusters";
+    ClusterRetired, Conflict, "An administrator retired the cluster. The supernodes accept nothing from it \
         any more.", "found a new cluster under another name";
-    E_CLUSTER_SILENT, Unavailable, "A cluster did not record an order of its administrator in time. It may have no leader.",
+    ClusterSilent, Unavailable, "A cluster did not record an order of its administrator in time. It may have no leader.",
         "look at `dbfs status`, and give the order again";
-    E_CLUSTER_UNKNOWN, Unavailable, "The cluster has not registered at the supernodes yet. Its heartbeat does \
+    ClusterUnknown, Unavailable, "The cluster has not registered at the supernodes yet. Its heartbeat does \
         that within seconds.", "check chunkserver.supernodes in the configuration of its nodes";
-    E_COMMAND_UNKNOWN, Other, "A member does not know a command in the log of its group: the versions of the \
+    CommandUnknown, Other, "A member does not know a command in the log of its group: the versions of the \
         members are too far apart.", "install one version on all members";
-    E_CONDITION, Usage, "The conditions of the request contradict each other: a path cannot both have a file and \
+    Condition, Usage, "The conditions of the request contradict each other: a path cannot both have a file and \
         have none.", "";
-    E_CONFIG, Usage, "The configuration is invalid. The message names the file, the line and the key.", "`dbfs \
+    Config, Usage, "The configuration is invalid. The message names the file, the line and the key.", "`dbfs \
         config-defaults` lists every key with its default";
-    E_CONNECTIONS_BUSY, Unavailable, "The node has reached its limit of connections.", "run the command later, \
+    ConnectionsBusy, Unavailable, "The node has reached its limit of connections.", "run the command later, \
         or with fewer files at once (-j)";
-    E_COPIES, Usage, "A chunk cannot have this number of copies.", "choose a number from 1 to 5";
-    E_COPIES_LOST, Unavailable, "Nodes fail faster than chunks can be sent again, or no copy of a stream's chunk \
+    Copies, Usage, "A chunk cannot have this number of copies.", "choose a number from 1 to 5";
+    CopiesLost, Unavailable, "Nodes fail faster than chunks can be sent again, or no copy of a stream's chunk \
         can be read. The upload was aborted.", "`dbfs status` shows the missing nodes; run the command again \
         once they are back";
-    E_CORRUPT, Integrity, "The content does not have its digest. No wrong bytes were delivered. If it happens \
+    Corrupt, Integrity, "The content does not have its digest. No wrong bytes were delivered. If it happens \
         again, stored data and metadata disagree.", "keep the cluster's data directories and report this";
-    E_DAMAGED, Integrity, "Parts of a file cannot be read from any node. With `--skip-damaged` the rest was stored \
+    Damaged, Integrity, "Parts of a file cannot be read from any node. With `--skip-damaged` the rest was stored \
         beside the target, with zeros in place of what is missing.", "`dbfs placement PATH` shows the nodes with \
         copies; start those that are down, then run the command again";
-    E_DATA_DIR, Usage, "The data directory belongs to another installation, cluster or role. Nothing was \
+    DataDir, Usage, "The data directory belongs to another installation, cluster or role. Nothing was \
         changed.", "check data_dir in the configuration: each process needs its own directory";
-    E_DATA_DIR_IN_USE, Conflict, "Another process uses the data directory. This process ended before it changed \
+    DataDirInUse, Conflict, "Another process uses the data directory. This process ended before it changed \
         anything.", "stop the other process, or configure another data_dir";
-    E_DATA_PLANE, Unavailable, "The connection to a node broke during a transfer. The client tries another node \
+    DataPlane, Unavailable, "The connection to a node broke during a transfer. The client tries another node \
         or copy.", "";
-    E_DEADLINE, Unavailable, "The server did not finish the request in time. The request may still be applied.",
+    Deadline, Unavailable, "The server did not finish the request in time. The request may still be applied.",
         "run the command again: a repeated request is applied only once";
-    E_DECLINED, Other, "You answered no, so the command did nothing.", "";
-    E_DELEGATE_CONNECTIONS, Unavailable, "A node has reached its limit of connections to other nodes.", "run the \
+    Declined, Other, "You answered no, so the command did nothing.", "";
+    DelegateConnections, Unavailable, "A node has reached its limit of connections to other nodes.", "run the \
         command again later";
-    E_DELEGATE_RECEIPT, Unavailable, "The node that stores the second copy acknowledged something other than \
+    DelegateReceipt, Unavailable, "The node that stores the second copy acknowledged something other than \
         what it was sent. The client sends the chunk to other nodes.", "";
-    E_DELEGATE_UNKNOWN, Unavailable, "A node does not know the address of the node for the second copy yet. Its \
+    DelegateUnknown, Unavailable, "A node does not know the address of the node for the second copy yet. Its \
         next heartbeat provides it.", "";
-    E_DELEGATE_UNREACHABLE, Unavailable, "A node cannot reach the node for the second copy. The client sends the \
+    DelegateUnreachable, Unavailable, "A node cannot reach the node for the second copy. The client sends the \
         chunk to other nodes.", "if it happens again, check the network between the nodes";
-    E_DEMO, Other, "The demonstration found a wrong result. The message states what it expected and what it \
+    Demo, Other, "The demonstration found a wrong result. The message states what it expected and what it \
         found.", "--keep preserves the demonstration's directory with all logs";
-    E_DENIED, Denied, "You are logged in but lack the permission. Files belong to the owner of their bucket; \
+    Denied, Denied, "You are logged in but lack the permission. Files belong to the owner of their bucket; \
         only an administrator manages users.", "`dbfs whoami` shows the user that you are logged in as";
-    E_DIGEST, Usage, "A request contains an invalid digest. Its sender is not a compatible build.", "";
-    E_DIGEST_MISMATCH, Integrity, "The digest of the file does not match the digests of its chunks. Nothing was \
+    Digest, Usage, "A request contains an invalid digest. Its sender is not a compatible build.", "";
+    DigestMismatch, Integrity, "The digest of the file does not match the digests of its chunks. Nothing was \
         stored.", "if it happens again, check the memory of this machine";
-    E_DISK_BUSY, Unavailable, "A disk has reached its limit of operations. The client tries another node.", "";
-    E_DISK_FAILED, Unavailable, "A disk failed to read or write, and its node stores no new data on it. Other \
+    DiskBusy, Unavailable, "A disk has reached its limit of operations. The client tries another node.", "";
+    DiskFailed, Unavailable, "A disk failed to read or write, and its node stores no new data on it. Other \
         copies are used.", "`dbfs status` shows the disk; replace it";
-    E_DISK_FULL, Full, "A disk is full. The client tries another node.", "delete files or add nodes";
-    E_DISK_NOT_FOUND, NotFound, "The node has no disk in this directory.", "`dbfs node info` shows the disks of a node";
-    E_DISK_PENDING, Unavailable, "A node has not confirmed a change of its disks in time. It may be stopped, or unable \
+    DiskFull, Full, "A disk is full. The client tries another node.", "delete files or add nodes";
+    DiskNotFound, NotFound, "The node has no disk in this directory.", "`dbfs node info` shows the disks of a node";
+    DiskPending, Unavailable, "A node has not confirmed a change of its disks in time. It may be stopped, or unable \
         to use the directory.", "`dbfs status` and the log of the node say why; then run the command again";
-    E_DURABILITY, Usage, "With fewer than three nodes per cluster or fewer than three supernodes, DBFS cannot \
+    Durability, Usage, "With fewer than three nodes per cluster or fewer than three supernodes, DBFS cannot \
         keep two copies and a majority while one machine is down.", "use --durability reduced if you accept \
         that; receipts and `dbfs status` will show it";
-    E_EXISTS, Conflict, "Something already exists at the target.", "choose another name, or replace a file with \
+    Exists, Conflict, "Something already exists at the target.", "choose another name, or replace a file with \
         --replace";
-    E_EXPOSED, Denied, "Other users of this machine can read a file or directory with private keys, passwords or \
+    Exposed, Denied, "Other users of this machine can read a file or directory with private keys, passwords or \
         tokens. The message says how to correct it.", "replace the secrets too if somebody may have \
         read them";
-    E_FEATURE_LEVEL, Other, "The request needs a feature that the group cannot use yet, because some members run \
+    FeatureLevel, Other, "The request needs a feature that the group cannot use yet, because some members run \
         an older version.", "upgrade every member; the group then enables the feature";
-    E_FINGERPRINT, Denied, "The server presents a CA certificate with another fingerprint. The installation was \
+    Fingerprint, Denied, "The server presents a CA certificate with another fingerprint. The installation was \
         set up again, or somebody intercepts the connection.", "compare it with `dbfs cert fingerprint` on a \
         server before you continue";
-    E_GENERATION, Conflict, "The cluster was rebuilt after the upload began.", "upload the file from the \
+    Generation, Conflict, "The cluster was rebuilt after the upload began.", "upload the file from the \
         beginning with --no-resume";
-    E_GRANT_EXPIRED, Unavailable, "The permit for a chunk has expired. The client requests a new one.", "";
-    E_GRANT_INVALID, Denied, "A node refused the permit for a chunk: it is forged, or for another node or \
+    GrantExpired, Unavailable, "The permit for a chunk has expired. The client requests a new one.", "";
+    GrantInvalid, Denied, "A node refused the permit for a chunk: it is forged, or for another node or \
         operation.", "";
-    E_GRANT_KEY_UNKNOWN, Unavailable, "A node cannot judge the permit for a chunk at the moment: it has just started, \
+    GrantKeyUnknown, Unavailable, "A node cannot judge the permit for a chunk at the moment: it has just started, \
         or no supernode answers it. The client tries again.", "";
-    E_GRANT_REVOKED, Denied, "A node ended a transfer because its login has ended.", "log in again with `dbfs login`";
-    E_GROUP, Unavailable, "A member of a Raft group cannot answer: its disk, its database or a query failed.",
+    GrantRevoked, Denied, "A node ended a transfer because its login has ended.", "log in again with `dbfs login`";
+    Group, Unavailable, "A member of a Raft group cannot answer: its disk, its database or a query failed.",
         "see the log of the server";
-    E_IDENTITY, Other, "The identity (ca.pem, node.pem, node.key) is missing, unreadable, damaged, or for \
+    Identity, Other, "The identity (ca.pem, node.pem, node.key) is missing, unreadable, damaged, or for \
         another role or cluster.", "create an identity with `dbfs cert issue`; only the server's user may read \
         node.key";
-    E_IDLE, Unavailable, "A connection was closed because it was idle. The client opens a new one.", "";
-    E_IMPLAUSIBLE, Denied, "A member of a group refused a message that no honest member sends: its sender has no \
+    Idle, Unavailable, "A connection was closed because it was idle. The client opens a new one.", "";
+    Implausible, Denied, "A member of a group refused a message that no honest member sends: its sender has no \
         vote, or names a term or a log index that the group cannot have reached.", "find out who uses the \
         certificate of that member";
-    E_INTERNAL, Other, "An internal error occurred: a defect of the program.", "report it with the request id \
+    Internal, Other, "An internal error occurred: a defect of the program.", "report it with the request id \
         and the log of the server";
-    E_INTERRUPTED, Interrupted, "Ctrl-C or a signal ended the command. Completed files stay. A large upload or a \
+    Interrupted, Interrupted, "Ctrl-C or a signal ended the command. Completed files stay. A large upload or a \
         download resumes when you run the same command again.", "";
-    E_INTO_ITSELF, Usage, "A directory cannot be moved into itself.", "";
-    E_INVALID, Usage, "The request is invalid and can never succeed. The message states why.", "";
-    E_IS_A_DIRECTORY, Conflict, "The path is a directory, but the command needs a file.", "name a file in it, or \
+    IntoItself, Usage, "A directory cannot be moved into itself.", "";
+    Invalid, Usage, "The request is invalid and can never succeed. The message states why.", "";
+    IsADirectory, Conflict, "The path is a directory, but the command needs a file.", "name a file in it, or \
         end the destination with / to put something into it";
-    E_KEY, Usage, "A request contains an invalid idempotency key. Its sender is not a compatible build.", "";
-    E_KEY_EXPIRED, Usage, "The upload began so long ago that the servers no longer know its key. They refuse a \
+    Key, Usage, "A request contains an invalid idempotency key. Its sender is not a compatible build.", "";
+    KeyExpired, Usage, "The upload began so long ago that the servers no longer know its key. They refuse a \
         retry, because it could store the file twice.", "run the command again with --no-resume";
-    E_KEY_FROM_FUTURE, Usage, "The upload's key is newer than the servers' clock. It is from another \
+    KeyFromFuture, Usage, "The upload's key is newer than the servers' clock. It is from another \
         installation, or the installation was restored from an older state.", "run the command again with \
         --no-resume";
-    E_KEY_REUSED, Conflict, "The upload's key belongs to an upload to another path.", "run the command again \
+    KeyReused, Conflict, "The upload's key belongs to an upload to another path.", "run the command again \
         with --no-resume";
-    E_KEY_UNKNOWN, Unavailable, "The server does not know the key that signed the token yet.", "run the command \
+    KeyUnknown, Unavailable, "The server does not know the key that signed the token yet.", "run the command \
         again; if it still fails, log in again";
-    E_LAST_ADMIN, Conflict, "This is the last enabled administrator. Nobody could enable it again.", "create or \
+    LastAdmin, Conflict, "This is the last enabled administrator. Nobody could enable it again.", "create or \
         enable another administrator first";
-    E_LIMIT, Usage, "The request asks for pages without entries.", "request at least one entry per page";
-    E_LOAD, Other, "A chunkserver cannot measure the load of its machine. The leader uses the last known load.",
+    Limit, Usage, "The request asks for pages without entries.", "request at least one entry per page";
+    Load, Other, "A chunkserver cannot measure the load of its machine. The leader uses the last known load.",
         "see the chunkserver's log";
-    E_LOCAL_FILE, Other, "A local file cannot be read or written. The message names the file and the reason.",
+    LocalFile, Other, "A local file cannot be read or written. The message names the file and the reason.",
         "";
-    E_LOGIN, Denied, "The user name or the password is wrong, or the user is disabled. After several failures a \
+    Login, Denied, "The user name or the password is wrong, or the user is disabled. After several failures a \
         login takes longer.", "check the name and the password";
-    E_LOGIN_DELAYED, Unavailable, "Too many wrong passwords were given for this account or from this address. The \
+    LoginDelayed, Unavailable, "Too many wrong passwords were given for this account or from this address. The \
         next login has to wait: only seconds where the account has logged in before.", "run the command again later";
-    E_MALFORMED, Usage, "A server received bytes that are no message of its protocol.", "check whether another \
+    Malformed, Usage, "A server received bytes that are no message of its protocol.", "check whether another \
         program connects to its port";
-    E_MANIFEST_HOLE, Integrity, "The list of the file's chunks is incomplete. The file cannot be read.", "keep \
+    ManifestHole, Integrity, "The list of the file's chunks is incomplete. The file cannot be read.", "keep \
         the cluster's data directories and report this";
-    E_MEMBER_KEY, Denied, "A process says that it is a member of a group, but does not have the key that the group \
+    MemberKey, Denied, "A process says that it is a member of a group, but does not have the key that the group \
         has committed for it.", "start it with the identity that it had, or with an empty data directory";
-    E_METADATA, Usage, "The metadata has too many or too long keys or values, or uses a reserved key (dbfs.) \
+    Metadata, Usage, "The metadata has too many or too long keys or values, or uses a reserved key (dbfs.) \
         wrongly.", "shorten what --meta adds";
-    E_NODES_NEEDED, Conflict, "The other nodes of the cluster are too few, or too full, to hold what is stored on this one.",
+    NodesNeeded, Conflict, "The other nodes of the cluster are too few, or too full, to hold what is stored on this one.",
         "add a node first";
-    E_NODE_DEAD, Conflict, "The node is dead, so nothing can be read from it. Its chunks are copied from other nodes.",
+    NodeDead, Conflict, "The node is dead, so nothing can be read from it. Its chunks are copied from other nodes.",
         "`dbfs heal status` shows how far that is; `dbfs node decommission` retires the node";
-    E_NODE_KEY, Denied, "The cluster knows the node by another key than the one in its identity_dir.", "put the old identity \
+    NodeKey, Denied, "The cluster knows the node by another key than the one in its identity_dir.", "put the old identity \
         back; if it is lost, have an administrator accept the new key with `dbfs node accept-key`";
-    E_NODE_NEEDED, Conflict, "The other members still need the node: for copies, for its vote, or to lead.", "drain it first: \
+    NodeNeeded, Conflict, "The other members still need the node: for copies, for its vote, or to lead.", "drain it first: \
         `dbfs node drain --wait`";
-    E_NODE_NOT_DRAINED, Conflict, "The drain of the node was taken back while the command waited for it.", "give the order \
+    NodeNotDrained, Conflict, "The drain of the node was taken back while the command waited for it.", "give the order \
         again with `dbfs node drain`";
-    E_NODE_NOT_FOUND, NotFound, "No node has this name.", "`dbfs node ls` shows all nodes";
-    E_NODE_RETIRED, Conflict, "An administrator retired the node for good.", "to use its machine again, start a new node \
+    NodeNotFound, NotFound, "No node has this name.", "`dbfs node ls` shows all nodes";
+    NodeRetired, Conflict, "An administrator retired the node for good.", "to use its machine again, start a new node \
         with empty directories";
-    E_NODE_UNFIT, Conflict, "The node cannot vote in its group, or lead it, now.", "`dbfs status` shows the state of the \
+    NodeUnfit, Conflict, "The node cannot vote in its group, or lead it, now.", "`dbfs status` shows the state of the \
         members";
-    E_NOT_A_DIRECTORY, Conflict, "A file exists where the path needs a directory.", "choose another path, or \
+    NotADirectory, Conflict, "A file exists where the path needs a directory.", "choose another path, or \
         move the file";
-    E_NOT_A_FILE, Usage, "The path is a directory or a bucket, but the command needs a file.", "name a file in \
+    NotAFile, Usage, "The path is a directory or a bucket, but the command needs a file.", "name a file in \
         it, or use -r if the command has that option";
-    E_NOT_A_NODE, Denied, "A process claims to be a node that its cluster does not know. Its data directory \
+    NotANode, Denied, "A process claims to be a node that its cluster does not know. Its data directory \
         belongs to another installation.", "start the process with its own data directory, or with an empty \
         one";
-    E_NOT_EMPTY, Conflict, "The directory is not empty.", "use -r to delete it with all its content";
-    E_NOT_ENOUGH_NODES, Unavailable, "The cluster has too few live nodes with free space for the required \
+    NotEmpty, Conflict, "The directory is not empty.", "use -r to delete it with all its content";
+    NotEnoughNodes, Unavailable, "The cluster has too few live nodes with free space for the required \
         copies.", "`dbfs status` shows the nodes; start those that are down, or add some";
-    E_NOT_FOUND, NotFound, "Nothing exists at this path, or you may not know that it exists. Paths have the form \
+    NotFound, NotFound, "Nothing exists at this path, or you may not know that it exists. Paths have the form \
         /bucket/dir/name; the bucket of a user has the user's name.", "`dbfs list` shows what you can access";
-    E_NOT_INLINE, Full, "The supernodes do not keep this file themselves: it is too large for that, its bucket wants more \
+    NotInline, Full, "The supernodes do not keep this file themselves: it is too large for that, its bucket wants more \
         copies, or they keep as much as they may. The client stores it in a cluster.", "";
-    E_NOT_LOGGED_IN, Denied, "The command needs a login.", "run `dbfs login HOST:PORT`, or set DBFS_USER and \
+    NotLoggedIn, Denied, "The command needs a login.", "run `dbfs login HOST:PORT`, or set DBFS_USER and \
         DBFS_PASSWORD";
-    E_NOT_RESUMABLE, Usage, "The interrupted upload cannot be resumed: it was aborted, is too old, or the local \
+    NotResumable, Usage, "The interrupted upload cannot be resumed: it was aborted, is too old, or the local \
         file has changed.", "upload the file from the beginning with --no-resume";
-    E_NOT_RUNNING, NotFound, "No local installation runs in this directory.", "`dbfs up` starts one; --data \
+    NotRunning, NotFound, "No local installation runs in this directory.", "`dbfs up` starts one; --data \
         names its directory";
-    E_NOT_SEALED, Conflict, "The outcome of an unfinished upload was requested.", "";
-    E_NO_CA, Denied, "The server does not present its CA certificate, so there is no fingerprint to compare.",
+    NotSealed, Conflict, "The outcome of an unfinished upload was requested.", "";
+    NoCa, Denied, "The server does not present its CA certificate, so there is no fingerprint to compare.",
         "copy ca.pem from the installation and name it with --ca";
-    E_NO_CLUSTER, Unavailable, "No cluster accepts the file: none has registered, or each lacks a leader, live \
+    NoCluster, Unavailable, "No cluster accepts the file: none has registered, or each lacks a leader, live \
         nodes or space.", "`dbfs status` shows the reason for each cluster";
-    E_NO_HOME, Other, "The command needs a home directory, and the environment names none.", "set HOME";
-    E_NO_KEY, Unavailable, "The names group has no signing key yet. It creates one within seconds after it was \
+    NoHome, Other, "The command needs a home directory, and the environment names none.", "set HOME";
+    NoKey, Unavailable, "The names group has no signing key yet. It creates one within seconds after it was \
         founded.", "run the command again";
-    E_NO_LEADER, Unavailable, "A Raft group has no leader. An election takes a few seconds and needs a majority \
+    NoLeader, Unavailable, "A Raft group has no leader. An election takes a few seconds and needs a majority \
         of the group's voters. The command has already retried.", "`dbfs status` shows the members; start the \
         voters that are down";
-    E_NO_PLAN, Unavailable, "The cluster found no node for a chunk. The client asks again.", "`dbfs status` \
+    NoPlan, Unavailable, "The cluster found no node for a chunk. The client asks again.", "`dbfs status` \
         shows the nodes of the cluster";
-    E_NO_PROFILE, Usage, "No installation is known by this name, or none at all.", "`dbfs up` starts one on this \
+    NoProfile, Usage, "No installation is known by this name, or none at all.", "`dbfs up` starts one on this \
         machine; `dbfs login HOST:PORT` connects to another";
-    E_NO_SOURCE, NotFound, "No node has a copy of a chunk from which a lost one can be restored.", "`dbfs heal status` \
+    NoSource, NotFound, "No node has a copy of a chunk from which a lost one can be restored.", "`dbfs heal status` \
         shows the damaged chunks";
-    E_NO_SPACE, Full, "The disks of the cluster, or of the nodes that could store a copy, are full.", "delete \
+    NoSpace, Full, "The disks of the cluster, or of the nodes that could store a copy, are full.", "delete \
         files and wait until their space is reclaimed, or add nodes";
-    E_NUMBER, Usage, "A number in the request is out of range.", "";
-    E_OLD_CONNECTION, Unavailable, "A connection was closed because of its age. The client opens a new one.", "";
-    E_ORDER_REPLACED, Conflict, "Another administrator gave the cluster another order at the same time.",
+    Number, Usage, "A number in the request is out of range.", "";
+    OldConnection, Unavailable, "A connection was closed because of its age. The client opens a new one.", "";
+    OrderReplaced, Conflict, "Another administrator gave the cluster another order at the same time.",
         "`dbfs heal status` shows what holds now";
-    E_OTHER_BUCKET, Usage, "Files move only within their bucket, because each bucket has its own owner and \
+    OtherBucket, Usage, "Files move only within their bucket, because each bucket has its own owner and \
         quota.", "download the file, upload it to the other bucket, and delete the original";
-    E_OUTCOME_PENDING, Unavailable, "The file is stored, but its cluster does not know yet whether the \
+    OutcomePending, Unavailable, "The file is stored, but its cluster does not know yet whether the \
         supernodes published it.", "run the same command again: it finds out";
-    E_OUTCOME_UNKNOWN, Unavailable, "The client could not learn whether the upload was published. The file is \
+    OutcomeUnknown, Unavailable, "The client could not learn whether the upload was published. The file is \
         either complete or absent.", "run the same command again: it finds out, and stores nothing twice";
-    E_OUTPUT, Other, "The command cannot write to stdout.", "";
-    E_OUTPUT_CLOSED, Ok, "The reader of the output exited first, as `head` does. The command ended without a \
+    Output, Other, "The command cannot write to stdout.", "";
+    OutputClosed, Ok, "The reader of the output exited first, as `head` does. The command ended without a \
         message.", "";
-    E_OVER_RESERVATION, Full, "The upload sent more bytes than the quota of the bucket allowed when it began. \
+    OverReservation, Full, "The upload sent more bytes than the quota of the bucket allowed when it began. \
         Nothing was stored.", "delete files, then upload the file again";
-    E_PAGE_TOKEN, Usage, "The page token does not belong to this listing.", "start the listing again";
-    E_PANIC, Other, "A part of a server or of this command panicked: a defect of the program, whatever the \
+    PageToken, Usage, "The page token does not belong to this listing.", "start the listing again";
+    Panic, Other, "A part of a server or of this command panicked: a defect of the program, whatever the \
         request was.", "report it with the message and the log of the server";
-    E_PARTIAL, Partial, "Some items succeeded and others failed. The command lists both, with the reason for \
+    Partial, Partial, "Some items succeeded and others failed. The command lists both, with the reason for \
         each failure.", "";
-    E_PASSWORD, Denied, "The user name or the password is wrong, the user is disabled, or a new password is too \
+    Password, Denied, "The user name or the password is wrong, the user is disabled, or a new password is too \
         short.", "check the name and the password, or choose a longer password";
-    E_PATH, Usage, "The remote path is invalid. It begins with / and a bucket. Each component has 1 to 255 \
+    Path, Usage, "The remote path is invalid. It begins with / and a bucket. Each component has 1 to 255 \
         bytes, is neither . nor .., and has no control characters.", "write /bucket/dir/name";
-    E_PATTERN, Usage, "The pattern is invalid. Patterns have *, ?, ** and [a-z]; a backslash escapes the next \
+    Pattern, Usage, "The pattern is invalid. Patterns have *, ?, ** and [a-z]; a backslash escapes the next \
         character.", "";
-    E_PROBLEMS, Other, "`dbfs doctor` found problems. It prints each with what to do about it.", "";
-    E_PROCESS, Other, "A process cannot be started, or failed while it ran. The message states why.", "";
-    E_PROFILES, Other, "The profile file is damaged, or a newer build wrote it. It was not changed.", "move the \
+    Problems, Other, "`dbfs doctor` found problems. It prints each with what to do about it.", "";
+    Process, Other, "A process cannot be started, or failed while it ran. The message states why.", "";
+    Profiles, Other, "The profile file is damaged, or a newer build wrote it. It was not changed.", "move the \
         file away and log in again";
-    E_PROTOCOL, Usage, "A server sent a message that this build cannot interpret. The versions of client and \
+    Protocol, Usage, "A server sent a message that this build cannot interpret. The versions of client and \
         server may be too far apart.", "compare `dbfs version` on both machines";
-    E_PROTOCOL_VERSION, Usage, "The versions of client and server are too far apart.", "install versions that \
+    ProtocolVersion, Usage, "The versions of client and server are too far apart.", "install versions that \
         differ by at most one";
-    E_PUBLISH, Unavailable, "The supernodes sent an invalid answer to a cluster. The cluster asks again.", "";
-    E_PUBLISHED, Conflict, "The upload cannot be aborted, because its file is already published.", "delete the \
+    Publish, Unavailable, "The supernodes sent an invalid answer to a cluster. The cluster asks again.", "";
+    Published, Conflict, "The upload cannot be aborted, because its file is already published.", "delete the \
         file instead";
-    E_PUT_SHAPE, Usage, "The blocks of a chunk do not fit together. The sender is not a compatible build.", "";
-    E_QUOTA, Full, "The quota of the bucket is exhausted. Deleted files count until they leave the trash.",
+    PutShape, Usage, "The blocks of a chunk do not fit together. The sender is not a compatible build.", "";
+    Quota, Full, "The quota of the bucket is exhausted. Deleted files count until they leave the trash.",
         "delete files and run `dbfs trash empty`, or ask an administrator for a larger quota";
-    E_READS_BUSY, Unavailable, "The node has reached its limit of reads. The client uses another copy, or \
+    ReadsBusy, Unavailable, "The node has reached its limit of reads. The client uses another copy, or \
         retries.", "";
-    E_RECEIPT_FOREIGN, Denied, "The request to finish an upload contains chunks of another upload.", "";
-    E_RECEIPT_FORGED, Denied, "The request to finish an upload contains a receipt that no node of the cluster \
+    ReceiptForeign, Denied, "The request to finish an upload contains chunks of another upload.", "";
+    ReceiptForged, Denied, "The request to finish an upload contains a receipt that no node of the cluster \
         issued.", "";
-    E_RECEIPT_ORDER, Usage, "The request to finish an upload lacks chunks, or has them out of order.", "";
-    E_REFUSED, Conflict, "The file was stored, but the supernodes refused to publish it. The message states why. \
+    ReceiptOrder, Usage, "The request to finish an upload lacks chunks, or has them out of order.", "";
+    Refused, Conflict, "The file was stored, but the supernodes refused to publish it. The message states why. \
         Its space is reclaimed.", "";
-    E_REQUESTS_BUSY, Unavailable, "The connection has reached the node's limit of open requests.", "run the \
+    RequestsBusy, Unavailable, "The connection has reached the node's limit of open requests.", "run the \
         command again later";
-    E_ROTATION, Conflict, "The CA of an installation is replaced in three steps, and one of them is missing. Nothing was \
+    Rotation, Conflict, "The CA of an installation is replaced in three steps, and one of them is missing. Nothing was \
         changed.", "run the step that the message names; `dbfs cert rotate --help` shows them";
-    E_SEAL, Other, "A cluster could not finish an upload, because its log contradicts the request.", "report it \
+    Seal, Other, "A cluster could not finish an upload, because its log contradicts the request.", "report it \
         with the log of the cluster's leader";
-    E_SECOND_INCARNATION, Conflict, "Two processes run with one identity: a data directory was copied, or a \
+    SecondIncarnation, Conflict, "Two processes run with one identity: a data directory was copied, or a \
         process was started twice. The second one is refused.", "stop the second process, and give a new node an \
         empty data directory";
-    E_SEED, Usage, "A new signing key is invalid.", "";
-    E_SESSION_LOST, Unavailable, "The supernodes repeatedly lost the session of the upload. Nothing of it will \
+    Seed, Usage, "A new signing key is invalid.", "";
+    SessionLost, Unavailable, "The supernodes repeatedly lost the session of the upload. Nothing of it will \
         appear.", "run the command again";
-    E_SHUTTING_DOWN, Unavailable, "The node is shutting down. The client tries another node or copy.", "";
-    E_SIZE_MISMATCH, Integrity, "The size of the file does not match its chunks. Nothing was stored.", "upload \
+    ShuttingDown, Unavailable, "The node is shutting down. The client tries another node or copy.", "";
+    SizeMismatch, Integrity, "The size of the file does not match its chunks. Nothing was stored.", "upload \
         the file again";
-    E_SOURCE, Unavailable, "The local source failed during the upload. Nothing was stored.", "";
-    E_SOURCE_CHANGED, Conflict, "The local file changed while it was read, so the upload would mix old and new \
+    Source, Unavailable, "The local source failed during the upload. Nothing was stored.", "";
+    SourceChanged, Conflict, "The local file changed while it was read, so the upload would mix old and new \
         content. Nothing was stored. A file that only grows does not cause this.", "upload a copy or a snapshot \
         that nobody writes to";
-    E_START, Unavailable, "The local installation did not become ready in time. The message names the processes \
+    Start, Unavailable, "The local installation did not become ready in time. The message names the processes \
         that were not ready.", "see their logs in the installation's logs directory";
-    E_STARTING, Unavailable, "The installation or a node has just started and is not complete yet.", "run the \
+    Starting, Unavailable, "The installation or a node has just started and is not complete yet.", "run the \
         command again";
-    E_STATE_LOST, Unavailable, "A cluster knows uploads that the supernodes should know too: their state was \
+    StateLost, Unavailable, "A cluster knows uploads that the supernodes should know too: their state was \
         lost or replaced by an older one. Nothing is reclaimed meanwhile.", "restore the state of the \
         supernodes";
-    E_STORE, Unavailable, "A disk could not carry out an order of its cluster. The order is repeated.", "see the \
+    Store, Unavailable, "A disk could not carry out an order of its cluster. The order is repeated.", "see the \
         log of the node";
-    E_TICKET_EXPIRED, Unavailable, "The ticket for an upload or a read has expired. The client requests a new \
+    TicketExpired, Unavailable, "The ticket for an upload or a read has expired. The client requests a new \
         one.", "";
-    E_TICKET_FORGED, Denied, "A cluster refused a ticket that the supernodes did not issue.", "";
-    E_TICKET_KEY, Unavailable, "A node cannot judge a ticket at the moment: it has just started, or no supernode \
+    TicketForged, Denied, "A cluster refused a ticket that the supernodes did not issue.", "";
+    TicketKey, Unavailable, "A node cannot judge a ticket at the moment: it has just started, or no supernode \
         answers it.", "run the command again; `dbfs status` shows what is missing";
-    E_TICKET_PURPOSE, Denied, "A ticket was used for an operation that it does not permit.", "";
-    E_TICKET_REVOKED, Denied, "A cluster refused a ticket because its login has ended.", "log in again with `dbfs \
+    TicketPurpose, Denied, "A ticket was used for an operation that it does not permit.", "";
+    TicketRevoked, Denied, "A cluster refused a ticket because its login has ended.", "log in again with `dbfs \
         login`";
-    E_TLS, Other, "TLS cannot be set up: a certificate or key is missing, damaged, or does not match the \
+    Tls, Other, "TLS cannot be set up: a certificate or key is missing, damaged, or does not match the \
         others.", "";
-    E_TOKEN_EXPIRED, Denied, "Your login has expired. Profiles that `dbfs up` created log in again \
+    TokenExpired, Denied, "Your login has expired. Profiles that `dbfs up` created log in again \
         automatically.", "log in again with `dbfs login`";
-    E_TOKEN_REVOKED, Denied, "The login has ended: by a logout, by a new password, or because the user was \
+    TokenRevoked, Denied, "The login has ended: by a logout, by a new password, or because the user was \
         disabled.", "log in again with `dbfs login`";
-    E_TOO_LARGE, Usage, "The request is larger than the servers accept.", "";
-    E_TOO_MANY, Usage, "The request contains too many items. Its sender is not a compatible build.", "";
-    E_TOO_MANY_CHUNKS, Usage, "The file is too large: a file has at most 65,536 chunks, which is 4 TiB with \
+    TooLarge, Usage, "The request is larger than the servers accept.", "";
+    TooMany, Usage, "The request contains too many items. Its sender is not a compatible build.", "";
+    TooManyChunks, Usage, "The file is too large: a file has at most 65,536 chunks, which is 4 TiB with \
         chunks of 64 MiB.", "split the file";
-    E_TOO_MANY_ENTRIES, Full, "The owner of the bucket has as many files and directories as one user may have. Those \
+    TooManyEntries, Full, "The owner of the bucket has as many files and directories as one user may have. Those \
         in the trash count until they leave it.", "delete some and run `dbfs trash empty`, or raise \
         supernode.limits.entries_per_user_max";
-    E_TOO_MANY_UPLOADS, Unavailable, "You have reached the limit of open uploads per user. Abandoned uploads end \
+    TooManyUploads, Unavailable, "You have reached the limit of open uploads per user. Abandoned uploads end \
         within a day.", "wait until some of them end";
-    E_TOO_SLOW, Unavailable, "The node aborted the transfer because bytes arrived too slowly. The client tries \
+    TooSlow, Unavailable, "The node aborted the transfer because bytes arrived too slowly. The client tries \
         again.", "";
-    E_TRANSPORT, Unavailable, "A connection broke, or a server that is not DBFS answered. The command has \
+    Transport, Unavailable, "A connection broke, or a server that is not DBFS answered. The command has \
         already retried.", "`dbfs status` shows what is missing; run the command again";
-    E_UNAUTHENTICATED, Denied, "The request had no valid login.", "log in with `dbfs login`";
-    E_UNREACHABLE, Unavailable, "No server answers. Servers that have just started refuse connections until most \
+    Unauthenticated, Denied, "The request had no valid login.", "log in with `dbfs login`";
+    Unreachable, Unavailable, "No server answers. Servers that have just started refuse connections until most \
         of them run.", "check the addresses, and that the servers run; `dbfs up` starts a local installation";
-    E_UNTRUSTED, Denied, "The process at the address does not have the certificate of the one that was called: it \
+    Untrusted, Denied, "The process at the address does not have the certificate of the one that was called: it \
         belongs to another installation, or somebody intercepts the connection. Nothing secret was sent.", "compare \
         `dbfs cert fingerprint` on a server with what `dbfs login` shows";
-    E_UPLOAD_ABORTED, Conflict, "The upload was aborted before it was published. Nothing of it will appear.",
+    UploadAborted, Conflict, "The upload was aborted before it was published. Nothing of it will appear.",
         "run the command again";
-    E_UPLOAD_ENDED, Conflict, "The upload has already ended, so no more data can be added.", "check with `dbfs \
+    UploadEnded, Conflict, "The upload has already ended, so no more data can be added.", "check with `dbfs \
         stat` whether the file exists";
-    E_UPLOAD_FORGOTTEN, Unavailable, "The upload ended so long ago that its outcome is no longer known.", "check \
+    UploadForgotten, Unavailable, "The upload ended so long ago that its outcome is no longer known.", "check \
         with `dbfs stat` whether the file exists";
-    E_UPLOAD_NOT_FOUND, NotFound, "The upload does not exist: it ended long ago, or belongs to another user.",
+    UploadNotFound, NotFound, "The upload does not exist: it ended long ago, or belongs to another user.",
         "check with `dbfs stat` whether the file exists";
-    E_UPLOAD_SEALED, Conflict, "The upload cannot be aborted: it is stored completely, and the supernodes decide \
+    UploadSealed, Conflict, "The upload cannot be aborted: it is stored completely, and the supernodes decide \
         whether to publish it.", "";
-    E_UPLOAD_UNKNOWN, NotFound, "The cluster does not know the upload.", "check with `dbfs stat` whether the \
+    UploadUnknown, NotFound, "The cluster does not know the upload.", "check with `dbfs stat` whether the \
         file exists";
-    E_USAGE, Usage, "The command line is invalid. `dbfs COMMAND --help` shows the syntax.", "";
-    E_USER_EXISTS, Conflict, "A user or a bucket already has this name.", "choose another name";
-    E_USER_NAME, Usage, "The user name is invalid. It is also the name of the user's bucket.", "use lower-case \
+    Usage, Usage, "The command line is invalid. `dbfs COMMAND --help` shows the syntax.", "";
+    UserExists, Conflict, "A user or a bucket already has this name.", "choose another name";
+    UserName, Usage, "The user name is invalid. It is also the name of the user's bucket.", "use lower-case \
         letters, digits and hyphens";
-    E_USER_NOT_FOUND, NotFound, "No user has this name.", "`dbfs user list` shows all users to an \
+    UserNotFound, NotFound, "No user has this name.", "`dbfs user list` shows all users to an \
         administrator";
-    E_VERSION, Conflict, "Another version of the file is current than the one that you named. Somebody has \
+    Version, Conflict, "Another version of the file is current than the one that you named. Somebody has \
         changed the file.", "check it with `dbfs stat` before you run the command again";
-    E_VERSION_UNKNOWN, NotFound, "The cluster does not have this version: the file was replaced or deleted in \
+    VersionUnknown, NotFound, "The cluster does not have this version: the file was replaced or deleted in \
         the meantime.", "run the command again";
-    E_WRITES_BUSY, Unavailable, "The node has reached its limit of incoming bytes. The client retries.", "";
-    E_WRONG_CLUSTER, Denied, "The request reached another cluster than intended: another process has taken over \
+    WritesBusy, Unavailable, "The node has reached its limit of incoming bytes. The client retries.", "";
+    WrongCluster, Denied, "The request reached another cluster than intended: another process has taken over \
         an address.", "check the addresses in the configuration";
 }
 
-/// Finds the code `name`, in any case, with `-` or `_`, and with or without `E_`.
-pub(super) fn find(name: &str) -> Option<&'static Code> {
+/// The explanations of all codes, sorted by code.
+pub(super) fn all() -> impl Iterator<Item = Explanation> {
+    ErrorCode::ALL.iter().filter_map(explain)
+}
+
+/// Finds the code `name`, in any letter case, with `-` or `_`, and with or without its prefix.
+pub(super) fn find(name: &str) -> Option<Explanation> {
     let wanted = name.trim().to_ascii_uppercase().replace('-', "_");
-    CODES.iter().find(|code| code.name == wanted || code.name.strip_prefix("E_") == Some(wanted.as_str()))
+    let is_wanted = |code: &str| code == wanted || code.split_once('_').is_some_and(|(_, rest)| rest == wanted);
+    all().find(|found| is_wanted(found.code.as_str()))
 }
 
 impl Failure {
     /// Creates a failure with the exit code and the hint of `code`.
-    pub fn of(code: &str, message: impl Into<String>) -> Self {
-        let exit = find(code).map_or(Exit::Other, |code| code.exit);
+    pub fn of(code: ErrorCode, message: impl Into<String>) -> Self {
+        let exit = explain(&code).map_or(Exit::Other, |code| code.exit);
         Self::new(exit, code, message).or_hint_of_code()
     }
 
     /// Sets the hint of the code if there is none yet.
     #[must_use]
     pub(super) fn or_hint_of_code(self) -> Self {
-        let hint = find(&self.code).map_or("", |code| code.hint);
+        let hint = explain(&self.code).map_or("", |code| code.hint);
         self.or_hint(hint)
     }
 }
@@ -413,21 +426,21 @@ explain CODE` prints what is here. This page is written from the code.
 
     #[test]
     fn the_page_says_what_each_code_means() {
-        let row =
-            |code: &Code| format!("| `{}` | {} | {} | {} |\n", code.name, code.exit.number(), code.text, code.hint);
-        dbfs_tests::check_page("errors.md", &(HEADER.to_owned() + &CODES.iter().map(row).collect::<String>()));
+        let row = |code: Explanation| {
+            format!("| `{}` | {} | {} | {} |\n", code.code, code.exit.number(), code.text, code.hint)
+        };
+        dbfs_tests::check_page("errors.md", &(HEADER.to_owned() + &all().map(row).collect::<String>()));
     }
 
     #[test]
     fn codes_are_in_order_and_found() {
-        assert!(CODES.is_sorted_by(|a, b| a.name < b.name));
-        for code in CODES {
-            assert!(code.name.starts_with("E_") && code.text.ends_with('.'), "{}", code.name);
-            assert!(!code.hint.ends_with('.'), "{}", code.name);
+        for code in all() {
+            assert!(code.text.ends_with('.'), "{}", code.code);
+            assert!(!code.hint.ends_with('.'), "{}", code.code);
         }
-        assert_eq!(find("no-leader").unwrap().name, "E_NO_LEADER");
+        assert_eq!(find("no-leader").unwrap().code, "E_NO_LEADER");
         assert!(find("E_NONSENSE").is_none());
-        let failure = Failure::of("E_NO_HOME", "x");
+        let failure = Failure::of(ErrorCode::NoHome, "x");
         assert_eq!((failure.exit, failure.hint.as_str()), (Exit::Other, "set HOME"));
     }
 }

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use common::time::WallTime;
+use proto::error::ErrorCode;
 
 use super::context::Context;
 use super::failure::{Exit, Failure};
@@ -59,7 +60,7 @@ impl Context {
             self.options.endpoints.clone()
         };
         if supernodes.is_empty() {
-            return Err(Failure::new(Exit::Usage, "E_NO_PROFILE", "no installation is known yet")
+            return Err(Failure::new(Exit::Usage, ErrorCode::NoProfile, "no installation is known yet")
                 .hint("run `dbfs up` for one on this machine, or `dbfs login HOST:PORT` for one that runs elsewhere"));
         }
         let ca_pem = match (&self.options.ca, from_profile) {
@@ -146,7 +147,7 @@ impl Context {
             return Ok(connection(client, user));
         }
         let Some((name, profile)) = &target.profile else {
-            return Err(Failure::new(Exit::Denied, "E_NOT_LOGGED_IN", "nobody is logged in")
+            return Err(Failure::new(Exit::Denied, ErrorCode::NotLoggedIn, "nobody is logged in")
                 .hint("run `dbfs login HOST:PORT`, or set DBFS_USER and DBFS_PASSWORD"));
         };
         // A command uses only one profile, so the first value is the right one.
@@ -197,7 +198,7 @@ impl Context {
         if profile.token.is_some() {
             return Ok(());
         }
-        Err(Failure::new(Exit::Denied, "E_NOT_LOGGED_IN", format!("profile '{name}' is logged out"))
+        Err(Failure::new(Exit::Denied, ErrorCode::NotLoggedIn, format!("profile '{name}' is logged out"))
             .hint(login_hint(profile)))
     }
 
@@ -219,11 +220,11 @@ impl Context {
 
     /// Rewrites `failure` as an expired login if its code says so, and adds how to log in again.
     pub(super) fn explain_login(&self, mut failure: Failure) -> Failure {
-        if !matches!(failure.code.as_str(), "E_UNAUTHENTICATED" | "E_TOKEN_REVOKED") {
+        if !matches!(failure.code, ErrorCode::Unauthenticated | ErrorCode::TokenRevoked) {
             return failure;
         }
-        if failure.code == "E_UNAUTHENTICATED" {
-            "E_TOKEN_EXPIRED".clone_into(&mut failure.code);
+        if failure.code == ErrorCode::Unauthenticated {
+            failure.code = ErrorCode::TokenExpired;
             failure.message = format!("your login is over: {}", failure.message);
         }
         if let Some(hint) = self.login_again.get() {

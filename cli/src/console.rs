@@ -3,6 +3,7 @@
 //! Invariant: stdout carries only the result, so that it can be piped. Progress, notes, hints, questions and errors
 //! go to stderr.
 
+use proto::error::ErrorCode;
 use std::borrow::Cow;
 use std::io::{self, BufWriter, IsTerminal, Write};
 use std::sync::Arc;
@@ -319,7 +320,7 @@ impl Console {
         if matches!(answer.trim(), "y" | "Y" | "yes") {
             Ok(())
         } else {
-            Err(Failure::of("E_DECLINED", "nothing was done"))
+            Err(Failure::of(ErrorCode::Declined, "nothing was done"))
         }
     }
 

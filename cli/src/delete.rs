@@ -6,6 +6,7 @@ use std::pin::pin;
 
 use common::ids::VersionId;
 use futures::{StreamExt, TryStreamExt};
+use proto::error::ErrorCode;
 use serde_json::json;
 
 use super::batch::{BatchResult, Retry, changes_at_once};
@@ -116,7 +117,7 @@ async fn plan(client: &Client, place: &SpoolPlace, args: &Args, remotes: &[Remot
     });
     if let Some(bucket) = bucket {
         let path = bucket.path.as_str();
-        return Err(Failure::of("E_BUCKET", format!("{path} is or contains a bucket")).at(path));
+        return Err(Failure::of(ErrorCode::Bucket, format!("{path} is or contains a bucket")).at(path));
     }
     let resolved = resolve::expand(client, place, &existing, Below::LeaveOut).await?;
     if let Some(directory) = &resolved.directory

@@ -9,6 +9,7 @@ use std::path::Path;
 use common::error::Kind;
 use common::path::RemotePath;
 use prost::Message;
+use proto::error::ErrorCode;
 
 use super::failure::Failure;
 use super::sorter::Sorter;
@@ -87,13 +88,13 @@ pub(super) fn check_local(to: &Path, meaning: Meaning, is_file: bool) -> Result<
 }
 
 pub(super) fn is_a_directory(path: &str) -> Failure {
-    Failure::of("E_IS_A_DIRECTORY", format!("{path} is a directory"))
+    Failure::of(ErrorCode::IsADirectory, format!("{path} is a directory"))
         .at(path)
         .hint(format!("write {path}/ to put something into it"))
 }
 
 pub(super) fn not_a_directory(path: &str) -> Failure {
-    Failure::of("E_NOT_A_DIRECTORY", format!("{path} is a file")).at(path)
+    Failure::of(ErrorCode::NotADirectory, format!("{path} is a file")).at(path)
 }
 
 /// Refuses two sources with the same target. For lists that fit on a command line.
@@ -184,7 +185,9 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("f");
         std::fs::write(&file, "x").unwrap();
-        let code = |to: &Path, meaning, is_file| check_local(to, meaning, is_file).err().map(|failure| failure.code);
+        let code = |to: &Path, meaning, is_file| {
+            check_local(to, meaning, is_file).err().map(|failure| failure.code.to_string())
+        };
         assert_eq!(code(directory.path(), Meaning::As, true).as_deref(), Some("E_IS_A_DIRECTORY"));
         assert_eq!(code(&file, Meaning::As, false).as_deref(), Some("E_NOT_A_DIRECTORY"));
         assert_eq!(code(&file, Meaning::Into, true).as_deref(), Some("E_NOT_A_DIRECTORY"));

@@ -10,6 +10,7 @@ use common::error::Kind;
 use common::ids::VersionId;
 use common::path::RemotePath;
 use common::units::ByteCount;
+use proto::error::ErrorCode;
 use serde_json::json;
 
 use super::attributes::{self, LeftOut};
@@ -122,7 +123,7 @@ pub(super) async fn cat(context: &Context, args: CatArgs) -> Result<(), Failure>
     }
     if let Some(directory) = resolved.iter().find_map(|resolved| resolved.directory.as_ref()) {
         let path = directory.as_str();
-        return Err(Failure::of("E_NOT_A_FILE", format!("{path} is not a file")).at(path));
+        return Err(Failure::of(ErrorCode::NotAFile, format!("{path} is not a file")).at(path));
     }
     let several = resolved.iter().map(|resolved| resolved.count).sum::<u64>() > 1;
     let mut bad_copies = BadCopies::new(&context.console, several);
@@ -295,7 +296,7 @@ fn damaged(report: &DownloadReport) -> Failure {
         report.entry.path.as_str(),
         stored.unwrap_or_default()
     );
-    Failure::of("E_DAMAGED", message)
+    Failure::of(ErrorCode::Damaged, message)
 }
 
 fn print_report(console: &Console, item: &Item, report: &DownloadReport, several: bool) -> Result<(), Failure> {

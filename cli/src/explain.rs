@@ -1,8 +1,9 @@
 //! `dbfs explain`: prints the meaning of an error code and what to do.
 
+use proto::error::ErrorCode;
 use serde_json::{Value, json};
 
-use super::codes::{CODES, Code, find};
+use super::codes::{Explanation, all, find};
 use super::context::Context;
 use super::failure::Failure;
 
@@ -18,23 +19,24 @@ pub(super) fn run(context: &Context, args: &Args) -> Result<(), Failure> {
     let console = &context.console;
     let Some(wanted) = &args.code else {
         if console.is_json() {
-            return CODES.iter().try_for_each(|code| console.object(&to_json(code)));
+            return all().try_for_each(|code| console.object(&to_json(&code)));
         }
         let first = |text: &str| text.split_once(". ").map_or(text, |(first, _)| first).to_owned();
-        let rows: Vec<Vec<String>> = CODES.iter().map(|code| vec![code.name.to_owned(), first(code.text)]).collect();
+        let rows: Vec<Vec<String>> = all().map(|code| vec![code.code.to_string(), first(code.text)]).collect();
         return console.table(&rows, &[]);
     };
     let code = find(wanted).ok_or_else(|| {
-        Failure::of("E_NOT_FOUND", format!("there is no error code '{wanted}'")).hint("`dbfs explain` lists them all")
+        Failure::of(ErrorCode::NotFound, format!("there is no error code '{wanted}'"))
+            .hint("`dbfs explain` lists them all")
     })?;
     if console.is_json() {
-        return console.document(&to_json(code));
+        return console.document(&to_json(&code));
     }
-    console.line(&format!("{} (exit code {})\n", code.name, code.exit.number()))?;
+    console.line(&format!("{} (exit code {})\n", code.code, code.exit.number()))?;
     console.line(code.text)?;
     if code.hint.is_empty() { Ok(()) } else { console.line(&format!("hint: {}", code.hint)) }
 }
 
-fn to_json(code: &Code) -> Value {
-    json!({ "code": code.name, "exit": code.exit.number(), "text": code.text, "hint": code.hint })
+fn to_json(code: &Explanation) -> Value {
+    json!({ "code": code.code.as_str(), "exit": code.exit.number(), "text": code.text, "hint": code.hint })
 }

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use common::error::{Kind, chain};
+use proto::error::ErrorCode;
 use serde::Serialize;
 
 /// The exit codes of the commands, a contract with scripts.
@@ -66,7 +67,8 @@ impl From<Exit> for ExitCode {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Failure {
     /// A stable code, explained by `dbfs explain CODE`.
-    pub code: String,
+    #[serde(serialize_with = "as_text")]
+    pub code: ErrorCode,
     /// One sentence that names the affected object.
     pub message: String,
     /// Advice for the user; may be empty.
@@ -92,6 +94,10 @@ pub struct PartialOutcome {
     pub not_done: Vec<String>,
 }
 
+fn as_text<S: serde::Serializer>(code: &ErrorCode, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(code.as_str())
+}
+
 fn as_number<S: serde::Serializer>(exit: &Exit, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_u8(exit.number())
 }
@@ -99,14 +105,11 @@ fn as_number<S: serde::Serializer>(exit: &Exit, serializer: S) -> Result<S::Ok, 
 /// The hint for a command that was done in part.
 pub(super) const RUN_AGAIN: &str = "run the same command again: it does the rest and does not harm what is done";
 
-/// The reader of stdout exited (`dbfs list | head`): the command ends silently, without a failure message.
-const CLOSED: &str = "E_OUTPUT_CLOSED";
-
 impl Failure {
     /// Creates a failure with an exit code and a stable `code`.
-    pub fn new(exit: Exit, code: &str, message: impl Into<String>) -> Self {
+    pub fn new(exit: Exit, code: ErrorCode, message: impl Into<String>) -> Self {
         Self {
-            code: code.to_owned(),
+            code,
             message: message.into(),
             hint: String::new(),
             retryable: exit == Exit::Unavailable,
@@ -150,13 +153,13 @@ impl Failure {
 
     /// A failure because the command line is invalid.
     pub fn usage(message: impl Into<String>) -> Self {
-        Self::of("E_USAGE", message)
+        Self::of(ErrorCode::Usage, message)
     }
 
     /// A failure of a local file operation: `action` as in "cannot read".
     pub fn local(action: &str, path: &Path, error: &io::Error) -> Self {
         let exit = Exit::of(client::kind_of_io(error));
-        Self::new(exit, "E_LOCAL_FILE", format!("{action} {}: {error}", path.display()))
+        Self::new(exit, ErrorCode::LocalFile, format!("{action} {}: {error}", path.display()))
             .at(&path.display().to_string())
             .hint(local_hint(exit))
     }
@@ -164,26 +167,26 @@ impl Failure {
     /// A failure to write to stdout.
     pub fn output(error: &io::Error) -> Self {
         if error.kind() == io::ErrorKind::BrokenPipe {
-            Self::of(CLOSED, "the reader of the output exited")
+            Self::of(ErrorCode::OutputClosed, "the reader of the output exited")
         } else {
-            Self::of("E_OUTPUT", format!("cannot write the result: {error}"))
+            Self::of(ErrorCode::Output, format!("cannot write the result: {error}"))
         }
     }
 
     /// A failure because the user pressed Ctrl-C, or the process received a signal to end.
     pub fn interrupted() -> Self {
-        Self::of("E_INTERRUPTED", "interrupted")
+        Self::of(ErrorCode::Interrupted, "interrupted")
     }
 
     /// As [`Failure::interrupted`], with the progress: `done` of `total` files.
     pub fn interrupted_while(verb: &str, done: usize, total: &str) -> Self {
-        Self::of("E_INTERRUPTED", format!("interrupted while {verb}: {done} of {total} files were done"))
+        Self::of(ErrorCode::Interrupted, format!("interrupted while {verb}: {done} of {total} files were done"))
             .hint(RUN_AGAIN)
     }
 
     /// Whether the failure only means that the reader of stdout exited.
     pub fn is_silent(&self) -> bool {
-        self.code == CLOSED
+        self.code == ErrorCode::OutputClosed
     }
 }
 
@@ -208,8 +211,8 @@ impl std::error::Error for Failure {}
 impl From<client::Error> for Failure {
     fn from(error: client::Error) -> Self {
         let kind = error.kind();
-        let exit = match error.code() {
-            "E_INTERRUPTED" => Exit::Interrupted,
+        let exit = match error.error_code() {
+            ErrorCode::Interrupted => Exit::Interrupted,
             _ => Exit::of(kind),
         };
         let message = match &error {
@@ -224,7 +227,7 @@ impl From<client::Error> for Failure {
         let failure = Self {
             retryable: kind.is_passing(),
             request_id: error.request_id().unwrap_or_default().to_owned(),
-            ..Self::new(exit, error.code(), message).hint(hint)
+            ..Self::new(exit, error.error_code(), message).hint(hint)
         };
         failure.or_hint_of_code()
     }
@@ -232,7 +235,7 @@ impl From<client::Error> for Failure {
 
 impl From<common::path::Error> for Failure {
     fn from(error: common::path::Error) -> Self {
-        Self::of("E_PATH", error.to_string())
+        Self::of(ErrorCode::Path, error.to_string())
     }
 }
 
@@ -254,14 +257,14 @@ impl From<common::tls::Error> for Failure {
             common::tls::Error::Reserved(_) => {
                 Self::usage(error.to_string()).hint("give --host the machine's own DNS name or IP address")
             }
-            error => Self::of("E_TLS", chain(&error)),
+            error => Self::of(ErrorCode::Tls, chain(&error)),
         }
     }
 }
 
 impl From<common::private::Exposed> for Failure {
     fn from(error: common::private::Exposed) -> Self {
-        Self::of("E_EXPOSED", error.to_string())
+        Self::of(ErrorCode::Exposed, error.to_string())
     }
 }
 

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use common::tls::{ALPN_CONTROL, Role, expected_name, to_pem};
+use proto::error::ErrorCode;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -21,7 +22,7 @@ const HANDSHAKE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10
 /// Returns the CA certificate (PEM) from the certificate chain of the server at `address`.
 pub(super) async fn presented_ca(seams: &Seams, address: &str) -> Result<String, Failure> {
     let unreachable = |reason: String| {
-        Failure::new(Exit::Unavailable, "E_UNREACHABLE", format!("cannot reach {address}: {reason}"))
+        Failure::new(Exit::Unavailable, ErrorCode::Unreachable, format!("cannot reach {address}: {reason}"))
             .hint("check the address and that a supernode runs there")
     };
     let mut config = common::tls::client_builder()
@@ -47,7 +48,7 @@ pub(super) async fn presented_ca(seams: &Seams, address: &str) -> Result<String,
     let chain = tls.get_ref().1.peer_certificates().unwrap_or_default();
     match chain {
         [_, .., authority] => Ok(to_pem(authority)),
-        _ => Err(Failure::new(Exit::Denied, "E_NO_CA", format!("{address} does not show its CA certificate"))
+        _ => Err(Failure::new(Exit::Denied, ErrorCode::NoCa, format!("{address} does not show its CA certificate"))
             .hint("copy the installation's ca.pem here and name it with --ca")),
     }
 }

@@ -1,12 +1,13 @@
 //! The `--include` and `--exclude` filters: patterns of the common dialect (`common::glob`) on relative paths.
 
 use common::glob::Glob;
+use proto::error::ErrorCode;
 
 use super::failure::Failure;
 
 impl From<common::glob::Error> for Failure {
     fn from(error: common::glob::Error) -> Self {
-        Self::of("E_PATTERN", error.to_string())
+        Self::of(ErrorCode::Pattern, error.to_string())
     }
 }
 

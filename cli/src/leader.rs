@@ -3,6 +3,7 @@
 use super::context::Context;
 use super::failure::Failure;
 use client::names::GroupState;
+use proto::error::ErrorCode;
 
 /// Shows the leaders of the names group and of each cluster.
 #[derive(Clone, Debug, clap::Args)]
@@ -20,11 +21,11 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     if let Some(wanted) = &args.cluster {
         groups.retain(|group| group.name == *wanted);
         let group = groups.first().ok_or_else(|| {
-            Failure::of("E_NOT_FOUND", format!("there is no cluster '{wanted}'"))
+            Failure::of(ErrorCode::NotFound, format!("there is no cluster '{wanted}'"))
                 .hint("`dbfs leader` shows all clusters")
         })?;
         if group.leader.is_none() {
-            return Err(Failure::of("E_NO_LEADER", format!("cluster {wanted} has no leader")));
+            return Err(Failure::of(ErrorCode::NoLeader, format!("cluster {wanted} has no leader")));
         }
     }
     let console = &context.console;

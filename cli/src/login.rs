@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use common::address;
+use proto::error::ErrorCode;
 
 use super::connection::{Target, expiry};
 use super::console::Console;
@@ -104,7 +105,7 @@ pub(super) async fn logout(context: &Context, _args: LogoutArgs) -> Result<(), F
     let store = Store::of(&context.environment)?;
     let profiles = store.load()?;
     let Some((name, profile)) = profiles.choose(context.options.profile.as_deref())? else {
-        return Err(Failure::new(Exit::NotFound, "E_NO_PROFILE", "no profile is in use"));
+        return Err(Failure::new(Exit::NotFound, ErrorCode::NoProfile, "no profile is in use"));
     };
     let ended = end_login(context, profile).await;
     store.update(|all| {
@@ -158,7 +159,7 @@ async fn trusted_ca(context: &Context, args: &Args, address: &str, known: Option
         }
         return Err(Failure::new(
             Exit::Denied,
-            "E_FINGERPRINT",
+            ErrorCode::Fingerprint,
             format!("the CA of {address} has another fingerprint: {fingerprint}"),
         )
         .hint("do not go on before you know why: someone may stand between you and the server"));

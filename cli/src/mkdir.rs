@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use common::path::RemotePath;
+use proto::error::ErrorCode;
 
 use super::batch::{BatchResult, Retry};
 use super::context::Context;
@@ -45,11 +46,13 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 async fn check(client: &Client, path: &RemotePath) -> Result<(), Failure> {
     let failure = match destination::nearest(client, path).await? {
         Some(there) if there.is_file() && there.path == *path => {
-            Failure::of("E_EXISTS", format!("{path} is a file")).hint("choose another name")
+            Failure::of(ErrorCode::Exists, format!("{path} is a file")).hint("choose another name")
         }
-        Some(there) if there.is_file() => Failure::of("E_NOT_A_DIRECTORY", format!("{} is a file", there.path)),
-        None if !path.is_root() => Failure::of("E_NOT_FOUND", format!("{path} is in no bucket that you can access"))
-            .hint("`dbfs list /` shows the buckets; each user has one"),
+        Some(there) if there.is_file() => Failure::of(ErrorCode::NotADirectory, format!("{} is a file", there.path)),
+        None if !path.is_root() => {
+            Failure::of(ErrorCode::NotFound, format!("{path} is in no bucket that you can access"))
+                .hint("`dbfs list /` shows the buckets; each user has one")
+        }
         _ => return Ok(()),
     };
     Err(failure.at(path.as_str()))

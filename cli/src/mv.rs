@@ -7,6 +7,7 @@ use std::pin::pin;
 
 use common::path::RemotePath;
 use futures::{StreamExt, TryStreamExt};
+use proto::error::ErrorCode;
 use serde_json::json;
 
 use super::batch::{BatchResult, Retry, changes_at_once};
@@ -131,11 +132,11 @@ fn target(meaning: Meaning, to: &Remote, entry: &Entry) -> Result<RemotePath, Fa
 fn check_move(entry: &Entry, to: &RemotePath) -> Result<(), Failure> {
     let from = &entry.path;
     let failure = if entry.kind == EntryKind::Bucket || to.components().count() < 2 {
-        Failure::of("E_BUCKET", format!("cannot move {from} to {to}: buckets cannot be moved"))
+        Failure::of(ErrorCode::Bucket, format!("cannot move {from} to {to}: buckets cannot be moved"))
     } else if from.bucket() != to.bucket() {
-        Failure::of("E_OTHER_BUCKET", format!("{from} and {to} are in different buckets"))
+        Failure::of(ErrorCode::OtherBucket, format!("{from} and {to} are in different buckets"))
     } else if from != to && from.contains(to) {
-        Failure::of("E_INTO_ITSELF", format!("cannot move {from} into itself"))
+        Failure::of(ErrorCode::IntoItself, format!("cannot move {from} into itself"))
     } else {
         return Ok(());
     };
@@ -196,9 +197,9 @@ impl TargetLookup {
 
 /// Refuses a move before it starts if the servers would refuse it because of the existing entry `there`.
 fn check_taken(there: &Entry, to: &RemotePath, is_file: bool, replace: bool) -> Result<(), Failure> {
-    let exists = || Failure::of("E_EXISTS", format!("{to} already exists"));
+    let exists = || Failure::of(ErrorCode::Exists, format!("{to} already exists"));
     let failure = match (replace, is_file, there.is_file()) {
-        _ if there.path != *to => Failure::of("E_NOT_A_DIRECTORY", format!("{} is a file", there.path)),
+        _ if there.path != *to => Failure::of(ErrorCode::NotADirectory, format!("{} is a file", there.path)),
         (true, true, true) => return Ok(()),
         (true, true, false) => destination::is_a_directory(to.as_str()),
         (true, false, true) => destination::not_a_directory(to.as_str()),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use client::names::{ClusterState, DiskInfo, Installation, NodeInfo, NodeOrder, NodeState};
 use common::ids::{Digest, DiskId};
 use proto::SUPERNODES;
+use proto::error::ErrorCode;
 use serde_json::json;
 
 use super::connection::Connection;
@@ -164,7 +165,7 @@ pub(super) fn members_of(installation: Installation, group: &str) -> Result<Vec<
     let mut members = all(installation);
     members.retain(|found| found.group == group);
     if members.is_empty() {
-        return Err(Failure::of("E_CLUSTER_NOT_FOUND", format!("there is no cluster {group}")).at(group));
+        return Err(Failure::of(ErrorCode::ClusterNotFound, format!("there is no cluster {group}")).at(group));
     }
     Ok(members)
 }
@@ -183,7 +184,7 @@ pub(super) async fn find(context: &Context, connection: &Connection, name: &str)
     let mut meant = all(reported_status(context, connection).await?).into_iter().filter(is_meant);
     match (meant.next(), meant.next()) {
         (Some(found), None) => Ok(found),
-        (None, _) => Err(Failure::of("E_NODE_NOT_FOUND", format!("there is no node {name}")).at(name)),
+        (None, _) => Err(Failure::of(ErrorCode::NodeNotFound, format!("there is no node {name}")).at(name)),
         (Some(_), Some(_)) => {
             let several = Failure::usage(format!("several nodes are called {name}")).at(name);
             Err(several.hint("write CLUSTER/NUMBER; `dbfs node ls` shows both"))
@@ -203,7 +204,7 @@ async fn find_disk(
         let disk = found.node.disks.iter().find(|disk| disk.path == path && disk.id.is_some());
         let unknown = || {
             let message = format!("node {} has no disk {path}", found.name());
-            Failure::of("E_DISK_NOT_FOUND", message).at(&path)
+            Failure::of(ErrorCode::DiskNotFound, message).at(&path)
         };
         found.disk = Some(disk.cloned().ok_or_else(unknown)?);
     }
@@ -407,15 +408,15 @@ async fn wait_until_drained(context: &Context, connection: &Connection, found: &
                 let needed_because = match &disk {
                     Some(disk) if disk.draining && disk.copies == 0 => return Ok(()),
                     Some(disk) if disk.draining => health::drain_of(disk),
-                    Some(_) => return failed("E_NODE_NOT_DRAINED", "not being drained any more"),
+                    Some(_) => return failed(ErrorCode::NodeNotDrained, "not being drained any more"),
                     None => node.needed_because,
                 };
                 match node.state {
                     _ if disk.is_some() => {}
                     NodeState::Drained if needed_because.is_empty() => return Ok(()),
-                    NodeState::Dead => return failed("E_NODE_DEAD", "dead"),
-                    NodeState::Live => return failed("E_NODE_NOT_DRAINED", "not being drained any more"),
-                    NodeState::Gone => return failed("E_NODE_RETIRED", "retired"),
+                    NodeState::Dead => return failed(ErrorCode::NodeDead, "dead"),
+                    NodeState::Live => return failed(ErrorCode::NodeNotDrained, "not being drained any more"),
+                    NodeState::Gone => return failed(ErrorCode::NodeRetired, "retired"),
                     _ => {}
                 }
                 if said != needed_because {

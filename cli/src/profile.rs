@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use common::private::check_private;
 use common::time::WallTime;
+use proto::error::ErrorCode;
 use serde::{Deserialize, Serialize};
 
 use super::failure::{Exit, Failure};
@@ -87,7 +88,7 @@ impl Profiles {
             None if name.is_none() => Ok(None),
             None => {
                 let known: Vec<&str> = self.profiles.keys().map(String::as_str).collect();
-                Err(Failure::new(Exit::NotFound, "E_NO_PROFILE", format!("there is no profile '{wanted}'")).hint(
+                Err(Failure::new(Exit::NotFound, ErrorCode::NoProfile, format!("there is no profile '{wanted}'")).hint(
                     if known.is_empty() {
                         "run `dbfs up` for a local installation, or `dbfs login HOST:PORT`".to_owned()
                     } else {
@@ -115,7 +116,7 @@ impl Store {
     /// The store in `$XDG_CONFIG_HOME/dbfs/` or `~/.config/dbfs/`.
     pub fn of(environment: &Environment) -> Result<Self, Failure> {
         let base = environment.xdg("XDG_CONFIG_HOME", ".config").ok_or_else(|| {
-            Failure::new(Exit::Other, "E_NO_HOME", "neither HOME nor XDG_CONFIG_HOME is set")
+            Failure::new(Exit::Other, ErrorCode::NoHome, "neither HOME nor XDG_CONFIG_HOME is set")
                 .hint("set HOME, so that profiles have a place")
         })?;
         Ok(Self { directory: base.join("dbfs") })
@@ -136,7 +137,7 @@ impl Store {
             Err(error) => return Err(Failure::local("cannot read", &path, &error)),
         };
         let damaged = |reason: String| {
-            Failure::new(Exit::Other, "E_PROFILES", format!("{} cannot be used: {reason}", path.display()))
+            Failure::new(Exit::Other, ErrorCode::Profiles, format!("{} cannot be used: {reason}", path.display()))
                 .hint("move the file away and log in again")
         };
         let profiles: Profiles = serde_json::from_slice(&text).map_err(|error| damaged(error.to_string()))?;

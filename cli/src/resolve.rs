@@ -8,6 +8,7 @@ use common::error::Kind;
 use common::glob::{Glob, has_wildcard, literal};
 use common::path::RemotePath;
 use prost::Message;
+use proto::error::ErrorCode;
 use proto::names::v1 as wire;
 
 use super::destination::{find, not_a_directory};
@@ -173,7 +174,7 @@ async fn expand_one(
     let before = finds.count;
     matching(client, place, remote, finds).await?;
     if finds.count == before {
-        return Err(Failure::of("E_NOT_FOUND", format!("{path} does not exist, and nothing matches it"))
+        return Err(Failure::of(ErrorCode::NotFound, format!("{path} does not exist, and nothing matches it"))
             .at(path.as_str())
             .hint("quote the pattern, so that the shell does not expand it"));
     }

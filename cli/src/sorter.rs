@@ -4,6 +4,7 @@
 //! merged. The number of runs grows with the logarithm of the number of records, because `MERGED_MAX` runs of one
 //! level are merged into one run of the next.
 
+use proto::error::ErrorCode;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::marker::PhantomData;
@@ -165,7 +166,7 @@ impl<T: Message + Default> Iterator for Sorted<T> {
 
     fn next(&mut self) -> Option<Self::Item> {
         let decode = |keyed: Keyed| {
-            T::decode(keyed.record.as_slice()).map_err(|error| Failure::of("E_LOCAL_FILE", error.to_string()))
+            T::decode(keyed.record.as_slice()).map_err(|error| Failure::of(ErrorCode::LocalFile, error.to_string()))
         };
         Some(self.merge.next()?.and_then(decode))
     }

@@ -16,6 +16,7 @@ use bytes::{Buf, Bytes};
 use common::random::Random;
 use parking_lot::Mutex;
 use prost::Message;
+use proto::error::ErrorCode;
 use tokio::sync::Notify;
 
 use super::context::Context;
@@ -52,7 +53,7 @@ impl SpoolPlace {
             }
         }
         Err(refused.map_or_else(
-            || Failure::of("E_LOCAL_FILE", "there is no directory for temporary files"),
+            || Failure::of(ErrorCode::LocalFile, "there is no directory for temporary files"),
             |(directory, error)| cannot_keep(directory, &error),
         ))
     }
@@ -126,7 +127,7 @@ impl<T: Message + Default> Spool<T> {
         let mut state = self.shared.state.lock();
         record
             .encode_length_delimited(&mut state.tail)
-            .map_err(|error| Failure::of("E_LOCAL_FILE", error.to_string()))?;
+            .map_err(|error| Failure::of(ErrorCode::LocalFile, error.to_string()))?;
         state.count += 1;
         if state.tail.len() >= self.shared.block_bytes {
             state.write_tail(&self.shared.place)?;
@@ -239,7 +240,7 @@ impl<T: Message + Default> Iterator for Reader<T> {
     fn next(&mut self) -> Option<Self::Item> {
         let unreadable = |error: &dyn std::fmt::Display| {
             let message = format!("cannot read a list from its temporary file: {error}");
-            Some(Err(Failure::of("E_LOCAL_FILE", message)))
+            Some(Err(Failure::of(ErrorCode::LocalFile, message)))
         };
         if self.is_broken {
             return None;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use common::glob::{Glob, has_wildcard};
 use common::path::RemotePath;
 use prost::Message;
+use proto::error::ErrorCode;
 use serde_json::json;
 
 use super::batch::{BatchResult, Retry};
@@ -180,7 +181,9 @@ async fn restore(context: &Context, args: &RestoreArgs) -> Result<(), Failure> {
 /// Refuses a target that the servers would refuse.
 async fn check_free(client: &Client, to: &RemotePath) -> Result<(), Failure> {
     let failure = match destination::nearest(client, to).await? {
-        Some(there) if there.path == *to => Failure::of("E_EXISTS", format!("{to} already exists")).at(to.as_str()),
+        Some(there) if there.path == *to => {
+            Failure::of(ErrorCode::Exists, format!("{to} already exists")).at(to.as_str())
+        }
         Some(there) if there.is_file() => destination::not_a_directory(there.path.as_str()),
         _ => return Ok(()),
     };
@@ -188,7 +191,7 @@ async fn check_free(client: &Client, to: &RemotePath) -> Result<(), Failure> {
 }
 
 fn not_in_trash(message: String, name: &str) -> Failure {
-    Failure::of("E_NOT_FOUND", message).at(name).hint("`dbfs trash list` shows the trash")
+    Failure::of(ErrorCode::NotFound, message).at(name).hint("`dbfs trash list` shows the trash")
 }
 
 /// An item of the trash that the user chose.

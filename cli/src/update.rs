@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use common::ids::VersionId;
 use common::path::RemotePath;
+use proto::error::ErrorCode;
 use proto::metadata::MODIFIED_NANOS;
 use serde_json::json;
 
@@ -132,7 +133,7 @@ async fn check(client: &Client, to: &RemotePath, if_match: Option<VersionId>) ->
         None => Err(destination::is_a_directory(to.as_str())),
         Some(version) if if_match.is_some_and(|wanted| wanted != version) => {
             let message = format!("the current version of {to} is {version}");
-            Err(Failure::of("E_VERSION", message).at(to.as_str()))
+            Err(Failure::of(ErrorCode::Version, message).at(to.as_str()))
         }
         Some(_) => Ok(current),
     }

@@ -3,6 +3,7 @@
 //! Invariant (P10): memory use depends neither on the size of the tree nor on that of one directory. A spool holds
 //! the directories that are still to be read, and a sorter sorts the names of one directory.
 
+use proto::error::ErrorCode;
 use std::fs::Metadata;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::MetadataExt;
@@ -67,8 +68,8 @@ impl Found {
     pub(super) fn failure(&self) -> Option<Failure> {
         let code = match self.kind() {
             Kind::File | Kind::EmptyDirectory => return None,
-            Kind::Unnameable => "E_PATH",
-            Kind::Unreadable => "E_LOCAL_FILE",
+            Kind::Unnameable => ErrorCode::Path,
+            Kind::Unreadable => ErrorCode::LocalFile,
         };
         Some(Failure::of(code, self.problem.clone()))
     }

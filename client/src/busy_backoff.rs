@@ -28,7 +28,7 @@ pub(crate) fn is_busy(error: &DataError) -> bool {
         _ => return false,
     };
     let passing = [grant::Error::UnknownKey, grant::Error::Revoked];
-    kind == Kind::Busy || passing.iter().any(|error| error.code() == code)
+    kind == Kind::Busy || passing.iter().any(|error| error.code() == *code)
 }
 
 /// The backoff state of one piece of work.

@@ -9,24 +9,24 @@ use std::path::PathBuf;
 use common::error::Kind;
 use common::ids::{IdempotencyKey, NodeId, UploadId};
 use common::path::RemotePath;
-use proto::error::{E_UNTRUSTED, RpcError};
+use proto::error::{ErrorCode, RpcError};
 use serde::{Serialize, Serializer};
 use tokio::task::JoinError;
 
 /// Server codes which say that the session or the key of an upload can no longer be used.
-const UPLOAD_OVER: &[&str] = &[
-    "E_ABANDONED",
-    "E_CHUNK_LENGTH",
-    "E_KEY",
-    "E_KEY_EXPIRED",
-    "E_KEY_FROM_FUTURE",
-    "E_KEY_REUSED",
-    "E_SESSION_LOST",
-    "E_UPLOAD_ABORTED",
-    "E_UPLOAD_ENDED",
-    "E_UPLOAD_FORGOTTEN",
-    "E_UPLOAD_NOT_FOUND",
-    "E_UPLOAD_UNKNOWN",
+const UPLOAD_OVER: &[ErrorCode] = &[
+    ErrorCode::Abandoned,
+    ErrorCode::ChunkLength,
+    ErrorCode::Key,
+    ErrorCode::KeyExpired,
+    ErrorCode::KeyFromFuture,
+    ErrorCode::KeyReused,
+    ErrorCode::SessionLost,
+    ErrorCode::UploadAborted,
+    ErrorCode::UploadEnded,
+    ErrorCode::UploadForgotten,
+    ErrorCode::UploadNotFound,
+    ErrorCode::UploadUnknown,
 ];
 
 /// An error of the client library.
@@ -148,7 +148,7 @@ impl Error {
         match self {
             Error::NotResumable(_) => true,
             Error::UploadFailed { source, .. } | Error::OutcomeUnknown { source, .. } => source.is_upload_over(),
-            other => UPLOAD_OVER.contains(&other.code()),
+            other => UPLOAD_OVER.contains(&other.error_code()),
         }
     }
 
@@ -183,7 +183,7 @@ impl Error {
     pub(crate) fn into_rpc(self) -> RpcError {
         match self {
             Error::Call { source, .. } | Error::Unreachable { source, .. } => *source,
-            other => RpcError::new(other.kind(), other.code(), common::error::chain(&other)).hint(other.hint()),
+            other => RpcError::new(other.kind(), other.error_code(), common::error::chain(&other)).hint(other.hint()),
         }
     }
 
@@ -194,11 +194,21 @@ impl Error {
 
     /// Whether a server of the installation refused the caller. A process that is not trusted says nothing about the caller.
     pub fn is_denied(&self) -> bool {
-        self.kind() == Kind::Denied && self.code() != E_UNTRUSTED
+        self.kind() == Kind::Denied && self.error_code() != ErrorCode::Untrusted
     }
 
     /// A stable code, for example `E_NO_LEADER`. `dbfs explain CODE` explains it.
     pub fn code(&self) -> &str {
+        match self {
+            Error::Call { source, .. } => &source.code,
+            Error::Refused { code, .. } => code,
+            Error::UploadFailed { source, .. } => source.code(),
+            other => other.error_code().known_text().unwrap_or_default(),
+        }
+    }
+
+    /// The same code as an enum.
+    pub fn error_code(&self) -> ErrorCode {
         self.properties().1
     }
 
@@ -208,34 +218,37 @@ impl Error {
     }
 
     /// The kind, the code and the hint of every error.
-    fn properties(&self) -> (Kind, &str, &str) {
+    fn properties(&self) -> (Kind, ErrorCode, &str) {
         const RESUME: &str = "run the same upload again: it resumes this one, or reports how it ended";
         match self {
-            Error::Call { source, .. } => (source.kind, &source.code, &source.hint),
-            Error::Unreachable { source, .. } => (Kind::Retry, "E_UNREACHABLE", &source.hint),
+            Error::Call { source, .. } => (source.kind, source.error_code(), &source.hint),
+            Error::Unreachable { source, .. } => (Kind::Retry, ErrorCode::Unreachable, &source.hint),
             Error::UploadFailed { source, .. } => source.properties(),
-            Error::OutcomeUnknown { .. } => (Kind::Retry, "E_OUTCOME_UNKNOWN", RESUME),
-            Error::UploadInterrupted { .. } => (Kind::Retry, "E_INTERRUPTED", RESUME),
-            Error::Interrupted => (Kind::Retry, "E_INTERRUPTED", ""),
-            Error::Refused { code, .. } => (kind_of_refusal(code), code, ""),
+            Error::OutcomeUnknown { .. } => (Kind::Retry, ErrorCode::OutcomeUnknown, RESUME),
+            Error::UploadInterrupted { .. } => (Kind::Retry, ErrorCode::Interrupted, RESUME),
+            Error::Interrupted => (Kind::Retry, ErrorCode::Interrupted, ""),
+            Error::Refused { code, .. } => {
+                let code = ErrorCode::from(code.as_str());
+                (kind_of_refusal(&code), code, "")
+            }
             Error::ChunkNotStored { source, .. } => match source.kind {
-                Kind::Full => (Kind::Full, "E_NO_SPACE", &source.hint),
-                kind if kind.is_passing() => (Kind::Retry, "E_CHUNK_NOT_STORED", &source.hint),
-                kind => (kind, "E_CHUNK_NOT_STORED", &source.hint),
+                Kind::Full => (Kind::Full, ErrorCode::NoSpace, &source.hint),
+                kind if kind.is_passing() => (Kind::Retry, ErrorCode::ChunkNotStored, &source.hint),
+                kind => (kind, ErrorCode::ChunkNotStored, &source.hint),
             },
             Error::ChunkNotReadable { bad, .. } => {
                 let is_corrupt = !bad.is_empty() && bad.iter().all(|copy| copy.kind == Kind::Corrupt);
-                (if is_corrupt { Kind::Corrupt } else { Kind::Retry }, "E_CHUNK_NOT_READABLE", "")
+                (if is_corrupt { Kind::Corrupt } else { Kind::Retry }, ErrorCode::ChunkNotReadable, "")
             }
-            Error::WrongDigest { .. } => (Kind::Corrupt, "E_CORRUPT", ""),
-            Error::SourceChanged { .. } => (Kind::Conflict, "E_SOURCE_CHANGED", ""),
-            Error::Local { source, .. } => (kind_of_io(source), "E_LOCAL_FILE", ""),
-            Error::NotResumable(_) => (Kind::Invalid, "E_NOT_RESUMABLE", ""),
-            Error::Invalid(_) => (Kind::Invalid, "E_INVALID", ""),
-            Error::NotAFile(_) => (Kind::Invalid, "E_NOT_A_FILE", ""),
-            Error::Protocol(_) => (Kind::Invalid, "E_PROTOCOL", ""),
-            Error::Panicked(_) => (Kind::Fatal, "E_PANIC", ""),
-            Error::Tls(_) => (Kind::Fatal, "E_TLS", ""),
+            Error::WrongDigest { .. } => (Kind::Corrupt, ErrorCode::Corrupt, ""),
+            Error::SourceChanged { .. } => (Kind::Conflict, ErrorCode::SourceChanged, ""),
+            Error::Local { source, .. } => (kind_of_io(source), ErrorCode::LocalFile, ""),
+            Error::NotResumable(_) => (Kind::Invalid, ErrorCode::NotResumable, ""),
+            Error::Invalid(_) => (Kind::Invalid, ErrorCode::Invalid, ""),
+            Error::NotAFile(_) => (Kind::Invalid, ErrorCode::NotAFile, ""),
+            Error::Protocol(_) => (Kind::Invalid, ErrorCode::Protocol, ""),
+            Error::Panicked(_) => (Kind::Fatal, ErrorCode::Panic, ""),
+            Error::Tls(_) => (Kind::Fatal, ErrorCode::Tls, ""),
         }
     }
 
@@ -255,13 +268,15 @@ impl Error {
 }
 
 /// Refusals at publication carry no kind on the wire. Maps their codes, which are all that a publication can return.
-fn kind_of_refusal(code: &str) -> Kind {
+fn kind_of_refusal(code: &ErrorCode) -> Kind {
     match code {
-        "E_DENIED" => Kind::Denied,
-        "E_QUOTA" | "E_NO_SPACE" => Kind::Full,
-        "E_NOT_FOUND" | "E_ABSENT" | "E_UPLOAD_UNKNOWN" | "E_UPLOAD_FORGOTTEN" => Kind::NotFound,
-        "E_TOO_LARGE" | "E_DIGEST" => Kind::Invalid,
-        "E_SESSION_LOST" => Kind::Retry,
+        ErrorCode::Denied => Kind::Denied,
+        ErrorCode::Quota | ErrorCode::NoSpace => Kind::Full,
+        ErrorCode::NotFound | ErrorCode::Absent | ErrorCode::UploadUnknown | ErrorCode::UploadForgotten => {
+            Kind::NotFound
+        }
+        ErrorCode::TooLarge | ErrorCode::Digest => Kind::Invalid,
+        ErrorCode::SessionLost => Kind::Retry,
         _ => Kind::Conflict,
     }
 }

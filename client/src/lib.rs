@@ -34,6 +34,7 @@ pub mod upload;
 pub use client::Client;
 pub use error::{BadCopy, Error, kind_of_io};
 pub use progress::{Progress, ProgressSnapshot};
+pub use proto::error::ErrorCode;
 pub use settings::{CacheSettings, Limits, Seams, Settings};
 pub use shared_cache::CacheCounts;
 pub use throttle::{BYTES_PER_SECOND_MIN, chunks_at_once};

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use common::error::Kind;
 use common::ids::{Epoch, NodeId};
+use proto::error::ErrorCode;
 
 use crate::machine::FeatureLevel;
 use crate::status::Member;
@@ -92,7 +93,7 @@ pub enum Error {
     #[error("{reason}")]
     Order {
         /// The error code for the administrator.
-        code: &'static str,
+        code: ErrorCode,
         /// Which member it is about, and why not.
         reason: String,
         /// What to do about it.

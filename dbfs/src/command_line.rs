@@ -133,7 +133,7 @@ fn report(error: &clap::Error, json: bool) -> Exit {
         let failure = failure.hint("`--help` lists commands and options");
         eprintln!("{}", serde_json::to_string(&failure).unwrap_or_default());
     } else {
-        eprintln!("error[E_USAGE]: {text}");
+        eprintln!("error[{}]: {text}", proto::error::ErrorCode::Usage);
     }
     Exit::Usage
 }

@@ -8,6 +8,7 @@ use std::path::Path;
 use cli::context::Context;
 use cli::failure::Failure;
 use cli::options::Environment;
+use proto::error::ErrorCode;
 use serde::{Deserialize, Serialize};
 
 /// `config.yaml` at the root of the repository.
@@ -61,7 +62,7 @@ impl Network {
             _ if name.is_empty() => Ok(None),
             Ok(known) if !known.split_whitespace().any(|known| known == name) => {
                 let message = format!("network.congestion_control: the kernel has no '{name}', only: {}", known.trim());
-                Err(Failure::of("E_CONFIG", message))
+                Err(Failure::of(ErrorCode::Config, message))
             }
             _ => Ok(Some(name.clone())),
         }
@@ -88,7 +89,7 @@ pub(crate) fn host() -> String {
 /// Reads `file`, then `DBFS__SECTION__KEY` from `environment`, then `set` (`key=value`). Later values override
 /// earlier ones.
 pub(crate) fn load(file: &Path, environment: &Environment, set: &[String]) -> Result<Config, Failure> {
-    let refuse = |error: common::config::Error| Failure::of("E_CONFIG", common::error::chain(&error));
+    let refuse = |error: common::config::Error| Failure::of(ErrorCode::Config, common::error::chain(&error));
     let config: Config = common::config::load(file).map_err(refuse)?;
     if !config.metrics.token.is_empty() {
         common::private::check_private(file)?;

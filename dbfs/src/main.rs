@@ -42,6 +42,7 @@ use common::net::TASKS_PER_EVENT_CHECK;
 use common::shutdown::Shutdown;
 use common::time::Clock;
 use local::launch::RUNTIME_THREADS;
+use proto::error::ErrorCode;
 
 /// Added to a command's own grace period after a signal, before the process exits without it.
 const END_WITHIN: Duration = Duration::from_millis(500);
@@ -87,7 +88,7 @@ fn main() -> ExitCode {
     let exit = runtime.block_on(async {
         tokio::select! {
             ended = work => ended.unwrap_or_else(|error| {
-                fail(&context, &Failure::of("E_PANIC", format!("the command panicked: {error}")))
+                fail(&context, &Failure::of(ErrorCode::Panic, format!("the command panicked: {error}")))
             }),
             () = grace_exceeded => Exit::Interrupted,
         }
@@ -115,7 +116,7 @@ fn fail(context: &Context, failure: &Failure) -> Exit {
 }
 
 fn cannot(context: &Context, what: &str, error: &std::io::Error) -> Exit {
-    fail(context, &Failure::of("E_PROCESS", format!("cannot {what}: {error}")))
+    fail(context, &Failure::of(ErrorCode::Process, format!("cannot {what}: {error}")))
 }
 
 /// Sets the number of runtime threads. A client uses half of the processors: the others serve hashing, which has its

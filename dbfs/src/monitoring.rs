@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use cli::context::Context;
 use cli::failure::Failure;
+use proto::error::ErrorCode;
 use serde_json::json;
 use server::metrics::{Description, Section, section};
 use service::raft_metrics::RaftMetrics;
@@ -49,7 +50,7 @@ pub(crate) fn run(context: &Context, args: Args) -> Result<(), Failure> {
             let home = installation_dir(context, data)?;
             let Some(plan) = home.plan()? else {
                 let message = format!("there is no installation in {}", home.path().display());
-                return Err(Failure::of("E_NOT_RUNNING", message).hint("name its directory with --data"));
+                return Err(Failure::of(ErrorCode::NotRunning, message).hint("name its directory with --data"));
             };
             let rules = match rules {
                 Some(rules) => {

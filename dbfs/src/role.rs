@@ -18,6 +18,7 @@ use common::error::{Kind, chain};
 use common::private::{check_private, check_private_files};
 use common::tls::Identity;
 use prometheus::Registry;
+use proto::error::ErrorCode;
 use server::probes;
 use server::readiness::Readiness;
 use tokio::sync::watch;
@@ -82,9 +83,9 @@ fn owner(cluster: &str, names: [&String; 3]) -> probes::Owner {
 async fn observe(context: &Context, config: &Config, owner: &probes::Owner) -> Result<supernode::Seams, Failure> {
     let mut seams = seams(context);
     probes::serve(&config.metrics, owner, &seams).await.map_err(|error| match error {
-        probes::Error::Listen { .. } => Failure::of("E_ADDRESS", chain(&error))
+        probes::Error::Listen { .. } => Failure::of(ErrorCode::Address, chain(&error))
             .hint("configure another address at metrics.listen, or leave it empty"),
-        probes::Error::Metrics(_) => Failure::of("E_PROCESS", chain(&error)),
+        probes::Error::Metrics(_) => Failure::of(ErrorCode::Process, chain(&error)),
     })?;
     if let Some(name) = config.network.congestion_control()? {
         seams.network = common::net::Network::tcp(Some(name));
@@ -160,7 +161,7 @@ fn prepare(
     let owner = owner(&config);
     let exporter = logs::exporter(context, &owner)?;
     logs::start(context, &config.log.filter, exporter).map_err(|error| {
-        Failure::of("E_CONFIG", format!("log.filter is not a filter: {error}"))
+        Failure::of(ErrorCode::Config, format!("log.filter is not a filter: {error}"))
             .hint("use for example info, or info,dbfs_consensus=debug")
     })?;
     if cfg!(not(feature = "otlp")) && context.environment.get("OTEL_EXPORTER_OTLP_ENDPOINT").is_some() {
@@ -180,10 +181,10 @@ fn prepare(
 
 /// Checks the role's configuration, its identity, and that others cannot read its keys.
 pub(crate) fn check(valid: Result<(), impl Error + 'static>, identity: &Path, data: &Path) -> Result<(), Failure> {
-    valid.map_err(|error| Failure::of("E_CONFIG", chain(&error)))?;
+    valid.map_err(|error| Failure::of(ErrorCode::Config, chain(&error)))?;
     Identity::load(identity).map_err(|error| match error {
         common::tls::Error::Exposed(exposed) => exposed.into(),
-        error => Failure::of("E_IDENTITY", chain(&error)),
+        error => Failure::of(ErrorCode::Identity, chain(&error)),
     })?;
     Ok(check_private_files(data)?)
 }
@@ -195,22 +196,22 @@ pub(crate) fn explain(role: &str, kind: Kind, error: &(dyn Error + 'static)) -> 
     if let Some(consensus::Error::Directory { path, reason }) = causes().find_map(|error| error.downcast_ref()) {
         let text = format!("cannot use the data directory {}: {reason}", path.display());
         let in_use = reason.starts_with("another process");
-        return Failure::of(if in_use { "E_DATA_DIR_IN_USE" } else { "E_DATA_DIR" }, text);
+        return Failure::of(if in_use { ErrorCode::DataDirInUse } else { ErrorCode::DataDir }, text);
     }
     if let Some(consensus::Error::Order { code, reason, hint }) = causes().find_map(|error| error.downcast_ref()) {
-        return Failure::of(code, reason.clone()).hint(*hint);
+        return Failure::of(code.clone(), reason.clone()).hint(*hint);
     }
     let text = chain(error);
     match causes().find_map(|error| error.downcast_ref::<std::io::Error>()).map(std::io::Error::kind) {
-        Some(ErrorKind::AddrInUse) => Failure::of("E_ADDRESS", text),
+        Some(ErrorKind::AddrInUse) => Failure::of(ErrorCode::Address, text),
         Some(ErrorKind::AddrNotAvailable) => {
-            Failure::new(Exit::Usage, "E_ADDRESS", text).hint("configure an address of this machine")
+            Failure::new(Exit::Usage, ErrorCode::Address, text).hint("configure an address of this machine")
         }
-        Some(ErrorKind::PermissionDenied) => Failure::new(Exit::Denied, "E_LOCAL_FILE", text)
+        Some(ErrorKind::PermissionDenied) => Failure::new(Exit::Denied, ErrorCode::LocalFile, text)
             .hint("the user that runs the process must own its data directory"),
         Some(ErrorKind::StorageFull) => {
-            Failure::of("E_NO_SPACE", text).hint("free space on the disk; no stored data is lost")
+            Failure::of(ErrorCode::NoSpace, text).hint("free space on the disk; no stored data is lost")
         }
-        _ => Failure::new(Exit::of(kind), "E_PROCESS", format!("the {role} failed: {text}")),
+        _ => Failure::new(Exit::of(kind), ErrorCode::Process, format!("the {role} failed: {text}")),
     }
 }

@@ -11,21 +11,11 @@ use self::v1::ErrorDetail;
 use crate::control::Untrusted;
 use crate::trace::REQUEST_ID_HEADER;
 
+mod code;
+
+pub use code::ErrorCode;
+
 generated!(pub, "error");
-
-/// The code of errors that come from the transport, and not from a DBFS server.
-pub(crate) const E_TRANSPORT: &str = "E_TRANSPORT";
-/// The code of errors because a process does not have the certificate of the one that was called.
-pub const E_UNTRUSTED: &str = "E_UNTRUSTED";
-
-/// The code for an upload of more bytes than the quota left when it began.
-pub const E_OVER_RESERVATION: &str = "E_OVER_RESERVATION";
-/// The code of a node whose disk could not be read or written.
-pub const E_DISK_FAILED: &str = "E_DISK_FAILED";
-/// The code of a cluster that cannot judge a ticket at the moment, because it does not know the ticket's key.
-pub const E_TICKET_KEY: &str = "E_TICKET_KEY";
-/// The server did not finish the request in time, though its group works. It may still be carried out.
-pub const E_DEADLINE: &str = "E_DEADLINE";
 
 /// An error that crosses a process boundary.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -55,22 +45,27 @@ impl From<RpcError> for crate::names::v1::Refusal {
 
 impl From<crate::names::v1::Refusal> for RpcError {
     fn from(refusal: crate::names::v1::Refusal) -> Self {
-        Self::new(Kind::from_code(refusal.kind), &refusal.code, refusal.message).hint(refusal.hint)
+        Self::new(Kind::from_code(refusal.kind), refusal.code, refusal.message).hint(refusal.hint)
     }
 }
 
 impl RpcError {
     /// An error of `kind` with a stable `code` and one sentence.
-    pub fn new(kind: Kind, code: &str, message: impl Into<String>) -> Self {
+    pub fn new(kind: Kind, code: impl Into<ErrorCode>, message: impl Into<String>) -> Self {
         Self {
             kind,
-            code: code.to_owned(),
+            code: code.into().into(),
             message: message.into(),
             hint: String::new(),
             retry_after: Duration::ZERO,
             leader: None,
             request_id: String::new(),
         }
+    }
+
+    /// The code as an enum. The field is text, because it is part of the client's public API.
+    pub fn error_code(&self) -> ErrorCode {
+        self.code.as_str().into()
     }
 
     /// Adds a hint on how to fix it.
@@ -93,12 +88,12 @@ impl RpcError {
             Some(address) => format!("this member does not lead; {address} does"),
             None => "there is no leader at the moment".to_owned(),
         };
-        Self { leader, ..Self::new(Kind::NotLeader, "E_NO_LEADER", message) }
+        Self { leader, ..Self::new(Kind::NotLeader, ErrorCode::NoLeader, message) }
     }
 
     /// The error for a command that may or may not have been applied. `kind` says whether the caller may repeat it.
     pub fn outcome_unknown(kind: Kind) -> Self {
-        Self::new(kind, "E_OUTCOME_UNKNOWN", "the request may or may not have been applied")
+        Self::new(kind, ErrorCode::OutcomeUnknown, "the request may or may not have been applied")
             .hint("check its effect before you send it again, or send it with an idempotency key")
     }
 }
@@ -176,7 +171,7 @@ fn untrusted(status: &Status) -> Option<RpcError> {
         if let Some(untrusted) = error.downcast_ref::<Untrusted>() {
             let hint = "another installation or somebody else answers there: compare the output of `dbfs cert \
                         fingerprint` on a server before you log in again";
-            return Some(RpcError::new(Kind::Denied, E_UNTRUSTED, untrusted.to_string()).hint(hint));
+            return Some(RpcError::new(Kind::Denied, ErrorCode::Untrusted, untrusted.to_string()).hint(hint));
         }
         source = error.source();
     }
@@ -196,7 +191,7 @@ impl From<Status> for RpcError {
                 } else {
                     status.message().to_owned()
                 };
-                RpcError::new(kind_of_code(status.code()), E_TRANSPORT, message)
+                RpcError::new(kind_of_code(status.code()), ErrorCode::Transport, message)
             }
         }
     }

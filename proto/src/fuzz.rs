@@ -20,7 +20,7 @@ use crate::bulk::message::{Body, Failure, GetEnd, GetRequest, Goodbye, Hello, Pu
 use crate::bulk::receipt::{Copy, Receipt, Statement};
 use crate::bulk::transport::{Frame, FrameReader};
 use crate::control::{decoded_bytes, example, fuzz_targets};
-use crate::error::RpcError;
+use crate::error::{ErrorCode, RpcError};
 use crate::ticket::{self, SigningKey, TicketVerifier};
 use crate::trace::TraceParent;
 
@@ -113,7 +113,7 @@ fn messages_of_the_bulk_protocol_are_refused_or_have_one_meaning() {
             |bytes| DataHead::decode(bytes).ok(),
         ),
         body(Hello::of(ClusterId::new([3; 16]), Some(NodeId::new(5)))),
-        body(Goodbye::new(Kind::Busy, "E_BUSY", "too many connections")),
+        body(Goodbye::new(Kind::Busy, ErrorCode::Busy, "too many connections")),
         body(PutBegin {
             grant: vec![1; 110],
             delegate_grant: Vec::new(),
@@ -129,7 +129,7 @@ fn messages_of_the_bulk_protocol_are_refused_or_have_one_meaning() {
         body(Failure {
             block: Some(0),
             retry_after: Duration::from_millis(30),
-            ..Failure::new(NodeId::new(1), Kind::Corrupt, "E_BLOCK_CORRUPT", "block 0")
+            ..Failure::new(NodeId::new(1), Kind::Corrupt, ErrorCode::BlockCorrupt, "block 0")
         }),
     ]);
 }

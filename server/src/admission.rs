@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::slots::Holder;
 use common::error::Kind;
 use common::time::Clock;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 
 use crate::fair_queue::{CapacityGuard, FairQueue};
 use crate::metrics::Usage;
@@ -103,7 +103,7 @@ impl Admission {
 
 /// The error for a request beyond a limit.
 pub fn busy(message: &str) -> RpcError {
-    RpcError::new(Kind::Busy, "E_BUSY", message).retry_after(RETRY_AFTER)
+    RpcError::new(Kind::Busy, ErrorCode::Busy, message).retry_after(RETRY_AFTER)
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use common::time::Clock;
 use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use prost::Message;
-use proto::error::{E_DEADLINE, RpcError};
+use proto::error::{ErrorCode, RpcError};
 use proto::trace::{REQUEST_ID_HEADER, TRACE_PARENT_HEADER, TraceParent};
 use proto::{IDEMPOTENCY_KEY_HEADER, Idempotency, trace_span};
 use tonic::{Request, Response, Status};
@@ -159,8 +159,10 @@ impl Dispatcher {
             Some(limit) => self.clock.timeout(limit, admitted).await.unwrap_or_else(|| Err(self.late())),
             None => admitted.await,
         };
-        let outcome = outcome.map_err(|error| match error.code.as_str() {
-            E_DEADLINE | "E_PANIC" | "E_OUTCOME_UNKNOWN" if !repeatable => RpcError::outcome_unknown(Kind::Conflict),
+        let outcome = outcome.map_err(|error| match error.error_code() {
+            ErrorCode::Deadline | ErrorCode::Panic | ErrorCode::OutcomeUnknown if !repeatable => {
+                RpcError::outcome_unknown(Kind::Conflict)
+            }
             _ => error,
         });
         let counted = outcome.as_ref().map(|reply| reply.bytes).map_err(|error| error.kind);
@@ -212,7 +214,7 @@ impl Dispatcher {
             Some(Ok(outcome)) => outcome,
             Some(Err(error)) => {
                 tracing::error!(%error, "a request handler panicked");
-                Err(RpcError::new(Kind::Retry, "E_PANIC", "the request could not be handled"))
+                Err(RpcError::new(Kind::Retry, ErrorCode::Panic, "the request could not be handled"))
             }
             None => Err(self.late()),
         }
@@ -221,9 +223,9 @@ impl Dispatcher {
     /// The error for a request that was not finished in time.
     fn late(&self) -> RpcError {
         if (self.has_quorum.0)() {
-            RpcError::new(Kind::Retry, E_DEADLINE, "the request took too long; it may still be carried out")
+            RpcError::new(Kind::Retry, ErrorCode::Deadline, "the request took too long; it may still be carried out")
         } else {
-            RpcError::new(Kind::Retry, "E_NO_LEADER", "the group cannot answer now: it has no quorum")
+            RpcError::new(Kind::Retry, ErrorCode::NoLeader, "the group cannot answer now: it has no quorum")
         }
     }
 }
@@ -375,7 +377,7 @@ mod tests {
             assert_eq!(clock.now().since(begun).as_secs(), 9);
             RpcError::from(served.unwrap_err()).code
         };
-        assert_eq!((late(true).await, late(false).await), (E_DEADLINE.to_owned(), "E_NO_LEADER".to_owned()));
+        assert_eq!((late(true).await, late(false).await), ("E_DEADLINE".to_owned(), "E_NO_LEADER".to_owned()));
     }
 
     #[tokio::test]
@@ -399,7 +401,7 @@ mod tests {
         };
         let lost = || Err(RpcError::outcome_unknown(Kind::Retry));
         let cases: [(Handler, bool, &str); 3] = [
-            (|| Ok(Entry::default()), true, E_DEADLINE),
+            (|| Ok(Entry::default()), true, "E_DEADLINE"),
             (|| panic!("as the test asked"), false, "E_PANIC"),
             (lost, false, "E_OUTCOME_UNKNOWN"),
         ];

@@ -2,7 +2,7 @@
 
 use common::error::Kind;
 use consensus::Error;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 
 /// Converts an error of the group into the error that the caller gets.
 pub fn group_error(error: &Error) -> RpcError {
@@ -13,12 +13,12 @@ pub fn group_error(error: &Error) -> RpcError {
         // The command changed nothing, and callers do not know epochs: they can send it to the next leader.
         Error::Stale { .. } => return RpcError::not_leader(None),
         Error::OutcomeUnknown => return RpcError::outcome_unknown(Kind::Retry),
-        Error::Order { code, reason, hint } => return RpcError::new(error.kind(), code, reason).hint(*hint),
-        Error::Retry { .. } | Error::Closed => "E_NO_LEADER",
-        Error::Busy => "E_BUSY",
-        Error::TooLarge { .. } => "E_TOO_LARGE",
-        Error::Level { .. } => "E_FEATURE_LEVEL",
-        Error::Full { .. } => "E_NO_SPACE",
+        Error::Order { code, reason, hint } => return RpcError::new(error.kind(), code.clone(), reason).hint(*hint),
+        Error::Retry { .. } | Error::Closed => ErrorCode::NoLeader,
+        Error::Busy => ErrorCode::Busy,
+        Error::TooLarge { .. } => ErrorCode::TooLarge,
+        Error::Level { .. } => ErrorCode::FeatureLevel,
+        Error::Full { .. } => ErrorCode::NoSpace,
         Error::Query { .. }
         | Error::Directory { .. }
         | Error::Settings { .. }
@@ -26,7 +26,7 @@ pub fn group_error(error: &Error) -> RpcError {
         | Error::Fatal { .. } => {
             tracing::error!(%error, "the group failed a request");
             // `Retry`, because another member may be able to answer.
-            return RpcError::new(Kind::Retry, "E_GROUP", "this server cannot answer: its log says why");
+            return RpcError::new(Kind::Retry, ErrorCode::Group, "this server cannot answer: its log says why");
         }
     };
     RpcError::new(error.kind(), code, error.to_string())

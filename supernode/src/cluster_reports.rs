@@ -16,6 +16,7 @@ use common::ids::{ClusterId, Epoch, NodeId};
 use common::random::Random;
 use common::time::{Clock, Instant};
 use parking_lot::{Mutex, MutexGuard};
+use proto::error::ErrorCode;
 use proto::names::v1::ClusterStatus;
 
 use crate::core::placement::{Candidate, Policy, choose, load_bytes, refuses_because};
@@ -219,7 +220,7 @@ impl EpochReports {
         }
         Err(Refusal::new(
             Kind::Stale,
-            "E_CLUSTER_EPOCH",
+            ErrorCode::ClusterEpoch,
             format!("cluster {id} has a later leader: epoch {known}, not {epoch}"),
         ))
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use common::error::Kind;
 use common::time::ClusterTime;
 use parking_lot::RwLock;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::ticket::{self, Body, Principal, Purpose, SigningKey, TicketVerifier, VerifyingKey};
 
 use crate::store::key::Seed;
@@ -67,7 +67,7 @@ impl Keyring {
     ) -> Result<Vec<u8>, RpcError> {
         let current = self.keys.read().current.as_ref().map(|(key, _)| Arc::clone(key));
         let key = current.ok_or_else(|| {
-            RpcError::new(Kind::Retry, "E_NO_KEY", "the names group has no signing key yet")
+            RpcError::new(Kind::Retry, ErrorCode::NoKey, "the names group has no signing key yet")
                 .retry_after(Duration::from_millis(500))
         })?;
         Ok(key.sign(&Body {

@@ -25,7 +25,7 @@ use std::time::Duration;
 use common::error::Kind;
 use common::time::{Clock, Instant};
 use parking_lot::Mutex;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use server::admission::busy;
 use server::slots::network_of;
 
@@ -222,7 +222,7 @@ fn make_room<V>(table: &mut HashMap<u64, V>, key: u64, rank: impl Fn(&V) -> Opti
 
 fn delayed(wait: Duration) -> RpcError {
     let message = "too many wrong passwords were given for this account or from this address";
-    RpcError::new(Kind::Busy, "E_LOGIN_DELAYED", message)
+    RpcError::new(Kind::Busy, ErrorCode::LoginDelayed, message)
         .hint(format!("try again in {} s", wait.as_secs() + 1))
         .retry_after(wait)
 }

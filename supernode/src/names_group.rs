@@ -6,7 +6,7 @@ use common::error::Kind;
 use common::ids::{ClusterId, Epoch};
 use common::time::ClusterTime;
 use consensus::Group;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
@@ -147,7 +147,7 @@ pub(crate) fn body_of(reply: log::Reply) -> Result<Reply, RpcError> {
 
 /// The error for a reply whose type does not belong to the command.
 pub(crate) fn unexpected() -> RpcError {
-    RpcError::new(Kind::Fatal, "E_INTERNAL", "the reply of the names group does not belong to the command")
+    RpcError::new(Kind::Fatal, ErrorCode::Internal, "the reply of the names group does not belong to the command")
 }
 
 impl From<Refusal> for RpcError {

@@ -16,7 +16,7 @@ use common::ids::UserId;
 use common::random::Random;
 use common::time::Clock;
 use parking_lot::Mutex;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use server::admission::{Admission, RequestPermit};
 use server::slots::Holder;
 use tokio::sync::oneshot;
@@ -107,7 +107,7 @@ impl Passwords {
             // The caller may have gone.
             let _ = report.send(made);
         };
-        let failed = || RpcError::new(Kind::Retry, "E_INTERNAL", "the password could not be hashed");
+        let failed = || RpcError::new(Kind::Retry, ErrorCode::Internal, "the password could not be hashed");
         std::thread::Builder::new().name("password".to_owned()).spawn(job).map_err(|_| failed())?;
         hashed.await.ok().flatten().ok_or_else(failed)
     }

@@ -34,8 +34,17 @@ const FOREIGN_WORDS: [&str; 4] =
 
 /// All findings, one line each: `path:line: what is wrong`.
 pub(crate) fn check(tree: &Tree) -> Vec<String> {
-    let rules: [fn(&SourceFile) -> Vec<String>; 8] =
-        [long_files, missing_headers, empty_names, glob_imports, stubs, crate_edges, impure_core, foreign_words];
+    let rules: [fn(&SourceFile) -> Vec<String>; 9] = [
+        long_files,
+        missing_headers,
+        empty_names,
+        glob_imports,
+        stubs,
+        crate_edges,
+        impure_core,
+        foreign_words,
+        code_literals,
+    ];
     let each =
         tree.files.iter().filter(|file| !file.is_generated()).flat_map(|file| rules.iter().flat_map(|rule| rule(file)));
     each.chain(openraft_users(tree)).collect()
@@ -110,6 +119,11 @@ fn impure_core(file: &SourceFile) -> Vec<String> {
 fn foreign_words(file: &SourceFile) -> Vec<String> {
     let bad = |line: &str| FOREIGN_WORDS.iter().any(|word| line.contains(word));
     findings(file, file.path != "Cargo.lock", bad, "name no registry host")
+}
+
+fn code_literals(file: &SourceFile) -> Vec<String> {
+    let applies = file.is_rust() && !file.is_test() && file.path != "proto/src/error/code.rs";
+    findings(file, applies, |line| line.contains(concat!('"', "E_")), "use proto::error::ErrorCode, not its text")
 }
 
 /// Only `consensus` may use openraft.

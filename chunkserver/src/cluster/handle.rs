@@ -9,7 +9,7 @@ use common::random::Random;
 use common::time::Clock;
 use consensus::{Group, Member};
 use parking_lot::RwLock;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use rusqlite::Connection;
 use server::admission::Admission;
 use server::background::PeriodicLoop;
@@ -153,7 +153,7 @@ impl Cluster {
     /// Returns the member `node`, which says that it belongs to the cluster `cluster_id`.
     /// Errors: `Denied`: it does not, or this leader does not know it. `NotLeader`: this leader is not ready yet.
     pub(crate) fn member(&self, cluster_id: &[u8], node: NodeId) -> Result<Member, RpcError> {
-        let denied = |message| RpcError::new(Kind::Denied, "E_NOT_A_NODE", message);
+        let denied = |message| RpcError::new(Kind::Denied, ErrorCode::NotANode, message);
         if cluster_id != self.cluster_id().bytes() {
             return Err(denied(format!("node {node} belongs to another cluster")));
         }

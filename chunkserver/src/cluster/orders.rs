@@ -10,7 +10,7 @@ use consensus::{MemberOrder, VotePolicy};
 use proto::COPIES_DEFAULT;
 use proto::cluster_log::v1 as log;
 use proto::cluster_log::v1::{NodeMove, command::Command as C};
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names::v1::{DiskStatus, NodeVerb};
 use proto::registry::v1 as wire;
 use proto::registry::v1::cluster_order::Order;
@@ -35,7 +35,7 @@ pub(crate) async fn execute(
     let done = match order.order {
         Some(Order::Repair(repair)) => set_repair(cluster, leadership, repair).await.map(|()| String::new()),
         Some(Order::Node(node)) => order_node(cluster, leadership, node).await,
-        None => Err(RpcError::new(Kind::Invalid, "E_INVALID", "this build does not know the order")),
+        None => Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, "this build does not know the order")),
     };
     let (plan, refused) = match done {
         Ok(plan) => (plan, None),
@@ -76,7 +76,7 @@ async fn order_node(cluster: &Cluster, leadership: &Leadership, order: wire::Nod
     let node = NodeId::new(order.node_id);
     let unknown = || {
         let message = format!("the cluster has no node {node}");
-        RpcError::new(Kind::NotFound, "E_NODE_NOT_FOUND", message)
+        RpcError::new(Kind::NotFound, ErrorCode::NodeNotFound, message)
     };
     let row = topology.nodes.get(&node).ok_or_else(unknown)?;
     if !order.disk_id.is_empty() {
@@ -94,7 +94,7 @@ async fn order_node(cluster: &Cluster, leadership: &Leadership, order: wire::Nod
         }
         NodeVerb::AcceptKey => {
             let key = Digest::try_from(order.public_key.as_ref());
-            let key = key.map_err(|error| RpcError::new(Kind::Invalid, "E_INVALID", error.to_string()))?;
+            let key = key.map_err(|error| RpcError::new(Kind::Invalid, ErrorCode::Invalid, error.to_string()))?;
             return order_member(MemberOrder::AcceptKey(key)).await;
         }
         NodeVerb::AddVoter => return order_member(MemberOrder::AddVoter).await,
@@ -122,7 +122,7 @@ async fn order_node(cluster: &Cluster, leadership: &Leadership, order: wire::Nod
             NodeMove::Leave
         }
         NodeVerb::Unspecified => {
-            return Err(RpcError::new(Kind::Invalid, "E_INVALID", "this build does not know the order"));
+            return Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, "this build does not know the order"));
         }
     };
     if order.dry_run {
@@ -132,7 +132,11 @@ async fn order_node(cluster: &Cluster, leadership: &Leadership, order: wire::Nod
     cluster.commit(leadership.epoch, C::MoveNodes(log::MoveNodes { moves })).await?;
     let state = cluster.topology.view().await?.nodes.get(&node).map(|row| row.state);
     if to == NodeMove::Leave && state != Some(Node::Gone) {
-        return Err(RpcError::new(Kind::Retry, "E_CLUSTER_SILENT", format!("node {node} has just changed its state")));
+        return Err(RpcError::new(
+            Kind::Retry,
+            ErrorCode::ClusterSilent,
+            format!("node {node} has just changed its state"),
+        ));
     }
     tracing::info!(%node, name = row.name, order = ?order.verb(), state = ?state, "an administrator has ordered a node");
     Ok(String::new())
@@ -148,7 +152,7 @@ async fn order_disk(
     let disk = topology.disks_of(row.node).find(|disk| order.disk_id == disk.id.bytes()[..]);
     let unknown = || {
         let message = format!("node {} has no such disk", row.name);
-        RpcError::new(Kind::NotFound, "E_DISK_NOT_FOUND", message)
+        RpcError::new(Kind::NotFound, ErrorCode::DiskNotFound, message)
     };
     let disk = disk.ok_or_else(unknown)?;
     let ordered = match order.verb() {
@@ -157,7 +161,7 @@ async fn order_disk(
             true
         }
         NodeVerb::Undrain => false,
-        _ => return Err(RpcError::new(Kind::Invalid, "E_INVALID", "this build does not know the order")),
+        _ => return Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, "this build does not know the order")),
     };
     if order.dry_run {
         return Ok(());
@@ -180,7 +184,7 @@ fn check_drain(
         Node::Gone => return Err(retired(row)),
         Node::Dead => {
             let message = format!("node {} is dead: its chunks are copied from other nodes anyway", row.name);
-            return Err(RpcError::new(Kind::Conflict, "E_NODE_DEAD", message)
+            return Err(RpcError::new(Kind::Conflict, ErrorCode::NodeDead, message)
                 .hint("`dbfs heal status` shows how far that is, `dbfs node decommission` retires the node"));
         }
         Node::Drained => return Ok(()),
@@ -193,7 +197,7 @@ fn check_drain(
     {
         return Err(RpcError::new(
             Kind::Retry,
-            "E_STARTING",
+            ErrorCode::Starting,
             format!("the leader has not heard node {} yet", unheard.name),
         ));
     }
@@ -214,7 +218,7 @@ fn check_drain(
     let used_bytes = disk.map_or(load(row.node).used_bytes, disk_used);
     drain::check(&free, COPIES_DEFAULT as usize, used_bytes).map_err(|refusal| {
         let message = format!("node {} cannot be drained: {refusal}", row.name);
-        RpcError::new(Kind::Conflict, "E_NODES_NEEDED", message).hint("add a node first")
+        RpcError::new(Kind::Conflict, ErrorCode::NodesNeeded, message).hint("add a node first")
     })
 }
 
@@ -227,7 +231,7 @@ fn check_decommission(
 ) -> Result<(), RpcError> {
     let needed = |why: &str| {
         let message = format!("node {} cannot be retired: {why}", row.name);
-        RpcError::new(Kind::Conflict, "E_NODE_NEEDED", message)
+        RpcError::new(Kind::Conflict, ErrorCode::NodeNeeded, message)
     };
     let duties = duties::of(cluster, topology, row.node);
     match row.state {
@@ -248,6 +252,6 @@ fn check_decommission(
 }
 
 fn retired(row: &NodeRow) -> RpcError {
-    RpcError::new(Kind::Conflict, "E_NODE_RETIRED", format!("node {} was retired for good", row.name))
+    RpcError::new(Kind::Conflict, ErrorCode::NodeRetired, format!("node {} was retired for good", row.name))
         .hint("to use its machine again, start a new node with empty directories")
 }

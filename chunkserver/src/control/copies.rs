@@ -152,7 +152,7 @@ async fn make(plane: DataPlane, places: Arc<Semaphore>, planned: PlannedCopy) ->
     match task.join_next().await {
         Some(Ok(Ok(_))) => (replica, true),
         Some(Ok(Err(failure))) => {
-            tracing::warn!(%replica, code = failure.code, "cannot copy a chunk: {}", failure.message);
+            tracing::warn!(%replica, code = failure.code.as_str(), "cannot copy a chunk: {}", failure.message);
             (replica, false)
         }
         None => (replica, false),

@@ -14,7 +14,7 @@ use common::time::ClusterTime;
 use consensus::GroupStatus;
 use prometheus::IntGauge;
 use proto::bulk::grant::{DataPlaneKey, DataPlaneKeys};
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names::v1::Load;
 use proto::nodes::v1 as wire;
 use server::background::{PeriodicLoop, Step};
@@ -25,7 +25,7 @@ use super::load::LoadView;
 use super::orders::Orders;
 use super::scrub::ScrubProgress;
 use crate::cluster::Cluster;
-use crate::cluster::api::heartbeat::{E_RIVAL, REPORTS_PER_REQUEST_MAX};
+use crate::cluster::api::heartbeat::REPORTS_PER_REQUEST_MAX;
 use crate::id_list;
 use crate::node::HeartbeatUpdate;
 use chunkstore::Store;
@@ -77,7 +77,7 @@ pub(crate) async fn run(beat: HeartbeatSender) {
     loop {
         let known = leader(&mut status);
         let outcome = match one(&beat, &mut unreported, &mut pace).await {
-            Err(error) if error.code == E_RIVAL => {
+            Err(error) if error.code == ErrorCode::SecondIncarnation => {
                 let since = *refused_since.get_or_insert(clock.now());
                 // A restarted process is refused until the previous one counts as silent.
                 if clock.now().since(since) < REFUSED_AFTER_RESTART_MAX { Ok(Step::NotYet) } else { Err(error) }

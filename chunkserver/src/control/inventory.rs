@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use common::error::Kind;
 use common::ids::{DiskId, Epoch, ReplicaId};
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::nodes::v1 as wire;
 use server::background::Step;
 use tokio::sync::Notify;
@@ -205,7 +205,7 @@ async fn report(
         // A reply names so many at most. The next one names others, because these no longer count as stored.
         if absent.iter().all(|replica| known.contains(replica)) {
             let message = "the leader misses copies that it knows to be absent";
-            return Err(RpcError::new(Kind::Retry, "E_STORE", message));
+            return Err(RpcError::new(Kind::Retry, ErrorCode::Store, message));
         }
         known.extend(absent.iter().copied());
         let absent = id_list::encode(absent.into_iter().map(ReplicaId::to_bytes));
@@ -238,7 +238,7 @@ fn absent(reporter: &Reporter, disk: DiskId, reply: &wire::InventoryReply) -> Re
         match reporter.store.holds(replica, disk) {
             Some(true) => {}
             Some(false) => absent.push(replica),
-            None => return Err(RpcError::new(Kind::Retry, "E_STORE", "the disk is not recovered yet")),
+            None => return Err(RpcError::new(Kind::Retry, ErrorCode::Store, "the disk is not recovered yet")),
         }
     }
     Ok(absent)
@@ -257,9 +257,9 @@ async fn apply_inventory_reply(reporter: &Reporter, reply: &wire::InventoryReply
     }
     let epoch = Epoch::new(reply.epoch);
     let refused =
-        |error: chunkstore::error::Error| RpcError::new(Kind::Retry, "E_STORE", format!("cannot drop: {error}"));
+        |error: chunkstore::error::Error| RpcError::new(Kind::Retry, ErrorCode::Store, format!("cannot drop: {error}"));
     let dropping = reporter.store.drop_replicas(epoch, &orders);
-    let late = || RpcError::new(Kind::Retry, "E_STORE", "a disk does not carry out drops in time");
+    let late = || RpcError::new(Kind::Retry, ErrorCode::Store, "a disk does not carry out drops in time");
     let dropped = reporter.cluster.clock.timeout(DROP_TIMEOUT, dropping).await;
     let dropped = dropped.ok_or_else(late)?.map_err(refused)?;
     // The next inventory finds what is left.

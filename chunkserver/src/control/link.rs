@@ -8,7 +8,7 @@ use common::net::Network;
 use common::tls::{Reloadable, Role};
 use proto::CONTROL_MESSAGE_BYTES_MAX;
 use proto::control::{CallSpec, GroupClient, MemberChannel, Patience, RemoteGroup};
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::nodes::v1 as wire;
 use proto::nodes::v1::nodes_client::NodesClient;
 use rustls::ClientConfig;
@@ -104,7 +104,7 @@ impl LeaderLink {
 async fn in_own_task<T: Send + 'static>(
     work: impl Future<Output = Result<T, RpcError>> + Send + 'static,
 ) -> Result<Response<T>, Status> {
-    let panicked = |error: tokio::task::JoinError| RpcError::new(Kind::Fatal, "E_PANIC", error.to_string());
+    let panicked = |error: tokio::task::JoinError| RpcError::new(Kind::Fatal, ErrorCode::Panic, error.to_string());
     Ok(Response::new(tokio::spawn(work).await.map_err(panicked)??))
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use common::error::Kind;
 use parking_lot::Mutex;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use server::background::{PeriodicLoop, Step};
 use sysinfo::{MemoryRefreshKind, System};
 
@@ -45,7 +45,7 @@ pub(crate) async fn run(view: LoadView, pace: PeriodicLoop) {
         let (view, system) = (view.clone(), Arc::clone(&system));
         async move {
             let sampled = tokio::task::spawn_blocking(move || sample(&mut system.lock(), &view));
-            let failed = |error: String| RpcError::new(Kind::Fatal, "E_LOAD", error);
+            let failed = |error: String| RpcError::new(Kind::Fatal, ErrorCode::Load, error);
             sampled.await.map_err(|error| failed(error.to_string()))?.map_err(failed)?;
             Ok(Step::Idle)
         }

@@ -18,7 +18,7 @@ use proto::bulk::dial::Target;
 use proto::bulk::message::PutBegin;
 use proto::bulk::pipeline::SmallPut;
 use proto::bulk::receipt::Receipt;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as files;
 use proto::files::v1::seal_reply::Outcome;
 use proto::registry::v1 as registry;
@@ -90,9 +90,9 @@ impl SmallFileMover {
             wait_millis: OUTCOME_WAIT_MILLIS,
         };
         match seal(Arc::clone(&self.cluster), request, self.ticket(file)).await?.outcome {
-            Some(Outcome::Need(_)) => Err(failed("E_NOT_ENOUGH_NODES", "a node that has stored it is silent")),
-            Some(Outcome::Refused(refused)) if refused.code == "E_DIGEST" => {
-                Err(RpcError::new(Kind::Corrupt, &refused.code, refused.message))
+            Some(Outcome::Need(_)) => Err(failed(ErrorCode::NotEnoughNodes, "a node that has stored it is silent")),
+            Some(Outcome::Refused(refused)) if refused.code == ErrorCode::Digest => {
+                Err(RpcError::new(Kind::Corrupt, refused.code, refused.message))
             }
             _ => Ok(()),
         }
@@ -100,7 +100,7 @@ impl SmallFileMover {
 
     async fn put(&self, plan: files::ChunkPlan, data: Bytes, digest: Digest) -> Result<Receipt, RpcError> {
         let (Ok(attempt), Some(primary)) = (AttemptId::try_from(plan.attempt.as_ref()), plan.primary) else {
-            return Err(failed("E_NOT_ENOUGH_NODES", "it has no plan"));
+            return Err(failed(ErrorCode::NotEnoughNodes, "it has no plan"));
         };
         let begin = PutBegin {
             grant: plan.grant.to_vec(),
@@ -114,8 +114,8 @@ impl SmallFileMover {
         let (plane, target) =
             (self.plane.clone(), Target { node: NodeId::new(primary.node_id), address: primary.data });
         let sending = self.data.spawn(async move { plane.peers().pipeline(&target).await?.put(put).await });
-        let sent = AbortOnDropHandle::new(sending).await.map_err(|error| failed("E_PANIC", error))?;
-        sent.map_err(|error| failed("E_STORE", chain(&error)))
+        let sent = AbortOnDropHandle::new(sending).await.map_err(|error| failed(ErrorCode::Panic, error))?;
+        sent.map_err(|error| failed(ErrorCode::Store, chain(&error)))
     }
 
     /// What the ticket of a client would say. It needs no signature: the supernodes have told this node themselves.
@@ -135,6 +135,6 @@ impl SmallFileMover {
     }
 }
 
-fn failed(code: &str, why: impl std::fmt::Display) -> RpcError {
+fn failed(code: ErrorCode, why: impl std::fmt::Display) -> RpcError {
     RpcError::new(Kind::Retry, code, format!("cannot store a small file of the supernodes: {why}"))
 }

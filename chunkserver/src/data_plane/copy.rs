@@ -14,6 +14,7 @@ use proto::bulk::error::Error as PeerError;
 use proto::bulk::frame::DATA_BYTES_MAX;
 use proto::bulk::message::{Failure, GetRequest};
 use proto::bulk::pipeline::PIPELINED_BYTES_MAX;
+use proto::error::ErrorCode;
 
 use super::copy_pace::Work;
 use super::server::{BufferReservation, DataPlane, failure};
@@ -65,7 +66,7 @@ async fn copy_chunk(plane: &DataPlane, copy: &PlannedCopy) -> Result<Stored, Fai
         // The leader has not heard yet that the copy was made.
         Begun::Stored(stored) => return Ok(stored),
     };
-    let mut outcome = Err(Failure::new(plane.me(), Kind::NotFound, "E_NO_SOURCE", "no node has a copy to read"));
+    let mut outcome = Err(Failure::new(plane.me(), Kind::NotFound, ErrorCode::NoSource, "no node has a copy to read"));
     for (node, grant) in &copy.sources {
         // Continues with what an earlier source has left out.
         outcome = match copy.length <= PIPELINED_BYTES_MAX as u64 {
@@ -77,7 +78,7 @@ async fn copy_chunk(plane: &DataPlane, copy: &PlannedCopy) -> Result<Stored, Fai
             // Another source does not help if this node refuses.
             Err(failure) if failure.node == plane.me() => break,
             Err(failure) => {
-                tracing::debug!(replica = %copy.meta.replica, %node, code = failure.code, "cannot copy from a node");
+                tracing::debug!(replica = %copy.meta.replica, %node, code = failure.code.as_str(), "cannot copy from a node");
             }
         }
     }

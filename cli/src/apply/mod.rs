@@ -14,6 +14,7 @@ use client::Client;
 use client::names::{NewUser, Role};
 use common::random::Random;
 use common::units::ByteCount;
+use proto::error::ErrorCode;
 
 use super::batch::BatchResult;
 use super::context::Context;
@@ -68,7 +69,7 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let client = &connection.client;
     let caller = client.whoami().await?;
     if caller.role != Role::Admin {
-        return Err(Failure::of("E_DENIED", format!("'{}' is no administrator", caller.name)));
+        return Err(Failure::of(ErrorCode::Denied, format!("'{}' is no administrator", caller.name)));
     }
     let (users, buckets) = (client.list_users().await?, client.list_buckets().await?);
     let steps = plan(&wanted, &label, &users, &buckets, &caller.name)?;

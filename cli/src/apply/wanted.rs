@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use client::names::Role;
 use common::config;
 use proto::COPIES_MAX;
+use proto::error::ErrorCode;
 use serde::Deserialize;
 use serde_saphyr::Spanned;
 
@@ -65,7 +66,7 @@ impl Wanted {
 }
 
 fn invalid(message: String) -> Failure {
-    Failure::of("E_CONFIG", message).hint("`dbfs apply --help` shows an example with every key")
+    Failure::of(ErrorCode::Config, message).hint("`dbfs apply --help` shows an example with every key")
 }
 
 /// A contradiction in the entry with this `name`.

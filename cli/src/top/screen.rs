@@ -10,6 +10,7 @@ use std::time::Duration;
 use client::names::Installation;
 use common::time::Instant;
 use futures::{StreamExt, stream};
+use proto::error::ErrorCode;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style};
@@ -58,7 +59,7 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
                     Pressed::Interrupt => return Err(Failure::interrupted()),
                     Pressed::Other => {}
                 },
-                Some(Err(error)) => return Err(Failure::of("E_PROCESS", format!("cannot read the keyboard: {error}"))),
+                Some(Err(error)) => return Err(Failure::of(ErrorCode::Process, format!("cannot read the keyboard: {error}"))),
                 None => return Err(Failure::interrupted()),
             },
             Some(update) = updates.next() => screen.update(update, clock.now())?,
@@ -352,7 +353,7 @@ mod tests {
         press(&mut screen, KeyCode::End);
         press(&mut screen, KeyCode::Down);
         assert!(shown(&mut screen, (80, 24), at(1)).starts_with("waiting for the supernodes\n"));
-        let silent = || Failure::of("E_UNREACHABLE", "no server answers");
+        let silent = || Failure::of(ErrorCode::Unreachable, "no server answers");
         screen.update(Err(silent()), at(12)).unwrap();
         let text = shown(&mut screen, (80, 24), at(12));
         assert!(text.starts_with("no answer for 12s, trying again: no server answers\n"), "{text}");
@@ -364,6 +365,6 @@ mod tests {
         assert!(text.contains("alpha-3 ") && !text.contains("CPU"), "{text}");
         screen.update(Ok(installation()), at(34)).unwrap();
         assert!(!shown(&mut screen, (80, 24), at(34)).contains("no answer"));
-        assert!(screen.update(Err(Failure::of("E_DENIED", "no")), at(35)).is_err());
+        assert!(screen.update(Err(Failure::of(ErrorCode::Denied, "no")), at(35)).is_err());
     }
 }

@@ -12,7 +12,7 @@ use common::path::RemotePath;
 use common::retry::Schedule;
 use parking_lot::Mutex;
 use proto::bulk::error::Error as DataError;
-use proto::error::E_DISK_FAILED;
+use proto::error::ErrorCode;
 use tokio::sync::mpsc;
 
 use super::cached::Collector;
@@ -50,7 +50,8 @@ fn is_of_copy(error: &DataError) -> bool {
         DataError::Corrupt { .. } => true,
         // A copy that was dropped is a conflict.
         DataError::Failed(failure) => {
-            matches!(failure.kind, Kind::NotFound | Kind::Conflict | Kind::Corrupt) || failure.code == E_DISK_FAILED
+            matches!(failure.kind, Kind::NotFound | Kind::Conflict | Kind::Corrupt)
+                || failure.code == ErrorCode::DiskFailed
         }
         _ => false,
     }

@@ -12,6 +12,7 @@ use common::error::Kind;
 use common::ids::UploadId;
 use common::path::RemotePath;
 use common::units::ByteCount;
+use proto::error::ErrorCode;
 
 use super::checkpoint::ResumeState;
 use super::receipt::UploadReceipt;
@@ -51,7 +52,7 @@ pub(super) fn proves_absence(error: &Error) -> bool {
 /// Whether the servers refused the login. They check it before they look up the key, so this says nothing about the
 /// upload.
 pub(super) fn is_of_login(error: &Error) -> bool {
-    matches!(error.code(), "E_UNAUTHENTICATED" | "E_TOKEN_REVOKED")
+    matches!(error.error_code(), ErrorCode::Unauthenticated | ErrorCode::TokenRevoked)
 }
 
 /// The context for ending an upload that failed or was interrupted.
@@ -207,7 +208,7 @@ pub(crate) async fn abort(router: &Router, upload: UploadId) -> Result<(), Error
         UploadOutcome::Aborted => Ok(()),
         UploadOutcome::Refused { code, message } => Err(Error::Refused { code, message }),
         UploadOutcome::Published(entry) => Err(Error::Refused {
-            code: "E_PUBLISHED".to_owned(),
+            code: ErrorCode::Published.into(),
             message: format!("upload {upload} was published as {}", entry.path),
         }),
         UploadOutcome::Open => Err(Error::protocol("an abort that aborts nothing")),

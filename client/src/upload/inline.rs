@@ -9,7 +9,7 @@ use bytes::Bytes;
 use common::ids::{Digest, NodeId, UploadId};
 use common::path::RemotePath;
 use common::units::ByteCount;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as names;
 
 use super::failed_upload::{abort_by_key, is_of_login, not_begun, other_bytes, proves_absence};
@@ -23,9 +23,6 @@ use crate::error::Error;
 use crate::names::Entry;
 use crate::routing::{Router, StoredFile};
 use crate::task::blocking;
-
-/// The supernodes do not keep the file; the client opens an ordinary upload with the same key.
-const NOT_INLINE: &str = "E_NOT_INLINE";
 
 /// Stores the file that `source` supplies, if it is small enough. Returns `None` if it needs an ordinary upload.
 pub(super) async fn store(
@@ -118,7 +115,7 @@ impl Put<'_> {
         let StoredFile { outcome, durability, places } = stored;
         let Some(status) = outcome.status else {
             let refusal = RpcError::from(outcome.refusal.unwrap_or_default());
-            if refusal.code == NOT_INLINE {
+            if refusal.code == ErrorCode::NotInline {
                 // Until the supernodes are asked again, other files would be refused as well.
                 self.router.set_small_file_bytes_max(0);
                 return Ok(None);

@@ -31,6 +31,7 @@ use std::sync::{Arc, OnceLock};
 
 use common::path::RemotePath;
 use proto::bulk::receipt::Receipt;
+use proto::error::ErrorCode;
 
 pub use checkpoint::{Checkpoint, ResumeState};
 pub use condition::Condition;
@@ -135,7 +136,7 @@ pub(crate) async fn run(
 }
 
 fn is_session_lost(error: &Error) -> bool {
-    matches!(error, Error::Refused { code, .. } if code == session::SESSION_LOST)
+    matches!(error, Error::Refused { code, .. } if *code == ErrorCode::SessionLost)
 }
 
 async fn send_and_seal(

@@ -10,7 +10,7 @@ use std::time::Duration;
 use common::error::Kind;
 use common::ids::NodeId;
 use common::time::Instant;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as files;
 use tokio::sync::{mpsc, oneshot};
 
@@ -155,7 +155,7 @@ impl Planner {
                     self.keep_alive_interval = third.clamp(KEEP_ALIVE_INTERVAL_MIN, KEEP_ALIVE_INTERVAL_MAX);
                 }
                 self.cache.put(plans.into_iter());
-                let none = RpcError::new(Kind::Stale, "E_NO_PLAN", "the cluster has no usable plan for a chunk");
+                let none = RpcError::new(Kind::Stale, ErrorCode::NoPlan, "the cluster has no usable plan for a chunk");
                 (none, planned)
             }
             Err(error) => (error.into_rpc(), Vec::new()),

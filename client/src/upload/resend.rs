@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::error::Kind;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 
 use super::seal::{self, Publication, Sealed};
 use super::send::{Sending, Stored, StoredChunks};
@@ -106,7 +106,7 @@ async fn send_again(
 }
 
 fn copies_lost(message: String) -> Error {
-    let error = RpcError::new(Kind::Retry, "E_COPIES_LOST", message);
+    let error = RpcError::new(Kind::Retry, ErrorCode::CopiesLost, message);
     Error::Call {
         call: "seal",
         source: Box::new(error.hint("`dbfs status` shows which nodes are missing; upload it again once they are back")),
@@ -115,7 +115,7 @@ fn copies_lost(message: String) -> Error {
 
 fn abandoned() -> Error {
     Error::Refused {
-        code: "E_ABANDONED".to_owned(),
+        code: ErrorCode::Abandoned.into(),
         message: "the cluster abandoned the upload because it received no request for it for too long".to_owned(),
     }
 }

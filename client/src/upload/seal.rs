@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use common::ids::NodeId;
+use proto::error::ErrorCode;
 use proto::files::v1 as files;
 use proto::files::v1::seal_reply::Outcome;
 
@@ -68,7 +69,7 @@ async fn outcome(session: &OpenedUpload) -> Result<Sealed, Error> {
                 call: "publish",
                 source: Box::new(proto::error::RpcError::new(
                     common::error::Kind::Retry,
-                    "E_OUTCOME_PENDING",
+                    ErrorCode::OutcomePending,
                     "the upload is sealed, but its cluster has no answer from the supernodes",
                 )),
             });

@@ -14,7 +14,7 @@ use common::retry::Schedule;
 use futures::stream;
 use proto::bulk::error::Error as DataError;
 use proto::bulk::receipt::Receipt;
-use proto::error::{E_OVER_RESERVATION, RpcError};
+use proto::error::{ErrorCode, RpcError};
 
 use super::checkpoint::Checkpoint;
 use super::plan_cache::{Plan, PlanCache};
@@ -145,9 +145,9 @@ impl Sending {
                     job.source.examine().await?;
                     continue;
                 }
-                Err(PutError::Data(DataError::Failed(failure))) if failure.code == E_OVER_RESERVATION => {
+                Err(PutError::Data(DataError::Failed(failure))) if failure.code == ErrorCode::OverReservation => {
                     // No node takes more than the quota left.
-                    let source = RpcError::new(Kind::Full, E_OVER_RESERVATION, failure.message);
+                    let source = RpcError::new(Kind::Full, ErrorCode::OverReservation, failure.message);
                     return Err(Error::Call { call: "store a chunk", source: Box::new(source) });
                 }
                 Err(error) => error,
@@ -215,17 +215,17 @@ impl FailureAttribution {
             PutError::Hung(node) => Self {
                 nodes: vec![*node],
                 for_all_chunks: true,
-                error: RpcError::new(Kind::Retry, "E_DATA_PLANE", format!("node {node} does not answer")),
+                error: RpcError::new(Kind::Retry, ErrorCode::DataPlane, format!("node {node} does not answer")),
             },
             PutError::Receipt(node, what) => Self {
                 nodes: vec![*node],
                 for_all_chunks: true,
-                error: RpcError::new(Kind::Corrupt, "E_BAD_RECEIPT", format!("node {node} sent {what}")),
+                error: RpcError::new(Kind::Corrupt, ErrorCode::BadReceipt, format!("node {node} sent {what}")),
             },
             PutError::Source(_) | PutError::SourceStalled => Self {
                 nodes: Vec::new(),
                 for_all_chunks: false,
-                error: RpcError::new(Kind::Retry, "E_SOURCE", "the source failed"),
+                error: RpcError::new(Kind::Retry, ErrorCode::Source, "the source failed"),
             },
         }
     }
@@ -234,7 +234,7 @@ impl FailureAttribution {
         let code = match error {
             DataError::Failed(failure) => failure.code.clone(),
             DataError::Refused { goodbye, .. } => goodbye.code.clone(),
-            _ => "E_DATA_PLANE".to_owned(),
+            _ => ErrorCode::DataPlane.into(),
         };
         let (nodes, for_all_chunks) = match error {
             // A primary that stalls may be waiting for its delegate. The client cannot tell which of the two is stuck,
@@ -264,7 +264,7 @@ impl FailureAttribution {
         Self {
             nodes,
             for_all_chunks,
-            error: RpcError::new(error.kind(), &code, common::error::chain(error)).retry_after(error.retry_after()),
+            error: RpcError::new(error.kind(), code, common::error::chain(error)).retry_after(error.retry_after()),
         }
     }
 }

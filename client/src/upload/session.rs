@@ -10,6 +10,7 @@ use bytes::Bytes;
 use common::ids::{ClusterId, UploadId};
 use common::path::RemotePath;
 use common::units::CHUNK_BYTES_MAX;
+use proto::error::ErrorCode;
 use proto::names::v1 as names;
 use tonic::{Request, Response, Status};
 
@@ -22,9 +23,6 @@ use crate::ticket::{Ticket, TicketCache};
 
 /// The shortest chunk length that the client accepts from a supernode.
 const CHUNK_BYTES_MIN: u64 = 64 << 10;
-
-/// The refusal code for a lost session. The client opens the upload again with the same key.
-pub(super) const SESSION_LOST: &str = "E_SESSION_LOST";
 
 /// An upload that the supernodes have opened.
 pub(super) struct OpenedUpload {
@@ -179,7 +177,7 @@ impl OpenedUpload {
         }
         Err(if self.is_repeatable() {
             Error::Refused {
-                code: SESSION_LOST.to_owned(),
+                code: ErrorCode::SessionLost.into(),
                 message: "the supernodes know another session for the upload's key".to_owned(),
             }
         } else {

@@ -5,16 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prost::bytes::Bytes;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::raft::v1 as pb;
 use tonic::{Request, Status};
 
-use crate::member::duplicate_identity;
 use crate::member::own_key::OwnKey;
 use crate::propose::log_proposer::LogProposer;
 use crate::schema::{Announce, Kind, Record};
 use crate::status::MemberRecord;
-use crate::transport::{Described, NOT_THE_MEMBER, Peers, record_out};
+use crate::transport::{Described, Peers, record_out};
 
 const PERIOD: Duration = Duration::from_secs(1);
 /// After this time without a message from a leader, this member searches for one.
@@ -119,7 +118,7 @@ impl Presence {
             Ok(()) => return true,
             Err(status) => RpcError::from(status),
         };
-        if [duplicate_identity::CODE, NOT_THE_MEMBER].contains(&refusal.code.as_str()) {
+        if matches!(refusal.error_code(), ErrorCode::SecondIncarnation | ErrorCode::MemberKey) {
             tracing::error!(node = %self.peers.identity.node, "{}", refusal.message);
             self.proposer.member_view.health.fail(refusal.message);
         } else {

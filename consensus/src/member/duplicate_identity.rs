@@ -19,7 +19,7 @@ use std::time::Duration;
 use common::error::Kind;
 use common::ids::Digest;
 use futures::future::join_all;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use tonic::Status;
 
 use crate::engine::{self, LogId};
@@ -29,9 +29,6 @@ use crate::transport::{Claim, Described, Peers};
 
 /// How long to wait for one address. A process that does not answer does not take part in the group either.
 const ASK_MAX: Duration = Duration::from_secs(2);
-
-/// The error code of this refusal. It is stable: `background/presence.rs` compares it.
-pub(crate) const CODE: &str = "E_SECOND_INCARNATION";
 
 /// Looks for another process with this member's identity, and for log entries that the member has stored but this
 /// directory lacks. `own` is this member's key, `nonce` what it joined with; `known` are the addresses of the members as of
@@ -88,7 +85,7 @@ fn check_for_rival(
 
 /// The refusal of a member that has joined again from another directory.
 pub(crate) fn superseded(node: u64) -> Status {
-    RpcError::new(Kind::Conflict, CODE, old_copy(node)).into()
+    RpcError::new(Kind::Conflict, ErrorCode::SecondIncarnation, old_copy(node)).into()
 }
 
 fn old_copy(node: u64) -> String {
@@ -132,7 +129,7 @@ pub(crate) async fn check_move(peers: &Peers, node: u64, incarnation: &[u8], con
         && reply.cluster_id.as_ref() == peers.identity.cluster.bytes()
         && reply.incarnation.as_ref() != incarnation;
     if lives {
-        return Err(RpcError::new(Kind::Conflict, CODE, refusal(node, &address)).into());
+        return Err(RpcError::new(Kind::Conflict, ErrorCode::SecondIncarnation, refusal(node, &address)).into());
     }
     Ok(())
 }

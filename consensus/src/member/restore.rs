@@ -8,6 +8,7 @@
 use common::ids::{ClusterId, NodeId};
 use futures::future::join_all;
 use prost::bytes::Bytes;
+use proto::error::ErrorCode;
 use proto::raft::v1 as pb;
 
 use crate::error::Error;
@@ -54,7 +55,7 @@ pub async fn restore_member(
         let keys = public_keys(&known.public_keys);
         if ![Some(own), saved].into_iter().flatten().any(|key| keys.contains(&key)) {
             return Err(Error::Order {
-                code: "E_NODE_KEY",
+                code: ErrorCode::NodeKey,
                 reason: format!(
                     "the group knows {} (node {node}) by another key than the one in its identity, {own}",
                     known.name

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use common::ids::Digest;
+use proto::error::ErrorCode;
 use proto::names::v1::VotePolicy;
 
 use crate::membership::{MembershipTargets, Step, View, next_step};
@@ -54,15 +55,15 @@ impl MemberOrder {
 }
 
 /// Why an order is refused: an error code, the reason, and what to do about it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Refusal {
-    pub(crate) code: &'static str,
+    pub(crate) code: ErrorCode,
     pub(crate) reason: &'static str,
     pub(crate) hint: &'static str,
 }
 
 pub(crate) const UNKNOWN: Refusal = Refusal {
-    code: "E_NODE_NOT_FOUND",
+    code: ErrorCode::NodeNotFound,
     reason: "it is no member of the group",
     hint: "`dbfs node ls` shows all nodes",
 };
@@ -76,11 +77,11 @@ pub(crate) const NOT_TAKEN: Refusal =
     unfit("it did not take over the leadership in time", "give the order again in a moment");
 
 const fn needed(reason: &'static str, hint: &'static str) -> Refusal {
-    Refusal { code: "E_NODE_NEEDED", reason, hint }
+    Refusal { code: ErrorCode::NodeNeeded, reason, hint }
 }
 
 const fn unfit(reason: &'static str, hint: &'static str) -> Refusal {
-    Refusal { code: "E_NODE_UNFIT", reason, hint }
+    Refusal { code: ErrorCode::NodeUnfit, reason, hint }
 }
 
 /// Judges an order about `node`. `now` is the view without the order and `then` the one with it. Returns the changes of

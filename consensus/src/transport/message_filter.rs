@@ -23,7 +23,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::entry::RaftEntry;
 use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::raft::v1 as pb;
 use server::control::Peer;
 use tonic::Status;
@@ -38,8 +38,6 @@ use crate::transport::plausible_progress::PlausibleProgress;
 use crate::transport::probation::Probation;
 use crate::transport::wire;
 
-/// The error code for a process that does not have the key of the member that it says it is.
-pub(crate) const CODE: &str = "E_MEMBER_KEY";
 /// A refusal is logged again after this time.
 const TELL_AGAIN: Duration = Duration::from_secs(1);
 /// Refusals that are logged in this time, at most.
@@ -228,7 +226,7 @@ impl MessageFilter {
 /// The refusal of a process that does not have the key of member `node`.
 pub(crate) fn not_the_member(node: u64) -> Status {
     let message = format!("the caller does not have the key that the group has committed for node {node}");
-    RpcError::new(Kind::Denied, CODE, message)
+    RpcError::new(Kind::Denied, ErrorCode::MemberKey, message)
         .hint("start the node with the identity that it had, or with an empty data directory")
         .into()
 }
@@ -238,11 +236,11 @@ pub(crate) fn retired(node: u64) -> Status {
     let message = format!(
         "node {node} was retired from the group for good: to use its machine again, start a new node with empty directories"
     );
-    RpcError::new(Kind::Denied, CODE, message).into()
+    RpcError::new(Kind::Denied, ErrorCode::MemberKey, message).into()
 }
 
 fn implausible(node: u64, reason: &str) -> Status {
-    RpcError::new(Kind::Denied, "E_IMPLAUSIBLE", format!("node {node} is refused: {reason}")).into()
+    RpcError::new(Kind::Denied, ErrorCode::Implausible, format!("node {node} is refused: {reason}")).into()
 }
 
 /// Logs refused messages.

@@ -24,7 +24,7 @@ pub(crate) use client::PeerNetwork;
 pub(crate) use elections::{AnnouncedTransfer, Elections};
 pub(crate) use entry_check::{EntryCheck, KnownFormats};
 pub(crate) use member_keys::{Described, MemberKeys};
-pub(crate) use message_filter::{CODE as NOT_THE_MEMBER, MessageFilter, RefusalLog};
+pub(crate) use message_filter::{MessageFilter, RefusalLog};
 pub(crate) use peers::{Claim, Peers, Seed};
 pub(crate) use plausible_progress::PlausibleProgress;
 pub(crate) use probation::Probation;

@@ -9,7 +9,7 @@ use futures::stream::{self, BoxStream, StreamExt};
 use openraft::Snapshot;
 use parking_lot::Mutex;
 use prost::Message;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::raft::v1 as pb;
 use proto::raft::v1::raft_server::Raft as RaftRpc;
 use server::control::Peer;
@@ -113,7 +113,7 @@ fn status(error: Error) -> Status {
     if let Error::NotLeader { leader } = error {
         return RpcError::not_leader(leader.map(|leader| leader.record.control)).into();
     }
-    RpcError::new(error.kind(), "E_GROUP", error.to_string()).into()
+    RpcError::new(error.kind(), ErrorCode::Group, error.to_string()).into()
 }
 
 #[tonic::async_trait]

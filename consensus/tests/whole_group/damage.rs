@@ -330,7 +330,7 @@ async fn a_member_without_its_directory_comes_back_under_its_id() {
     nodes[lost].settings.identity = installation.identity("a new key");
     let key = nodes[lost].settings.identity.public_key();
     let refused = restore_member(&nodes[lost].settings, cluster_id, id, false).await.unwrap_err();
-    assert!(matches!(&refused, Error::Order { code: "E_NODE_KEY", .. }), "{refused}");
+    assert!(matches!(&refused, Error::Order { code: proto::error::ErrorCode::NodeKey, .. }), "{refused}");
     order(&nodes, id, MemberOrder::AcceptKey(key)).await;
     restore_member(&nodes[lost].settings, cluster_id, id, false).await.unwrap();
     nodes[lost].start().await;

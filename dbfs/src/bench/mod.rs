@@ -22,6 +22,7 @@ use client::names::DeleteOptions;
 use common::path::RemotePath;
 use common::units::ByteCount;
 use numbers::{Report, Workload};
+use proto::error::ErrorCode;
 
 /// Less would measure how transfers begin; more would not change the result.
 const BASELINE_BYTES_MIN: u64 = 64 << 20;
@@ -127,7 +128,7 @@ fn failure(error: bench::Error) -> Failure {
         bench::Error::Path(error) => error.into(),
         bench::Error::Local { action, path, source } => Failure::local(&format!("cannot {action}"), &path, &source),
         bench::Error::Network(source) => {
-            Failure::new(Exit::Other, "E_TRANSPORT", format!("cannot measure the network: {source}"))
+            Failure::new(Exit::Other, ErrorCode::Transport, format!("cannot measure the network: {source}"))
         }
         bench::Error::Interrupted => Failure::interrupted(),
     }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use cli::failure::{Exit, Failure};
 use common::private::check_private;
 use common::tls::{Authority, CertificateContent, certificate_in, expected_name};
+use proto::error::ErrorCode;
 use walkdir::WalkDir;
 
 use crate::local::provision::create_private;
@@ -21,7 +22,7 @@ pub(super) struct CaDirectory {
 pub(super) fn open_authority(directory: &Path) -> Result<Authority, Failure> {
     if !directory.join("ca.key").exists() {
         let message = format!("there is no CA in {}", directory.display());
-        return Err(Failure::new(Exit::NotFound, "E_IDENTITY", message)
+        return Err(Failure::new(Exit::NotFound, ErrorCode::Identity, message)
             .hint("name the directory with ca.key, or create a CA with `dbfs cert init --ca-dir DIR`"));
     }
     Ok(Authority::open_or_create(directory)?)
@@ -40,10 +41,10 @@ pub(crate) fn issue(ca: &Path, content: &CertificateContent, to: &Path) -> Resul
 pub(super) fn read(directory: &Path) -> Result<CertificateContent, Failure> {
     check_private(directory)?;
     let certificate = certificate_in(directory)
-        .map_err(|error| Failure::new(Exit::NotFound, "E_IDENTITY", common::error::chain(&error)))?;
+        .map_err(|error| Failure::new(Exit::NotFound, ErrorCode::Identity, common::error::chain(&error)))?;
     CertificateContent::read(&certificate).ok_or_else(|| {
         let message = format!("the certificate in {} is not one of `dbfs cert issue`", directory.display());
-        Failure::of("E_IDENTITY", message).hint("issue another one: `dbfs cert issue`")
+        Failure::of(ErrorCode::Identity, message).hint("issue another one: `dbfs cert issue`")
     })
 }
 
@@ -53,7 +54,7 @@ pub(super) fn check_trust(authority: &Authority, directory: &Path) -> Result<(),
         return Ok(());
     }
     let message = format!("{} does not trust this CA, so the other servers may not either", directory.display());
-    Err(Failure::of("E_ROTATION", message)
+    Err(Failure::of(ErrorCode::Rotation, message)
         .hint("name the CA that issued it, or replace that: `dbfs cert rotate --help`"))
 }
 
@@ -71,9 +72,11 @@ pub(super) fn find_below(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
         }
     }
     match found.is_empty() {
-        true => {
-            Err(Failure::new(Exit::NotFound, "E_IDENTITY", format!("no identity is below {}", directory.display())))
-        }
+        true => Err(Failure::new(
+            Exit::NotFound,
+            ErrorCode::Identity,
+            format!("no identity is below {}", directory.display()),
+        )),
         false => Ok(found),
     }
 }

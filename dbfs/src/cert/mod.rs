@@ -11,6 +11,7 @@ use cli::failure::Failure;
 use cli::run_interruptible;
 use common::tls::{Authority, CertificateContent, Role, fingerprint};
 use common::units::Span;
+use proto::error::ErrorCode;
 use serde_json::json;
 
 use crate::local::provision::create_private;
@@ -106,7 +107,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             for path in [&certificate, &ca.path.join("ca.key")] {
                 if path.exists() {
                     let message = format!("{} exists already; it was not changed", path.display());
-                    return Err(Failure::of("E_EXISTS", message).hint("use another directory for a new CA"));
+                    return Err(Failure::of(ErrorCode::Exists, message).hint("use another directory for a new CA"));
                 }
             }
             let authority = Authority::open_or_create(&ca.path)?;

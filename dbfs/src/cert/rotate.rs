@@ -10,6 +10,7 @@ use std::time::Duration;
 use cli::context::Context;
 use cli::failure::Failure;
 use common::tls::{Authority, Replacement, fingerprint};
+use proto::error::ErrorCode;
 use serde_json::json;
 
 use super::identity::{self, CaDirectory};
@@ -136,7 +137,7 @@ async fn await_servers(context: &Context, authority: &Authority) -> Result<(), F
         if clock.now().since(begun) > TAKEN_WITHIN {
             let message = format!("not every server shows a certificate of the new CA: {first}");
             let hint = format!("bring the new identities to all servers, and start those that do not run; {OFFLINE}");
-            return Err(Failure::of("E_ROTATION", message).hint(hint));
+            return Err(Failure::of(ErrorCode::Rotation, message).hint(hint));
         }
         clock.sleep(ASK_PERIOD).await;
     }
@@ -152,5 +153,5 @@ fn finish(authority: Authority, identities: &[PathBuf]) -> Result<Authority, Fai
 
 /// The error of a step whose predecessor `step` is not complete.
 fn missing(what: &str, step: &str) -> Failure {
-    Failure::of("E_ROTATION", what).hint(format!("run `dbfs cert rotate {step}` first, with the same arguments"))
+    Failure::of(ErrorCode::Rotation, what).hint(format!("run `dbfs cert rotate {step}` first, with the same arguments"))
 }

@@ -11,6 +11,7 @@ use cli::failure::{Exit, Failure};
 use cli::options::Environment;
 use client::Client;
 use common::units::{ByteCount, Span};
+use proto::error::ErrorCode;
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -84,7 +85,7 @@ impl DemoEnvironment {
         let processes = self.processes.as_mut().ok_or_else(stopped)?;
         let started = up::bring_up(&self.context, &self.home, &mut self.plan, processes).await?;
         match started.missing.first() {
-            Some(ended) => Err(Failure::of("E_CHILD_ENDED", ended.to_string())),
+            Some(ended) => Err(Failure::of(ErrorCode::ChildEnded, ended.to_string())),
             None => Ok(started.client),
         }
     }
@@ -111,7 +112,7 @@ impl DemoEnvironment {
             return Ok(());
         }
         let place = self.directory.path().parent().unwrap_or(Path::new("/")).display();
-        Err(Failure::of("E_NO_SPACE", format!("the demonstration needs {needed} in {place}; {free} are free"))
+        Err(Failure::of(ErrorCode::NoSpace, format!("the demonstration needs {needed} in {place}; {free} are free"))
             .hint("set TMPDIR to a larger file system, or use smaller files with --size"))
     }
 
@@ -138,7 +139,7 @@ impl DemoEnvironment {
             console.line(&console.paint_out(Colour::Dim, &format!("  $ dbfs {shown}")))?;
             console.flush()?;
         }
-        let fail = |error: std::io::Error| Failure::of("E_PROCESS", format!("cannot run dbfs {shown}: {error}"));
+        let fail = |error: std::io::Error| Failure::of(ErrorCode::Process, format!("cannot run dbfs {shown}: {error}"));
         let mut command = Command::new(own_program());
         command.args(arguments).args(["--yes", "--progress", "never"]).stdin(Stdio::null());
         for (name, _) in std::env::vars_os() {
@@ -166,7 +167,7 @@ impl DemoEnvironment {
             return Ok(());
         }
         let message = format!("dbfs {shown} ended with {status}, not with {}", expected.number());
-        Err(Failure::of("E_DEMO", message))
+        Err(Failure::of(ErrorCode::Demo, message))
     }
 
     /// Stops the installation and deletes its directory, or prints the path if it is kept.
@@ -185,5 +186,5 @@ impl DemoEnvironment {
 }
 
 fn stopped() -> Failure {
-    Failure::of("E_NOT_RUNNING", "the demonstration's installation does not run")
+    Failure::of(ErrorCode::NotRunning, "the demonstration's installation does not run")
 }

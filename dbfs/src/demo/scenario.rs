@@ -14,6 +14,7 @@ use client::upload::{Checkpoint, Source, UploadOptions, UploadReceipt};
 use common::ids::{Digest, NodeId};
 use common::path::RemotePath;
 use common::units::ByteCount;
+use proto::error::ErrorCode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::environment::DemoEnvironment;
@@ -280,7 +281,7 @@ fn count(files: usize) -> String {
 }
 
 fn wrong(message: String) -> Failure {
-    Failure::of("E_DEMO", message)
+    Failure::of(ErrorCode::Demo, message)
 }
 
 fn expect(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), Failure> {

@@ -13,6 +13,7 @@ use client::names::{ClusterState, DiskInfo, Installation, Member, Replication};
 use common::address::is_loopback;
 use common::tls::{self, ALPN_BULK, ALPN_CONTROL};
 use futures::future::join_all;
+use proto::error::ErrorCode;
 use tokio_rustls::TlsConnector;
 
 use super::finding::{Finding, State};
@@ -138,7 +139,7 @@ struct Reached {
 /// Opens a TLS connection to each address that a server announces.
 async fn reach_all(context: &Context, ca_pem: &str, installation: &Installation) -> Result<Reached, Failure> {
     let connector = |alpn| tls::client_config(ca_pem, alpn).map(|config| TlsConnector::from(Arc::new(config)));
-    let failed = |error: tls::Error| Failure::of("E_IDENTITY", common::error::chain(&error));
+    let failed = |error: tls::Error| Failure::of(ErrorCode::Identity, common::error::chain(&error));
     let (control, data) = (connector(ALPN_CONTROL).map_err(failed)?, connector(ALPN_BULK).map_err(failed)?);
     let addresses = members(installation).flat_map(|(member, role)| {
         let both = [(&control, &member.control), (&data, &member.data)];

@@ -17,6 +17,7 @@ use common::time::Clock;
 use common::tls::Identity;
 use common::units::ByteCount;
 use futures::future::join_all;
+use proto::error::ErrorCode;
 use rustix::fs::{FsWord, statfs, statvfs};
 use rustix::process::{Resource, getrlimit};
 
@@ -89,7 +90,7 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
         found.extend(judge_clock());
         found
     });
-    findings.extend(judging.await.map_err(|error| Failure::of("E_PANIC", error.to_string()))?);
+    findings.extend(judging.await.map_err(|error| Failure::of(ErrorCode::Panic, error.to_string()))?);
     findings.extend(reach_all(context, &peers).await);
     Ok(findings)
 }

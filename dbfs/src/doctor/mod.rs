@@ -15,6 +15,7 @@ use cli::failure::{Exit, Failure};
 use cli::human;
 use finding::{Finding, State};
 pub(crate) use installation::untrusted_servers;
+use proto::error::ErrorCode;
 
 /// Checks an installation, or a machine for a server, and says what to do.
 #[derive(Clone, Debug, clap::Args)]
@@ -64,8 +65,10 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
     match problems {
         0 => Ok(()),
-        _ => {
-            Err(Failure::new(Exit::Other, "E_PROBLEMS", format!("{} found", human::count(problems as u64, "problem"))))
-        }
+        _ => Err(Failure::new(
+            Exit::Other,
+            ErrorCode::Problems,
+            format!("{} found", human::count(problems as u64, "problem")),
+        )),
     }
 }

@@ -4,6 +4,7 @@
 //! the hash in the name of the ConfigMap. A test compares them.
 
 use cli::failure::Failure;
+use proto::error::ErrorCode;
 use serde_json::{Value, json};
 
 use crate::local::layout::{Durability, Size, cluster_name, voters};
@@ -78,7 +79,7 @@ pub(super) fn render(size: Size, durability: Durability, image: &str) -> Vec<Val
 /// `documents` as YAML.
 pub(super) fn to_text(documents: &[Value]) -> Result<String, Failure> {
     let texts: Result<Vec<String>, String> = documents.iter().map(common::config::to_yaml).collect();
-    texts.map(|texts| texts.join("---\n")).map_err(|reason| Failure::of("E_PROCESS", reason))
+    texts.map(|texts| texts.join("---\n")).map_err(|reason| Failure::of(ErrorCode::Process, reason))
 }
 
 /// The documents in the YAML file `text` of this repository.

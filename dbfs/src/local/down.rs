@@ -6,6 +6,7 @@ use std::time::Duration;
 use cli::context::Context;
 use cli::failure::Failure;
 use cli::profile::Store;
+use proto::error::ErrorCode;
 use rustix::process::Signal;
 
 use super::launch::stop_all;
@@ -29,7 +30,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let home = installation_dir(context, args.data)?;
     if !home.exists() {
         let message = format!("there is no installation in {}", home.path().display());
-        return Err(Failure::of("E_NOT_RUNNING", message).hint("name its directory with --data"));
+        return Err(Failure::of(ErrorCode::NotRunning, message).hint("name its directory with --data"));
     }
     if args.purge {
         confirm_deletion(context, &home).await?;

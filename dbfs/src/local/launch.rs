@@ -18,6 +18,7 @@ use std::time::Duration;
 use cli::failure::Failure;
 use common::disk::create_directories;
 use common::time::Clock;
+use proto::error::ErrorCode;
 use rustix::process::Signal;
 
 use super::layout::{InstallationDir, Kind, Plan, threads_each};
@@ -106,7 +107,7 @@ impl LocalProcesses {
 
     /// Starts the process `name`. With `found` it founds its group, unless its directory belongs to a group already.
     pub(crate) fn start(&mut self, name: &str, kind: Kind<'_>, found: bool) -> Result<(), Failure> {
-        let fail = |error: std::io::Error| Failure::of("E_PROCESS", format!("cannot start {name}: {error}"));
+        let fail = |error: std::io::Error| Failure::of(ErrorCode::Process, format!("cannot start {name}: {error}"));
         let log_path = self.home.log(name);
         let log = open_log(&log_path).map_err(fail)?;
         let mut command = Command::new(own_program());
@@ -167,7 +168,7 @@ impl LocalProcesses {
 
     /// Sends SIGKILL to the process `name`, to simulate a power cut.
     pub(crate) fn kill(&mut self, name: &str) -> Result<(), Failure> {
-        let gone = || Failure::of("E_NOT_RUNNING", format!("{name} does not run"));
+        let gone = || Failure::of(ErrorCode::NotRunning, format!("{name} does not run"));
         let mut child = self.children.remove(name).ok_or_else(gone)?;
         self.running.processes.remove(name);
         child.kill().and_then(|()| child.wait()).map_err(|_| gone())?;

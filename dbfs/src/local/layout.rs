@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use cli::context::Context;
 use cli::failure::Failure;
 use common::disk::write_durably;
+use proto::error::ErrorCode;
 use serde::{Deserialize, Serialize};
 
 use super::process::Running;
@@ -103,7 +104,7 @@ impl Size {
         }
         if durability == Durability::Full && (self.nodes < 3 || self.supernodes < 3) {
             let message = "fewer than 3 nodes or supernodes cannot keep two copies while one is down";
-            return Err(Failure::of("E_DURABILITY", message));
+            return Err(Failure::of(ErrorCode::Durability, message));
         }
         Ok(())
     }
@@ -314,7 +315,7 @@ fn read_plan(path: &Path) -> Result<Option<Plan>, Failure> {
         Err(error) => return Err(Failure::local("cannot read", path, &error)),
     };
     let damaged = |reason: String| {
-        Failure::of("E_DATA_DIR", format!("cannot use {}: {reason}", path.display()))
+        Failure::of(ErrorCode::DataDir, format!("cannot use {}: {reason}", path.display()))
             .hint("use another directory with --data; --reset deletes this one with all its files")
     };
     parse_plan(&text).map(Some).map_err(damaged)
@@ -339,7 +340,7 @@ pub(crate) fn installation_dir(context: &Context, named: Option<PathBuf>) -> Res
         return whole.map(InstallationDir::new).map_err(|error| Failure::local("cannot use", &directory, &error));
     }
     let base = context.environment.xdg("XDG_DATA_HOME", ".local/share").ok_or_else(|| {
-        Failure::of("E_NO_HOME", "neither HOME nor XDG_DATA_HOME is set").hint("name a directory with --data")
+        Failure::of(ErrorCode::NoHome, "neither HOME nor XDG_DATA_HOME is set").hint("name a directory with --data")
     })?;
     Ok(InstallationDir::new(base.join("dbfs").join("local")))
 }

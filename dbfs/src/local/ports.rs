@@ -8,6 +8,7 @@ use std::net::TcpListener;
 use cli::failure::Failure;
 use common::net::non_ephemeral_ports;
 use common::random::Random;
+use proto::error::ErrorCode;
 
 /// Returns `count` free ports, or fewer if there are not enough, from a random place in the upper half of
 /// [`non_ephemeral_ports`]. The lower half is left to users who choose ports themselves.
@@ -35,7 +36,9 @@ pub(crate) fn from(first: u16, count: u32) -> Result<Vec<u16>, Failure> {
     }
     if let Some(taken) = ports.iter().find(|port| hold(**port).is_none()) {
         let message = format!("port {taken} is in use; {count} ports from {first} on are needed");
-        return Err(Failure::of("E_ADDRESS", message).hint("use another --first-port, or omit it to use free ports"));
+        return Err(
+            Failure::of(ErrorCode::Address, message).hint("use another --first-port, or omit it to use free ports")
+        );
     }
     Ok(ports)
 }

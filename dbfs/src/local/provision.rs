@@ -12,6 +12,7 @@ use common::disk::{create_directories, space_at, write_durably};
 use common::random::Random;
 use common::tls::{Authority, Role};
 use common::units::ByteCount;
+use proto::error::ErrorCode;
 use serde_json::Value;
 
 use super::layout::{Cluster, Durability, InstallationDir, Kind, Plan, Process, threads_each};
@@ -68,7 +69,7 @@ pub(crate) fn check_directory(home: &InstallationDir) -> Result<(), Failure> {
         return Ok(());
     }
     let message = format!("{} is neither empty nor an installation of `dbfs up`", home.path().display());
-    Err(Failure::of("E_EXISTS", message).hint("use another directory with --data"))
+    Err(Failure::of(ErrorCode::Exists, message).hint("use another directory with --data"))
 }
 
 /// Creates `directory` with access for this user only.

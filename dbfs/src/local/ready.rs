@@ -8,6 +8,7 @@ use cli::failure::Failure;
 use cli::human;
 use client::Client;
 use client::names::{ClusterState, Installation, Login, NodeInfo, NodeState};
+use proto::error::ErrorCode;
 
 use super::launch::{Ended, LocalProcesses};
 use super::layout::{Cluster, InstallationDir, Plan, Process, voters};
@@ -160,11 +161,11 @@ fn with_missing(mut rows: Vec<Row>, missing: &[Ended]) -> Vec<Row> {
 fn cannot_serve(missing: &[Ended], waiting: &[String]) -> Failure {
     if missing.is_empty() {
         let message = format!("not ready after {} s: {}", READY_TIMEOUT.as_secs(), waiting.join(", "));
-        return Failure::of("E_START", message);
+        return Failure::of(ErrorCode::Start, message);
     }
     // A role reports why it ended in its last lines: `error[CODE]: ...`.
     let each: Vec<String> = missing.iter().map(Ended::to_string).collect();
-    Failure::of("E_CHILD_ENDED", format!("the installation cannot serve: {}", each.join("\n")))
+    Failure::of(ErrorCode::ChildEnded, format!("the installation cannot serve: {}", each.join("\n")))
 }
 
 /// Connects and logs in. Returns a client without a login if the password is wrong, and `None` if nothing answers.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use cli::context::Context;
 use cli::failure::Failure;
+use proto::error::ErrorCode;
 
 use super::launch::{Ended, LocalProcesses};
 use super::layout::{InstallationDir, Plan};
@@ -23,7 +24,7 @@ pub(super) async fn start_missing(
 ) -> Result<(), Failure> {
     let Some(plan) = plan else {
         let message = format!("another `dbfs up` is creating the installation in {}", home.path().display());
-        return Err(Failure::of("E_BUSY", message).hint("wait until it has finished"));
+        return Err(Failure::of(ErrorCode::Busy, message).hint("wait until it has finished"));
     };
     let missing = || -> Vec<String> {
         let running = home.running_processes(plan).processes;

@@ -15,6 +15,7 @@ use cli::human;
 use cli::profile::{Profile, Store};
 use client::Client;
 use client::names::Login;
+use proto::error::ErrorCode;
 
 use super::launch::{Ended, LocalProcesses, is_replaced};
 use super::layout::{Durability, InstallationDir, Plan, Process, Size, installation_dir};
@@ -138,7 +139,7 @@ fn size(args: &Args, existing: Option<&Plan>) -> Result<Size, Failure> {
                 "the directory has an installation of {} supernodes and {} clusters of {} nodes",
                 size.supernodes, size.clusters, size.nodes
             );
-            return Err(Failure::of("E_EXISTS", message)
+            return Err(Failure::of(ErrorCode::Exists, message)
                 .hint("start it without these options, use another directory with --data, or delete it with --reset"));
         }
         return Ok(size);
@@ -183,7 +184,7 @@ pub(crate) fn create(
         None => ports::free(count, &context.seams.random),
     };
     let plan = Plan::new(size, durability, ports.into_iter())
-        .ok_or_else(|| Failure::of("E_ADDRESS", "there are not enough free ports on loopback"))?;
+        .ok_or_else(|| Failure::of(ErrorCode::Address, "there are not enough free ports on loopback"))?;
     provision::create_files(home, &plan, &context.seams.random, tune)?;
     Ok(plan)
 }

@@ -15,6 +15,7 @@ use cli::failure::Failure;
 use client::names::{NodeInfo, NodeState};
 use common::disk::write_durably;
 use common::units::ByteCount;
+use proto::error::ErrorCode;
 use serde_json::json;
 
 use super::disk_list;
@@ -112,7 +113,7 @@ impl<'a> DiskChange<'a> {
             self.context.console.note("the configuration names this directory already, and stays as it is");
         } else {
             if self.path.exists() {
-                owner_at(&self.path).await.map_err(|error| Failure::of("E_DATA_DIR", error.to_string()))?;
+                owner_at(&self.path).await.map_err(|error| Failure::of(ErrorCode::DataDir, error.to_string()))?;
             }
             let text = self.edit(|list| list.push(DirectoryConfig { path: self.path.clone(), capacity_bytes }))?;
             if !self.target.dry_run {
@@ -133,7 +134,7 @@ impl<'a> DiskChange<'a> {
         };
         // A new file system has the directory `lost+found`.
         if entries.into_iter().flatten().any(|entry| !entry.is_ok_and(|entry| entry.path().is_dir())) {
-            let failure = Failure::of("E_EXISTS", format!("{} is not empty", self.path.display()));
+            let failure = Failure::of(ErrorCode::Exists, format!("{} is not empty", self.path.display()));
             return Err(
                 failure.hint("mount the new disk there first; `dbfs node disk remove` drains a disk that works")
             );
@@ -204,13 +205,14 @@ impl<'a> DiskChange<'a> {
         let (file, mut store) = (&self.target.config, self.node.store.clone());
         change(&mut store.directories);
         if store.directories.is_empty() {
-            let failure = Failure::of("E_CONFIG", "this is the only disk of the node");
+            let failure = Failure::of(ErrorCode::Config, "this is the only disk of the node");
             return Err(failure.hint("add another one first, or drain the node"));
         }
-        store.validate().map_err(|error| Failure::of("E_CONFIG", error.to_string()))?;
+        store.validate().map_err(|error| Failure::of(ErrorCode::Config, error.to_string()))?;
         let text = std::fs::read_to_string(file).map_err(|error| Failure::local("cannot read", file, &error))?;
         disk_list::edit(&text, &self.node.store.directories, &store.directories).ok_or_else(|| {
-            let failure = Failure::of("E_CONFIG", format!("cannot change store.directories in {}", file.display()));
+            let failure =
+                Failure::of(ErrorCode::Config, format!("cannot change store.directories in {}", file.display()));
             failure.hint("change the list where it is set, and send the node SIGHUP")
         })
     }
@@ -248,11 +250,11 @@ impl<'a> DiskChange<'a> {
             }
             clock.sleep(POLL_PERIOD).await;
         }
-        Err(Failure::of("E_DISK_PENDING", format!("the node does not {expected}")))
+        Err(Failure::of(ErrorCode::DiskPending, format!("the node does not {expected}")))
     }
 
     fn not_found(&self) -> Failure {
-        Failure::of("E_DISK_NOT_FOUND", format!("the node has no disk {}", self.path.display()))
+        Failure::of(ErrorCode::DiskNotFound, format!("the node has no disk {}", self.path.display()))
     }
 
     fn cannot_write(&self, error: &std::io::Error) -> Failure {

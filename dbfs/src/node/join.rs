@@ -11,6 +11,7 @@ use cli::failure::Failure;
 use client::names::{GroupState, Installation, Member};
 use common::tls::{CertificateContent, Identity, Role};
 use proto::SUPERNODES;
+use proto::error::ErrorCode;
 use serde_json::json;
 
 use crate::cert;
@@ -66,7 +67,7 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let file = directory.join("config.yaml");
     if file.exists() {
         let message = format!("{} exists already; it was not changed", file.display());
-        return Err(Failure::of("E_EXISTS", message).hint("use another directory for another node"));
+        return Err(Failure::of(ErrorCode::Exists, message).hint("use another directory for another node"));
     }
     let installation = context.connection(None).await?.client.status().await?;
     let (config, role, command, heading) = if args.cluster == SUPERNODES {
@@ -101,7 +102,7 @@ fn address(host: &str, port: u16) -> String {
 fn check_name<'a>(args: &Args, mut members: impl Iterator<Item = &'a Member>) -> Result<(), Failure> {
     if members.any(|member| member.name == args.name) {
         let message = format!("there is a node {}/{} already", args.cluster, args.name);
-        return Err(Failure::of("E_EXISTS", message).at(&args.name).hint("give the new one another name"));
+        return Err(Failure::of(ErrorCode::Exists, message).at(&args.name).hint("give the new one another name"));
     }
     Ok(())
 }
@@ -119,13 +120,13 @@ fn configure_supernode(args: &Args, directory: &Path, names: &GroupState) -> Res
     own.listen = address(&args.host, args.control.unwrap_or(SUPERNODE_PORT));
     own.join = names.members.iter().map(|member| member.control.clone()).collect();
     own.voters = names.voters_wanted;
-    own.validate().map_err(|invalid| Failure::of("E_CONFIG", invalid.to_string()))?;
+    own.validate().map_err(|invalid| Failure::of(ErrorCode::Config, invalid.to_string()))?;
     Ok(config)
 }
 
 fn configure_node(args: &Args, directory: &Path, installation: &Installation) -> Result<Config, Failure> {
     let unknown =
-        || Failure::of("E_CLUSTER_NOT_FOUND", format!("there is no cluster {}", args.cluster)).at(&args.cluster);
+        || Failure::of(ErrorCode::ClusterNotFound, format!("there is no cluster {}", args.cluster)).at(&args.cluster);
     let cluster = installation.clusters.iter().find(|cluster| cluster.name == args.cluster).ok_or_else(unknown)?;
     check_name(args, cluster.nodes.iter().map(|node| &node.member))?;
     let mut config = Config::default();
@@ -147,7 +148,7 @@ fn configure_node(args: &Args, directory: &Path, installation: &Installation) ->
     let disks = if args.disk.is_empty() { vec![directory.join("disk")] } else { args.disk.clone() };
     let entry = |path: PathBuf| Ok(DirectoryConfig { path: absolute(&path)?, capacity_bytes: None });
     own.store.directories = disks.into_iter().map(entry).collect::<Result<_, Failure>>()?;
-    own.validate().map_err(|invalid| Failure::of("E_CONFIG", invalid.to_string()))?;
+    own.validate().map_err(|invalid| Failure::of(ErrorCode::Config, invalid.to_string()))?;
     Ok(config)
 }
 
@@ -158,7 +159,7 @@ fn issue(args: &Args, role: Role, identity: &Path) -> Result<(), Failure> {
     }
     let there = Identity::load(identity).map(drop);
     there.map_err(|error| {
-        let failure = Failure::of("E_IDENTITY", common::error::chain(&error));
+        let failure = Failure::of(ErrorCode::Identity, common::error::chain(&error));
         failure.hint("give --ca-dir, or put an identity there that `dbfs cert issue` has written elsewhere")
     })
 }

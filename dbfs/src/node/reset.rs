@@ -7,6 +7,7 @@ use chunkserver::RestoredNode;
 use cli::context::Context;
 use cli::failure::{Exit, Failure};
 use consensus::Error as GroupError;
+use proto::error::ErrorCode;
 use serde_json::json;
 
 use crate::{config, role};
@@ -54,16 +55,16 @@ fn check_owner(disk: &Path) -> Result<(), Failure> {
     let (own, owner) = (rustix::process::geteuid().as_raw(), disk.metadata().map(|found| found.uid()));
     if owner.is_ok_and(|owner| owner != own) {
         let message = format!("another user owns {}, and could not read what this command writes", disk.display());
-        return Err(Failure::new(Exit::Denied, "E_LOCAL_FILE", message).hint("run it as the user of the node"));
+        return Err(Failure::new(Exit::Denied, ErrorCode::LocalFile, message).hint("run it as the user of the node"));
     }
     Ok(())
 }
 
 fn explain(error: &chunkserver::Error) -> Failure {
     match error {
-        chunkserver::Error::Config(invalid) => Failure::of("E_CONFIG", invalid.to_string()),
-        chunkserver::Error::Group(GroupError::Retry { reason }) => Failure::of("E_NO_LEADER", reason.clone()),
-        chunkserver::Error::Group(GroupError::Settings { reason }) => Failure::of("E_CONFIG", reason.clone()),
+        chunkserver::Error::Config(invalid) => Failure::of(ErrorCode::Config, invalid.to_string()),
+        chunkserver::Error::Group(GroupError::Retry { reason }) => Failure::of(ErrorCode::NoLeader, reason.clone()),
+        chunkserver::Error::Group(GroupError::Settings { reason }) => Failure::of(ErrorCode::Config, reason.clone()),
         error => role::explain("node", error.kind(), error),
     }
 }

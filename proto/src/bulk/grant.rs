@@ -6,6 +6,7 @@
 //! grant orders something destructive, its epoch must not be below the highest epoch that the node has persisted.
 //! Write and read grants stay valid after a change of leader until they expire, so that transfers in flight continue.
 
+use crate::error::ErrorCode;
 use aws_lc_rs::hmac;
 use bytes::{Buf, BufMut};
 use common::error::Kind;
@@ -153,12 +154,12 @@ impl Error {
     }
 
     /// The stable error code of this refusal in a [`super::message::Failure`].
-    pub const fn code(self) -> &'static str {
+    pub const fn code(self) -> ErrorCode {
         match self {
-            Error::Invalid => "E_GRANT_INVALID",
-            Error::Expired => "E_GRANT_EXPIRED",
-            Error::Revoked => "E_GRANT_REVOKED",
-            Error::UnknownKey => "E_GRANT_KEY_UNKNOWN",
+            Error::Invalid => ErrorCode::GrantInvalid,
+            Error::Expired => ErrorCode::GrantExpired,
+            Error::Revoked => ErrorCode::GrantRevoked,
+            Error::UnknownKey => ErrorCode::GrantKeyUnknown,
         }
     }
 }

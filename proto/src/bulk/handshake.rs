@@ -1,6 +1,7 @@
 //! The first frames of a connection: both sides identify themselves and agree on a protocol version, or one side
 //! refuses the other and states the reason.
 
+use crate::error::ErrorCode;
 use common::error::Kind;
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -81,14 +82,14 @@ fn check_hello(ours: &Hello, theirs: Hello) -> Result<Hello, Goodbye> {
     if ours.cluster != theirs.cluster {
         return Err(Goodbye::new(
             Kind::Stale,
-            "E_WRONG_CLUSTER",
+            ErrorCode::WrongCluster,
             format!("this is cluster {}, not {}", ours.cluster, theirs.cluster),
         ));
     }
     if ours.version_max.min(theirs.version_max) < ours.version_min.max(theirs.version_min) {
         return Err(Goodbye::new(
             Kind::Invalid,
-            "E_PROTOCOL_VERSION",
+            ErrorCode::ProtocolVersion,
             format!(
                 "bulk protocol {} to {} is spoken here, not {} to {}",
                 ours.version_min, ours.version_max, theirs.version_min, theirs.version_max

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::error::ErrorCode;
 use common::error::Kind;
 use common::ids::{AttemptId, ClusterId, Digest, NodeId};
 use prost::Message;
@@ -83,7 +84,7 @@ pub struct Goodbye {
     /// What the receiver can do.
     pub kind: Kind,
     /// Stable error code, for example `E_WRONG_CLUSTER`.
-    pub code: String,
+    pub code: ErrorCode,
     /// One sentence.
     pub message: String,
     /// The minimum wait before the next connection.
@@ -92,8 +93,8 @@ pub struct Goodbye {
 
 impl Goodbye {
     /// A goodbye of `kind` with a stable `code` and one sentence.
-    pub fn new(kind: Kind, code: &str, message: impl Into<String>) -> Self {
-        Self { kind, code: code.to_owned(), message: message.into(), retry_after: Duration::ZERO }
+    pub fn new(kind: Kind, code: ErrorCode, message: impl Into<String>) -> Self {
+        Self { kind, code, message: message.into(), retry_after: Duration::ZERO }
     }
 }
 
@@ -103,7 +104,7 @@ impl Body for Goodbye {
     fn encode(&self) -> Vec<u8> {
         wire::Goodbye {
             kind: self.kind.code(),
-            code: self.code.clone(),
+            code: self.code.to_string(),
             message: shortened(&self.message, TEXT_BYTES_MAX),
             retry_after_millis: millis(self.retry_after),
         }
@@ -114,7 +115,7 @@ impl Body for Goodbye {
         let goodbye = wire::Goodbye::decode(bytes).map_err(|_| Malformed::Field("goodbye"))?;
         Ok(Self {
             kind: Kind::from_code(goodbye.kind),
-            code: goodbye.code,
+            code: goodbye.code.into(),
             message: goodbye.message,
             retry_after: Duration::from_millis(goodbye.retry_after_millis.into()),
         })
@@ -299,7 +300,7 @@ pub struct Failure {
     /// What the caller can do.
     pub kind: Kind,
     /// Stable error code, for example `E_GRANT_EXPIRED`.
-    pub code: String,
+    pub code: ErrorCode,
     /// One sentence.
     pub message: String,
     /// The minimum wait before a retry, for Busy and Retry. Zero means: use your own backoff.
@@ -310,8 +311,8 @@ pub struct Failure {
 
 impl Failure {
     /// A failure of `node` with a `kind`, a stable `code` and one sentence.
-    pub fn new(node: NodeId, kind: Kind, code: &str, message: impl Into<String>) -> Self {
-        Self { node, kind, code: code.to_owned(), message: message.into(), retry_after: Duration::ZERO, block: None }
+    pub fn new(node: NodeId, kind: Kind, code: ErrorCode, message: impl Into<String>) -> Self {
+        Self { node, kind, code, message: message.into(), retry_after: Duration::ZERO, block: None }
     }
 }
 
@@ -321,7 +322,7 @@ impl Body for Failure {
     fn encode(&self) -> Vec<u8> {
         wire::Failed {
             kind: self.kind.code(),
-            code: self.code.clone(),
+            code: self.code.to_string(),
             message: shortened(&self.message, TEXT_BYTES_MAX),
             retry_after_millis: millis(self.retry_after),
             node_id: self.node.get(),
@@ -335,7 +336,7 @@ impl Body for Failure {
         Ok(Self {
             node: NodeId::new(failed.node_id),
             kind: Kind::from_code(failed.kind),
-            code: failed.code,
+            code: failed.code.into(),
             message: failed.message,
             retry_after: Duration::from_millis(failed.retry_after_millis.into()),
             block: failed.block_from_one.checked_sub(1),
@@ -366,7 +367,7 @@ mod tests {
         let empty =
             GetRequest { grant: vec![], attempt: AttemptId::default(), offset: u64::MAX, length: 2, trace: None };
         assert_eq!(GetRequest::decode(&empty.encode()), Err(Malformed::Field("length")));
-        let long = Failure::new(NodeId::new(1), Kind::Fatal, "E", "ä".repeat(4000));
+        let long = Failure::new(NodeId::new(1), Kind::Fatal, ErrorCode::Panic, "ä".repeat(4000));
         assert!(long.encode().len() < 2 * TEXT_BYTES_MAX);
     }
 }

@@ -20,7 +20,7 @@ use common::error::Kind;
 use hyper::body::Frame;
 use proto::CONTROL_MESSAGE_BYTES_MAX;
 use proto::control::{decoded_bytes, is_single};
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::BoxFuture;
@@ -75,7 +75,7 @@ pub(super) async fn answer(route: Arc<Route>, request: Request<Body>) -> Respons
 async fn exchange(route: &Route, peer: &Peer, request: Request<Body>) -> Result<Response<Body>, Status> {
     if route.for_members && !peer.has_certificate() {
         let message = "only processes with a certificate of the installation may call this";
-        return Err(refuse(peer, Refused::Certificate, RpcError::new(Kind::Denied, "E_CERTIFICATE", message)));
+        return Err(refuse(peer, Refused::Certificate, RpcError::new(Kind::Denied, ErrorCode::Certificate, message)));
     }
     let path = request.uri().path().to_owned();
     if !is_single(&path) {
@@ -122,7 +122,7 @@ async fn receive(peer: &Peer, mut body: Body, bytes_max: usize, memory: &mut Hel
         let needed = Duration::from_secs(received.len() as u64 / BYTES_PER_SECOND_MIN);
         let left = (RECEIVE_GRACE + needed).saturating_sub(clock.now().since(begun));
         let Some(next) = clock.timeout(left, frame(&mut body)).await else {
-            let error = RpcError::new(Kind::Retry, "E_TOO_SLOW", "the request arrived too slowly");
+            let error = RpcError::new(Kind::Retry, ErrorCode::TooSlow, "the request arrived too slowly");
             return Err(refuse(peer, Refused::Slow, error));
         };
         let Some(next) = next else { break };
@@ -161,16 +161,16 @@ fn refuse(peer: &Peer, why: Refused, error: RpcError) -> Status {
 
 fn too_large(peer: &Peer, bytes_max: usize) -> Status {
     let message = format!("the request is larger than {bytes_max} bytes, or has too many items");
-    refuse(peer, Refused::Size, RpcError::new(Kind::Invalid, "E_TOO_LARGE", message))
+    refuse(peer, Refused::Size, RpcError::new(Kind::Invalid, ErrorCode::TooLarge, message))
 }
 
 fn no_memory(peer: &Peer) -> Status {
     let message = "the requests and replies of one user take as much of this server's memory as they may";
-    refuse(peer, Refused::Memory, RpcError::new(Kind::Busy, "E_BUSY", message).retry_after(RETRY_AFTER))
+    refuse(peer, Refused::Memory, RpcError::new(Kind::Busy, ErrorCode::Busy, message).retry_after(RETRY_AFTER))
 }
 
 fn malformed(message: &str) -> Status {
-    RpcError::new(Kind::Invalid, "E_MALFORMED", message).into()
+    RpcError::new(Kind::Invalid, ErrorCode::Malformed, message).into()
 }
 
 /// A body whose first message is known.

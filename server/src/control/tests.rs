@@ -13,7 +13,7 @@ use common::time::Clock;
 use common::tls::{self, ALPN_CONTROL, Authority, Identity, Reloadable, Role};
 use futures::stream::{self, StreamExt};
 use proto::control::connect;
-use proto::error::{E_UNTRUSTED, RpcError};
+use proto::error::RpcError;
 use proto::files::v1::{ChunkReceipt, SealRequest};
 use tokio::runtime::Handle;
 use tonic::body::Body;
@@ -184,7 +184,7 @@ async fn a_wrong_certificate_is_told_from_silence() {
     let wrong_role = fixture.channel(false, &Role::Chunkserver("alpha".to_owned()));
     for channel in [stranger, wrong_role] {
         let error = RpcError::from(call(&channel, "/test.WhoAmI/Ask").await);
-        assert_eq!((error.kind, error.code.as_str()), (Kind::Denied, E_UNTRUSTED), "{error}");
+        assert_eq!((error.kind, error.code.as_str()), (Kind::Denied, "E_UNTRUSTED"), "{error}");
     }
     let unused = network.bind("127.0.0.1:0").await.unwrap().address();
     let nobody = connect(&network, &unused, &Role::Supernode, config).unwrap();
@@ -330,7 +330,7 @@ async fn an_old_connection_gives_way_to_one_with_the_trust_of_that_time() {
     let channel = connect(&Network::tcp(None), &fixture.address, &Role::Supernode, trust.clone()).unwrap();
     assert_eq!(call(&channel, "/test.WhoAmI/Ask").await.message(), "client");
     trust.replace(config(&other));
-    while RpcError::from(call(&channel, "/test.WhoAmI/Ask").await).code != E_UNTRUSTED {
+    while RpcError::from(call(&channel, "/test.WhoAmI/Ask").await).code != "E_UNTRUSTED" {
         tokio::task::yield_now().await;
     }
 }

@@ -2,7 +2,7 @@
 
 use common::error::Kind;
 use proto::ITEMS_PER_REQUEST_MAX;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 
 use crate::core::refusal::Refusal;
@@ -11,7 +11,10 @@ pub(super) fn check_count<T>(items: &[T]) -> Result<(), Refusal> {
     if (1..=ITEMS_PER_REQUEST_MAX).contains(&items.len()) {
         return Ok(());
     }
-    Err(Refusal::invalid("E_INVALID", format!("a request has 1 to {ITEMS_PER_REQUEST_MAX} items, not {}", items.len())))
+    Err(Refusal::invalid(
+        ErrorCode::Invalid,
+        format!("a request has 1 to {ITEMS_PER_REQUEST_MAX} items, not {}", items.len()),
+    ))
 }
 
 /// The reply to an item, or its refusal.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use common::error::Kind;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::registry::v1::ClusterOrder;
 use proto::registry::v1::cluster_order::Order;
 use proto::trace::TraceParent;
@@ -24,7 +24,7 @@ pub(super) async fn give(call: &Call, name: &str, order: Order, what: &'static s
     context.leading()?;
     let wanted = name.to_owned();
     let cluster = context.read_local(move |tables| Ok(cluster::by_name(tables, &wanted)?)).await?;
-    let unknown = || RpcError::new(Kind::NotFound, "E_CLUSTER_NOT_FOUND", format!("there is no cluster {name}"));
+    let unknown = || RpcError::new(Kind::NotFound, ErrorCode::ClusterNotFound, format!("there is no cluster {name}"));
     let id = cluster.filter(|cluster| !cluster.retired).ok_or_else(unknown)?.id;
     let trace_parent = TraceParent::handled().map(|trace| trace.to_string()).unwrap_or_default();
     let order = ClusterOrder { number: context.random.number(), order: Some(order), trace_parent };
@@ -36,12 +36,12 @@ pub(super) async fn give(call: &Call, name: &str, order: Order, what: &'static s
     };
     let Some(ended) = ended else {
         let message = format!("cluster {name} does not answer");
-        let silent = RpcError::new(Kind::Retry, "E_CLUSTER_SILENT", message);
+        let silent = RpcError::new(Kind::Retry, ErrorCode::ClusterSilent, message);
         return Err(silent.hint("`dbfs status` shows its state"));
     };
     let Some(outcome) = ended else {
         let message = "another administrator has given another order meanwhile";
-        return Err(RpcError::new(Kind::Conflict, "E_ORDER_REPLACED", message));
+        return Err(RpcError::new(Kind::Conflict, ErrorCode::OrderReplaced, message));
     };
     outcome.refused.map_or(Ok(outcome.plan), |refused| Err(refused.into()))
 }

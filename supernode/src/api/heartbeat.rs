@@ -7,7 +7,7 @@
 
 use common::error::Kind;
 use common::ids::{ClusterGeneration, ClusterId, Epoch};
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names::v1::ClusterStatus;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
@@ -37,7 +37,7 @@ pub(super) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
     if request.abandoned_uploads.len() > UPLOADS_MAX {
         return Err(RpcError::new(
             Kind::Invalid,
-            "E_TOO_MANY",
+            ErrorCode::TooMany,
             format!("at most {UPLOADS_MAX} abandoned uploads in one report"),
         ));
     }

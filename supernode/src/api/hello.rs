@@ -2,7 +2,7 @@
 //! cluster time of the names group.
 
 use common::error::Kind;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 use proto::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 
@@ -15,7 +15,7 @@ pub(super) async fn handle(call: Call, request: wire::HelloRequest) -> Result<wi
     if version < PROTOCOL_VERSION_MIN || version < request.protocol_version_min {
         return Err(RpcError::new(
             Kind::Invalid,
-            "E_PROTOCOL",
+            ErrorCode::Protocol,
             format!(
                 "this supernode speaks protocol versions {PROTOCOL_VERSION_MIN} to {PROTOCOL_VERSION}, the caller {} \
                  to {}",

@@ -1,6 +1,6 @@
 //! Lists the entries of a directory, or all files below it, in pages.
 
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 
 use super::serve::Call;
@@ -41,7 +41,7 @@ pub(super) async fn handle(call: Call, request: wire::ListRequest) -> Result<wir
 pub(super) fn page_limit(context: &Context, asked: Option<u32>) -> Result<usize, RpcError> {
     let most = context.config.limits.page_entries_max;
     match asked {
-        Some(0) => Err(Refusal::invalid("E_LIMIT", "a page has at least one entry").into()),
+        Some(0) => Err(Refusal::invalid(ErrorCode::Limit, "a page has at least one entry").into()),
         Some(asked) => Ok(asked.min(most) as usize),
         None => Ok(most as usize),
     }

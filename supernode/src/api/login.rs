@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use common::error::Kind;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 use server::slots::{Holder, network_of};
 use tonic::{Response, Status};
@@ -40,7 +40,7 @@ pub(super) async fn handle(call: Call, request: wire::LoginRequest) -> Result<wi
         .read(move |tables| Ok((user::by_name(tables, &asked)?, user::an_administrator_exists(tables)?)))
         .await?;
     if !is_founded {
-        return Err(RpcError::new(Kind::Retry, "E_STARTING", "the first administrator is not created yet"));
+        return Err(RpcError::new(Kind::Retry, ErrorCode::Starting, "the first administrator is not created yet"));
     }
     let known = found.as_ref().map(|user| user.password_hash.clone());
     let known = known.filter(|_| password.len() <= PASSWORD_BYTES_MAX);
@@ -53,7 +53,7 @@ pub(super) async fn handle(call: Call, request: wire::LoginRequest) -> Result<wi
         guess.record_failure();
         context.metrics.logins.with_label_values(&["wrong"]).inc();
         tracing::warn!(user = name, from = call.peer_address(), "login refused: wrong user name or password");
-        return Err(RpcError::new(Kind::Denied, "E_LOGIN", "the user name or the password is wrong"));
+        return Err(RpcError::new(Kind::Denied, ErrorCode::Login, "the user name or the password is wrong"));
     };
     guess.record_success();
     context.metrics.logins.with_label_values(&["ok"]).inc();

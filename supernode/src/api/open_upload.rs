@@ -10,7 +10,7 @@ use common::error::Kind;
 use common::ids::{ClusterGeneration, ClusterId, Epoch, IdempotencyKey, UploadId, UserId};
 use common::path::RemotePath;
 use common::units::CHUNK_BYTES_MAX;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
@@ -39,8 +39,8 @@ pub(super) async fn handle(call: Call, request: wire::OpenUploadRequest) -> Resu
     let session = LoginSession::of(&call).await?;
     let (epoch, user) = (context.leading()?, session.user_id());
     let path = show::path(&request.path)?;
-    let key =
-        IdempotencyKey::try_from(request.idempotency_key.as_ref()).map_err(|error| Refusal::invalid("E_KEY", error))?;
+    let key = IdempotencyKey::try_from(request.idempotency_key.as_ref())
+        .map_err(|error| Refusal::invalid(ErrorCode::Key, error))?;
     let repeatable = request.repeatable;
     let mut command = upload_of(context, session, &path, request)?;
     if repeatable && let Some(known) = open_in_memory(context, epoch, user, key, &command).await? {
@@ -191,7 +191,7 @@ async fn reply(
     if ClusterGeneration::new(opened.generation) != cluster.generation && status.state() == wire::UploadState::Open {
         return Err(RpcError::new(
             Kind::Conflict,
-            "E_GENERATION",
+            ErrorCode::Generation,
             format!("cluster {} was rebuilt since the upload was opened", cluster.name),
         )
         .hint("abort the upload and begin a new one"));

@@ -4,7 +4,7 @@ use common::error::Kind;
 use common::ids::NodeId;
 use consensus::MemberOrder;
 use proto::SUPERNODES;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 use proto::names::v1::NodeVerb;
 use proto::registry::v1::NodeOrder;
@@ -52,7 +52,7 @@ async fn order_supernode(call: &Call, request: &wire::OrderNodeRequest) -> Resul
         // Without its directory a supernode has nothing to bring back: it joins as a new one.
         NodeVerb::AcceptKey | NodeVerb::Unspecified => None,
     };
-    let unknown = || RpcError::new(Kind::Invalid, "E_INVALID", "supernodes do not know the order");
+    let unknown = || RpcError::new(Kind::Invalid, ErrorCode::Invalid, "supernodes do not know the order");
     let order = order.ok_or_else(unknown)?;
     let node = NodeId::new(request.node_id);
     let plan = context.group.order_member(node, order, request.dry_run).await.map_err(group_error)?;

@@ -3,7 +3,7 @@
 use common::error::Kind;
 use common::ids::{Epoch, UploadId};
 use common::lifecycle::{SessionEvent, VersionEvent};
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
@@ -30,7 +30,7 @@ pub(super) async fn handle(call: Call, request: wire::PublishRequest) -> Result<
     if request.items.len() > ITEMS_MAX || request.outcomes_recorded.len() > RECORDED_MAX {
         return Err(RpcError::new(
             Kind::Invalid,
-            "E_TOO_MANY",
+            ErrorCode::TooMany,
             format!("at most {ITEMS_MAX} uploads and {RECORDED_MAX} recorded outcomes in one request"),
         ));
     }

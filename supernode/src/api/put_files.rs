@@ -6,7 +6,7 @@ use common::ids::{IdempotencyKey, UploadId};
 use common::units::ByteCount;
 use consensus::Member;
 use futures::future::try_join_all;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
@@ -57,10 +57,14 @@ async fn put(
         return Err(Refusal::not_inline("it is larger than what the supernodes keep").into());
     }
     if blake3::hash(&file.content).as_bytes() != file.digest.as_ref() {
-        return Err(Refusal::invalid("E_DIGEST", "the content does not have the digest that the request states").into());
+        return Err(Refusal::invalid(
+            ErrorCode::Digest,
+            "the content does not have the digest that the request states",
+        )
+        .into());
     }
     let path = show::path(&file.path)?;
-    IdempotencyKey::try_from(file.idempotency_key.as_ref()).map_err(|error| Refusal::invalid("E_KEY", error))?;
+    IdempotencyKey::try_from(file.idempotency_key.as_ref()).map_err(|error| Refusal::invalid(ErrorCode::Key, error))?;
     let opening = wire::OpenUploadRequest {
         idempotency_key: file.idempotency_key,
         key_born_millis: file.key_born_millis,

@@ -2,7 +2,7 @@
 
 use common::error::Kind;
 use common::ids::VersionId;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 use proto::ticket::{self, Purpose};
 use rusqlite::Connection;
@@ -46,7 +46,7 @@ pub(super) fn reply(
         }
         Holder::Names(_) => {
             let message = "the supernodes keep this file themselves, and this client cannot read it from them";
-            return Err(RpcError::new(Kind::Invalid, "E_CLIENT_VERSION", message).hint("upgrade the client"));
+            return Err(RpcError::new(Kind::Invalid, ErrorCode::ClientVersion, message).hint("upgrade the client"));
         }
     };
     let lifetime = context.config.timings.read_ticket_lifetime;

@@ -1,7 +1,7 @@
 //! Retires a cluster that is lost for good.
 
 use common::error::Kind;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
@@ -20,7 +20,7 @@ pub(super) async fn handle(
     let mut reports = context.reports.all(policy).into_values();
     if reports.any(|report| report.status.name == request.name && report.age <= policy.silence_max) {
         let message = format!("cluster {} still reports", request.name);
-        return Err(RpcError::new(Kind::Conflict, "E_CLUSTER_ALIVE", message)
+        return Err(RpcError::new(Kind::Conflict, ErrorCode::ClusterAlive, message)
             .hint("only a lost cluster can be retired; stop all its nodes first"));
     }
     let command = log::RetireCluster { caller: Some(session.claim()), name: request.name.clone() };

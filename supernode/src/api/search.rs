@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use common::glob::Pattern;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 
 use super::list::page_limit;
@@ -20,7 +20,7 @@ pub(super) async fn handle(call: Call, request: wire::SearchRequest) -> Result<w
     let context = &call.context;
     let session = LoginSession::of(&call).await?;
     let path = show::path(&request.path)?;
-    let pattern = Pattern::parse(&request.pattern).map_err(|error| Refusal::invalid("E_PATTERN", error))?;
+    let pattern = Pattern::parse(&request.pattern).map_err(|error| Refusal::invalid(ErrorCode::Pattern, error))?;
     let position = page::position(&request.page_token)?;
     let limit = page_limit(context, request.limit)?;
     let (rows_max, clock) = (context.config.limits.page_rows_max, context.clock.clone());

@@ -9,7 +9,7 @@ use common::error::Kind;
 use common::ids::{ClusterId, Epoch, IdempotencyKey, UserId};
 use common::tls::Role;
 use prost::Message;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::{AUTHORIZATION_HEADER, IDEMPOTENCY_BORN_HEADER, IDEMPOTENCY_KEY_HEADER, Idempotency};
@@ -49,7 +49,10 @@ pub(super) struct RequestKey {
 impl RequestKey {
     /// The key of an item of a request.
     pub(super) fn new(key: &[u8], born_millis: u64) -> Result<Self, Refusal> {
-        Ok(Self { key: IdempotencyKey::try_from(key).map_err(|error| Refusal::invalid("E_KEY", error))?, born_millis })
+        Ok(Self {
+            key: IdempotencyKey::try_from(key).map_err(|error| Refusal::invalid(ErrorCode::Key, error))?,
+            born_millis,
+        })
     }
 
     /// The key as `command` of `user` carries it.
@@ -123,7 +126,7 @@ impl Call {
         }
         Err(RpcError::new(
             Kind::Denied,
-            "E_CERTIFICATE",
+            ErrorCode::Certificate,
             format!("the connection's certificate is not one of cluster '{cluster}'"),
         ))
     }
@@ -148,7 +151,7 @@ impl Call {
             "refused a process that speaks for a cluster without the key of a member: find out who uses its certificate"
         );
         let message = format!("the caller does not have the key of a member of cluster '{}'", cluster.name);
-        Err(RpcError::new(Kind::Denied, "E_CERTIFICATE", message))
+        Err(RpcError::new(Kind::Denied, ErrorCode::Certificate, message))
     }
 }
 
@@ -192,7 +195,7 @@ fn key(metadata: &MetadataMap) -> Result<Option<RequestKey>, RpcError> {
     parsed().map(Some).ok_or_else(|| {
         RpcError::new(
             Kind::Invalid,
-            "E_KEY",
+            ErrorCode::Key,
             format!(
                 "{IDEMPOTENCY_KEY_HEADER} must hold 32 hexadecimal digits, and {IDEMPOTENCY_BORN_HEADER} milliseconds"
             ),

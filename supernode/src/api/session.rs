@@ -6,7 +6,7 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use common::error::Kind;
 use common::ids::UserId;
 use common::time::ClusterTime;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
@@ -51,7 +51,7 @@ impl LoginSession {
         let body = checked.map_err(|error| match error {
             ticket::Error::UnknownKey => RpcError::new(
                 Kind::Retry,
-                "E_KEY_UNKNOWN",
+                ErrorCode::KeyUnknown,
                 "this supernode does not know the key that signed the token yet",
             ),
             ticket::Error::Forged | ticket::Error::Expired | ticket::Error::Revoked => {
@@ -174,7 +174,7 @@ pub(super) fn earlier_token<'a>(call: &'a Call, name: &str) -> Option<&'a str> {
 }
 
 fn unauthenticated(message: &str) -> RpcError {
-    RpcError::new(Kind::Denied, "E_UNAUTHENTICATED", message).hint("log in")
+    RpcError::new(Kind::Denied, ErrorCode::Unauthenticated, message).hint("log in")
 }
 
 /// Creates a login token for `user`.

@@ -2,7 +2,7 @@
 
 use common::error::Kind;
 use common::ids::UserId;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
@@ -22,7 +22,7 @@ pub(super) async fn handle(call: Call, request: wire::SetRoleRequest) -> Result<
     };
     let account = account::find(&call, session, request.user, Some("set roles"), command).await?;
     if role == wire::UserRole::Unspecified {
-        return Err(RpcError::new(Kind::Invalid, "E_INVALID", "this build does not know the role"));
+        return Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, "this build does not know the role"));
     }
     session.propose(&call, command(account.id)).await?;
     tracing::info!(user = account.name, admin, "role set");

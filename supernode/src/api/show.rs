@@ -4,7 +4,7 @@ use common::ids::{ClusterId, UploadId};
 use common::lifecycle::Session as State;
 use common::path::RemotePath;
 use consensus::GroupStatus;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
 use service::row::NUMBER_MAX;
@@ -20,13 +20,13 @@ use crate::store::user::User;
 /// Parses a path that a client sent.
 /// Errors: `Invalid`, with the reason.
 pub(super) fn path(text: &str) -> Result<RemotePath, Refusal> {
-    text.parse().map_err(|error| Refusal::invalid("E_PATH", error))
+    text.parse().map_err(|error| Refusal::invalid(ErrorCode::Path, error))
 }
 
 /// Reads the id of a cluster that calls.
 /// Errors: `Invalid`, with the reason.
 pub(super) fn cluster_id(bytes: &[u8]) -> Result<ClusterId, RpcError> {
-    Ok(ClusterId::try_from(bytes).map_err(|error| Refusal::invalid("E_CLUSTER_ID", error))?)
+    Ok(ClusterId::try_from(bytes).map_err(|error| Refusal::invalid(ErrorCode::ClusterId, error))?)
 }
 
 /// Checks a number that a client sent.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use common::error::Kind;
 use common::ids::Epoch;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
@@ -48,7 +48,7 @@ fn read_password(context: &Context) -> Result<Zeroizing<String>, RpcError> {
     let path = &context.config.admin.password_file;
     let text = std::fs::read_to_string(path).map(Zeroizing::new).map_err(|error| {
         let reason = format!("cannot read the password of the first administrator, {}: {error}", path.display());
-        RpcError::new(Kind::Invalid, "E_CONFIG", reason)
+        RpcError::new(Kind::Invalid, ErrorCode::Config, reason)
     })?;
     let first = text.lines().next().unwrap_or_default();
     Ok(Zeroizing::new(first.to_owned()))

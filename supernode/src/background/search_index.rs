@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use common::error::Kind;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use server::background::Step;
 
 use crate::context::Context;
@@ -26,6 +26,6 @@ pub(super) async fn update(context: Arc<Context>) -> Result<Step, RpcError> {
     match outcome {
         Ok(Progress::Building | Progress::Behind) => Ok(Step::More),
         Ok(Progress::Current) => Ok(Step::Idle),
-        Err(error) => Err(RpcError::new(Kind::Retry, "E_INTERNAL", format!("{error}; building it anew"))),
+        Err(error) => Err(RpcError::new(Kind::Retry, ErrorCode::Internal, format!("{error}; building it anew"))),
     }
 }

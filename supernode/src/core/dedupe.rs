@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use common::error::Kind;
 use common::time::ClusterTime;
+use proto::error::ErrorCode;
 
 use super::refusal::Refusal;
 
@@ -20,13 +21,16 @@ pub(crate) const BIRTH_SLACK: Duration = Duration::from_secs(60);
 /// Errors: `Invalid`: the key is so old that what was done under it may be deleted, or it was created in the future.
 pub(crate) fn admit(born: ClusterTime, now: ClusterTime, refused_before: ClusterTime) -> Result<(), Refusal> {
     if born > now + BIRTH_SLACK {
-        return Err(Refusal::invalid("E_KEY_FROM_FUTURE", "the creation time of the idempotency key is in the future")
-            .hint("take the cluster time from a reply of this installation to Hello"));
+        return Err(Refusal::invalid(
+            ErrorCode::KeyFromFuture,
+            "the creation time of the idempotency key is in the future",
+        )
+        .hint("take the cluster time from a reply of this installation to Hello"));
     }
     if born < refused_before {
         return Err(Refusal::new(
             Kind::Invalid,
-            "E_KEY_EXPIRED",
+            ErrorCode::KeyExpired,
             "the idempotency key is older than the dedupe window: whether it was used is no longer known",
         )
         .hint("check whether the request was applied before you send it with a new key"));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 
 use super::refusal::Refusal;
@@ -29,7 +30,7 @@ impl Metadata {
     /// for a key that is reserved for the system.
     pub(crate) fn new(entries: impl IntoIterator<Item = (String, String)>) -> Result<Self, Refusal> {
         let all: BTreeMap<String, String> = entries.into_iter().collect();
-        let refuse = |message: String| Err(Refusal::invalid("E_METADATA", message));
+        let refuse = |message: String| Err(Refusal::invalid(ErrorCode::Metadata, message));
         if all.len() > METADATA_ENTRIES_MAX {
             return refuse(format!("{} metadata entries exceed the limit of {METADATA_ENTRIES_MAX}", all.len()));
         }

@@ -4,6 +4,7 @@
 //! removed in between. A token grants no rights: the permission check runs again for every page.
 
 use super::refusal::Refusal;
+use proto::error::ErrorCode;
 
 /// Longest accepted token, in bytes: renames of directories can make positions longer than a path may be.
 pub(crate) const TOKEN_BYTES_MAX: usize = 64 << 10;
@@ -30,7 +31,7 @@ pub(crate) fn position(token: &str) -> Result<Option<String>, Refusal> {
 
 /// The error for a token that was not issued for this listing.
 pub(crate) fn not_a_token() -> Refusal {
-    Refusal::invalid("E_PAGE_TOKEN", "the page token does not come from this installation")
+    Refusal::invalid(ErrorCode::PageToken, "the page token does not come from this installation")
         .hint("begin again with an empty token")
 }
 

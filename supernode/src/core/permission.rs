@@ -7,6 +7,7 @@
 use common::error::Kind;
 use common::ids::{UploadId, UserId};
 use common::path::RemotePath;
+use proto::error::ErrorCode;
 
 use super::refusal::Refusal;
 
@@ -69,7 +70,7 @@ pub(crate) fn check(caller: Caller, ask: Action<'_>) -> Result<(), Refusal> {
 }
 
 fn denied(what: &str) -> Refusal {
-    Refusal::new(Kind::Denied, "E_DENIED", format!("only administrators may {what}"))
+    Refusal::new(Kind::Denied, ErrorCode::Denied, format!("only administrators may {what}"))
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use std::time::Duration;
 use common::error::Kind;
 use common::random::Random;
 use common::units::ByteCount;
+use proto::error::ErrorCode;
 
 use super::refusal::Refusal;
 
@@ -104,7 +105,7 @@ fn no_space(size_hint: Option<u64>) -> Refusal {
         Some(0) => "even an empty file".to_owned(),
         Some(size) => ByteCount::new(size).to_string(),
     };
-    Refusal::new(Kind::Full, "E_NO_SPACE", format!("no cluster has room for {what}"))
+    Refusal::new(Kind::Full, ErrorCode::NoSpace, format!("no cluster has room for {what}"))
         .hint("add disks or a cluster, or empty the trash: `dbfs trash empty`")
 }
 

@@ -4,6 +4,7 @@
 
 use common::error::Kind;
 use common::ids::VersionId;
+use proto::error::ErrorCode;
 
 use super::quota::Quota;
 use super::refusal::Refusal;
@@ -69,14 +70,16 @@ pub(crate) fn check_publication(publication: &Publication<'_>) -> Result<Option<
 pub(crate) fn check_condition(path: &str, condition: Condition, current: Option<VersionId>) -> Result<(), Refusal> {
     match current {
         Some(version) if condition.if_absent => {
-            Err(Refusal::new(Kind::Conflict, "E_EXISTS", format!("{path} exists already, as version {version}")))
+            Err(Refusal::new(Kind::Conflict, ErrorCode::Exists, format!("{path} exists already, as version {version}")))
         }
-        None if condition.if_present || condition.if_version.is_some() => {
-            Err(Refusal::new(Kind::NotFound, "E_ABSENT", format!("{path} has no file, and the request requires one")))
-        }
+        None if condition.if_present || condition.if_version.is_some() => Err(Refusal::new(
+            Kind::NotFound,
+            ErrorCode::Absent,
+            format!("{path} has no file, and the request requires one"),
+        )),
         Some(version) if condition.if_version.is_some_and(|wanted| wanted != version) => Err(Refusal::new(
             Kind::Conflict,
-            "E_VERSION",
+            ErrorCode::Version,
             format!("{path} is at version {version}, not at the version that the request requires"),
         )
         .hint("read the current version and decide again")),

@@ -3,6 +3,7 @@
 
 use common::error::Kind;
 use common::units::ByteCount;
+use proto::error::ErrorCode;
 
 use super::refusal::Refusal;
 
@@ -43,7 +44,7 @@ impl Quota {
         match self.limit.zip(self.room()) {
             Some((limit, room)) if size > room => Err(Refusal::new(
                 Kind::Full,
-                "E_QUOTA",
+                ErrorCode::Quota,
                 format!(
                     "{} do not fit: {} of the quota of {} are left{}",
                     ByteCount::new(size),

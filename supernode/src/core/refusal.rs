@@ -6,21 +6,22 @@ use common::error::Kind;
 use common::ids::{ClusterGeneration, UploadId, VersionId};
 use common::path::RemotePath;
 use common::units::ByteCount;
+use proto::error::ErrorCode;
 
 /// A decision against a request. It leaves the state unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub(crate) struct Refusal {
     kind: Kind,
-    code: String,
+    code: ErrorCode,
     message: String,
     hint: String,
 }
 
 impl Refusal {
     /// A refusal of `kind` with a stable `code` (`E_...`) and one sentence.
-    pub(crate) fn new(kind: Kind, code: &str, message: impl Display) -> Self {
-        Self { kind, code: code.to_owned(), message: message.to_string(), hint: String::new() }
+    pub(crate) fn new(kind: Kind, code: ErrorCode, message: impl Display) -> Self {
+        Self { kind, code, message: message.to_string(), hint: String::new() }
     }
 
     /// Adds advice for the caller.
@@ -37,7 +38,11 @@ impl Refusal {
 
     /// Stable name, for example `E_NOT_FOUND`.
     pub(crate) fn code(&self) -> &str {
-        &self.code
+        self.code.as_str()
+    }
+
+    pub(crate) fn error_code(&self) -> ErrorCode {
+        self.code.clone()
     }
 
     pub(crate) fn message(&self) -> &str {
@@ -51,49 +56,49 @@ impl Refusal {
 
     /// There is nothing at `path`, or the caller may not know that there is: deliberately the same answer (P9).
     pub(crate) fn no_path(path: &RemotePath) -> Self {
-        Self::new(Kind::NotFound, "E_NOT_FOUND", format!("there is nothing at {path}"))
+        Self::new(Kind::NotFound, ErrorCode::NotFound, format!("there is nothing at {path}"))
     }
 
     /// The caller may see what is at `path`, but neither the path nor the trash has that version of it.
     pub(crate) fn no_version(path: &RemotePath, version: VersionId) -> Self {
-        Self::new(Kind::NotFound, "E_NOT_FOUND", format!("{path} has no version {version}"))
+        Self::new(Kind::NotFound, ErrorCode::NotFound, format!("{path} has no version {version}"))
     }
 
     /// The key was used for another request (P4).
     pub(crate) fn key_reused() -> Self {
-        Self::new(Kind::Conflict, "E_KEY_REUSED", "the idempotency key was used for another request")
+        Self::new(Kind::Conflict, ErrorCode::KeyReused, "the idempotency key was used for another request")
             .hint("choose a new key for every request")
     }
 
     /// There is no such upload, or it belongs to another user (P9).
     pub(crate) fn no_upload(id: UploadId) -> Self {
-        Self::new(Kind::NotFound, "E_UPLOAD_NOT_FOUND", format!("there is no upload {id}"))
+        Self::new(Kind::NotFound, ErrorCode::UploadNotFound, format!("there is no upload {id}"))
     }
 
     /// There is no such item in the trash, it belongs to another user, or it is due already (P9).
     pub(crate) fn no_trash(id: u64) -> Self {
-        Self::new(Kind::NotFound, "E_NOT_FOUND", format!("there is no item {id} in the trash"))
+        Self::new(Kind::NotFound, ErrorCode::NotFound, format!("there is no item {id} in the trash"))
     }
 
     pub(crate) fn no_user(name: &str) -> Self {
-        Self::new(Kind::NotFound, "E_USER_NOT_FOUND", format!("there is no user '{name}'"))
+        Self::new(Kind::NotFound, ErrorCode::UserNotFound, format!("there is no user '{name}'"))
     }
 
     /// A file is at `path`, where a directory is needed.
     pub(crate) fn not_a_directory(path: &str) -> Self {
-        Self::new(Kind::Conflict, "E_NOT_A_DIRECTORY", format!("{path} is a file, not a directory"))
+        Self::new(Kind::Conflict, ErrorCode::NotADirectory, format!("{path} is a file, not a directory"))
     }
 
     /// A directory is at `path`, where a file is needed.
     pub(crate) fn is_a_directory(path: &str) -> Self {
-        Self::new(Kind::Conflict, "E_IS_A_DIRECTORY", format!("{path} is a directory"))
+        Self::new(Kind::Conflict, ErrorCode::IsADirectory, format!("{path} is a directory"))
     }
 
     /// The file is larger than any version can be.
     pub(crate) fn too_large(bytes: u64) -> Self {
         Self::new(
             Kind::Invalid,
-            "E_TOO_LARGE",
+            ErrorCode::TooLarge,
             format!(
                 "a file of {} exceeds the limit of {}",
                 ByteCount::new(bytes),
@@ -106,25 +111,25 @@ impl Refusal {
     pub(crate) fn too_many_entries(entries: u64, max: u64) -> Self {
         let message =
             format!("the owner of the bucket has {entries} files and directories, and at most {max} are allowed");
-        Self::new(Kind::Full, "E_TOO_MANY_ENTRIES", message)
+        Self::new(Kind::Full, ErrorCode::TooManyEntries, message)
             .hint("those in the trash count too: empty it with `dbfs trash empty`")
     }
 
     pub(crate) fn no_available_cluster() -> Self {
-        Self::new(Kind::Retry, "E_NO_CLUSTER", "no cluster accepts new files at the moment")
+        Self::new(Kind::Retry, ErrorCode::NoCluster, "no cluster accepts new files at the moment")
             .hint("`dbfs status` shows the reason for each of them")
     }
 
     /// The names group does not keep the content of this file itself. The client opens an ordinary upload instead.
     pub(crate) fn not_inline(why: &str) -> Self {
-        Self::new(Kind::Full, "E_NOT_INLINE", format!("the file has to go to a cluster: {why}"))
+        Self::new(Kind::Full, ErrorCode::NotInline, format!("the file has to go to a cluster: {why}"))
     }
 
     /// The cluster has not registered yet.
     pub(crate) fn unknown_cluster() -> Self {
         Self::new(
             Kind::Retry,
-            "E_CLUSTER_UNKNOWN",
+            ErrorCode::ClusterUnknown,
             "the cluster is not registered yet; its next heartbeat registers it",
         )
     }
@@ -133,26 +138,26 @@ impl Refusal {
     pub(crate) fn retired(name: &str) -> Self {
         Self::new(
             Kind::Stale,
-            "E_CLUSTER_RETIRED",
+            ErrorCode::ClusterRetired,
             format!("cluster {name} was retired: the supernodes accept nothing from it any more"),
         )
         .hint("found a new cluster under another name")
     }
 
     pub(crate) fn no_cluster(name: &str) -> Self {
-        Self::new(Kind::NotFound, "E_CLUSTER_NOT_FOUND", format!("there is no cluster '{name}'"))
+        Self::new(Kind::NotFound, ErrorCode::ClusterNotFound, format!("there is no cluster '{name}'"))
     }
 
     /// The cluster `name` has generation `current`, and the request names another one.
     pub(crate) fn stale_generation(name: &str, current: ClusterGeneration, given: ClusterGeneration) -> Self {
-        Self::new(Kind::Stale, "E_GENERATION", format!("cluster {name} is of generation {current}, not {given}"))
+        Self::new(Kind::Stale, ErrorCode::Generation, format!("cluster {name} is of generation {current}, not {given}"))
     }
 
     /// Something below `path` cannot be listed, because its path is too long for any request.
     pub(crate) fn path_too_long_below(path: &str) -> Self {
         Self::new(
             Kind::Conflict,
-            "E_PATH",
+            ErrorCode::Path,
             format!("something below {path}... cannot be listed: its path is too long for any request"),
         )
         .hint("move a directory above it nearer to the bucket")
@@ -160,11 +165,11 @@ impl Refusal {
 
     /// A number is larger than the tables can hold.
     pub(crate) fn number(given: u64) -> Self {
-        Self::new(Kind::Invalid, "E_NUMBER", format!("{given} is larger than any number that the tables hold"))
+        Self::new(Kind::Invalid, ErrorCode::Number, format!("{given} is larger than any number that the tables hold"))
     }
 
     /// The request cannot succeed unless the caller changes it.
-    pub(crate) fn invalid(code: &str, message: impl Display) -> Self {
+    pub(crate) fn invalid(code: ErrorCode, message: impl Display) -> Self {
         Self::new(Kind::Invalid, code, message)
     }
 }

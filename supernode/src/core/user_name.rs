@@ -1,6 +1,7 @@
 //! Rules for user names, which are bucket names as well, and for passwords.
 
 use super::refusal::Refusal;
+use proto::error::ErrorCode;
 
 /// The longest user name, in bytes.
 pub(crate) const USER_NAME_BYTES_MAX: usize = 63;
@@ -18,7 +19,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
         return Ok(());
     }
     Err(Refusal::invalid(
-        "E_USER_NAME",
+        ErrorCode::UserName,
         format!(
             "{name:?} cannot be a user name: 1 to {USER_NAME_BYTES_MAX} lower-case letters, digits, '-', '_' or '.', \
              beginning with a letter or digit"
@@ -31,13 +32,13 @@ pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
 pub(crate) fn check_password(password: &str) -> Result<(), Refusal> {
     if password.chars().count() < PASSWORD_CHARS_MIN {
         return Err(Refusal::invalid(
-            "E_PASSWORD",
+            ErrorCode::Password,
             format!("the password is too short: at least {PASSWORD_CHARS_MIN} characters"),
         ));
     }
     if password.len() > PASSWORD_BYTES_MAX {
         return Err(Refusal::invalid(
-            "E_PASSWORD",
+            ErrorCode::Password,
             format!("the password is too long: at most {PASSWORD_BYTES_MAX} bytes"),
         ));
     }

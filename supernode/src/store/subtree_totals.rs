@@ -9,6 +9,7 @@
 
 use common::ids::DirectoryId;
 use common::path::{COMPONENT_BYTES_MAX, PATH_BYTES_MAX, RemotePath};
+use proto::error::ErrorCode;
 use rusqlite::Connection;
 use service::row::{self, amount, sql};
 
@@ -62,7 +63,7 @@ impl SubtreeTotals {
             return Ok(());
         }
         Err(Refusal::invalid(
-            "E_PATH",
+            ErrorCode::Path,
             format!(
                 "what is in the directory would have paths of up to {bytes} bytes and {depth} components there; at most \
                  {PATH_BYTES_MAX} bytes and {PATH_DEPTH_MAX} components are allowed"

@@ -3,6 +3,7 @@
 use common::error::Kind;
 use common::ids::{UploadId, UserId};
 use common::time::ClusterTime;
+use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use rusqlite::Connection;
 use service::row::{self, sql};
@@ -149,7 +150,7 @@ fn of_token(connection: &Connection, claimed: log::Caller) -> rusqlite::Result<O
 fn revoked() -> Refusal {
     Refusal::new(
         Kind::Denied,
-        "E_TOKEN_REVOKED",
+        ErrorCode::TokenRevoked,
         "the token was revoked: the user logged out or was disabled, or the password changed",
     )
     .hint("log in again")

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use common::error::Kind;
 use common::ids::UploadId;
 use proto::cluster_log::v1::{AbandonUploads, command::Command, reply::Reply};
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as wire;
 use proto::ticket::Body;
 
@@ -29,7 +29,7 @@ pub(crate) async fn abandon(
         }
         _ => {
             let message = format!("upload {upload} is sealed; its outcome is the names layer's to decide");
-            Err(RpcError::new(Kind::Conflict, "E_UPLOAD_SEALED", message).hint("ask for its outcome"))
+            Err(RpcError::new(Kind::Conflict, ErrorCode::UploadSealed, message).hint("ask for its outcome"))
         }
     }
 }

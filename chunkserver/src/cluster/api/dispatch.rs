@@ -8,7 +8,7 @@ use common::ids::NodeId;
 use common::tls::Role;
 use prost::Message;
 use proto::Idempotency;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as files;
 use proto::files::v1::files_server::Files;
 use proto::nodes::v1 as nodes;
@@ -98,7 +98,7 @@ impl Cluster {
     /// are. Only the leader knows the keys of all nodes; the others refuse the call anyway.
     fn check_node<T>(&self, request: &Request<T>, node: u64) -> Result<(), RpcError> {
         let role = Role::Chunkserver(self.config.cluster.clone());
-        let denied = |message| Err(RpcError::new(Kind::Denied, "E_NOT_A_NODE", message));
+        let denied = |message| Err(RpcError::new(Kind::Denied, ErrorCode::NotANode, message));
         let Some(peer) = Peer::of(request).filter(|peer| peer.has_role(&role)) else {
             return denied(format!("only nodes of cluster '{}' may call this", self.config.cluster));
         };

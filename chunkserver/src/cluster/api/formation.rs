@@ -5,7 +5,7 @@
 //! that says so.
 
 use common::error::Kind;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 
 use crate::cluster::Cluster;
 use crate::config::Durability;
@@ -22,7 +22,7 @@ impl Cluster {
             return Ok(());
         }
         let message = format!("{voters} of the {VOTERS_MIN} voters that the cluster's metadata needs have joined");
-        Err(RpcError::new(Kind::Retry, "E_NOT_ENOUGH_NODES", message)
+        Err(RpcError::new(Kind::Retry, ErrorCode::NotEnoughNodes, message)
             .hint("start three chunkservers, or allow less with `durability: reduced`"))
     }
 

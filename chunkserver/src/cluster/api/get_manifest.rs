@@ -10,7 +10,7 @@ use common::error::Kind;
 use common::ids::VersionId;
 use common::lifecycle::Version;
 use proto::bulk::receipt::Statement;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as wire;
 use proto::ticket::Body;
 
@@ -30,7 +30,7 @@ pub(super) async fn get_manifest(
         None => PAGE_CHUNKS,
         Some(0) => {
             let message = "a page of a manifest has at least one chunk";
-            return Err(RpcError::new(Kind::Invalid, "E_LIMIT", message));
+            return Err(RpcError::new(Kind::Invalid, ErrorCode::Limit, message));
         }
         Some(limit) => limit.min(PAGE_CHUNKS),
     };
@@ -44,7 +44,7 @@ pub(super) async fn get_manifest(
         }
         let Some(placed) = page.chunks.get((at % PAGE_CHUNKS) as usize) else {
             let message = format!("the manifest of version {version} has no chunk {at}");
-            return Err(RpcError::new(Kind::Corrupt, "E_MANIFEST_HOLE", message));
+            return Err(RpcError::new(Kind::Corrupt, ErrorCode::ManifestHole, message));
         };
         let chunk = &placed.chunk;
         let stored = Statement {
@@ -112,7 +112,7 @@ async fn page_of(cluster: &Cluster, version: VersionId, number: u32) -> Result<A
     let Some((row, chunks)) = readable else {
         cluster.manifests.forget(version, number);
         let message = format!("version {version} is not at this cluster (any more)");
-        return Err(RpcError::new(Kind::NotFound, "E_VERSION_UNKNOWN", message).hint("resolve the path again"));
+        return Err(RpcError::new(Kind::NotFound, ErrorCode::VersionUnknown, message).hint("resolve the path again"));
     };
     let page = Arc::new(Page { version: row, chunks, as_of: now });
     cluster.manifests.keep(version, number, Arc::clone(&page));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use common::error::Kind;
 use common::ids::UploadId;
 use common::lifecycle::Upload;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as wire;
 use proto::files::v1::seal_reply::Outcome;
 use proto::ticket::Body;
@@ -37,11 +37,11 @@ pub(super) async fn get_outcome(
         Some(Upload::Abandoned) => Ok(outcome::reply(Outcome::Abandoned(wire::Abandoned {}))),
         Some(Upload::Open) => {
             let message = format!("upload {upload} is not sealed yet");
-            Err(RpcError::new(Kind::Conflict, "E_NOT_SEALED", message).hint("seal it"))
+            Err(RpcError::new(Kind::Conflict, ErrorCode::NotSealed, message).hint("seal it"))
         }
         None => {
             let message = format!("upload {upload} is not known at this cluster");
-            Err(RpcError::new(Kind::NotFound, "E_UPLOAD_UNKNOWN", message))
+            Err(RpcError::new(Kind::NotFound, ErrorCode::UploadUnknown, message))
         }
     }
 }

@@ -14,7 +14,7 @@ use consensus::Member;
 use proto::cluster_log::v1 as log;
 use proto::cluster_log::v1::command::Command as C;
 use proto::cluster_log::v1::reply::Reply;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as names;
 use proto::nodes::v1 as wire;
 
@@ -32,8 +32,6 @@ use crate::id_list;
 const ORDERS_PER_REPLY_MAX: u32 = 4096;
 /// Limit on tombstones, and on damaged copies, in one request.
 pub(crate) const REPORTS_PER_REQUEST_MAX: usize = 8192;
-/// Error code for a second process with the identity of a live node.
-pub(crate) const E_RIVAL: &str = "E_SECOND_INCARNATION";
 /// Limit on disks of one node.
 const DISKS_MAX: usize = 256;
 /// Data-plane keys sent to a node: the current and the previous one.
@@ -49,7 +47,7 @@ pub(crate) async fn heartbeat(
     check_length(&request)?;
     if cluster.topology.view().await?.nodes.get(&node).is_some_and(|row| row.state == Node::Gone) {
         let message = format!("node {node} was retired for good");
-        return Err(RpcError::new(Kind::Denied, "E_NODE_RETIRED", message)
+        return Err(RpcError::new(Kind::Denied, ErrorCode::NodeRetired, message)
             .hint("to use its machine again, start a new node with empty directories"));
     }
     let said = read(&cluster, &request);
@@ -74,7 +72,7 @@ fn rival(node: NodeId) -> RpcError {
     let message = format!(
         "another process that is node {node} is alive: one of the two runs on a copy of the other's data directory"
     );
-    RpcError::new(Kind::Conflict, E_RIVAL, message)
+    RpcError::new(Kind::Conflict, ErrorCode::SecondIncarnation, message)
         .hint("stop the copy: the refused process stores and serves nothing until then; a further node starts with an empty data directory")
 }
 
@@ -85,7 +83,7 @@ pub(super) fn check_process(leadership: &Leadership, node: NodeId, incarnation: 
         Some(_) => Err(rival(node)),
         None => {
             let message = format!("the leader has not heard node {node} yet");
-            Err(RpcError::new(Kind::Retry, "E_STARTING", message))
+            Err(RpcError::new(Kind::Retry, ErrorCode::Starting, message))
         }
     }
 }
@@ -97,7 +95,7 @@ fn check_length(request: &wire::HeartbeatRequest) -> Result<(), RpcError> {
         || request.hot_attempts.len() > HOT_CHUNKS_MAX
         || reports > REPORTS_PER_REQUEST_MAX
     {
-        return Err(RpcError::new(Kind::Invalid, "E_INVALID", "the heartbeat has too many entries"));
+        return Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, "the heartbeat has too many entries"));
     }
     Ok(())
 }

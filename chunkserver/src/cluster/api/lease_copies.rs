@@ -13,7 +13,7 @@ use common::ids::{AttemptId, ClusterUploadSeq, DiskId, Generation, NodeId, Repli
 use proto::bulk::grant::{Grant, Operation};
 use proto::cluster_log::v1 as log;
 use proto::cluster_log::v1::{command::Command as C, reply::Reply};
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::nodes::v1 as wire;
 use proto::ticket::Principal;
 use rusqlite::Connection;
@@ -58,7 +58,7 @@ pub(crate) async fn lease_copies(
     cluster.member(&request.cluster_id, node)?;
     check_process(&leadership, node, &request.incarnation)?;
     if request.stored.len().max(request.failed.len()).max(request.running.len()) > 2 * COPIES_MAX {
-        return Err(RpcError::new(Kind::Invalid, "E_INVALID", "the request names too many copies"));
+        return Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, "the request names too many copies"));
     }
     let repairs = &leadership.repairs;
     let lists = [&request.stored, &request.failed, &request.running];
@@ -241,7 +241,7 @@ fn planned_copy(
     pick: &Pick,
 ) -> Result<wire::PlannedCopy, RpcError> {
     let keys = leadership.keys();
-    let starting = || RpcError::new(Kind::Retry, "E_STARTING", "the cluster has no data-plane key yet");
+    let starting = || RpcError::new(Kind::Retry, ErrorCode::Starting, "the cluster has no data-plane key yet");
     let key = keys.current().ok_or_else(starting)?;
     let chunk = &pick.chunk;
     // Good copies first, those on another disk of the node last. Which of them is read is random, so that many nodes share the

@@ -12,7 +12,7 @@ use common::ids::UploadId;
 use common::lifecycle::Replica;
 use proto::bulk::grant::DataPlaneKeys;
 use proto::bulk::receipt::Receipt;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as wire;
 use proto::ticket::Body;
 
@@ -28,7 +28,7 @@ pub(super) async fn locate_chunk(
     ticket: Body,
 ) -> Result<wire::ChunkLocation, RpcError> {
     let (_, uploader) = cluster.upload_ticket(ticket, request.upload_id)?;
-    let invalid = |message: String| RpcError::new(Kind::Invalid, "E_INVALID", message);
+    let invalid = |message: String| RpcError::new(Kind::Invalid, ErrorCode::Invalid, message);
     let receipt = request.receipt.as_ref().ok_or_else(|| invalid("a chunk is located by its receipt".to_owned()))?;
     let receipt = Receipt::try_from(receipt).map_err(|error| invalid(error.to_string()))?;
     if receipt.copies.len() > COPIES_MAX {

@@ -9,7 +9,7 @@ use common::error::Kind;
 use common::lifecycle::{Node, Replica};
 use proto::bulk::grant::{DataPlaneKey, Grant, Operation};
 use proto::bulk::receipt::Statement;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as wire;
 use proto::names::v1 as names;
 use proto::ticket::Principal;
@@ -31,7 +31,7 @@ impl<'a> Locator<'a> {
         let key = keys
             .current()
             .cloned()
-            .ok_or_else(|| RpcError::new(Kind::Retry, "E_STARTING", "this node has not heard its leader yet"))?;
+            .ok_or_else(|| RpcError::new(Kind::Retry, ErrorCode::Starting, "this node has not heard its leader yet"))?;
         Ok(Self { cluster, topology: cluster.topology.view().await?, key, reader })
     }
 

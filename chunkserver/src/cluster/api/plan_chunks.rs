@@ -13,7 +13,7 @@ use common::ids::{ClusterUploadSeq, Epoch, NodeId, UploadId};
 use proto::CHUNKS_PER_VERSION_MAX;
 use proto::bulk::grant::{DataPlaneKey, Grant, Operation};
 use proto::cluster_log::v1::{ReserveNumbers, command::Command, reply::Reply};
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as wire;
 use proto::ticket::{Body, Principal};
 use server::admission::busy;
@@ -52,7 +52,7 @@ pub(crate) async fn plan_chunks(
     if !request.chunks.is_empty() {
         let topology = cluster.topology.view().await?;
         let keys = leadership.keys();
-        let starting = || RpcError::new(Kind::Retry, "E_STARTING", "the cluster has no data-plane key yet");
+        let starting = || RpcError::new(Kind::Retry, ErrorCode::Starting, "the cluster has no data-plane key yet");
         let candidates = leadership.candidates(&topology);
         let planner = Planner {
             cluster: &cluster,
@@ -77,7 +77,7 @@ pub(crate) async fn plan_chunks(
 }
 
 fn check(request: &wire::PlanChunksRequest) -> Result<(), RpcError> {
-    let invalid = |message: String| Err(RpcError::new(Kind::Invalid, "E_INVALID", message));
+    let invalid = |message: String| Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, message));
     if request.chunks.len() > CHUNKS_PER_PLAN_MAX {
         return invalid(format!("at most {CHUNKS_PER_PLAN_MAX} chunks can be planned at once"));
     }
@@ -121,13 +121,13 @@ impl Cluster {
                 .await?;
             if row.is_none() && upload <= forgotten {
                 let message = format!("upload {upload} ended long ago, or never began in this cluster");
-                let error = RpcError::new(Kind::Conflict, "E_UPLOAD_ENDED", message);
+                let error = RpcError::new(Kind::Conflict, ErrorCode::UploadEnded, message);
                 return Err(error.hint("start the upload again"));
             }
             if let Some(row) = row {
                 if !row.state.may_be_written() {
                     let message = format!("upload {upload} has ended: it is {}", row.state);
-                    let error = RpcError::new(Kind::Conflict, "E_UPLOAD_ENDED", message);
+                    let error = RpcError::new(Kind::Conflict, ErrorCode::UploadEnded, message);
                     return Err(error.hint("ask for its outcome"));
                 }
                 let open = leadership.uploads.recorded(upload, row.number, row.chunk_bytes);
@@ -146,7 +146,7 @@ impl Cluster {
     async fn reserve_numbers(self: Arc<Self>, epoch: Epoch) -> Result<RangeInclusive<u64>, RpcError> {
         match self.commit(epoch, Command::ReserveNumbers(ReserveNumbers { count: NUMBERS_RESERVED })).await? {
             Reply::Numbers(reserved) => Ok(reserved.first..=reserved.last),
-            _ => Err(RpcError::new(Kind::Fatal, "E_COMMAND_UNKNOWN", "the log gave no upload numbers")),
+            _ => Err(RpcError::new(Kind::Fatal, ErrorCode::CommandUnknown, "the log gave no upload numbers")),
         }
     }
 }
@@ -156,7 +156,7 @@ fn check_chunk_bytes(open: OpenUpload, upload: UploadId, chunk_bytes: u64) -> Re
         return Ok(open);
     }
     let message = format!("upload {upload} has another chunk length");
-    Err(RpcError::new(Kind::Invalid, "E_CHUNK_LENGTH", message))
+    Err(RpcError::new(Kind::Invalid, ErrorCode::ChunkLength, message))
 }
 
 struct Planner<'a> {
@@ -185,7 +185,7 @@ impl Planner<'_> {
         // If the upload ends after this check, its end finds what is charged below.
         if leadership.uploads.find(self.upload).is_none() {
             let message = format!("upload {} has ended", self.upload);
-            return Err(RpcError::new(Kind::Conflict, "E_UPLOAD_ENDED", message).hint("ask for its outcome"));
+            return Err(RpcError::new(Kind::Conflict, ErrorCode::UploadEnded, message).hint("ask for its outcome"));
         }
         let mut plans = Vec::with_capacity(chunks.len());
         for chunk in chunks {
@@ -320,10 +320,10 @@ impl Planner<'_> {
 fn explain(refusal: Refusal) -> RpcError {
     let message = refusal.to_string();
     match refusal {
-        Refusal::NotEnoughNodes { .. } => RpcError::new(Kind::Retry, "E_NOT_ENOUGH_NODES", message).hint(
+        Refusal::NotEnoughNodes { .. } => RpcError::new(Kind::Retry, ErrorCode::NotEnoughNodes, message).hint(
             "start more chunkservers, or allow one copy with `durability: reduced`; `dbfs status` shows the nodes",
         ),
-        Refusal::NoSpace { .. } => RpcError::new(Kind::Full, "E_NO_SPACE", message)
+        Refusal::NoSpace { .. } => RpcError::new(Kind::Full, ErrorCode::NoSpace, message)
             .hint("add disks or nodes, or delete files and empty the trash"),
     }
 }

@@ -9,7 +9,7 @@ use common::error::Kind;
 use common::ids::{NodeId, ReplicaId};
 use common::lifecycle::Replica;
 use proto::bulk::grant::{self, DataPlaneKeys, Grant, Operation};
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as wire;
 
 use crate::cluster::Cluster;
@@ -25,7 +25,7 @@ pub(super) async fn report_copies(
 ) -> Result<wire::ReportCopiesReply, RpcError> {
     let leadership = cluster.lead()?;
     if request.read_grants.len() > GRANTS_MAX {
-        return Err(RpcError::new(Kind::Invalid, "E_INVALID", "the report names too many copies"));
+        return Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, "the report names too many copies"));
     }
     let (keys, now) = (leadership.keys(), cluster.clock.now());
     let mut refusal = Some(grant::Error::Invalid);

@@ -19,7 +19,7 @@ use common::time::ClusterTime;
 use prost::bytes::Bytes;
 use proto::COPIES_DEFAULT;
 use proto::cluster_log::v1::{self as log, command::Command as C};
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::nodes::v1 as wire;
 use rusqlite::Connection;
 
@@ -123,7 +123,7 @@ pub(crate) async fn report_inventory(
     request: wire::InventoryRequest,
 ) -> Result<wire::InventoryReply, RpcError> {
     let leadership = cluster.lead()?;
-    let invalid = |message: String| RpcError::new(Kind::Invalid, "E_INVALID", message);
+    let invalid = |message: String| RpcError::new(Kind::Invalid, ErrorCode::Invalid, message);
     let node = NodeId::new(request.node_id);
     cluster.member(&request.cluster_id, node)?;
     if request.complete || !request.absent.is_empty() || !request.items.is_empty() {

@@ -15,7 +15,7 @@ use prost::Message;
 use proto::bulk::receipt::Receipt;
 use proto::cluster_log::v1 as log;
 use proto::cluster_log::v1::{reply::Reply, sealed_reply::Result as Sealed};
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as wire;
 use proto::files::v1::seal_reply::Outcome;
 use proto::ticket::Body;
@@ -86,7 +86,7 @@ pub(crate) async fn seal(
         Sealed::NeedChunks => Ok(reply(Outcome::Need(wire::NeedChunks { indices: sealed.need }))),
         Sealed::Unknown | Sealed::Malformed | Sealed::Unspecified => {
             let message = format!("upload {upload} could not be sealed: the log knows it otherwise");
-            Err(RpcError::new(Kind::Fatal, "E_SEAL", message))
+            Err(RpcError::new(Kind::Fatal, ErrorCode::Seal, message))
         }
     }
 }
@@ -103,7 +103,7 @@ async fn check_content(cluster: &Cluster, request: &wire::SealRequest) -> Result
 
 fn sealed_with_other_content(upload: UploadId) -> RpcError {
     let message = format!("upload {upload} was sealed before with other content, which stands");
-    RpcError::new(Kind::Conflict, "E_UPLOAD_ENDED", message).hint("ask for its outcome")
+    RpcError::new(Kind::Conflict, ErrorCode::UploadEnded, message).hint("ask for its outcome")
 }
 
 /// Commits the seal if its receipts suffice. Returns the content too if this request has sealed it.
@@ -116,7 +116,7 @@ async fn seal_now(
 ) -> Result<(log::SealedReply, Option<Content>), RpcError> {
     if request.receipts.len() > CHUNKS_PER_VERSION_MAX as usize {
         let message = format!("a version may have at most {CHUNKS_PER_VERSION_MAX} chunks");
-        return Err(RpcError::new(Kind::Invalid, "E_TOO_MANY_CHUNKS", message));
+        return Err(RpcError::new(Kind::Invalid, ErrorCode::TooManyChunks, message));
     }
     let topology = cluster.topology.view().await?;
     let disks = topology.disks_for_seal();
@@ -141,7 +141,7 @@ async fn seal_now(
         work()?
     } else {
         // Verifying two MACs per chunk takes a while, and this thread carries heartbeats, too.
-        let panicked = |error: JoinError| RpcError::new(Kind::Fatal, "E_PANIC", error.to_string());
+        let panicked = |error: JoinError| RpcError::new(Kind::Fatal, ErrorCode::Panic, error.to_string());
         tokio::task::spawn_blocking(work).await.map_err(panicked)??
     };
     let command = match judged {
@@ -169,7 +169,7 @@ async fn seal_now(
 /// Extracts from `command` what the reply to the client needs.
 fn content(command: &log::Seal) -> Result<Content, RpcError> {
     let digest = Digest::try_from(command.digest.as_ref())
-        .map_err(|error| RpcError::new(Kind::Invalid, "E_INVALID", error.to_string()))?;
+        .map_err(|error| RpcError::new(Kind::Invalid, ErrorCode::Invalid, error.to_string()))?;
     let mut spread = Spread::new();
     for chunk in &command.chunks {
         let nodes = chunk.copies.iter().map(|copy| NodeId::new(copy.node_id));
@@ -196,7 +196,7 @@ fn evaluate(
     modified_wall_millis: u64,
     unrecorded: bool,
 ) -> Result<Result<log::Seal, Vec<u32>>, RpcError> {
-    let invalid = |message: String| RpcError::new(Kind::Invalid, "E_INVALID", message);
+    let invalid = |message: String| RpcError::new(Kind::Invalid, ErrorCode::Invalid, message);
     let receipts = request
         .receipts
         .iter()

@@ -5,7 +5,7 @@ use common::error::Kind;
 use common::ids::{UploadId, VersionId};
 use common::units::CHUNK_BYTES_MAX;
 use proto::COPIES_MAX;
-use proto::error::{E_TICKET_KEY, RpcError};
+use proto::error::{ErrorCode, RpcError};
 use proto::ticket::v1::Upload;
 use proto::ticket::{self, Body, Principal, Purpose};
 
@@ -58,11 +58,11 @@ impl Cluster {
     pub(super) fn verify_ticket(&self, ticket: &[u8]) -> Result<Body, RpcError> {
         self.names.verify(ticket).map_err(|error| {
             let (code, hint) = match error {
-                ticket::Error::Forged => ("E_TICKET_FORGED", ""),
-                ticket::Error::Expired => ("E_TICKET_EXPIRED", "ask the supernodes for a fresh ticket"),
-                ticket::Error::Revoked => ("E_TICKET_REVOKED", "log in again"),
+                ticket::Error::Forged => (ErrorCode::TicketForged, ""),
+                ticket::Error::Expired => (ErrorCode::TicketExpired, "ask the supernodes for a fresh ticket"),
+                ticket::Error::Revoked => (ErrorCode::TicketRevoked, "log in again"),
                 ticket::Error::UnknownKey => {
-                    (E_TICKET_KEY, "try again in a moment: this node asks the supernodes for keys")
+                    (ErrorCode::TicketKey, "try again in a moment: this node asks the supernodes for keys")
                 }
             };
             RpcError::new(error.kind(), code, error.to_string()).hint(hint)
@@ -71,5 +71,5 @@ impl Cluster {
 }
 
 fn wrong(expected: &str) -> RpcError {
-    RpcError::new(Kind::Denied, "E_TICKET_PURPOSE", format!("the ticket is not for {expected}"))
+    RpcError::new(Kind::Denied, ErrorCode::TicketPurpose, format!("the ticket is not for {expected}"))
 }

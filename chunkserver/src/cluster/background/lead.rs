@@ -8,7 +8,7 @@ use common::error::Kind;
 use common::ids::Epoch;
 use common::shutdown::Shutdown;
 use consensus::GroupStatus;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use server::background::Step;
 use tokio::sync::watch;
 
@@ -102,7 +102,7 @@ async fn hold(
         tokio::select! {
             changed = status.changed() => if changed.is_err() { return Ok(Step::More) },
             () = loops.panicked() => {
-                return Err(RpcError::new(Kind::Fatal, "E_PANIC", "a loop of the leader panicked"));
+                return Err(RpcError::new(Kind::Fatal, ErrorCode::Panic, "a loop of the leader panicked"));
             }
         }
     }

@@ -13,7 +13,7 @@ use common::units::ByteCount;
 use proto::CHUNKS_PER_VERSION_MAX;
 use proto::bulk::grant::DataPlaneKeys;
 use proto::bulk::receipt::Receipt;
-use proto::error::E_OVER_RESERVATION;
+use proto::error::ErrorCode;
 
 /// Properties of the upload, and requirements on its chunks.
 #[derive(Clone, Copy, Debug)]
@@ -115,16 +115,16 @@ impl Refusal {
     }
 
     /// The stable error code.
-    pub(crate) const fn code(self) -> &'static str {
+    pub(crate) const fn code(self) -> ErrorCode {
         match self {
-            Refusal::TooManyChunks { .. } => "E_TOO_MANY_CHUNKS",
-            Refusal::OutOfOrder { .. } => "E_RECEIPT_ORDER",
-            Refusal::Foreign { .. } => "E_RECEIPT_FOREIGN",
-            Refusal::Forged { .. } => "E_RECEIPT_FORGED",
-            Refusal::Length { .. } => "E_CHUNK_LENGTH",
-            Refusal::Size { .. } => "E_SIZE_MISMATCH",
-            Refusal::OverReservation { .. } => E_OVER_RESERVATION,
-            Refusal::Digest => "E_DIGEST_MISMATCH",
+            Refusal::TooManyChunks { .. } => ErrorCode::TooManyChunks,
+            Refusal::OutOfOrder { .. } => ErrorCode::ReceiptOrder,
+            Refusal::Foreign { .. } => ErrorCode::ReceiptForeign,
+            Refusal::Forged { .. } => ErrorCode::ReceiptForged,
+            Refusal::Length { .. } => ErrorCode::ChunkLength,
+            Refusal::Size { .. } => ErrorCode::SizeMismatch,
+            Refusal::OverReservation { .. } => ErrorCode::OverReservation,
+            Refusal::Digest => ErrorCode::DigestMismatch,
         }
     }
 }

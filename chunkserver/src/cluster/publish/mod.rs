@@ -21,7 +21,7 @@ use common::time::Instant;
 use futures::stream::{FuturesUnordered, StreamExt};
 use proto::cluster_log::v1 as log;
 use proto::cluster_log::v1::reply::Reply;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::registry::v1 as wire;
 use tokio::sync::mpsc;
 
@@ -223,7 +223,7 @@ async fn ask(
         && reply.outcomes.iter().zip(&request.items).all(|(outcome, item)| outcome.upload_id == item.upload_id);
     if !in_order {
         let message = "the names layer answered other questions than were asked";
-        return Err(RpcError::new(Kind::Retry, "E_PUBLISH", message));
+        return Err(RpcError::new(Kind::Retry, ErrorCode::Publish, message));
     }
     let took = cluster.clock.now().since(begun);
     cluster.metrics.publish_seconds.observe(took.as_secs_f64());
@@ -266,7 +266,7 @@ fn to_log(outcome: wire::PublishOutcome) -> log::Outcome {
 /// Returns the refusal's code, or `E_REFUSED` if it has none: an empty code means that the version was published.
 pub(crate) fn refusal_code(outcome: &wire::PublishOutcome) -> String {
     if !outcome.published && outcome.refused_code.is_empty() {
-        return "E_REFUSED".to_owned();
+        return ErrorCode::Refused.into();
     }
     outcome.refused_code.clone()
 }

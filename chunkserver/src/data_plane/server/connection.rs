@@ -18,6 +18,7 @@ use proto::bulk::frame::{DATA_BYTES_MAX, DataHead, FrameType, Malformed, Request
 use proto::bulk::grant;
 use proto::bulk::message::{Failure, GetRequest, Goodbye, PutBegin, PutEnd};
 use proto::bulk::transport::{self, Frame, FrameReader};
+use proto::error::ErrorCode;
 use proto::ticket::Principal;
 use server::slots::ConnectionSlot;
 use tokio::io::AsyncRead;
@@ -67,7 +68,7 @@ enum End {
 
 impl From<Malformed> for End {
     fn from(malformed: Malformed) -> Self {
-        End::Goodbye(Goodbye::new(Kind::Invalid, "E_MALFORMED", malformed.to_string()))
+        End::Goodbye(Goodbye::new(Kind::Invalid, ErrorCode::Malformed, malformed.to_string()))
     }
 }
 
@@ -123,7 +124,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
             () = reporting => End::Goodbye(revoked()),
             () = gone.triggered() => End::Closed,
             () = shutdown.triggered() => {
-                End::Goodbye(Goodbye::new(Kind::Retry, "E_SHUTTING_DOWN", "this node is shutting down"))
+                End::Goodbye(Goodbye::new(Kind::Retry, ErrorCode::ShuttingDown, "this node is shutting down"))
             }
         };
         self.puts.clear();
@@ -137,7 +138,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
                 tracing::debug!(peer = ?self.peer, %error, "a data connection failed");
             }
             End::Goodbye(goodbye) => {
-                tracing::debug!(peer = ?self.peer, code = goodbye.code, "closing a data connection");
+                tracing::debug!(peer = ?self.peer, code = goodbye.code.as_str(), "closing a data connection");
                 self.responses.goodbye(goodbye).await;
             }
         }
@@ -189,7 +190,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
             // The connection is not idle while requests wait for this node and not for the peer.
             if self.slots.available_permits() == slots {
                 let message = format!("no request for {idle:?}");
-                return Err(End::Goodbye(Goodbye::new(Kind::Retry, "E_IDLE", message)));
+                return Err(End::Goodbye(Goodbye::new(Kind::Retry, ErrorCode::Idle, message)));
             }
         }
     }
@@ -209,7 +210,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
     fn too_slow(&self) -> End {
         let limit = self.plane.settings().progress_timeout.get();
         let message = format!("nothing of the next block arrived within {limit:?}");
-        End::Goodbye(Goodbye::new(Kind::Retry, "E_TOO_SLOW", message))
+        End::Goodbye(Goodbye::new(Kind::Retry, ErrorCode::TooSlow, message))
     }
 
     async fn take(&mut self, frame: Frame) -> Result<(), End> {
@@ -244,7 +245,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         }
         Err(End::Goodbye(Goodbye::new(
             Kind::Retry,
-            "E_OLD_CONNECTION",
+            ErrorCode::OldConnection,
             format!("the connection is older than {most:?}"),
         )))
     }
@@ -378,7 +379,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
 
     fn slot(&self) -> Result<OwnedSemaphorePermit, Failure> {
         let slot = Arc::clone(&self.slots).try_acquire_owned();
-        slot.map_err(|_| self.plane.busy("E_REQUESTS_BUSY", "too many requests are under way on this connection"))
+        slot.map_err(|_| self.plane.busy(ErrorCode::RequestsBusy, "too many requests are under way on this connection"))
     }
 
     async fn fail(&mut self, request: RequestNumber, failure: Failure) {

@@ -6,7 +6,7 @@ use common::ids::NodeId;
 use proto::bulk::error::Error as PeerError;
 use proto::bulk::grant;
 use proto::bulk::message::Failure;
-use proto::error::{E_DISK_FAILED, E_OVER_RESERVATION};
+use proto::error::ErrorCode;
 
 use chunkstore::error::Error as StoreError;
 
@@ -26,13 +26,13 @@ pub(crate) fn of_store(me: NodeId, error: &StoreError) -> Failure {
         kind => kind,
     };
     let code = match kind {
-        Kind::Full => "E_DISK_FULL",
-        Kind::Busy => "E_DISK_BUSY",
-        Kind::NotFound => "E_CHUNK_NOT_HERE",
-        Kind::Corrupt => "E_BLOCK_CORRUPT",
-        Kind::Conflict => "E_ATTEMPT_CONFLICT",
-        Kind::Invalid => "E_PUT_SHAPE",
-        Kind::Retry | Kind::NotLeader | Kind::Stale | Kind::Denied | Kind::Fatal => E_DISK_FAILED,
+        Kind::Full => ErrorCode::DiskFull,
+        Kind::Busy => ErrorCode::DiskBusy,
+        Kind::NotFound => ErrorCode::ChunkNotHere,
+        Kind::Corrupt => ErrorCode::BlockCorrupt,
+        Kind::Conflict => ErrorCode::AttemptConflict,
+        Kind::Invalid => ErrorCode::PutShape,
+        Kind::Retry | Kind::NotLeader | Kind::Stale | Kind::Denied | Kind::Fatal => ErrorCode::DiskFailed,
     };
     let block = match error {
         StoreError::Corrupt { block, .. } => Some(*block),
@@ -46,25 +46,30 @@ pub(crate) fn of_delegate(me: NodeId, error: PeerError) -> Failure {
     match error {
         PeerError::Failed(failure) => failure,
         // This node's own limit is reached, not the delegate's.
-        PeerError::NoneFree { .. } => Failure::new(me, kind, "E_DELEGATE_CONNECTIONS", chain(&error)),
+        PeerError::NoneFree { .. } => Failure::new(me, kind, ErrorCode::DelegateConnections, chain(&error)),
         PeerError::Refused { goodbye, .. } => {
-            Failure { retry_after, ..Failure::new(node, kind, &goodbye.code, goodbye.message) }
+            Failure { retry_after, ..Failure::new(node, kind, goodbye.code.clone(), goodbye.message) }
         }
-        other => Failure::new(node, kind, "E_DELEGATE_UNREACHABLE", chain(&other)),
+        other => Failure::new(node, kind, ErrorCode::DelegateUnreachable, chain(&other)),
     }
 }
 
 /// The blocks or lengths of a put are inconsistent.
 pub(crate) fn malformed(me: NodeId, what: &str) -> Failure {
-    Failure::new(me, Kind::Invalid, "E_PUT_SHAPE", what)
+    Failure::new(me, Kind::Invalid, ErrorCode::PutShape, what)
 }
 
 /// A grant is for the bytes that the client asked for, and for no more than its user's quota left.
 pub(crate) fn over_grant(me: NodeId) -> Failure {
-    Failure::new(me, Kind::Full, E_OVER_RESERVATION, "more bytes than the grant permits, or than the quota left")
+    Failure::new(
+        me,
+        Kind::Full,
+        ErrorCode::OverReservation,
+        "more bytes than the grant permits, or than the quota left",
+    )
 }
 
 /// A transfer is slower than the minimum rate, or a disk does not respond.
 pub(crate) fn too_slow(node: NodeId, message: impl Into<String>) -> Failure {
-    Failure::new(node, Kind::Retry, "E_TOO_SLOW", message)
+    Failure::new(node, Kind::Retry, ErrorCode::TooSlow, message)
 }

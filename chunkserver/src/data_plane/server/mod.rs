@@ -26,7 +26,6 @@ mod serve;
 
 pub(crate) use admission::{BufferReservation, ReservedBuffer, WeakBufferReservation};
 pub(crate) use peer::Peer;
-pub(crate) use plane::E_WRITES_BUSY;
 pub use plane::{DataPlane, Parts};
 pub(crate) use request_progress::RequestProgress;
 pub(crate) use responses::{BlocksOfGet, ResponseWriter};

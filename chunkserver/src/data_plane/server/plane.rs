@@ -16,6 +16,7 @@ use proto::bulk::grant::{self, Grant, Operation};
 use proto::bulk::message::{Failure, Goodbye};
 use proto::bulk::pipeline::PIPELINED_BYTES_MAX;
 use proto::bulk::pool::{Limits, Pool};
+use proto::error::ErrorCode;
 use proto::ticket::Principal;
 use proto::trace::TraceParent;
 use rustls::ClientConfig;
@@ -37,8 +38,6 @@ use chunkstore::Store;
 use server::fair_queue::CapacityGuard;
 use server::metrics::{PrometheusError, register_queue};
 
-/// The error code for a refusal because of the memory for puts.
-pub(crate) const E_WRITES_BUSY: &str = "E_WRITES_BUSY";
 /// Small puts that leave the shared pipelines at the same time ([`DataPlane::leave_pipeline`]).
 const OUTSIDE_PIPELINES_MAX: usize = 4;
 /// File descriptors to budget for each connection to a delegate.
@@ -252,7 +251,7 @@ impl DataPlane {
     pub(crate) fn target(&self, node: NodeId) -> Result<Target, Failure> {
         let address = self.0.context.peer_address(node).ok_or_else(|| {
             let message = format!("the address of node {node} is not known at node {} yet", self.me());
-            Failure::new(node, Kind::Retry, "E_DELEGATE_UNKNOWN", message)
+            Failure::new(node, Kind::Retry, ErrorCode::DelegateUnknown, message)
         })?;
         Ok(Target { node, address })
     }
@@ -272,7 +271,7 @@ impl DataPlane {
         let budget = if from_node { &self.0.from_nodes } else { &self.0.from_clients };
         let small = small_buffer(length_hint);
         let (count, size) = self.window(small);
-        let refused = || self.busy(E_WRITES_BUSY, "too many bytes are being written here");
+        let refused = || self.busy(ErrorCode::WritesBusy, "too many bytes are being written here");
         if from_node && small.is_some() && budget.exceeds_share(principal, count, size) {
             return Err(refused());
         }
@@ -288,7 +287,7 @@ impl DataPlane {
         let wait_max = self.0.settings.admission_wait_max.get();
         let nobody = Principal::NOBODY.user;
         let window = self.0.from_nodes.admit(nobody, count, size, &self.0.clock, wait_max).await;
-        window.ok_or_else(|| self.busy(E_WRITES_BUSY, "too many bytes are being written here"))
+        window.ok_or_else(|| self.busy(ErrorCode::WritesBusy, "too many bytes are being written here"))
     }
 
     /// The buffers that a put needs: `small`, or several large ones.
@@ -327,7 +326,7 @@ impl DataPlane {
     }
 
     fn reads_busy(&self) -> Failure {
-        self.busy("E_READS_BUSY", "too many reads are under way here")
+        self.busy(ErrorCode::ReadsBusy, "too many reads are under way here")
     }
 
     /// The peers whose puts are not complete.
@@ -341,7 +340,7 @@ impl DataPlane {
         &self.0.gets.readers
     }
 
-    pub(crate) fn busy(&self, code: &str, message: &str) -> Failure {
+    pub(crate) fn busy(&self, code: ErrorCode, message: &str) -> Failure {
         Failure {
             retry_after: self.0.settings.busy_retry_after.get(),
             ..Failure::new(self.me(), Kind::Busy, code, message)
@@ -353,7 +352,7 @@ impl DataPlane {
         let message = "one user or node may not have more of this node's connections";
         Goodbye {
             retry_after: self.0.settings.busy_retry_after.get(),
-            ..Goodbye::new(Kind::Busy, "E_CONNECTIONS_BUSY", message)
+            ..Goodbye::new(Kind::Busy, ErrorCode::ConnectionsBusy, message)
         }
     }
 }

@@ -3,6 +3,7 @@
 use common::error::Kind;
 use common::ids::ReplicaId;
 use proto::bulk::message::{Failure, PutEnd};
+use proto::error::ErrorCode;
 
 use super::admitted_put::AdmittedPut;
 use super::blocks::Blocks;
@@ -65,6 +66,6 @@ impl LocalReplica {
             return Ok(stored);
         }
         let message = format!("attempt {} is stored here with other content", grant.attempt);
-        Err(Failure::new(plane.me(), Kind::Conflict, "E_ATTEMPT_CONFLICT", message))
+        Err(Failure::new(plane.me(), Kind::Conflict, ErrorCode::AttemptConflict, message))
     }
 }

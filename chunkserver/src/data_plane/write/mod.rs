@@ -69,7 +69,7 @@ async fn report(plane: &DataPlane, answers: &ResponseWriter, request: RequestNum
             answers.stored(request, receipt).await;
         }
         Err(Ended::Failed(failure)) => {
-            tracing::debug!(node = %failure.node, code = failure.code, "a put failed: {}", failure.message);
+            tracing::debug!(node = %failure.node, code = failure.code.as_str(), "a put failed: {}", failure.message);
             plane.counters().count_failure(failure.kind);
             answers.failed(request, failure).await;
         }

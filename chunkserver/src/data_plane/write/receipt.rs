@@ -5,6 +5,7 @@ use common::ids::NodeId;
 use proto::bulk::grant::DataPlaneKeys;
 use proto::bulk::message::{Failure, PutEnd};
 use proto::bulk::receipt::{Copy, Receipt, Statement};
+use proto::error::ErrorCode;
 
 use super::admitted_put::AdmittedPut;
 use crate::data_plane::server::DataPlane;
@@ -31,14 +32,14 @@ pub(super) fn of(
     let key = keys.current().ok_or_else(|| {
         // A grant was verified a moment ago, so a key existed then.
         let message = "this node has no data-plane key to sign with";
-        Failure::new(plane.me(), Kind::Retry, "E_NO_KEY", message)
+        Failure::new(plane.me(), Kind::Retry, ErrorCode::NoKey, message)
     })?;
     let mut copies = vec![Copy::sign(&statement, plane.me(), stored.disk, key)];
     if let Some(delegate) = delegate {
         let expected = admitted.replica_node(plane);
         copies.push(confirmed(&statement, delegate, expected, &keys).ok_or_else(|| {
             let message = "the delegate's receipt is not for what it was sent";
-            Failure::new(expected, Kind::Retry, "E_DELEGATE_RECEIPT", message)
+            Failure::new(expected, Kind::Retry, ErrorCode::DelegateReceipt, message)
         })?);
     }
     Ok(Receipt { statement, copies })

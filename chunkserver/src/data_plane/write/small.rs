@@ -8,13 +8,14 @@ use proto::bulk::error::Error;
 use proto::bulk::message::{Failure, PutBegin, PutEnd};
 use proto::bulk::pipeline::SmallPut;
 use proto::bulk::receipt::Receipt;
+use proto::error::ErrorCode;
 
 use super::admitted_put::AdmittedPut;
 use super::blocks::Blocks;
 use super::local_replica::LocalReplica;
 use super::{in_time, receipt};
 use crate::data_plane::server::failure;
-use crate::data_plane::server::{DataPlane, E_WRITES_BUSY, RequestProgress};
+use crate::data_plane::server::{DataPlane, RequestProgress};
 
 /// Stores and forwards `blocks`, the whole chunk. Returns when every replica is durable.
 pub(super) async fn run(
@@ -60,7 +61,7 @@ async fn forward(
         motion.relay(&activity, plane.clock(), period, pipeline.put(put.clone())).await
     };
     let receipt = match confirming.await {
-        Err(Error::Failed(failure)) if failure.code == E_WRITES_BUSY => {
+        Err(Error::Failed(failure)) if failure.code == ErrorCode::WritesBusy => {
             let _queued = motion.queue();
             let _permit = plane.leave_pipeline().await;
             wait_for_turn(plane, target, &put).await

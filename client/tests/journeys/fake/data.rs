@@ -20,6 +20,7 @@ use proto::bulk::message::{Failure, GetEnd, GetRequest, Hello, PutBegin, PutEnd}
 use proto::bulk::receipt::{Copy, Receipt, Statement};
 use proto::bulk::transport::{Error, Frame, FrameReader, FrameWriter};
 use proto::bulk::{blocks, grant, handshake};
+use proto::error::ErrorCode;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 
@@ -262,7 +263,7 @@ impl Node {
         if let Some(PutFault::AnswerAfter(go)) = &fault {
             go.triggered().await;
         }
-        let fail = |node: u64, kind: Kind| Failure::new(NodeId::new(node), kind, "E_FAKE", "as the test asked");
+        let fail = |node: u64, kind: Kind| Failure::new(NodeId::new(node), kind, "E_FAKE".into(), "as the test asked");
         let failure = match fault {
             Some(PutFault::Silence) => std::future::pending().await,
             Some(PutFault::DelegateFails(node)) => Some(fail(node, Kind::Retry)),
@@ -308,7 +309,7 @@ impl Node {
     fn expired(&self, grant: &[u8]) -> Option<Failure> {
         let number = u64::from_be_bytes(grant[..8].try_into().unwrap());
         (number < self.world.state().grants_valid_from)
-            .then(|| Failure::new(NodeId::new(self.number), Kind::Stale, "E_GRANT_EXPIRED", "expired"))
+            .then(|| Failure::new(NodeId::new(self.number), Kind::Stale, ErrorCode::GrantExpired, "expired"))
     }
 
     fn store(&self, begin: &PutBegin, end: &PutEnd, intake: Intake) -> Receipt {
@@ -357,7 +358,7 @@ impl Node {
         self.gets.fetch_add(1, Ordering::SeqCst);
         let found = self.chunks.lock().get(&asked.attempt).cloned();
         let refusal = self.expired(&asked.grant).or_else(|| {
-            let missing = Failure::new(NodeId::new(self.number), Kind::NotFound, "E_NO_CHUNK", "not here");
+            let missing = Failure::new(NodeId::new(self.number), Kind::NotFound, "E_NO_CHUNK".into(), "not here");
             found.is_none().then_some(missing)
         });
         let fault = *self.get_fault.lock();

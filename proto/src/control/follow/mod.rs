@@ -30,7 +30,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
 use super::ChannelPool;
-use crate::error::{E_DEADLINE, E_TICKET_KEY, E_TRANSPORT, E_UNTRUSTED, RpcError};
+use crate::error::{ErrorCode, RpcError};
 use crate::trace::{TRACE_PARENT_HEADER, TraceParent};
 pub use group::RemoteGroup;
 pub use retry::CallError;
@@ -166,7 +166,7 @@ impl GroupClient {
         let mut is_slow = false;
         loop {
             let Some(address) = retries.pick(&ask.group.order(ask.of_leader)) else {
-                let nobody = RpcError::new(Kind::Retry, E_TRANSPORT, "no address is known");
+                let nobody = RpcError::new(Kind::Retry, ErrorCode::Transport, "no address is known");
                 return Err(retries.end(nobody));
             };
             let left = patience().limit(ask, is_slow).saturating_sub(self.clock.now().since(since));
@@ -180,28 +180,29 @@ impl GroupClient {
                     return Ok(value);
                 }
                 Err(Failure::Error(error)) => {
-                    is_slow = retries.names_silent_leader(&error) || (is_slow && error.code == E_TRANSPORT);
+                    is_slow = retries.names_silent_leader(&error) || (is_slow && error.code == ErrorCode::Transport);
                     error
                 }
                 Err(Failure::Silence { lives }) => {
                     is_slow |= lives;
                     self.channels.forget(&address, &ask.group.role);
                     retries.silent(&address, self.clock.now());
-                    RpcError::new(Kind::Retry, E_TRANSPORT, format!("{address} does not answer"))
+                    RpcError::new(Kind::Retry, ErrorCode::Transport, format!("{address} does not answer"))
                 }
             };
             let now = self.clock.now();
             let leader = retries.redirect(&address, &error, now);
             tracing::debug!(call = ask.call, %address, %error, code = %error.code, leader, "attempt failed");
-            if matches!(error.kind, Kind::NotLeader | Kind::Retry) || error.code == E_UNTRUSTED {
+            if matches!(error.kind, Kind::NotLeader | Kind::Retry) || error.code == ErrorCode::Untrusted {
                 ask.group.failed(&address, leader);
             }
-            if error.code == E_DEADLINE {
+            if error.code == ErrorCode::Deadline {
                 // It needs more time than it had.
                 retries.silent(&address, now);
             }
             // A member that works but cannot decide now, as it is busy or does not know the key of the ticket.
-            let is_busy = error.kind == Kind::Busy || matches!(error.code.as_str(), E_TICKET_KEY | E_DEADLINE);
+            let is_busy =
+                error.kind == Kind::Busy || matches!(error.error_code(), ErrorCode::TicketKey | ErrorCode::Deadline);
             let limit = patience().limit(ask, is_busy || is_slow);
             let counted_from = if is_busy { begun } else { since };
             // The wait counts too: no attempt begins after the limit. Except that a redirect is followed at once even
@@ -234,7 +235,8 @@ impl GroupClient {
         A: Future<Output = Result<Response<T>, Status>>,
     {
         let pooled = self.channels.shared(address, &ask.group.role);
-        let pooled = pooled.map_err(|error| Failure::Error(RpcError::new(Kind::Fatal, "E_TLS", chain(&error))))?;
+        let pooled =
+            pooled.map_err(|error| Failure::Error(RpcError::new(Kind::Fatal, ErrorCode::Tls, chain(&error))))?;
         let connections = pooled.connections();
         let member = MemberChannel { address: address.to_owned(), channel: pooled.channel.clone(), time_limit };
         match self.clock.timeout(time_limit, send(member)).await {

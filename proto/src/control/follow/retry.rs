@@ -7,7 +7,7 @@ use common::random::Random;
 use common::retry::{Backoff, Schedule};
 use common::time::Instant;
 
-use crate::error::{E_TRANSPORT, E_UNTRUSTED, RpcError};
+use crate::error::{ErrorCode, RpcError};
 
 /// The waits between attempts. The deadline of the call ends them.
 const WAITS: Schedule =
@@ -133,7 +133,7 @@ impl RetryState {
         members: &[String],
         random: &Random,
     ) -> Option<Duration> {
-        if error.code != E_TRANSPORT && error.code != E_UNTRUSTED {
+        if error.code != ErrorCode::Transport && error.code != ErrorCode::Untrusted {
             self.answer = Some(error.clone());
         }
         let at_once = match error.kind {
@@ -142,7 +142,7 @@ impl RetryState {
             Kind::Retry => error.retry_after.is_zero() && members.iter().any(|other| !self.asked.contains(other)),
             Kind::Busy => false,
             // Another process has taken over the address. That ends the call only if no member has answered either.
-            Kind::Denied if error.code == E_UNTRUSTED => {
+            Kind::Denied if error.code == ErrorCode::Untrusted => {
                 self.untrusted.get_or_insert_with(|| error.clone());
                 let is_round_over = members.iter().all(|other| self.asked.contains(other));
                 if is_round_over && self.answer.is_none() {
@@ -172,7 +172,7 @@ impl RetryState {
 
     pub(super) fn end(self, last: RpcError) -> CallError {
         match (self.answer, self.untrusted) {
-            (Some(answer), _) if last.code == E_UNTRUSTED => CallError::Answered(Box::new(answer)),
+            (Some(answer), _) if last.code == ErrorCode::Untrusted => CallError::Answered(Box::new(answer)),
             // If nobody else answered, the process that is not trusted is the reason.
             (None, Some(untrusted)) => CallError::Answered(Box::new(untrusted)),
             (None, None) if last.kind.is_passing() => {

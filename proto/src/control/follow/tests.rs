@@ -42,12 +42,12 @@ impl Says {
             Yes => return Ok(Response::new(())),
             Nothing | Slow => return std::future::pending().await,
             Down => return Err(Status::unavailable("connection refused")),
-            Stranger => RpcError::new(Kind::Denied, E_UNTRUSTED, "invalid peer certificate"),
+            Stranger => RpcError::new(Kind::Denied, "E_UNTRUSTED", "invalid peer certificate"),
             Lost => return Err(Status::unknown("connection reset")),
             Leads(leader) => RpcError::not_leader(Some(leader.to_owned())),
             NoLeader => RpcError::not_leader(None),
             Busy(millis) => RpcError::new(Kind::Busy, "E_BUSY", "later").retry_after(Duration::from_millis(millis)),
-            Late => RpcError::new(Kind::Retry, E_DEADLINE, "later"),
+            Late => RpcError::new(Kind::Retry, "E_DEADLINE", "later"),
             Refuses => RpcError::new(Kind::Denied, "E_DENIED", "no"),
         };
         Err(error.into())

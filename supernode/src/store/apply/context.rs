@@ -51,7 +51,7 @@ pub(super) fn reply(outcome: Result<Reply, ApplyError>) -> rusqlite::Result<log:
 fn encode_refusal(refusal: &Refusal) -> log::Refusal {
     log::Refusal {
         kind: refusal.kind().code(),
-        code: refusal.code().to_owned(),
+        code: refusal.code().to_string(),
         message: refusal.message().to_owned(),
         hint: refusal.hint_text().to_owned(),
     }
@@ -60,5 +60,5 @@ fn encode_refusal(refusal: &Refusal) -> log::Refusal {
 /// The inverse of [`encode_refusal`].
 pub(crate) fn decode_refusal(refusal: log::Refusal) -> Refusal {
     let kind = common::error::Kind::from_code(refusal.kind);
-    Refusal::new(kind, &refusal.code, refusal.message).hint(refusal.hint)
+    Refusal::new(kind, refusal.code.into(), refusal.message).hint(refusal.hint)
 }

@@ -4,6 +4,7 @@ use common::error::Kind;
 use common::ids::{BucketId, DirectoryId, UserId};
 use common::time::ClusterTime;
 use proto::COPIES_DEFAULT;
+use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use service::row::TableRow;
 
@@ -31,7 +32,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::CreateUser) -> Result<l
     if user::by_name(at.tables, name)?.is_some() || bucket::by_name(at.tables, name)?.is_some() {
         return Err(Refusal::new(
             Kind::Conflict,
-            "E_USER_EXISTS",
+            ErrorCode::UserExists,
             format!("there is a user or bucket '{name}' already"),
         )
         .into());

@@ -6,6 +6,7 @@ use std::time::Duration;
 use common::error::Kind;
 use common::ids::VersionId;
 use common::path::RemotePath;
+use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 
 use super::{ApplyContext, ApplyError, path_in_bucket};
@@ -30,14 +31,14 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Delete) -> Result<log::
         }
         PathLookup::Directory(id) if id == bucket.directory => {
             let message = format!("{path} is a bucket, which stays as long as its user");
-            return Err(Refusal::invalid("E_BUCKET", message).hint("delete what is in it").into());
+            return Err(Refusal::invalid(ErrorCode::Bucket, message).hint("delete what is in it").into());
         }
         PathLookup::Directory(_) if command.if_version.is_some() => {
             return Err(Refusal::is_a_directory(path.as_str()).into());
         }
         PathLookup::Directory(id) if tree::is_empty(at.tables, id)? => tree::remove(at.tables, id)?,
         PathLookup::Directory(_) if !command.recursive => {
-            return Err(Refusal::new(Kind::Conflict, "E_NOT_EMPTY", format!("{path} is not empty"))
+            return Err(Refusal::new(Kind::Conflict, ErrorCode::NotEmpty, format!("{path} is not empty"))
                 .hint("ask for a recursive deletion")
                 .into());
         }

@@ -2,6 +2,7 @@
 
 use common::ids::{ClusterId, IdempotencyKey, UserId};
 use common::path::RemotePath;
+use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 
 use super::{ApplyContext, ApplyError};
@@ -52,11 +53,11 @@ pub(super) fn check_more_entries(at: ApplyContext<'_>, entries: u64, more: usize
 }
 
 pub(super) fn path(text: &str) -> Result<RemotePath, Refusal> {
-    let path: RemotePath = text.parse().map_err(|error| Refusal::invalid("E_PATH", error))?;
+    let path: RemotePath = text.parse().map_err(|error| Refusal::invalid(ErrorCode::Path, error))?;
     let depth = path.components().count();
     if depth > PATH_DEPTH_MAX {
         return Err(Refusal::invalid(
-            "E_PATH",
+            ErrorCode::Path,
             format!("the path has {depth} components; at most {PATH_DEPTH_MAX} are allowed"),
         ));
     }
@@ -69,9 +70,9 @@ pub(super) fn cluster(at: ApplyContext<'_>, id: &[u8]) -> Result<Cluster, ApplyE
 }
 
 pub(super) fn cluster_id(bytes: &[u8]) -> Result<ClusterId, Refusal> {
-    ClusterId::try_from(bytes).map_err(|error| Refusal::invalid("E_CLUSTER_ID", error))
+    ClusterId::try_from(bytes).map_err(|error| Refusal::invalid(ErrorCode::ClusterId, error))
 }
 
 pub(super) fn key(bytes: &[u8]) -> Result<IdempotencyKey, Refusal> {
-    IdempotencyKey::try_from(bytes).map_err(|error| Refusal::invalid("E_KEY", error))
+    IdempotencyKey::try_from(bytes).map_err(|error| Refusal::invalid(ErrorCode::Key, error))
 }

@@ -4,6 +4,7 @@
 //! move can never undo an overwrite or a deletion.
 
 use common::error::Kind;
+use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 
 use super::{ApplyContext, ApplyError};
@@ -14,9 +15,10 @@ use crate::store::{content, moves, version};
 pub(super) fn apply(at: ApplyContext<'_>, session: &UploadSession, item: &log::PublishItem) -> Result<(), ApplyError> {
     let moving = moves::version_of(at.tables, session.id)?;
     let row = moving.map(|id| version::by_id(at.tables, id)).transpose()?.flatten();
-    let row = row.ok_or_else(|| Refusal::new(Kind::Conflict, "E_ABSENT", "the file was deleted while it moved"))?;
+    let row =
+        row.ok_or_else(|| Refusal::new(Kind::Conflict, ErrorCode::Absent, "the file was deleted while it moved"))?;
     if row.size_bytes != item.size || row.digest.bytes() != item.digest.as_ref() {
-        return Err(Refusal::invalid("E_DIGEST", "the cluster has sealed other bytes than the file has").into());
+        return Err(Refusal::invalid(ErrorCode::Digest, "the cluster has sealed other bytes than the file has").into());
     }
     version::set_cluster(at.tables, row.id, session.cluster)?;
     moves::finish(at.tables, row.id)?;

@@ -7,6 +7,7 @@ use common::error::Kind;
 use common::ids::{ClusterGeneration, IdempotencyKey, UploadId, UserId, VersionId};
 use common::lifecycle::Session as State;
 use common::time::ClusterTime;
+use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use service::row::Encoded;
 
@@ -118,7 +119,7 @@ fn check_opening(at: ApplyContext<'_>, caller: &User, command: &log::OpenUpload)
     if caller.uploads_open >= command.open_per_user_max {
         return Err(Refusal::new(
             Kind::Busy,
-            "E_TOO_MANY_UPLOADS",
+            ErrorCode::TooManyUploads,
             format!("{} uploads are open already", caller.uploads_open),
         )
         .hint("finish or abort some of them")
@@ -127,7 +128,7 @@ fn check_opening(at: ApplyContext<'_>, caller: &User, command: &log::OpenUpload)
     if caller.uploads_failed >= command.failed_per_user_max.unwrap_or(u64::MAX) {
         return Err(Refusal::new(
             Kind::Busy,
-            "E_TOO_MANY_UPLOADS",
+            ErrorCode::TooManyUploads,
             format!("{} refused or aborted uploads still have records", caller.uploads_failed),
         )
         .hint("wait: each record is deleted when its idempotency key has expired")
@@ -139,7 +140,7 @@ fn check_opening(at: ApplyContext<'_>, caller: &User, command: &log::OpenUpload)
     }
     let condition = condition(command);
     if condition.contradicts_itself() {
-        return Err(Refusal::invalid("E_CONDITION", "no path can have a file and have none").into());
+        return Err(Refusal::invalid(ErrorCode::Condition, "no path can have a file and have none").into());
     }
     let owner = if bucket.owner == caller.id {
         caller.clone()

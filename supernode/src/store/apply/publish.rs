@@ -10,6 +10,7 @@ use common::error::Kind;
 use common::ids::{ClusterGeneration, Digest, UploadId, VersionId};
 use common::lifecycle::{Session as State, Version as VersionState};
 use common::path::RemotePath;
+use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use service::row::{NUMBER_MAX, TableRow};
 
@@ -54,7 +55,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Publish) -> Result<log:
 fn state_lost(upload: u64, last: u64) -> Refusal {
     Refusal::new(
         Kind::Retry,
-        "E_STATE_LOST",
+        ErrorCode::StateLost,
         format!("upload {upload} is sealed, but the names group has opened only {last} uploads: state was lost"),
     )
     .hint("restore the data of the names group")
@@ -65,7 +66,7 @@ fn state_lost(upload: u64, last: u64) -> Refusal {
 fn forgotten(id: UploadId) -> Refusal {
     Refusal::new(
         Kind::Stale,
-        "E_UPLOAD_FORGOTTEN",
+        ErrorCode::UploadForgotten,
         format!("the outcome of upload {id} was deleted here after its cluster had recorded it"),
     )
 }
@@ -101,18 +102,18 @@ fn publish_item(
         // A forgotten upload had a row, so its request carries no opening.
         Found::Nothing if item.opening.is_none() => return Ok(undecided(id, &forgotten(id))),
         Found::Nothing => {
-            return Ok(refused(item.upload_id, "E_UPLOAD_UNKNOWN", "there is no such upload"));
+            return Ok(refused(item.upload_id, ErrorCode::UploadUnknown, "there is no such upload"));
         }
     };
     if session.cluster != cluster.number {
         let message = "the upload belongs to another cluster";
-        return Ok(refused(item.upload_id, "E_WRONG_CLUSTER", message));
+        return Ok(refused(item.upload_id, ErrorCode::WrongCluster, message));
     }
     match session.state {
         State::Published => Ok(published(item.upload_id)),
-        State::Refused => Ok(refused(item.upload_id, &session.refused_code, &session.refused_message)),
+        State::Refused => Ok(refused(item.upload_id, session.refused_code.as_str().into(), &session.refused_message)),
         State::Aborted => {
-            Ok(refused(item.upload_id, "E_UPLOAD_ABORTED", "the upload was aborted before it was published"))
+            Ok(refused(item.upload_id, ErrorCode::UploadAborted, "the upload was aborted before it was published"))
         }
         State::Open => decide(at, &session, has_row, cluster, item, retention),
     }
@@ -136,7 +137,7 @@ fn decide(
             Ok(published(item.upload_id))
         }
         Err(ApplyError::Refused(refusal)) => {
-            let outcome = refused(item.upload_id, refusal.code(), refusal.message());
+            let outcome = refused(item.upload_id, refusal.error_code(), refusal.message());
             end(&End::Refused(refusal))?;
             Ok(outcome)
         }
@@ -178,11 +179,11 @@ pub(super) fn plan(at: ApplyContext<'_>, session: &UploadSession, item: &log::Pu
     if item.size > VERSION_BYTES_MAX {
         return Err(Refusal::too_large(item.size).into());
     }
-    let digest = Digest::try_from(item.digest.as_ref()).map_err(|error| Refusal::invalid("E_DIGEST", error))?;
+    let digest = Digest::try_from(item.digest.as_ref()).map_err(|error| Refusal::invalid(ErrorCode::Digest, error))?;
     let path = path(&session.path)?;
     let uploader = user::by_id(at.tables, session.user)?.filter(|user| user.enabled);
-    let uploader =
-        uploader.ok_or_else(|| Refusal::new(Kind::Denied, "E_DENIED", "the user who began the upload is disabled"))?;
+    let uploader = uploader
+        .ok_or_else(|| Refusal::new(Kind::Denied, ErrorCode::Denied, "the user who began the upload is disabled"))?;
     let bucket = bucket::of_path(at.tables, uploader.caller(), &path)?;
     let owner = owner(at, &bucket, uploader)?;
     let target = tree::lookup(at.tables, &bucket, &path)?;
@@ -203,7 +204,7 @@ fn owner(at: ApplyContext<'_>, bucket: &Bucket, uploader: User) -> Result<User, 
     }
     let owner = user::by_id(at.tables, bucket.owner)?;
     owner.ok_or_else(|| {
-        ApplyError::Refused(Refusal::new(Kind::Denied, "E_DENIED", "the owner of the bucket does not exist"))
+        ApplyError::Refused(Refusal::new(Kind::Denied, ErrorCode::Denied, "the owner of the bucket does not exist"))
     })
 }
 
@@ -249,7 +250,7 @@ pub(super) fn publish_version(
 /// The session was lost with the leader that held it in memory, or the client opened the upload twice.
 fn session_lost(upload_id: u64) -> log::PublishOutcome {
     let message = "the session was lost with its supernode; open the upload again with the same key";
-    refused(upload_id, "E_SESSION_LOST", message)
+    refused(upload_id, ErrorCode::SessionLost, message)
 }
 
 fn published(upload_id: u64) -> log::PublishOutcome {
@@ -258,14 +259,14 @@ fn published(upload_id: u64) -> log::PublishOutcome {
 
 /// Nothing is decided yet, and the cluster must conclude nothing.
 fn undecided(id: UploadId, why: &Refusal) -> log::PublishOutcome {
-    log::PublishOutcome { undecided: true, ..refused(id.get(), why.code(), why.message()) }
+    log::PublishOutcome { undecided: true, ..refused(id.get(), why.error_code(), why.message()) }
 }
 
-fn refused(upload_id: u64, code: &str, message: &str) -> log::PublishOutcome {
+fn refused(upload_id: u64, code: ErrorCode, message: &str) -> log::PublishOutcome {
     log::PublishOutcome {
         upload_id,
         published: false,
-        refused_code: code.to_owned(),
+        refused_code: code.into(),
         refused_message: message.to_owned(),
         undecided: false,
     }

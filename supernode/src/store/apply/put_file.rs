@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use common::ids::{ClusterGeneration, UploadId};
 use common::lifecycle::Session as State;
+use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 
 use super::open_upload::{admit_key, new_session, next_id, repeat};
@@ -19,7 +20,7 @@ use crate::store::trash::TrashRetention;
 use crate::store::{content, counter, user};
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::PutFile) -> Result<log::UploadState, ApplyError> {
-    let upload = command.upload.as_ref().ok_or_else(|| Refusal::invalid("E_KEY", "a file without an upload"))?;
+    let upload = command.upload.as_ref().ok_or_else(|| Refusal::invalid(ErrorCode::Key, "a file without an upload"))?;
     let caller = user::caller(at.tables, upload.caller)?;
     let key = key(&upload.idempotency_key)?;
     if let Some(found) = session::by_key(at.tables, caller.id, key)? {

@@ -7,6 +7,7 @@ use common::error::Kind;
 use common::ids::ClusterGeneration;
 use common::time::ClusterTime;
 use prost::bytes::Bytes;
+use proto::error::ErrorCode;
 use proto::names_log::v1::{self as log, MemberKey};
 use service::row::{Encoded, TableRow};
 
@@ -83,7 +84,7 @@ fn check_known(known: &Cluster, name: &str, generation: ClusterGeneration) -> Re
     if known.name != name {
         return Err(Refusal::new(
             Kind::Conflict,
-            "E_CLUSTER_NAME",
+            ErrorCode::ClusterName,
             format!("cluster {} is registered as '{}', not as '{name}'", known.id, known.name),
         ));
     }
@@ -96,7 +97,7 @@ fn check_known(known: &Cluster, name: &str, generation: ClusterGeneration) -> Re
 fn name_taken(other: &Cluster) -> Refusal {
     Refusal::new(
         Kind::Conflict,
-        "E_CLUSTER_EXISTS",
+        ErrorCode::ClusterExists,
         format!("another cluster is registered as '{}': {}", other.name, other.id),
     )
     .hint("was the cluster founded twice? give the new one another name, or restore the old one's data")

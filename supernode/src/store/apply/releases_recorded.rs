@@ -1,6 +1,7 @@
 //! Deletes releases from the outbox up to a sequence number, because the cluster's log has recorded them.
 
 use common::error::Kind;
+use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 
 use super::{ApplyContext, ApplyError, cluster};
@@ -15,7 +16,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::ReleasesRecorded) -> Re
     if command.sequence > cluster.releases_made {
         return Err(Refusal::new(
             Kind::Retry,
-            "E_STATE_LOST",
+            ErrorCode::StateLost,
             format!(
                 "cluster {} has recorded release {}, but the names group has made only {} releases: state was lost",
                 cluster.name, command.sequence, cluster.releases_made

@@ -5,6 +5,7 @@ use std::time::Duration;
 use common::error::Kind;
 use common::ids::{DirectoryId, VersionId};
 use common::path::RemotePath;
+use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 
 use super::{ApplyContext, ApplyError, caller, check_entries, path};
@@ -21,7 +22,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Rename) -> Result<log::
     let bucket = bucket::of_path(at.tables, caller, &from)?;
     let target = bucket::of_path(at.tables, caller, &to)?;
     if bucket.id != target.id {
-        return Err(Refusal::invalid("E_OTHER_BUCKET", format!("{from} and {to} are in different buckets"))
+        return Err(Refusal::invalid(ErrorCode::OtherBucket, format!("{from} and {to} are in different buckets"))
             .hint("copy it and delete the original")
             .into());
     }
@@ -53,10 +54,10 @@ fn check_source(bucket: &Bucket, from: &RemotePath, to: &RemotePath, source: &Pa
         PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => Err(Refusal::no_path(from)),
         PathLookup::File { directory, version } => Ok(Moved::File(*directory, *version)),
         PathLookup::Directory(id) if *id == bucket.directory => {
-            Err(Refusal::invalid("E_BUCKET", format!("{from} is a bucket, which cannot be moved")))
+            Err(Refusal::invalid(ErrorCode::Bucket, format!("{from} is a bucket, which cannot be moved")))
         }
         PathLookup::Directory(_) if from.contains(to) => {
-            Err(Refusal::invalid("E_INTO_ITSELF", format!("{from} cannot be moved into itself")))
+            Err(Refusal::invalid(ErrorCode::IntoItself, format!("{from} cannot be moved into itself")))
         }
         PathLookup::Directory(id) => Ok(Moved::Directory(*id)),
     }
@@ -76,7 +77,7 @@ fn check_destination(
     moved: Moved,
     replace: bool,
 ) -> Result<Destination, ApplyError> {
-    let exists = || Refusal::new(Kind::Conflict, "E_EXISTS", format!("{to} exists already"));
+    let exists = || Refusal::new(Kind::Conflict, ErrorCode::Exists, format!("{to} exists already"));
     match tree::lookup(at.tables, bucket, to)? {
         PathLookup::Nothing { above, mut missing } => {
             missing.pop();

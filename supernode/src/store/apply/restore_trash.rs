@@ -2,6 +2,7 @@
 
 use common::error::Kind;
 use common::lifecycle::VersionEvent;
+use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 
 use super::{ApplyContext, ApplyError, caller, check_entries, path};
@@ -24,7 +25,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result
     let bucket = bucket::of_path(at.tables, caller, &to)?;
     if bucket.id != item.bucket {
         let message = format!("{} was in another bucket than {to}", item.path);
-        return Err(Refusal::invalid("E_OTHER_BUCKET", message).into());
+        return Err(Refusal::invalid(ErrorCode::OtherBucket, message).into());
     }
     let content = item.content()?;
     if let Content::Directory(id) = content {
@@ -34,7 +35,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result
         PathLookup::Nothing { above, missing } => (above, missing),
         PathLookup::BelowFile(file) => return Err(Refusal::not_a_directory(&file).into()),
         PathLookup::File { .. } | PathLookup::Directory(_) => {
-            return Err(Refusal::new(Kind::Conflict, "E_EXISTS", format!("{to} exists already"))
+            return Err(Refusal::new(Kind::Conflict, ErrorCode::Exists, format!("{to} exists already"))
                 .hint("restore it under another path")
                 .into());
         }

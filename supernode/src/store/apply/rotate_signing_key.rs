@@ -1,6 +1,7 @@
 //! Adds a new key, which signs tickets from now on. The previous key stays valid until its tickets have expired.
 
 use common::ids::KeyId;
+use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use zeroize::Zeroizing;
 
@@ -11,7 +12,7 @@ use crate::store::key::{self, SEED_BYTES, Secret, Seed};
 
 pub(super) fn apply(at: ApplyContext<'_>, command: log::RotateSigningKey) -> Result<log::KeyMade, ApplyError> {
     let secret = <[u8; SEED_BYTES]>::try_from(&*command.seed)
-        .map_err(|_| Refusal::invalid("E_SEED", format!("a signing key's seed has {SEED_BYTES} bytes")))?;
+        .map_err(|_| Refusal::invalid(ErrorCode::Seed, format!("a signing key's seed has {SEED_BYTES} bytes")))?;
     let current = key::all(at.tables)?.first().map(|seed| seed.id.get());
     if current != command.replaces {
         return Ok(log::KeyMade { key_id: None });

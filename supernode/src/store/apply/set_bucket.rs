@@ -5,6 +5,7 @@
 
 use common::error::Kind;
 use proto::COPIES_MAX;
+use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 
 use super::{ApplyContext, ApplyError, caller};
@@ -16,11 +17,11 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::SetBucket) -> Result<lo
     check(caller(at, command.caller)?, Action::Administer("change buckets"))?;
     if !(1..=COPIES_MAX).contains(&command.copies) {
         let message = format!("{} is no number of copies: a chunk has 1 to {COPIES_MAX}", command.copies);
-        return Err(Refusal::invalid("E_COPIES", message).into());
+        return Err(Refusal::invalid(ErrorCode::Copies, message).into());
     }
     let unknown = || {
         let message = format!("there is no bucket '{}'", command.name);
-        Refusal::new(Kind::NotFound, "E_BUCKET_NOT_FOUND", message)
+        Refusal::new(Kind::NotFound, ErrorCode::BucketNotFound, message)
     };
     let bucket = bucket::by_name(at.tables, &command.name)?.ok_or_else(unknown)?;
     bucket::set_copies(at.tables, bucket.id, command.copies)?;

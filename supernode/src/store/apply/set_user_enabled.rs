@@ -2,6 +2,7 @@
 
 use common::error::Kind;
 use common::ids::UserId;
+use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use service::row::{self, sql};
 
@@ -33,7 +34,7 @@ pub(super) fn check_others_administer(at: ApplyContext<'_>, target: &User) -> Re
         return Ok(());
     }
     let message = format!("'{}' is the last enabled administrator", target.name);
-    let refusal = Refusal::new(Kind::Conflict, "E_LAST_ADMIN", message);
+    let refusal = Refusal::new(Kind::Conflict, ErrorCode::LastAdmin, message);
     Err(refusal.hint("create or enable another administrator first").into())
 }
 

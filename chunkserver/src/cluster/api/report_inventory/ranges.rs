@@ -6,7 +6,7 @@
 
 use common::error::Kind;
 use common::ids::{AttemptId, DiskId, NodeId, ParseIdError};
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::nodes::v1 as wire;
 use rusqlite::Connection;
 
@@ -47,7 +47,7 @@ pub(super) async fn compare(
     request: &wire::InventoryRequest,
 ) -> Result<wire::InventoryReply, RpcError> {
     let listed = Listed::try_from(request);
-    let listed = listed.map_err(|error| RpcError::new(Kind::Invalid, "E_INVALID", error.to_string()))?;
+    let listed = listed.map_err(|error| RpcError::new(Kind::Invalid, ErrorCode::Invalid, error.to_string()))?;
     let compare = move |tables: &Connection| match disk::find_present(tables, listed.node, listed.disk)? {
         Some(disk) => replica_range::equal(tables, disk, listed.after, &listed.ranges),
         None => Ok(Vec::new()),
