@@ -56,4 +56,5 @@ pub use member::restore::{Restored, restore_member};
 pub use membership::orders::MemberOrder;
 pub use proto::names::v1::VotePolicy;
 pub use settings::{Limits, Settings, Timings};
+pub use state::level_of_tables;
 pub use status::{Condition, GroupStatus, Member, MemberRecord, Reachability, Role};

@@ -15,6 +15,7 @@ use common::error::Kind;
 use common::ids::{ClusterId, Epoch, NodeId};
 use common::random::Random;
 use common::time::{Clock, Instant};
+use consensus::FeatureLevel;
 use parking_lot::{Mutex, MutexGuard};
 use proto::error::ErrorCode;
 use proto::names::v1::ClusterStatus;
@@ -63,6 +64,7 @@ struct Assigned {
 struct Report {
     /// The epoch of the cluster's leader.
     epoch: Epoch,
+    level: FeatureLevel,
     received: Instant,
     status: Arc<ClusterStatus>,
     registered: Arc<Cluster>,
@@ -77,6 +79,8 @@ pub(crate) struct ReportView {
     /// As the cluster sent it.
     pub(crate) status: Arc<ClusterStatus>,
     pub(crate) age: Duration,
+    /// The feature level in force in the cluster. A cluster that reports none counts as being at the first level.
+    pub(crate) level: FeatureLevel,
     /// Why the cluster receives no new files; `None` if it does.
     pub(crate) refuses_because: Option<String>,
 }
@@ -93,6 +97,7 @@ impl ClusterReports {
         &self,
         ours: Epoch,
         epoch: Epoch,
+        level: FeatureLevel,
         status: ClusterStatus,
         registered: Cluster,
     ) -> Result<(), Refusal> {
@@ -102,6 +107,7 @@ impl ClusterReports {
         current.check_epoch(id, epoch, received)?;
         let report = Report {
             epoch,
+            level,
             received,
             status: Arc::new(status),
             registered: Arc::new(registered),
@@ -293,8 +299,8 @@ mod tests {
     fn a_later_leader_of_a_cluster_is_believed() {
         let time = ManualTime::default();
         let reports = ClusterReports::new(time.clock());
-        reports.record_report(OURS, Epoch::new(7), status(3), row(1)).unwrap();
-        let late = reports.record_report(OURS, Epoch::new(6), status(2), row(1)).unwrap_err();
+        reports.record_report(OURS, Epoch::new(7), FeatureLevel::FIRST, status(3), row(1)).unwrap();
+        let late = reports.record_report(OURS, Epoch::new(6), FeatureLevel::FIRST, status(2), row(1)).unwrap_err();
         assert_eq!(late.code(), "E_CLUSTER_EPOCH");
         assert_eq!(reports.leader_of(id(1)), Some(NodeId::new(3)));
         assert!(reports.check_epoch(OURS, id(1), Epoch::new(6)).is_err());
@@ -308,8 +314,10 @@ mod tests {
         let reports = ClusterReports::new(time.clock());
         let mut accepted = Vec::new();
         for second in 0..60 {
-            reports.record_report(OURS, Epoch::new(u64::MAX - 60 + second), status(9), row(1)).unwrap();
-            if reports.record_report(OURS, Epoch::new(7), status(3), row(1)).is_ok() {
+            reports
+                .record_report(OURS, Epoch::new(u64::MAX - 60 + second), FeatureLevel::FIRST, status(9), row(1))
+                .unwrap();
+            if reports.record_report(OURS, Epoch::new(7), FeatureLevel::FIRST, status(3), row(1)).is_ok() {
                 accepted.push(second);
                 assert_eq!(reports.leader_of(id(1)), Some(NodeId::new(3)));
             }
@@ -324,7 +332,7 @@ mod tests {
         let reports = ClusterReports::new(time.clock());
         let random = Random::seeded(4);
         for number in [1, 2] {
-            reports.record_report(OURS, Epoch::new(1), status(1), row(number)).unwrap();
+            reports.record_report(OURS, Epoch::new(1), FeatureLevel::FIRST, status(1), row(number)).unwrap();
         }
         let mut counts = BTreeMap::new();
         for _ in 0..10 {
@@ -343,7 +351,7 @@ mod tests {
         if let Some(load) = &mut small.load {
             (load.capacity_bytes, load.free_bytes) = (200 << 20, 200 << 20);
         }
-        reports.record_report(OURS, Epoch::new(1), small, row(1)).unwrap();
+        reports.record_report(OURS, Epoch::new(1), FeatureLevel::FIRST, small, row(1)).unwrap();
         for size in [Some(0), None, Some(1000)] {
             for _ in 0..1000 {
                 reports.assign(OURS, size, POLICY, &random).unwrap();
@@ -358,12 +366,12 @@ mod tests {
         let time = ManualTime::default();
         let reports = ClusterReports::new(time.clock());
         let random = Random::seeded(4);
-        reports.record_report(OURS, Epoch::new(1), status(1), row(1)).unwrap();
+        reports.record_report(OURS, Epoch::new(1), FeatureLevel::FIRST, status(1), row(1)).unwrap();
         assert!(reports.all(POLICY)[&id(1)].refuses_because.is_none());
         time.advance(Duration::from_secs(6));
         assert!(reports.all(POLICY)[&id(1)].refuses_because.as_ref().unwrap().contains("no heartbeat"));
         assert!(reports.assign(OURS, Some(1), POLICY, &random).is_err());
-        reports.record_report(OURS, Epoch::new(1), status(1), row(1)).unwrap();
+        reports.record_report(OURS, Epoch::new(1), FeatureLevel::FIRST, status(1), row(1)).unwrap();
         assert!(reports.assign(OURS, Some(1), POLICY, &random).is_ok());
         assert!(reports.assign(Epoch::new(9), Some(1), POLICY, &random).is_err());
         assert!(reports.all(POLICY).is_empty());

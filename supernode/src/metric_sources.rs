@@ -43,6 +43,7 @@ fn show_clusters(metrics: &ClusterMetrics, context: &Context) {
         let (name, load) = ([report.status.name.as_str()], report.status.load.unwrap_or_default());
         metrics.report_age.set(name, report.age.as_secs_f64());
         metrics.accepts_files.set(name, f64::from(u8::from(report.refuses_because.is_none())));
+        metrics.level.set(name, f64::from(report.level.get()));
         metrics.cpu.set(name, f64::from(load.cpu_permille) / 1000.0);
         metrics.memory.set(name, f64::from(load.memory_permille) / 1000.0);
         metrics.capacity.set(name, load.capacity_bytes as f64);

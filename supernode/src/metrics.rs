@@ -31,6 +31,8 @@ server::metrics! {
         report_age: ReadGauge = "dbfs_cluster_report_age_seconds" ["cluster"],
         /// 1 while the cluster gets new files, otherwise 0.
         accepts_files: ReadGauge = "dbfs_cluster_accepts_files" ["cluster"],
+        /// The feature level that the cluster reports.
+        level: ReadGauge = "dbfs_cluster_feature_level" ["cluster"],
         /// Busy share of the processors, averaged over the nodes of the cluster.
         cpu: ReadGauge = "dbfs_cluster_cpu_ratio" ["cluster"],
         /// Used share of the memory, averaged over the nodes of the cluster.

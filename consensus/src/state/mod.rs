@@ -57,6 +57,7 @@ pub(crate) use crate::state::readers::{AnyQuery, AnyResult, QueryKind, Readers};
 pub(crate) use crate::state::shared::{Applied, Shared};
 pub(crate) use crate::state::snapshot::{TemporaryFile, check_space, digest_of};
 pub(crate) use crate::state::snapshot_file::SnapshotFile;
+pub use crate::state::tables::level_of_tables;
 
 /// Batches queued for the applying thread.
 const JOBS_WAITING_MAX: usize = 16;

@@ -10,6 +10,7 @@ use rusqlite::types::Type;
 use rusqlite::{Connection, OptionalExtension, Transaction, params};
 
 use crate::engine::Announced;
+use crate::machine::FeatureLevel;
 use crate::schema::{self, Join, Position, Record};
 use crate::sqlite::failure;
 use crate::state::member_row::MemberRow;
@@ -47,6 +48,19 @@ pub(crate) fn load(connection: &Connection) -> io::Result<Option<(Position, sche
         )));
     }
     Ok(Some((position, schema::open("the state machine's membership", &membership)?)))
+}
+
+/// The feature level of the tables that a query sees. A query that reads a table of a later level must check this, and
+/// not [`Group::level`](crate::Group::level), which may have risen since the query began.
+///
+/// # Errors
+/// The database is broken.
+pub fn level_of_tables(tables: &Connection) -> rusqlite::Result<FeatureLevel> {
+    let mut statement = tables.prepare_cached("SELECT position FROM consensus_state WHERE id = 1")?;
+    let sealed: Vec<u8> = statement.query_row([], |row| row.get(0))?;
+    let position: Position = schema::open("the state machine's position", &sealed)
+        .map_err(|error| rusqlite::Error::FromSqlConversionFailure(0, Type::Blob, Box::new(error)))?;
+    Ok(FeatureLevel::new(position.level))
 }
 
 pub(crate) fn create(tx: &Transaction<'_>, position: &Position) -> rusqlite::Result<()> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::support::{Done, Installation, Node, Set, eventually, retry_read, set};
 use common::shutdown::Shutdown;
-use dbfs_consensus::{CommandContext, Error, FeatureLevel, Group, GroupStatus, Machine};
+use dbfs_consensus::{CommandContext, Error, FeatureLevel, Group, GroupStatus, Machine, level_of_tables};
 use rusqlite::{Connection, Transaction, params};
 
 const SECOND: FeatureLevel = FeatureLevel::new(2);
@@ -186,6 +186,7 @@ async fn members_are_upgraded_one_by_one() {
     let applied = founder.status().applied;
     eventually("the old build follows", || third.status().applied >= applied).await;
     assert_eq!((third.status().fatal, third.status().level), (None, FeatureLevel::FIRST));
+    assert_eq!(third.group.read_local(level_of_tables).await.unwrap(), FeatureLevel::FIRST);
     third.stop().await;
 
     // Once the third member is upgraded, the level rises without an operator, and every member migrates at the same
@@ -198,6 +199,7 @@ async fn members_are_upgraded_one_by_one() {
     let expected = expected.map(|(key, label)| (key.to_owned(), label.to_owned()));
     for member in all {
         assert_eq!(retry_read(async || member.group.read(labels).await).await, expected);
+        assert_eq!(member.group.read_local(level_of_tables).await.unwrap(), SECOND);
     }
     third.stop().await;
 

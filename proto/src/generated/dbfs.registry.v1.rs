@@ -19,6 +19,9 @@ pub struct HeartbeatRequest {
     /// How the last order ended that this leadership has carried out or refused.
     #[prost(message, optional, tag = "7")]
     pub last_order: ::core::option::Option<OrderOutcome>,
+    /// The feature level in force in the cluster; 0 from builds that do not report it.
+    #[prost(uint32, tag = "8")]
+    pub feature_level: u32,
 }
 /// What an administrator wants of the cluster; repeated until the cluster reports the outcome.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -7,6 +7,7 @@
 
 use common::error::Kind;
 use common::ids::{ClusterGeneration, ClusterId, Epoch};
+use consensus::FeatureLevel;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1::ClusterStatus;
 use proto::names_log::v1 as log;
@@ -44,8 +45,9 @@ pub(super) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
     let epoch = Epoch::new(request.epoch);
     context.reports.check_epoch(ours, id, epoch)?;
     let registered = register(&call, ours, id, &status).await?;
+    let level = FeatureLevel::new(request.feature_level).max(FeatureLevel::FIRST);
     let recorded = registered.releases_recorded;
-    context.reports.record_report(ours, epoch, status, registered)?;
+    context.reports.record_report(ours, epoch, level, status, registered)?;
     if request.releases_recorded > recorded {
         let command =
             log::ReleasesRecorded { cluster_id: id.bytes().to_vec().into(), sequence: request.releases_recorded };

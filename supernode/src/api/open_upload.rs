@@ -91,7 +91,8 @@ async fn open_in_memory(
     let (now, entries_max) = (context.now(), context.entries_per_user_max);
     let foreseen = context
         .read_lagging(move |tables| {
-            match precheck_upload(ApplyContext { tables, now, entries_max }, &upload) {
+            let level = consensus::level_of_tables(tables)?;
+            match precheck_upload(ApplyContext { tables, now, level, entries_max }, &upload) {
                 // The tables may lag, so that the refusal may no longer hold: the command decides.
                 Err(ApplyError::Refused(_)) => Ok(None),
                 foreseen => Ok(foreseen?.map(|terms| (upload, terms))),

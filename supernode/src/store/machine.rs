@@ -2,11 +2,10 @@
 
 use consensus::{CommandContext, FeatureLevel, Machine, SpaceUse};
 use proto::names_log::v1 as log;
-use proto::names_log::v1::command::Body as Command;
 use rusqlite::Transaction;
 
 use super::apply::{ApplyContext, apply};
-use super::schema;
+use super::{levels, schema};
 use crate::growth::space_use;
 
 /// Applies commands to the tables of this crate. It has no other state.
@@ -18,15 +17,11 @@ impl Machine for NamesMachine {
     type Reply = log::Reply;
 
     fn level(&self) -> FeatureLevel {
-        schema::THIRD
+        schema::LATEST
     }
 
     fn level_of(command: &log::Command) -> FeatureLevel {
-        match command.body {
-            Some(Command::PutFile(_) | Command::SetRole(_)) => schema::SECOND,
-            Some(Command::BeginMoves(_)) => schema::THIRD,
-            _ => FeatureLevel::FIRST,
-        }
+        command.body.as_ref().map_or(FeatureLevel::FIRST, levels::level_of)
     }
 
     fn space_use(command: &log::Command) -> SpaceUse {
@@ -51,7 +46,7 @@ impl Machine for NamesMachine {
         at: &CommandContext,
         command: log::Command,
     ) -> rusqlite::Result<log::Reply> {
-        let at = ApplyContext { tables: tx, now: at.now, entries_max: u64::MAX };
+        let at = ApplyContext { tables: tx, now: at.now, level: at.level, entries_max: u64::MAX };
         apply(at, command)
     }
 }

@@ -32,6 +32,7 @@ pub(crate) mod version;
 pub(crate) mod apply;
 pub(crate) mod read;
 
+mod levels;
 mod machine;
 
 #[cfg(test)]

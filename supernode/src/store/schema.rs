@@ -258,6 +258,9 @@ CREATE INDEX moves_unfinished ON moves (version_id) WHERE finished = 0;
 /// From this feature level on, the content of small files can move to clusters.
 pub(crate) const THIRD: FeatureLevel = FeatureLevel::new(3);
 
+/// The highest feature level that this build knows.
+pub(crate) const LATEST: FeatureLevel = THIRD;
+
 /// Changes the tables of the level below `to` into those of `to`.
 pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Result<()> {
     match to {
@@ -281,7 +284,7 @@ pub(crate) fn create(connection: &Connection) -> rusqlite::Result<()> {
 #[cfg(test)]
 pub(crate) fn create_latest(connection: &Connection) -> rusqlite::Result<()> {
     create(connection)?;
-    [SECOND, THIRD].into_iter().try_for_each(|level| migrate(connection, level))
+    (2..=LATEST.get()).try_for_each(|level| migrate(connection, FeatureLevel::new(level)))
 }
 
 /// Checks that this build can read the tables.

@@ -47,6 +47,7 @@ pub(super) async fn round((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)
         cluster_id: cluster.cluster_id().bytes().to_vec().into(),
         epoch: leadership.epoch.get(),
         status: Some(status),
+        feature_level: cluster.group.level().get(),
         releases_recorded,
         last_order: Some(leadership.last_order.lock().clone()),
         abandoned_uploads: abandoned.iter().map(|upload| upload.get()).collect(),

@@ -1,6 +1,7 @@
 //! Counters and notices: single values of the state machine.
 
 use common::time::ClusterTime;
+use consensus::FeatureLevel;
 use proto::cluster_log::v1 as log;
 use rusqlite::Connection;
 use service::counter::Counter;
@@ -67,7 +68,12 @@ pub(crate) fn scrub_ordered(tables: &Connection) -> rusqlite::Result<ClusterTime
 
 /// Pauses or resumes repair, rebalancing and verification, and records what the operator accepts: the deaths up to `now` as real
 /// losses, and chunks that the cluster never planned.
-pub(super) fn set_repair(tables: &Connection, order: &log::SetRepair, now: ClusterTime) -> rusqlite::Result<()> {
+pub(super) fn set_repair(
+    tables: &Connection,
+    order: &log::SetRepair,
+    now: ClusterTime,
+    level: FeatureLevel,
+) -> rusqlite::Result<()> {
     for (counter, paused) in
         [(REPAIR_PAUSED, order.paused), (REBALANCE_PAUSED, order.rebalance_paused), (SCRUB_PAUSED, order.scrub_paused)]
     {
@@ -76,7 +82,7 @@ pub(super) fn set_repair(tables: &Connection, order: &log::SetRepair, now: Clust
     if order.accept_unplanned {
         node::accept_unplanned(tables)?;
     }
-    if order.scrub_cancel {
+    if order.scrub_cancel && level >= super::schema::SECOND {
         SCRUB_ORDERED.set(tables, 0)?;
     }
     if order.scrub_now {

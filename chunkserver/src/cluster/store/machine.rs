@@ -2,14 +2,12 @@
 
 use consensus::{CommandContext, FeatureLevel, Machine, SpaceUse};
 use proto::cluster_log::v1 as log;
+use proto::cluster_log::v1::command::Command as C;
 use rusqlite::Transaction;
 
 use super::apply::{ApplyContext, apply};
 use super::schema;
 use crate::cluster::growth::space_use;
-
-/// Adds `SetRepair::scrub_cancel`. The tables are those of the first level.
-const SECOND: FeatureLevel = FeatureLevel::new(2);
 
 /// Applies commands to the tables. It has no other state.
 #[derive(Clone, Copy, Debug, Default)]
@@ -20,13 +18,40 @@ impl Machine for ClusterMachine {
     type Reply = log::Reply;
 
     fn level(&self) -> FeatureLevel {
-        SECOND
+        schema::LATEST
     }
 
+    /// The match has no wildcard, so that a new command needs a decision. A new field needs an arm with a guard: older
+    /// members stop at a field that they do not know.
     fn level_of(command: &log::Command) -> FeatureLevel {
-        match &command.command {
-            Some(log::command::Command::SetRepair(order)) if order.scrub_cancel => SECOND,
-            _ => FeatureLevel::FIRST,
+        let Some(command) = &command.command else {
+            return FeatureLevel::FIRST;
+        };
+        match command {
+            C::SetRepair(order) if order.scrub_cancel => schema::SECOND,
+            C::ReserveNumbers(_)
+            | C::OpenUpload(_)
+            | C::TouchUploads(_)
+            | C::Seal(_)
+            | C::AbandonUploads(_)
+            | C::AbandonsReported(_)
+            | C::ForgetUploads(_)
+            | C::PublishOutcomes(_)
+            | C::ReleaseVersions(_)
+            | C::MarkVersions(_)
+            | C::DoomChunks(_)
+            | C::ChunksDropped(_)
+            | C::HoldReclaim(_)
+            | C::NodeSeen(_)
+            | C::MoveNodes(_)
+            | C::DrainDisk(_)
+            | C::SuspectReplicas(_)
+            | C::BeginCopies(_)
+            | C::EndCopies(_)
+            | C::DropSurplus(_)
+            | C::ForgetReplicas(_)
+            | C::SetRepair(_)
+            | C::RotateKeys(_) => FeatureLevel::FIRST,
         }
     }
 
@@ -42,12 +67,16 @@ impl Machine for ClusterMachine {
         schema::check(tx)
     }
 
+    fn migrate(&self, tx: &Transaction<'_>, to: FeatureLevel) -> rusqlite::Result<()> {
+        schema::migrate(tx, to)
+    }
+
     fn apply(
         &mut self,
         tx: &Transaction<'_>,
         at: &CommandContext,
         command: log::Command,
     ) -> rusqlite::Result<log::Reply> {
-        apply(ApplyContext { tables: tx, now: at.now }, &command)
+        apply(ApplyContext { tables: tx, now: at.now, level: at.level }, &command)
     }
 }

@@ -10,6 +10,7 @@
 //! that they should have are indexed, and so are replicas that are being written or are damaged. For each range of
 //! attempts on a disk there is a sum over its replicas (`chunkserver/src/replica_sum.rs`).
 
+use consensus::FeatureLevel;
 use rusqlite::Connection;
 use service::counter::Counter;
 use service::row::unreadable;
@@ -151,6 +152,31 @@ CREATE TABLE keys (
 pub(crate) fn create(tables: &Connection) -> rusqlite::Result<()> {
     tables.execute_batch(TABLES)?;
     SCHEMA.set(tables, VERSION)
+}
+
+/// Adds the command field `SetRepair::scrub_cancel`.
+pub(crate) const SECOND: FeatureLevel = FeatureLevel::new(2);
+/// The highest feature level that this build knows.
+pub(crate) const LATEST: FeatureLevel = SECOND;
+
+/// The statements that each level above the first runs, in order. Add side tables, and leave existing ones unchanged: a
+/// new build works on the old tables until all members are upgraded.
+const MIGRATIONS: [&str; LATEST.get() as usize - 1] = [
+    // SECOND
+    "",
+];
+
+/// Migrates the tables from the level below `to` to the level `to`.
+pub(crate) fn migrate(tables: &Connection, to: FeatureLevel) -> rusqlite::Result<()> {
+    let statements = (to.get() as usize).checked_sub(2).and_then(|at| MIGRATIONS.get(at));
+    tables.execute_batch(statements.ok_or_else(|| unreadable(format!("no migration to feature level {to}")))?)
+}
+
+/// As [`create`], then migrated to [`LATEST`].
+#[cfg(test)]
+pub(crate) fn create_latest(tables: &Connection) -> rusqlite::Result<()> {
+    create(tables)?;
+    (2..=LATEST.get()).try_for_each(|level| migrate(tables, FeatureLevel::new(level)))
 }
 
 /// Checks that this build knows the tables.

@@ -1,6 +1,7 @@
 //! What every command of the names log is applied with, and how its outcome becomes a reply.
 
 use common::time::ClusterTime;
+use consensus::FeatureLevel;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::reply::Body as Reply;
 use rusqlite::Connection;
@@ -35,6 +36,8 @@ pub(crate) struct ApplyContext<'a> {
     pub(crate) tables: &'a Connection,
     /// Cluster time of the names group, the same on every member.
     pub(crate) now: ClusterTime,
+    /// The feature level in force. Tables and command fields of higher levels must not be used.
+    pub(crate) level: FeatureLevel,
     /// Files and directories that one user may have ([`crate::core::metadata::entry_weight`]).
     pub(crate) entries_max: u64,
 }

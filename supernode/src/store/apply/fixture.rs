@@ -44,7 +44,12 @@ impl TestGroup {
     }
 
     pub(crate) fn apply(&mut self, command: log::Command) -> log::Reply {
-        let at = ApplyContext { tables: &self.tables, now: ClusterTime::from_millis(self.now), entries_max: u64::MAX };
+        let at = ApplyContext {
+            tables: &self.tables,
+            level: crate::store::schema::LATEST,
+            now: ClusterTime::from_millis(self.now),
+            entries_max: u64::MAX,
+        };
         apply(at, command).unwrap()
     }
 

@@ -21,10 +21,14 @@
 //! | ReleasesRecorded, RegisterCluster, RotateSigningKey | the same | |
 //! | RetireCluster, SettleRetired | `retire_cluster` | |
 
+use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use service::row::unreadable;
+
+use super::levels::level_of;
+use crate::core::refusal::Refusal;
 
 mod context;
 mod fields;
@@ -82,6 +86,12 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: log::Command) -> rusqlite::Re
     let Some(body) = command.body else {
         return Err(unreadable("a command of a newer build is in the names log: upgrade this member"));
     };
+    let needed = level_of(&body);
+    if needed > at.level {
+        // Proposers check this too. A missing table would stop every member.
+        let message = format!("the command needs feature level {needed}, and the group is at level {}", at.level);
+        return reply(Err(Refusal::invalid(ErrorCode::FeatureLevel, message).into()));
+    }
     let outcome = match command.dedupe {
         None => dispatch(at, body),
         Some(dedupe) => return requests::apply_once(at, dedupe, || dispatch(at, body)),

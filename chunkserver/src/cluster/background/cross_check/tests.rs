@@ -19,7 +19,7 @@ fn found(tables: &Connection) -> Vec<String> {
 fn rows_that_contradict_each_other_are_found() {
     let mut connection = Connection::open_in_memory().unwrap();
     let tables = connection.transaction().unwrap();
-    schema::create(&tables).unwrap();
+    schema::create_latest(&tables).unwrap();
     let fill = "
         INSERT INTO manifest VALUES (1, 0, randomblob(16), 0), (1, 1, x'00000000000000000000000000000001', 0);
         INSERT INTO chunks VALUES

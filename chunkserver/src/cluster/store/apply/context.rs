@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use common::time::ClusterTime;
+use consensus::FeatureLevel;
 use rusqlite::Connection;
 use service::row::NUMBER_MAX;
 
@@ -13,6 +14,8 @@ pub(crate) struct ApplyContext<'a> {
     pub(crate) tables: &'a Connection,
     /// Cluster time, the same on every member.
     pub(crate) now: ClusterTime,
+    /// The feature level in force. Tables and command fields of higher levels must not be used.
+    pub(crate) level: FeatureLevel,
 }
 
 impl ApplyContext<'_> {

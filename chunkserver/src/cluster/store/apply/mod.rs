@@ -82,7 +82,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Command) -> rusqlite::R
         C::EndCopies(it) => done(end_copies::apply(at, it)?),
         C::DropSurplus(it) => Reply::Rows(drop_surplus::apply(at, it)?),
         C::ForgetReplicas(it) => Reply::Reclaimed(forget_replicas::apply(at, it)?),
-        C::SetRepair(it) => done(counter::set_repair(at.tables, it, at.now)?),
+        C::SetRepair(it) => done(counter::set_repair(at.tables, it, at.now, at.level)?),
         C::RotateKeys(it) => done(rotate_keys::apply(at, it)?),
     };
     Ok(log::Reply { reply: Some(reply) })

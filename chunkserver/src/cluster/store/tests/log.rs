@@ -25,7 +25,7 @@ impl Log {
     pub(super) fn new() -> Self {
         let mut connection = Connection::open_in_memory().unwrap();
         let transaction = connection.transaction().unwrap();
-        schema::create(&transaction).unwrap();
+        schema::create_latest(&transaction).unwrap();
         schema::check(&transaction).unwrap();
         transaction.commit().unwrap();
         Self { connection, now: 1_000 }
@@ -33,7 +33,11 @@ impl Log {
 
     pub(super) fn apply(&mut self, command: C) -> Reply {
         let transaction = self.connection.transaction().unwrap();
-        let at = ApplyContext { tables: &transaction, now: ClusterTime::from_millis(self.now) };
+        let at = ApplyContext {
+            tables: &transaction,
+            level: crate::cluster::store::schema::LATEST,
+            now: ClusterTime::from_millis(self.now),
+        };
         let reply = apply(at, &wire::Command { command: Some(command) }).unwrap();
         transaction.commit().unwrap();
         reply.reply.unwrap()

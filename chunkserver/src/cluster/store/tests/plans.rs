@@ -19,7 +19,7 @@ const SMALL: [&str; 5] = ["nodes", "disks", "keys", "counters", "notices"];
 fn no_statement_looks_through_a_table_that_grows() {
     let mut connection = Connection::open_in_memory().unwrap();
     let transaction = connection.transaction().unwrap();
-    schema::create(&transaction).unwrap();
+    schema::create_latest(&transaction).unwrap();
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/cluster");
     let all = statements(&sources, &[]);
     assert!(all.len() > 40, "only {} statements were found", all.len());

@@ -60,8 +60,12 @@ fn administrators_say_how_many_copies_a_bucket_has() {
     };
     let opened = |bench: &mut TestGroup, path: &str| {
         let opening = bench.opening("ada", path);
-        let at =
-            ApplyContext { tables: &bench.tables, now: ClusterTime::from_millis(bench.now), entries_max: u64::MAX };
+        let at = ApplyContext {
+            tables: &bench.tables,
+            level: crate::store::schema::LATEST,
+            now: ClusterTime::from_millis(bench.now),
+            entries_max: u64::MAX,
+        };
         let foreseen = precheck_upload(at, &opening).unwrap().unwrap();
         let Ok(Reply::Upload(upload)) = bench.run(Command::OpenUpload(opening)) else { panic!("{path}") };
         assert_eq!(upload.copies, foreseen.copies);

@@ -168,6 +168,7 @@ fn a_command_of_a_newer_build_stops_the_member() {
     let bench = TestGroup::new();
     let at = super::super::ApplyContext {
         tables: &bench.tables,
+        level: crate::store::schema::LATEST,
         now: common::time::ClusterTime::default(),
         entries_max: u64::MAX,
     };

@@ -1,0 +1,63 @@
+//! The feature level that each command of the names log needs (P12).
+
+use consensus::FeatureLevel;
+use proto::names_log::v1::command::Body as Command;
+
+use super::schema::{SECOND, THIRD};
+
+/// The lowest level at which `command` may be proposed. The match has no wildcard, so that a new command needs a
+/// decision. A new field needs an arm with a guard: older members stop at a field that they do not know.
+pub(super) const fn level_of(command: &Command) -> FeatureLevel {
+    match command {
+        Command::BeginMoves(_) => THIRD,
+        Command::PutFile(_) | Command::SetRole(_) => SECOND,
+        Command::CreateUser(_)
+        | Command::SetPassword(_)
+        | Command::SetUserEnabled(_)
+        | Command::SetQuota(_)
+        | Command::Logout(_)
+        | Command::SetBucket(_)
+        | Command::OpenUpload(_)
+        | Command::AbortUpload(_)
+        | Command::Publish(_)
+        | Command::AbandonedUploads(_)
+        | Command::ExpireSessions(_)
+        | Command::CloseUploads(_)
+        | Command::ReserveUploads(_)
+        | Command::RecordUploads(_)
+        | Command::Forget(_)
+        | Command::MakeDirectory(_)
+        | Command::Rename(_)
+        | Command::Delete(_)
+        | Command::ExpireTrash(_)
+        | Command::RestoreTrash(_)
+        | Command::EmptyTrash(_)
+        | Command::ReleasesRecorded(_)
+        | Command::RegisterCluster(_)
+        | Command::RetireCluster(_)
+        | Command::SettleRetired(_)
+        | Command::RotateSigningKey(_) => FeatureLevel::FIRST,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use common::time::ClusterTime;
+    use proto::names_log::v1 as log;
+    use rusqlite::Connection;
+
+    use super::*;
+    use crate::store::apply::{ApplyContext, apply};
+
+    #[test]
+    fn command_above_the_level_in_force_is_refused_without_touching_missing_tables() {
+        let tables = Connection::open_in_memory().unwrap();
+        crate::store::schema::create(&tables).unwrap();
+        let level = FeatureLevel::FIRST;
+        let at = ApplyContext { tables: &tables, now: ClusterTime::default(), level, entries_max: u64::MAX };
+        for body in [Command::PutFile(log::PutFile::default()), Command::BeginMoves(log::BeginMoves::default())] {
+            let reply = apply(at, log::Command { body: Some(body), ..log::Command::default() }).unwrap();
+            assert_eq!(reply.refusal.unwrap().code, "E_FEATURE_LEVEL");
+        }
+    }
+}
