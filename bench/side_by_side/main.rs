@@ -206,15 +206,15 @@ fn print(report: &Report, faults: &[faults::Row], args: &Args) -> anyhow::Result
     }
     println!("congestion control: {congestion}\n");
     let numbers = |columns: &[usize]| (0..12).map(|column| columns.contains(&column)).collect::<Vec<_>>();
-    for line in cli::human::table(&report.machine_table(), &numbers(&[1, 2, 3])) {
+    for line in cli::output::human::table(&report.machine_table(), &numbers(&[1, 2, 3])) {
         println!("{line}");
     }
     println!();
-    for line in cli::human::table(&report.table(), &numbers(&[2, 3, 4, 6, 7, 8, 10, 11])) {
+    for line in cli::output::human::table(&report.table(), &numbers(&[2, 3, 4, 6, 7, 8, 10, 11])) {
         println!("{line}");
     }
     if !faults.is_empty() {
-        println!("\n{}", cli::human::table(&faults::table(faults), &numbers(&[2, 3, 4, 5, 6])).join("\n"));
+        println!("\n{}", cli::output::human::table(&faults::table(faults), &numbers(&[2, 3, 4, 5, 6])).join("\n"));
     }
     if let Some(path) = &args.json {
         let document = serde_json::json!({

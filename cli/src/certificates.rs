@@ -9,10 +9,10 @@ use futures::stream::{self, StreamExt};
 use rustls::pki_types::CertificateDer;
 use tokio_rustls::TlsConnector;
 
-use super::context::Context;
-use super::failure::Failure;
-use super::health::members;
-use super::human;
+use crate::context::Context;
+use crate::output::failure::Failure;
+use crate::output::human;
+use client::health::members;
 use client::names::Installation;
 
 /// What expires within this time is shown.

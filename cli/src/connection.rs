@@ -9,11 +9,11 @@ use std::time::Duration;
 use common::time::WallTime;
 use proto::error::ErrorCode;
 
-use super::context::Context;
-use super::failure::{Exit, Failure};
-use super::profile::{Profile, Profiles, Store};
+use crate::context::Context;
+use crate::output::failure::{Exit, Failure};
 use client::chunks_at_once;
 use client::names::Login;
+use client::profile::{Profile, Profiles, Store};
 use client::{Client, Limits, Settings};
 use proto::trace::TraceParent;
 
@@ -79,7 +79,7 @@ impl Context {
     /// Returns the profile `wanted`, or the default profile. If options and environment provide all settings,
     /// unreadable profiles cause no error.
     fn profile(&self, wanted: Option<&str>) -> Result<Option<(String, Profile)>, Failure> {
-        let found = Store::of(&self.environment).and_then(|store| {
+        let found = self.environment.profiles().and_then(|store| {
             let profiles = store.load()?;
             let chosen = profiles.choose(wanted)?;
             Ok(chosen.map(|(name, profile)| (name.to_owned(), profile.clone())))
@@ -179,7 +179,7 @@ impl Context {
             }
         };
         // A profile that cannot be written works as before.
-        let _ = Store::of(&self.environment).and_then(|store| store.update(change));
+        let _ = self.environment.profiles().and_then(|store| Ok(store.update(change)?));
     }
 
     /// Logs in again if the profile's token is no longer valid and its password is known.
@@ -219,7 +219,7 @@ impl Context {
     }
 
     /// Rewrites `failure` as an expired login if its code says so, and adds how to log in again.
-    pub(super) fn explain_login(&self, mut failure: Failure) -> Failure {
+    pub(crate) fn explain_login(&self, mut failure: Failure) -> Failure {
         if !matches!(failure.code, ErrorCode::Unauthenticated | ErrorCode::TokenRevoked) {
             return failure;
         }
@@ -236,30 +236,32 @@ impl Context {
     /// Stores the token of a login in the profile `name`.
     pub fn remember(&self, name: &str, login: &Login) -> Result<(), Failure> {
         let expires = expiry(self.seams.clock.wall(), login);
-        Store::of(&self.environment)?.update(|all| {
+        self.environment.profiles()?.update(|all| {
             if let Some(profile) = all.profiles.get_mut(name) {
                 profile.token = Some(login.token.clone());
                 profile.token_expires = Some(expires);
             }
-        })
+        })?;
+        Ok(())
     }
 
     /// Logs in again after a new password ended all logins of `user`, and keeps token and password in the connection's
     /// profile.
-    pub(super) async fn log_in_anew(&self, connection: &Connection, user: &str, password: &str) -> Result<(), Failure> {
+    pub(crate) async fn log_in_anew(&self, connection: &Connection, user: &str, password: &str) -> Result<(), Failure> {
         let login = connection.client.login(user, password).await?;
         let Some(name) = &connection.profile else {
             return Ok(());
         };
         let expires = expiry(self.seams.clock.wall(), &login);
-        Store::of(&self.environment)?.update(|all| {
+        self.environment.profiles()?.update(|all| {
             // The environment may name another user than the profile.
             if let Some(profile) = all.profiles.get_mut(name).filter(|profile| profile.user == user) {
                 profile.token = Some(login.token.clone());
                 profile.token_expires = Some(expires);
                 profile.password = profile.password.take().map(|_| password.to_owned());
             }
-        })
+        })?;
+        Ok(())
     }
 }
 
@@ -270,7 +272,7 @@ pub fn expiry(now: WallTime, login: &Login) -> WallTime {
 }
 
 /// The hint for logging in again.
-pub(super) fn login_hint(profile: &Profile) -> String {
+pub(crate) fn login_hint(profile: &Profile) -> String {
     let address = profile.supernodes.first().map_or("HOST:PORT", String::as_str);
     format!("run `dbfs login {address} --user {}`", profile.user)
 }

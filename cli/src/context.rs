@@ -6,9 +6,9 @@ use common::net::Network;
 use common::reload::Reload;
 use common::shutdown::Shutdown;
 
-use super::console::Console;
-use super::failure::Failure;
-use super::options::{Environment, Options};
+use crate::options::{Environment, Options};
+use crate::output::console::Console;
+use crate::output::failure::Failure;
 use client::Seams;
 
 /// The context of every command.
@@ -47,7 +47,7 @@ impl Context {
 
     /// Runs the blocking prompt `ask` on a separate thread and returns its answer. Signals are still handled
     /// meanwhile, and the shutdown signal ends the wait.
-    pub(super) async fn answered<T: Send + 'static>(
+    pub(crate) async fn answered<T: Send + 'static>(
         &self,
         ask: impl FnOnce(&Console) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Failure> {
@@ -64,7 +64,7 @@ impl Context {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::failure::Exit;
+    use crate::output::failure::Exit;
 
     #[tokio::test]
     async fn a_question_that_panics_was_not_interrupted() {

@@ -14,13 +14,13 @@ use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signat
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{DigitallySignedStruct, SignatureScheme};
 
-use super::failure::{Exit, Failure};
+use crate::output::failure::{Exit, Failure};
 use client::Seams;
 
 const HANDSHAKE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// Returns the CA certificate (PEM) from the certificate chain of the server at `address`.
-pub(super) async fn presented_ca(seams: &Seams, address: &str) -> Result<String, Failure> {
+pub(crate) async fn presented_ca(seams: &Seams, address: &str) -> Result<String, Failure> {
     let unreachable = |reason: String| {
         Failure::new(Exit::Unavailable, ErrorCode::Unreachable, format!("cannot reach {address}: {reason}"))
             .hint("check the address and that a supernode runs there")

@@ -5,9 +5,9 @@ use std::str::from_utf8;
 use common::time::WallTime;
 use dbfs_tests::fuzz::{Target, run};
 
-use crate::human;
-use crate::profile::{Profile, Profiles};
-use crate::remote::Remote;
+use crate::output::human;
+use crate::transfer::remote::Remote;
+use client::profile::{Profile, Profiles};
 
 fn write_remote(remote: &Remote) -> Vec<u8> {
     let profile = remote.profile.as_ref().map(|profile| format!("{profile}:")).unwrap_or_default();
@@ -24,7 +24,7 @@ fn read_range(bytes: &[u8]) -> Option<String> {
 #[test]
 fn texts_are_refused_or_have_one_meaning() {
     let mut profiles = Profiles::default();
-    let profile = Profile { supernodes: vec!["a:1".to_owned()], ..Profile::default() };
+    let profile = Profile::new(vec!["a:1".to_owned()], String::new(), String::new());
     profiles.profiles.insert("lab".to_owned(), profile);
     run(&[
         Target::new("remote", ["lab:/me/dir/".parse::<Remote>().unwrap()], write_remote, |bytes| {

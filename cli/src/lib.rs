@@ -2,77 +2,41 @@
 //! library.
 //!
 //! Contract with users and scripts: stdout carries only the result, and everything else goes to stderr. Every command
-//! supports `--json`. Errors are `error[CODE]: message` with a hint. Exit codes are defined in [`failure::Exit`].
+//! supports `--json`. Errors are `error[CODE]: message` with a hint. Exit codes are defined in [`Exit`].
 //! Secrets never come from arguments.
 //!
 //! Owns the command line and its output. Does not own the operations themselves: these are in the library, `client`.
-//! Read [`Command`] first, then `connection.rs`, then `upload.rs`.
+//! Read [`Command`] first, then `connection.rs`, then `commands/upload.rs`.
+
+pub mod context;
+pub mod options;
 
 pub mod certificates;
 pub mod connection;
-pub mod console;
-pub mod context;
-pub mod failure;
-pub mod health;
-pub mod human;
-pub mod node;
-pub mod options;
-pub mod profile;
-pub mod progress;
+mod first_contact;
 pub mod secret;
 
-mod attributes;
-mod batch;
-mod codes;
-mod destination;
-mod download_plan;
-mod each_cluster;
-mod first_contact;
-mod glob;
-mod heal;
-mod json;
-mod name_collisions;
-mod parallel;
-mod quota;
-mod remote;
-mod resolve;
-mod resume;
-mod send;
-mod sorter;
-mod spool;
-mod upload_plan;
-mod walk;
+pub mod commands;
+pub mod output;
+mod transfer;
 
-mod apply;
-mod bucket;
-mod cluster;
-mod delete;
-mod download;
-mod explain;
-mod leader;
-mod list;
-mod login;
-mod mkdir;
-mod mv;
-mod placement;
-mod rebalance;
-mod scrub;
-mod search;
-mod stat;
-mod status;
-mod top;
-mod trash;
-mod update;
-mod upload;
-mod user;
-
+#[cfg(test)]
+#[path = "../../client/src/health/fixture.rs"]
+mod fixture;
 #[cfg(test)]
 mod fuzz;
 
 use std::time::Duration;
 
+#[cfg(test)]
+use client::names;
+use commands::{
+    apply, bucket, cluster, delete, download, explain, heal, leader, list, login, mkdir, mv, node, placement,
+    rebalance, scrub, search, stat, status, top, trash, update, upload, user,
+};
 use context::Context;
-use failure::{Exit, Failure};
+use futures::future::BoxFuture;
+use output::failure::{Exit, Failure};
 
 /// How long a transfer may take to stop after Ctrl-C: it commits its abort, or saves the state for a resume.
 pub const TRANSFER_GRACE: Duration = Duration::from_secs(15);
@@ -153,12 +117,14 @@ const fn changes_something(command: &Command) -> bool {
 
 /// Runs `command` until it ends or the context's shutdown fires.
 /// Errors: the failure of the command. After a shutdown the exit code is 130, whatever the failure.
-pub async fn run(context: &Context, command: Command) -> Result<(), Failure> {
+///
+/// The future is boxed, so that its code is generated in this crate and not again in each caller.
+pub fn run(context: &Context, command: Command) -> BoxFuture<'_, Result<(), Failure>> {
     if changes_something(&command) {
         context.console.only_reports();
     }
     let grace = grace(&command);
-    run_interruptible(context, Some(grace), dispatch(context, command)).await
+    Box::pin(run_interruptible(context, Some(grace), dispatch(context, command)))
 }
 
 /// Runs `work` with the signal handling of a command. After the signal, `work` may take `grace` to stop, or any time

@@ -6,6 +6,10 @@ use std::path::PathBuf;
 use common::units::ByteCount;
 
 use client::BYTES_PER_SECOND_MIN;
+use client::profile::Store;
+use proto::error::ErrorCode;
+
+use crate::output::failure::{Exit, Failure};
 
 /// When to do something that depends on whether a person is looking.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
@@ -137,6 +141,15 @@ impl Environment {
         // The specification requires that relative paths are ignored.
         let named = self.get(variable).map(PathBuf::from).filter(|path| path.is_absolute());
         named.or_else(|| self.get("HOME").map(|home| PathBuf::from(home).join(below_home)))
+    }
+
+    /// The profiles in `$XDG_CONFIG_HOME/dbfs/` or `~/.config/dbfs/`.
+    pub fn profiles(&self) -> Result<Store, Failure> {
+        let home = self.xdg("XDG_CONFIG_HOME", ".config").ok_or_else(|| {
+            Failure::new(Exit::Other, ErrorCode::NoHome, "neither HOME nor XDG_CONFIG_HOME is set")
+                .hint("set HOME, so that profiles can be stored")
+        })?;
+        Ok(Store::in_config_home(&home))
     }
 }
 

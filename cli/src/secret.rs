@@ -8,11 +8,11 @@ use common::private::check_private;
 use common::random::Random;
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 
-use super::context::Context;
-use super::failure::Failure;
+use crate::context::Context;
+use crate::output::failure::Failure;
 
 /// Reads the existing password of `user` for a login.
-pub(super) async fn password(context: &Context, user: &str, from_stdin: bool) -> Result<String, Failure> {
+pub(crate) async fn password(context: &Context, user: &str, from_stdin: bool) -> Result<String, Failure> {
     if from_stdin {
         return context.answered(|_| first_line()).await;
     }
@@ -23,7 +23,7 @@ pub(super) async fn password(context: &Context, user: &str, from_stdin: bool) ->
 }
 
 /// Reads a new password for `user`. A prompt asks twice; stdin and `DBFS_NEW_PASSWORD` do not.
-pub(super) async fn new_password(context: &Context, user: &str, from_stdin: bool) -> Result<String, Failure> {
+pub(crate) async fn new_password(context: &Context, user: &str, from_stdin: bool) -> Result<String, Failure> {
     if from_stdin {
         return context.answered(|_| first_line()).await;
     }
@@ -63,7 +63,7 @@ async fn prompt(context: &Context, question: String) -> Result<String, Failure> 
 }
 
 /// Reads the password on the first line of `file`, which only its owner may be able to read.
-pub(super) fn of_file(file: &Path) -> Result<String, Failure> {
+pub(crate) fn of_file(file: &Path) -> Result<String, Failure> {
     check_private(file)?;
     let text = std::fs::read_to_string(file).map_err(|error| Failure::local("cannot read", file, &error))?;
     match text.lines().next() {

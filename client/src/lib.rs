@@ -26,6 +26,9 @@ mod ticket;
 
 pub mod durable;
 
+pub mod health;
+pub mod profile;
+
 pub mod download;
 pub mod names;
 mod routing;

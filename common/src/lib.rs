@@ -10,6 +10,7 @@
 
 #![warn(missing_docs)]
 
+pub mod human;
 pub mod ids;
 pub mod units;
 

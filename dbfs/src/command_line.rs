@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser};
-use cli::failure::{Exit, Failure};
 use cli::options::Options;
+use cli::output::failure::{Exit, Failure};
 
 use crate::{bench, cert, completion, debug, demo, doctor, k8s, local, man, monitoring, node, role};
 

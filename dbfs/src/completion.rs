@@ -1,7 +1,7 @@
 //! `dbfs completion`: prints completion scripts for shells.
 
 use cli::context::Context;
-use cli::failure::Failure;
+use cli::output::failure::Failure;
 
 /// Prints the completion script for a shell.
 #[derive(Clone, Debug, clap::Args)]

@@ -6,8 +6,8 @@
 use std::path::Path;
 
 use cli::context::Context;
-use cli::failure::Failure;
 use cli::options::Environment;
+use cli::output::failure::Failure;
 use proto::error::ErrorCode;
 use serde::{Deserialize, Serialize};
 
@@ -105,7 +105,7 @@ pub(crate) fn load(file: &Path, environment: &Environment, set: &[String]) -> Re
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cli::failure::Exit;
+    use cli::output::failure::Exit;
 
     #[test]
     fn the_kernel_must_know_the_congestion_control() {

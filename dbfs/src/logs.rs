@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cli::context::Context;
-use cli::failure::Failure;
+use cli::output::failure::Failure;
 use common::telemetry::{self, Exporter};
 use common::time::Clock;
 use proto::error::ErrorCode;

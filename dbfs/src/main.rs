@@ -34,8 +34,8 @@ use std::time::Duration;
 
 use clap::CommandFactory;
 use cli::context::Context;
-use cli::failure::{Exit, Failure};
 use cli::options::Environment;
+use cli::output::failure::{Exit, Failure};
 use cli::run_interruptible;
 use command_line::{Command, CommandLine};
 use common::net::TASKS_PER_EVENT_CHECK;

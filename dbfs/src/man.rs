@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use cli::context::Context;
-use cli::failure::Failure;
+use cli::output::failure::Failure;
 
 /// Writes the manual pages: one for dbfs, one for each of its commands.
 #[derive(Clone, Debug, clap::Args)]

@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::path::PathBuf;
 
 use cli::context::Context;
-use cli::failure::Failure;
+use cli::output::failure::Failure;
 use proto::error::ErrorCode;
 use serde_json::json;
 use server::metrics::{Description, Section, section};

@@ -13,7 +13,7 @@ use std::time::Duration;
 use chunkstore::config::StoreConfig;
 use clap::builder::NonEmptyStringValueParser;
 use cli::context::Context;
-use cli::failure::{Exit, Failure};
+use cli::output::failure::{Exit, Failure};
 use common::error::{Kind, chain};
 use common::private::{check_private, check_private_files};
 use common::tls::Identity;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use cli::failure::Exit;
+use cli::output::failure::Exit;
 use common::reload::Reload;
 use common::shutdown::Shutdown;
 use common::time::Clock;

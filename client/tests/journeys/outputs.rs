@@ -3,7 +3,7 @@
 use std::io::{Error, ErrorKind, Write};
 use std::sync::{Arc, Mutex};
 
-use cli::console::Closed;
+use cli::output::console::Closed;
 
 use crate::content;
 use crate::user::User;

@@ -161,7 +161,7 @@ async fn a_panic_is_neither_an_interruption_nor_the_end_of_the_input() {
         let error =
             client.upload(Source::stream(Panics(length)), &path("/me/f"), Default::default()).await.unwrap_err();
         assert_eq!((error.code(), error.kind()), ("E_PANIC", Kind::Fatal), "{length}: {error:?}");
-        let ended = cli::failure::Failure::from(error);
+        let ended = cli::output::failure::Failure::from(error);
         assert_eq!(ended.exit.number(), 1);
         assert!(fake.world.state().files.is_empty(), "{length}");
         assert_eq!(fake.world.count("abort upload"), 1);

@@ -4,12 +4,12 @@ use std::io::Write;
 use std::sync::Arc;
 
 use clap::Parser;
-use cli::console::{Closed, Console};
 use cli::context::Context;
-use cli::failure::Failure;
 use cli::options::{Environment, Options};
-use cli::profile::{Profile, Store};
+use cli::output::console::{Closed, Console};
+use cli::output::failure::Failure;
 use client::Seams;
+use client::profile::{Profile, Store};
 use common::shutdown::Shutdown;
 use common::time::{Clock, WallTime};
 use parking_lot::Mutex;
@@ -97,21 +97,15 @@ impl User {
     }
 
     pub(crate) fn store(&self) -> Store {
-        Store::of(&self.environment()).unwrap()
+        self.environment().profiles().unwrap()
     }
 
     pub(crate) fn know(&self, token: Option<&str>, password: Option<&str>) {
         let settings = self.fake.settings();
         let hour = WallTime::from_millis(Clock::real().wall().as_millis() + 3_600_000);
-        let profile = Profile {
-            supernodes: settings.supernodes,
-            ca_pem: settings.ca_pem,
-            user: "me".to_owned(),
-            token: token.map(str::to_owned),
-            token_expires: token.map(|_| hour),
-            password: password.map(str::to_owned),
-            data_dir: None,
-        };
+        let mut profile = Profile::new(settings.supernodes, settings.ca_pem, "me".to_owned());
+        (profile.token, profile.token_expires) = (token.map(str::to_owned), token.map(|_| hour));
+        profile.password = password.map(str::to_owned);
         let store = self.store();
         store
             .update(|all| {

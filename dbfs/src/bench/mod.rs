@@ -16,7 +16,7 @@ use bench::disk::Mode;
 use bench::wire::{Chain, Wire};
 use cli::connection::Connection;
 use cli::context::Context;
-use cli::failure::{Exit, Failure};
+use cli::output::failure::{Exit, Failure};
 use client::Seams;
 use client::names::DeleteOptions;
 use common::path::RemotePath;

@@ -2,9 +2,9 @@
 
 use bench::load::Sample;
 use bench::{Latency, congestion_control};
-use cli::console::Console;
-use cli::failure::Failure;
-use cli::human;
+use cli::output::console::Console;
+use cli::output::failure::Failure;
+use cli::output::human;
 use client::names::ClusterState;
 use common::units::ByteCount;
 use serde::Serialize;

@@ -3,7 +3,7 @@
 use bench::Processes;
 use bench::load::{Load, Watch};
 use cli::context::Context;
-use cli::failure::Failure;
+use cli::output::failure::Failure;
 use client::Client;
 use client::download::{DownloadOptions, Sink};
 use client::upload::{Source, UploadOptions};
@@ -45,7 +45,11 @@ where
     F: Fn(RemotePath, u64, Shutdown) -> Fut,
     Fut: Future<Output = Result<(), client::Error>>,
 {
-    context.console.note(&format!("{name}: {} of {}", cli::human::count(workload.files, "file"), workload.size));
+    context.console.note(&format!(
+        "{name}: {} of {}",
+        cli::output::human::count(workload.files, "file"),
+        workload.size
+    ));
     let (operation, processes) = (&operation, &Processes::own());
     let watch = Watch { clock: &context.seams.clock, processes };
     let load =

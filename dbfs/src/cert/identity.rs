@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use cli::failure::{Exit, Failure};
+use cli::output::failure::{Exit, Failure};
 use common::private::check_private;
 use common::tls::{Authority, CertificateContent, certificate_in, expected_name};
 use proto::error::ErrorCode;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cli::context::Context;
-use cli::failure::Failure;
+use cli::output::failure::Failure;
 use cli::run_interruptible;
 use common::tls::{Authority, CertificateContent, Role, fingerprint};
 use common::units::Span;

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use cli::context::Context;
-use cli::failure::Failure;
+use cli::output::failure::Failure;
 use common::tls::{Authority, Replacement, fingerprint};
 use proto::error::ErrorCode;
 use serde_json::json;

@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use cli::failure::Failure;
+use cli::output::failure::Failure;
 use common::time::WallTime;
 use flate2::Compression;
 use flate2::write::GzEncoder;

@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cli::context::Context;
-use cli::failure::Failure;
-use cli::profile::Store;
-use cli::{health, human};
+use cli::output::failure::Failure;
+use cli::output::human;
+use client::health;
 use common::error::chain;
 use common::units::ByteCount;
 use serde_json::json;
@@ -156,7 +156,7 @@ fn on_this_machine(context: &Context, args: &BundleArgs) -> Result<Files, Failur
 /// Collects the secrets that are in the profiles, the environment and the `configs`, and the directories of the latter.
 fn know_secrets<'a>(context: &Context, redactor: &mut Redactor, configs: impl Iterator<Item = &'a Config>) {
     // Without profiles there are no secrets in them.
-    let profiles = Store::of(&context.environment).and_then(|store| store.load()).unwrap_or_default();
+    let profiles = context.environment.profiles().and_then(|store| Ok(store.load()?)).unwrap_or_default();
     let profiles = profiles.profiles.into_values().flat_map(|profile| [profile.token, profile.password]);
     let variables = ["DBFS_PASSWORD", "DBFS_NEW_PASSWORD", "DBFS_TOKEN"];
     let variables = variables.into_iter().map(|name| context.environment.get(name).map(str::to_owned));
@@ -252,9 +252,9 @@ async fn metrics(context: &Context, config: &server::probes::Config) -> Result<S
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
-    use cli::console::Console;
     use cli::options::{Environment, Options};
-    use cli::profile::Profile;
+    use cli::output::console::Console;
+    use client::profile::Profile;
     use common::shutdown::Shutdown;
     use flate2::read::GzDecoder;
 
@@ -289,13 +289,9 @@ mod tests {
         let log = "started name=s1\nread SEEDED first, SEEDED-login, SEEDED-profile and SEEDED-metrics\n\
                    -----BEGIN PRIVATE KEY-----\nSEEDED\n-----END PRIVATE KEY-----\nuser=lovelace ticket=SEEDED\nno /lovelace/file\n";
         let environment = Environment::of([("HOME", home.path().to_str().unwrap())]);
-        let profile = Profile {
-            supernodes: vec!["127.0.0.1:1".to_owned()],
-            token: Some("SEEDED-login".to_owned()),
-            password: Some("SEEDED-profile".to_owned()),
-            ..Profile::default()
-        };
-        let store = Store::of(&environment).unwrap();
+        let mut profile = Profile::new(vec!["127.0.0.1:1".to_owned()], String::new(), String::new());
+        (profile.token, profile.password) = (Some("SEEDED-login".to_owned()), Some("SEEDED-profile".to_owned()));
+        let store = environment.profiles().unwrap();
         store.update(|all| drop(all.profiles.insert("lab".to_owned(), profile))).unwrap();
         let mut context = Context::of_process(Options::default(), environment, Shutdown::new());
         context.console = Console::to_writers(&context.options, Box::new(io::sink()), Box::new(io::sink()));

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use cli::console::Colour;
 use cli::context::Context;
-use cli::failure::{Exit, Failure};
 use cli::options::Environment;
+use cli::output::console::Colour;
+use cli::output::failure::{Exit, Failure};
 use client::Client;
 use common::units::{ByteCount, Span};
 use proto::error::ErrorCode;

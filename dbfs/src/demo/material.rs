@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use cli::failure::Failure;
+use cli::output::failure::Failure;
 use common::ids::Digest;
 use common::units::ByteCount;
 

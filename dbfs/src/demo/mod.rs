@@ -10,10 +10,10 @@ mod environment;
 mod material;
 mod scenario;
 
-use cli::console::Colour;
 use cli::context::Context;
-use cli::failure::Failure;
-use cli::human;
+use cli::output::console::Colour;
+use cli::output::failure::Failure;
+use cli::output::human;
 
 use crate::local::layout::Size;
 use environment::DemoEnvironment;

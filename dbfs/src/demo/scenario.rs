@@ -6,8 +6,8 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Duration;
 
-use cli::failure::{Exit, Failure};
-use cli::human;
+use cli::output::failure::{Exit, Failure};
+use cli::output::human;
 use client::Client;
 use client::names::{Installation, ListOptions, NodeState, SearchQuery};
 use client::upload::{Checkpoint, Source, UploadOptions, UploadReceipt};

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use cli::certificates::{expires_soon, shown_certificate};
 use cli::context::Context;
-use cli::failure::Failure;
-use cli::health::{Health, Problem, members, problems};
-use cli::human;
+use cli::output::failure::Failure;
+use cli::output::human;
+use client::health::{Health, Problem, members, problems};
 use client::names::{ClusterState, DiskInfo, Installation, Member, Replication};
 use common::address::is_loopback;
 use common::tls::{self, ALPN_BULK, ALPN_CONTROL};
@@ -55,7 +55,7 @@ pub(crate) async fn untrusted_servers(context: &Context, ca_pem: &str) -> Result
 
 /// What the status of `installation` says.
 fn judge(installation: &Installation) -> Vec<Finding> {
-    let finding = |Problem { health, text, fix }| match health {
+    let finding = |Problem { health, text, fix, .. }| match health {
         Health::Healthy => Finding::hint(text, fix),
         Health::Degraded | Health::Unavailable => Finding::problem(text, fix),
     };

@@ -9,8 +9,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use cli::context::Context;
-use cli::failure::Failure;
-use cli::human;
+use cli::output::failure::Failure;
+use cli::output::human;
 use common::error::chain;
 use common::private::is_in_memory;
 use common::time::Clock;

@@ -9,10 +9,10 @@ mod servers;
 
 use std::path::{Path, PathBuf};
 
-use cli::console::Colour;
 use cli::context::Context;
-use cli::failure::{Exit, Failure};
-use cli::human;
+use cli::output::console::Colour;
+use cli::output::failure::{Exit, Failure};
+use cli::output::human;
 use finding::{Finding, State};
 pub(crate) use installation::untrusted_servers;
 use proto::error::ErrorCode;

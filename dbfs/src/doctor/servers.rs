@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cli::context::Context;
-use cli::failure::Failure;
-use cli::health::members;
-use cli::human;
+use cli::output::failure::Failure;
+use cli::output::human;
+use client::health::members;
 use client::names::Installation;
 use common::tls::{self, ALPN_CONTROL};
 use futures::future::join_all;

@@ -3,7 +3,7 @@
 //! Invariant: for the size of `k8s/overlays/ha` the result is what `kubectl kustomize` makes of that overlay, except for
 //! the hash in the name of the ConfigMap. A test compares them.
 
-use cli::failure::Failure;
+use cli::output::failure::Failure;
 use proto::error::ErrorCode;
 use serde_json::{Value, json};
 

@@ -6,7 +6,7 @@ mod manifests;
 mod tests;
 
 use cli::context::Context;
-use cli::failure::Failure;
+use cli::output::failure::Failure;
 use serde_json::json;
 
 use crate::local::layout::{Durability, Size};

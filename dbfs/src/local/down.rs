@@ -4,8 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use cli::context::Context;
-use cli::failure::Failure;
-use cli::profile::Store;
+use cli::output::failure::Failure;
 use proto::error::ErrorCode;
 use rustix::process::Signal;
 
@@ -81,7 +80,7 @@ pub(crate) async fn stop(context: &Context, home: &InstallationDir) -> usize {
 /// Deletes the installation in `home` and its profiles.
 pub(crate) fn purge(context: &Context, home: &InstallationDir) -> Result<(), Failure> {
     std::fs::remove_dir_all(home.path()).map_err(|error| Failure::local("cannot delete", home.path(), &error))?;
-    let Ok(store) = Store::of(&context.environment) else {
+    let Ok(store) = context.environment.profiles() else {
         // Without a directory for profiles there are no profiles.
         return Ok(());
     };

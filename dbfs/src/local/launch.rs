@@ -15,7 +15,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use cli::failure::Failure;
+use cli::output::failure::Failure;
 use common::disk::create_directories;
 use common::time::Clock;
 use proto::error::ErrorCode;

@@ -18,7 +18,7 @@
 use std::path::{Path, PathBuf};
 
 use cli::context::Context;
-use cli::failure::Failure;
+use cli::output::failure::Failure;
 use common::disk::write_durably;
 use proto::error::ErrorCode;
 use serde::{Deserialize, Serialize};
@@ -389,7 +389,7 @@ mod tests {
         assert!(home.plan().unwrap_err().message.contains("'supernode-1' is there twice"));
         twice.supernodes.clear();
         home.save(&twice).unwrap();
-        assert_eq!(home.plan().unwrap_err().exit, cli::failure::Exit::Usage);
+        assert_eq!(home.plan().unwrap_err().exit, cli::output::failure::Exit::Usage);
         assert!(Plan::new(SIZE, Durability::Full, 1..10).is_none());
     }
 

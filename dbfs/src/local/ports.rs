@@ -5,7 +5,7 @@
 
 use std::net::TcpListener;
 
-use cli::failure::Failure;
+use cli::output::failure::Failure;
 use common::net::non_ephemeral_ports;
 use common::random::Random;
 use proto::error::ErrorCode;
@@ -50,7 +50,7 @@ fn hold(port: u16) -> Option<TcpListener> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cli::failure::Exit;
+    use cli::output::failure::Exit;
 
     #[test]
     fn ports_are_free_and_different() {

@@ -7,7 +7,7 @@
 
 use std::path::Path;
 
-use cli::failure::Failure;
+use cli::output::failure::Failure;
 use common::disk::{create_directories, space_at, write_durably};
 use common::random::Random;
 use common::tls::{Authority, Role};

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use cli::connection::Target;
 use cli::context::Context;
-use cli::failure::Failure;
-use cli::human;
+use cli::output::failure::Failure;
+use cli::output::human;
 use client::Client;
 use client::names::{ClusterState, Installation, Login, NodeInfo, NodeState};
 use proto::error::ErrorCode;

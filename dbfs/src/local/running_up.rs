@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cli::context::Context;
-use cli::failure::Failure;
+use cli::output::failure::Failure;
 use proto::error::ErrorCode;
 
 use super::launch::{Ended, LocalProcesses};

@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
-use cli::console::{Colour, Console, Shown};
-use cli::human;
+use cli::output::console::{Colour, Console, Shown};
+use cli::output::human;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Row {

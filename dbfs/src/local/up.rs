@@ -8,13 +8,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use cli::connection::{Target, expiry};
-use cli::console::Colour;
 use cli::context::Context;
-use cli::failure::Failure;
-use cli::human;
-use cli::profile::{Profile, Store};
+use cli::output::console::Colour;
+use cli::output::failure::Failure;
+use cli::output::human;
 use client::Client;
 use client::names::Login;
+use client::profile::Profile;
 use proto::error::ErrorCode;
 
 use super::launch::{Ended, LocalProcesses, is_replaced};
@@ -77,7 +77,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let existing = home.plan()?;
     let size = size(&args, existing.as_ref())?;
     provision::check_directory(&home)?;
-    Store::of(&context.environment)?;
+    context.environment.profiles()?;
     provision::create_private(home.path())?;
     let Some(lock) = lock(&home)? else {
         return start_missing(context, &home, existing.as_ref()).await;
@@ -85,7 +85,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let mut plan = match existing {
         Some(plan) => plan,
         None => {
-            Store::of(&context.environment)?.check_writable()?;
+            context.environment.profiles()?.check_writable()?;
             let durability = args.durability.unwrap_or_default();
             create(context, &home, size, durability, args.first_port, |_| ())?
         }
@@ -246,16 +246,10 @@ fn write_profile(
     password: String,
     login: &Login,
 ) -> Result<String, Failure> {
-    let profile = Profile {
-        supernodes: target.supernodes.clone(),
-        ca_pem: target.ca_pem.clone(),
-        user: ADMIN.to_owned(),
-        token: Some(login.token.clone()),
-        token_expires: Some(expiry(context.seams.clock.wall(), login)),
-        password: Some(password),
-        data_dir: Some(home.path().to_owned()),
-    };
-    let store = Store::of(&context.environment)?;
+    let mut profile = Profile::new(target.supernodes.clone(), target.ca_pem.clone(), ADMIN.to_owned())
+        .with_token(login.token.clone(), expiry(context.seams.clock.wall(), login));
+    (profile.password, profile.data_dir) = (Some(password), Some(home.path().to_owned()));
+    let store = context.environment.profiles()?;
     let known = store.load()?;
     // Never overwrites a profile that `dbfs login` created.
     let is_ours = |name: &str| known.profiles.get(name).is_none_or(|profile| profile.data_dir.is_some());

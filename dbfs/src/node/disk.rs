@@ -11,7 +11,7 @@ use chunkstore::Mounts;
 use chunkstore::config::DirectoryConfig;
 use chunkstore::disk_identity::owner_at;
 use cli::context::Context;
-use cli::failure::Failure;
+use cli::output::failure::Failure;
 use client::names::{NodeInfo, NodeState};
 use common::disk::write_durably;
 use common::units::ByteCount;
@@ -159,7 +159,7 @@ impl<'a> DiskChange<'a> {
         if disk.id.is_some() {
             console.message(&format!("disk {} holds {} to move (copies: {})", disk.path, disk.used, disk.copies));
             let name = format!("{}/{}", self.node.cluster, node.member.node);
-            cli::node::drain_disk(self.context, &name, &disk.path, self.target.dry_run).await?;
+            cli::commands::node::drain_disk(self.context, &name, &disk.path, self.target.dry_run).await?;
         }
         if self.target.dry_run {
             return Ok(());

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use chunkserver::config::{Addresses, Durability};
 use chunkstore::config::DirectoryConfig;
 use cli::context::Context;
-use cli::failure::Failure;
+use cli::output::failure::Failure;
 use client::names::{GroupState, Installation, Member};
 use common::tls::{CertificateContent, Identity, Role};
 use proto::SUPERNODES;

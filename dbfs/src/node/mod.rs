@@ -8,7 +8,7 @@ mod reset;
 use std::time::Duration;
 
 use cli::context::Context;
-use cli::failure::Failure;
+use cli::output::failure::Failure;
 use cli::run_interruptible;
 
 /// Shows nodes and supernodes, adds, drains and retires them, and brings back those that lost their metadata.
@@ -21,7 +21,7 @@ pub(crate) struct Args {
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Verb {
     #[command(flatten)]
-    Ordinary(cli::node::Verb),
+    Ordinary(cli::commands::node::Verb),
     Join(join::Args),
     Disk(disk::Args),
     Reset(reset::Args),

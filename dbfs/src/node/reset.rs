@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use chunkserver::RestoredNode;
 use cli::context::Context;
-use cli::failure::{Exit, Failure};
+use cli::output::failure::{Exit, Failure};
 use consensus::Error as GroupError;
 use proto::error::ErrorCode;
 use serde_json::json;

@@ -1,0 +1,182 @@
+//! `dbfs delete`: deletes files, and with -r directories, to the trash or permanently.
+//!
+//! Invariant: the matches of a pattern are shown and confirmed before anything is deleted.
+
+use std::pin::pin;
+
+use common::ids::VersionId;
+use futures::{StreamExt, TryStreamExt};
+use proto::error::ErrorCode;
+use serde_json::json;
+
+use crate::commands::trash;
+use crate::context::Context;
+use crate::output::console::Console;
+use crate::output::failure::Failure;
+use crate::output::human;
+use crate::output::json::With;
+use crate::transfer::batch::{BatchResult, Retry, changes_at_once};
+use crate::transfer::destination;
+use crate::transfer::remote::{Remote, profile_of, remotes};
+use crate::transfer::resolve::{self, Below, ResolvedSources};
+use crate::transfer::spool::SpoolPlace;
+use client::Client;
+use client::names::{DeleteOptions, Entry};
+
+/// The most lines in a question; further items are counted.
+const LINES_MAX: usize = 20;
+
+/// Deletes files, and with -r directories.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  dbfs delete /me/report.pdf         to the trash
+  dbfs delete -r /me/old             a directory with all its content
+  dbfs delete '/me/logs/**/*.tmp'    lists the matches and asks (--yes confirms)
+  dbfs delete --permanent /me/x      bypasses the trash, and empties it of /me/x
+
+A path that exists is never treated as a pattern. `dbfs trash` lists and restores deleted files.")]
+pub struct Args {
+    /// Remote files, directories or patterns in quotes
+    #[arg(required = true, value_name = "PATH")]
+    paths: Vec<String>,
+    /// Delete directories with all their content
+    #[arg(short, long)]
+    recursive: bool,
+    /// Delete permanently, also from the trash: the space is reclaimed, and nothing can be restored
+    #[arg(long)]
+    permanent: bool,
+    /// Only if this is the file's current version
+    #[arg(long, value_name = "VERSION")]
+    if_match: Option<u64>,
+    /// Print what would be deleted
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+}
+
+/// The items to delete.
+struct Plan {
+    resolved: ResolvedSources,
+    /// Paths that exist only in the trash.
+    trashed: Vec<Remote>,
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    let remotes = remotes(&args.paths)?;
+    let profile = profile_of(&remotes)?;
+    let client = context.connection(profile).await?.client;
+    let plan = plan(&client, &SpoolPlace::of(context), &args, &remotes).await?;
+    let console = &context.console;
+    if args.dry_run {
+        plan.resolved.entries().try_for_each(|entry| console.planned(entry?.path.as_str()))?;
+        return plan.trashed.iter().try_for_each(|remote| console.planned(remote.path.as_str()));
+    }
+    confirm(context, &args, &plan).await?;
+    let options = DeleteOptions {
+        recursive: args.recursive,
+        permanent: args.permanent,
+        if_version: args.if_match.map(VersionId::new),
+    };
+    let mut parts = BatchResult::new(context, "deleted");
+    let changes = futures::stream::iter(plan.resolved.entries()).map(async |entry| {
+        let path = entry?.path;
+        let result = client.delete(&path, options).await;
+        Ok::<_, Failure>((path, result))
+    });
+    let mut ends = pin!(changes.buffered(changes_at_once(plan.resolved.count)));
+    while let Some((path, result)) = ends.try_next().await? {
+        let path = path.as_str();
+        parts.add(path, result, |deleted| {
+            let files = human::count(deleted.files, "file");
+            let text = || format!("{}  deleted ({files}, {})", console.name_out(path), deleted.size);
+            console.item(&With { extra: json!({ "path": path }), object: &deleted }, text)
+        })?;
+    }
+    for remote in &plan.trashed {
+        let path = remote.path.as_str();
+        let emptied = client.empty_trash(&remote.path).await;
+        parts.add(path, emptied, |items| trash::print_emptied(console, path, items))?;
+    }
+    let mut words = vec!["dbfs", "delete"];
+    words.extend(args.recursive.then_some("-r"));
+    words.extend(args.permanent.then_some("--permanent"));
+    parts.end(Some(Retry { words, profile, last: None }))
+}
+
+async fn plan(client: &Client, place: &SpoolPlace, args: &Args, remotes: &[Remote]) -> Result<Plan, Failure> {
+    let mut existing = Vec::new();
+    let mut trashed = Vec::new();
+    for remote in remotes {
+        let only_in_trash = args.permanent
+            && args.if_match.is_none()
+            && destination::find(client, &remote.path).await?.is_none()
+            && trash::has_items(client, &remote.path).await?;
+        if only_in_trash { &mut trashed } else { &mut existing }.push(remote.clone());
+    }
+    let bucket = existing.iter().find(|remote| {
+        let path = remote.path.as_str();
+        remote.path.components().count() < 2 && !common::glob::has_wildcard(path)
+    });
+    if let Some(bucket) = bucket {
+        let path = bucket.path.as_str();
+        return Err(Failure::of(ErrorCode::Bucket, format!("{path} is or contains a bucket")).at(path));
+    }
+    let resolved = resolve::expand(client, place, &existing, Below::LeaveOut).await?;
+    if let Some(directory) = &resolved.directory
+        && !args.recursive
+    {
+        return Err(Failure::usage(format!("{directory} is a directory"))
+            .at(directory.as_str())
+            .hint("use -r to delete it with all its content"));
+    }
+    if args.if_match.is_some() && (resolved.count + resolved.left_out != 1 || !trashed.is_empty()) {
+        return Err(Failure::usage("--if-match is for one file"));
+    }
+    Ok(Plan { resolved, trashed })
+}
+
+/// Asks for confirmation if a directory is deleted, a pattern chose the files, or the deletion is permanent. Shows the
+/// matches of patterns.
+async fn confirm(context: &Context, args: &Args, plan: &Plan) -> Result<(), Failure> {
+    let resolved = &plan.resolved;
+    if !(resolved.directory.is_some() || args.permanent || resolved.by_pattern) {
+        return Ok(());
+    }
+    let console = &context.console;
+    let mut shown = Vec::new();
+    if resolved.by_pattern {
+        for entry in resolved.entries().take(LINES_MAX) {
+            shown.push(line(console, &entry?));
+        }
+        if resolved.count > LINES_MAX as u64 {
+            shown.push(format!("and {} more", resolved.count - LINES_MAX as u64));
+        }
+        if !console.is_json() {
+            console.message("the pattern matches:");
+            shown.iter().for_each(|line| console.message(&format!("  {line}")));
+        }
+    }
+    let what = describe(console, plan)?;
+    let how = if args.permanent { " permanently" } else { "" };
+    let answer = context.confirm(format!("Delete {what}{how}?")).await;
+    answer.map_err(|failure| if console.is_json() { failure.sides(Vec::new(), shown) } else { failure })
+}
+
+fn line(console: &Console, entry: &Entry) -> String {
+    let slash = if entry.is_file() { "" } else { "/" };
+    format!("{}{slash}", console.name(entry.path.as_str()))
+}
+
+fn describe(console: &Console, plan: &Plan) -> Result<String, Failure> {
+    let mut what = match (plan.resolved.count, plan.resolved.entries().next().transpose()?) {
+        (1, Some(only)) if only.is_file() => console.name(only.path.as_str()),
+        (1, Some(only)) => format!("{} with all its content", console.name(only.path.as_str())),
+        (0, _) => String::new(),
+        (several, _) => format!("{several} files and directories"),
+    };
+    for remote in &plan.trashed {
+        let and = if what.is_empty() { "" } else { " and " };
+        what = format!("{what}{and}the trash of {}", console.name(remote.path.as_str()));
+    }
+    Ok(what)
+}

@@ -1,0 +1,345 @@
+//! `dbfs download` and `dbfs cat`: download remote files to local files or to stdout.
+//!
+//! Invariant (P3): a file gets its final name only after every byte was verified. Until then it is a part file.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use common::error::Kind;
+use common::ids::VersionId;
+use common::path::RemotePath;
+use common::units::ByteCount;
+use proto::error::ErrorCode;
+use serde_json::json;
+
+use crate::context::Context;
+use crate::output::console::Console;
+use crate::output::failure::Failure;
+use crate::output::human;
+use crate::output::progress::ProgressDisplay;
+use crate::transfer::attributes::{self, LeftOut};
+use crate::transfer::batch::{BatchResult, Retry};
+use crate::transfer::download_plan::{DownloadPlan, DownloadRequest, Item};
+use crate::transfer::parallel::{self, Expected, Job, TransferOptions};
+use crate::transfer::remote::{profile_of, remotes, sources_and_destination};
+use crate::transfer::resolve::{self, Below, ResolvedSources};
+use crate::transfer::spool::SpoolPlace;
+use client::download::{ByteRange, DownloadOptions, DownloadReport, Sink, is_stdout};
+use client::{Client, Progress};
+
+/// Downloads files or directories (-r); to stdout with - as destination.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  dbfs download /me/report.pdf .               ./report.pdf
+  dbfs download -r /me/photos backup/          backup/photos/...
+  dbfs download -r /me/photos backup           backup/...
+  dbfs download '/me/logs/**/*.gz' logs/       quote patterns
+  dbfs download --range 0-1023 /me/disk.img -  the first KiB to stdout
+
+A destination that ends in / (or is . or ..) is a directory, in which the source keeps its name. Any other destination is
+the name of the copy, also for a directory, whatever exists there. Several sources, or a pattern, need a destination that
+ends in /. -r restores empty directories, modification times and the executable bit that `upload -r` preserved. An
+interrupted download resumes when the same command runs again.")]
+pub struct Args {
+    /// Remote files, directories or patterns; last the local destination, or - for stdout
+    #[arg(required = true, num_args = 2.., value_names = ["SRC", "DST"])]
+    paths: Vec<String>,
+    #[command(flatten)]
+    transfer: TransferOptions,
+    /// Only these bytes, both ends included: A-B, A- or -N for the last N
+    #[arg(long, value_name = "RANGE", allow_hyphen_values = true)]
+    range: Option<ByteRange>,
+    /// Store what can be read of a damaged file, as DST.damaged with zeros in place of the rest (exit 8)
+    #[arg(long)]
+    skip_damaged: bool,
+    /// This version instead of the current one
+    #[arg(long, value_name = "VERSION")]
+    version: Option<u64>,
+}
+
+/// Prints files to stdout.
+#[derive(Clone, Debug, clap::Args)]
+pub struct CatArgs {
+    /// Remote files
+    #[arg(required = true, value_name = "PATH")]
+    paths: Vec<String>,
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    let (sources, to) = sources_and_destination(&args.paths)?;
+    let sources = remotes(sources)?;
+    if to == "-" || is_stdout(Path::new(to)) {
+        context.console.check_stdout()?;
+    }
+    let connection = context.connection(profile_of(&sources)?).await?;
+    let selection = args.transfer.selection()?;
+    let expected = Arc::default();
+    let searching = ProgressDisplay::start(&context.console, &context.seams.clock, {
+        let expected = Arc::<Expected>::clone(&expected);
+        move || expected.reading()
+    });
+    let request = DownloadRequest {
+        client: &connection.client,
+        place: &SpoolPlace::of(context),
+        recursive: args.transfer.recursive,
+        selection: &selection,
+        expected: &expected,
+    };
+    let planning = Box::pin(request.plan(&sources, to));
+    let plan = context.shutdown.guard(planning).await.unwrap_or_else(|| Err(Failure::interrupted()))?;
+    drop(searching);
+    if plan.is_for_stdout() && plan.count() > 1 && !args.transfer.dry_run {
+        return Err(Failure::usage("only one file can be written to stdout").hint("use dbfs cat for several"));
+    }
+    if plan.is_for_stdout() && args.skip_damaged {
+        return Err(Failure::usage("--skip-damaged is for files, not for stdout"));
+    }
+    if args.range.is_some() && plan.count() > 1 {
+        return Err(Failure::usage("--range is for one file"));
+    }
+    if args.version.is_some() && plan.count() > 1 {
+        return Err(Failure::usage("--version is for one file"));
+    }
+    if args.transfer.dry_run {
+        return plan.jobs().try_for_each(|job| print_planned(context, &job?));
+    }
+    let outcome = download_all(context, &connection.client, plan, &args).await;
+    connection.client.finish_reports().await;
+    outcome
+}
+
+pub(crate) async fn cat(context: &Context, args: CatArgs) -> Result<(), Failure> {
+    context.console.check_stdout()?;
+    let sources = remotes(&args.paths)?;
+    let profile = profile_of(&sources)?;
+    let connection = context.connection(profile).await?;
+    let place = SpoolPlace::of(context);
+    // Each source is resolved by itself: a file that is named twice is printed twice.
+    let mut resolved = Vec::new();
+    for source in sources.chunks(1) {
+        resolved.push(resolve::expand(&connection.client, &place, source, Below::Keep).await?);
+    }
+    if let Some(directory) = resolved.iter().find_map(|resolved| resolved.directory.as_ref()) {
+        let path = directory.as_str();
+        return Err(Failure::of(ErrorCode::NotAFile, format!("{path} is not a file")).at(path));
+    }
+    let several = resolved.iter().map(|resolved| resolved.count).sum::<u64>() > 1;
+    let mut bad_copies = BadCopies::new(&context.console, several);
+    let mut parts = BatchResult::new(context, "printed");
+    for entry in resolved.iter().flat_map(ResolvedSources::entries) {
+        let item = Item { from: entry?.path, to: None };
+        let options = DownloadOptions { shutdown: context.shutdown.clone(), ..DownloadOptions::default() };
+        match download_one(&connection.client, &item, options).await {
+            Ok(report) => {
+                bad_copies.print(&item.from, &report);
+                parts.done(item.from.as_str());
+            }
+            Err(failure) if failure.is_silent() => return Err(failure),
+            Err(failure) => parts.failed(item.from.as_str(), failure),
+        }
+    }
+    bad_copies.print_unreachable();
+    connection.client.finish_reports().await;
+    parts.end(Some(Retry { words: vec!["dbfs", "cat"], profile, last: None }))
+}
+
+async fn download_all(context: &Context, client: &Client, plan: DownloadPlan, args: &Args) -> Result<(), Failure> {
+    let (console, transfer) = (&context.console, &args.transfer);
+    let began = context.seams.clock.now();
+    for directory in plan.directories() {
+        create_directory(&directory?.0)?;
+    }
+    let several = plan.count() > 1;
+    let download = |item: Item, progress: Progress| {
+        let options = DownloadOptions {
+            range: args.range,
+            version: args.version.map(VersionId::new),
+            resume: !transfer.no_resume,
+            skip_damaged: args.skip_damaged,
+            progress,
+            shutdown: context.shutdown.clone(),
+        };
+        async move {
+            match download_one(client, &item, options).await {
+                Ok(report) if report.damaged.is_some() => {
+                    print_report(console, &item, &report, several)?;
+                    Err(damaged(&report).at(item.from.as_str()))
+                }
+                Ok(report) => {
+                    if let Some(local) = item.to.as_deref().filter(|_| transfer.recursive) {
+                        restore_attributes(console, local, &report.entry.metadata);
+                    }
+                    Ok((item, report))
+                }
+                Err(failure) => Err(failure.at(item.from.as_str())),
+            }
+        }
+    };
+    let mut bytes = 0;
+    let mut bad_copies = BadCopies::new(console, several);
+    let print = |(item, report): (Item, DownloadReport)| {
+        bytes += report.delivered.get();
+        bad_copies.print(&item.from, &report);
+        print_report(console, &item, &report, several)?;
+        Ok(item.from.to_string())
+    };
+    let jobs = (plan.expected(), futures::stream::iter(plan.jobs()));
+    let verbs = ("downloading", "downloaded");
+    let parts = parallel::run(context, verbs, jobs, transfer.jobs, download, print).await?;
+    // Directories come last, because a new file changes the modification time of its directory.
+    for directory in plan.directories() {
+        let (directory, metadata) = directory?;
+        restore_attributes(console, &directory, &metadata);
+    }
+    let (files, total) = (parts.count_done() as u64, parts.count() as u64);
+    if transfer.recursive && console.is_json() {
+        console.object(&attributes::summary(files, bytes, LeftOut::default()))?;
+    }
+    if several && !console.is_json() {
+        let (of_total, verified) = proof(files, total);
+        let count = format!("{}{of_total}", human::count(files, "file"));
+        console.line(&format!("{}{verified}", parallel::totals(context, began, &count, files, bytes)))?;
+    }
+    bad_copies.print_unreachable();
+    parts.end(None)
+}
+
+/// What was proven about `files` of `total` files: only bytes that were received were verified.
+fn proof(files: u64, total: u64) -> (String, &'static str) {
+    match files {
+        _ if files == total => (String::new(), ", every byte verified"),
+        0 => (format!(" of {total}"), ", nothing was downloaded"),
+        _ => (format!(" of {total}"), ", every byte of these verified"),
+    }
+}
+
+/// Reports copies that could not be used.
+struct BadCopies<'a> {
+    console: &'a Console,
+    several: bool,
+    /// The number of chunks for each node that was not reported file by file.
+    unreachable: BTreeMap<String, u64>,
+}
+
+impl<'a> BadCopies<'a> {
+    /// `several`: whether there may be more than one file.
+    fn new(console: &'a Console, several: bool) -> Self {
+        Self { console, several, unreachable: BTreeMap::new() }
+    }
+
+    /// Prints a warning for each unusable copy of the file `from`. If many files are read, only counts copies on
+    /// unreachable nodes, because every line would say the same.
+    fn print(&mut self, from: &RemotePath, report: &DownloadReport) {
+        for bad in &report.bad {
+            if bad.kind == Kind::Corrupt || !self.several || self.console.verbosity() > 0 {
+                self.console.warn(&format!("{from}: {bad}; another copy was read instead"));
+            } else {
+                *self.unreachable.entry(bad.name.clone()).or_insert(0) += 1;
+            }
+        }
+    }
+
+    fn print_unreachable(self) {
+        for (node, chunks) in self.unreachable {
+            let chunks = human::count(chunks, "chunk");
+            self.console.warn(&format!("cannot read from {node} ({chunks}); another copy was read instead"));
+        }
+    }
+}
+
+fn create_directory(path: &Path) -> Result<(), Failure> {
+    std::fs::create_dir_all(path).map_err(|error| Failure::local("cannot create", path, &error))
+}
+
+/// Restores the saved time and mode of a local file or directory. Warns if the local file system refuses.
+fn restore_attributes(console: &Console, local: &Path, metadata: &BTreeMap<String, String>) {
+    if let Err(failure) = attributes::restore(local, metadata) {
+        console.warn(&failure.message);
+    }
+}
+
+async fn download_one(client: &Client, item: &Item, options: DownloadOptions) -> Result<DownloadReport, Failure> {
+    if let Some(local) = &item.to {
+        if let Some(parent) = local.parent().filter(|parent| !parent.as_os_str().is_empty()) {
+            create_directory(parent)?;
+        }
+        return Ok(client.download(&item.from, Sink::file(local), options).await?);
+    }
+    client.download(&item.from, Sink::writer(tokio::io::stdout()), options).await.map_err(|error| match &error {
+        // A closed stdout is the end of the output, not a failure.
+        client::Error::Local { source, .. } if source.kind() == std::io::ErrorKind::BrokenPipe => {
+            Failure::output(source)
+        }
+        _ => error.into(),
+    })
+}
+
+fn print_planned(context: &Context, job: &Job<Item>) -> Result<(), Failure> {
+    let console = &context.console;
+    let (from, to) = (&job.work.from, job.work.to.as_deref().map_or("-".into(), Path::to_string_lossy));
+    let planned = json!({ "path": from.as_str(), "destination": to, "size": job.size, "dry_run": true });
+    console.item(&planned, || {
+        let size = ByteCount::new(job.size.unwrap_or(0));
+        format!("{} -> {to} ({size})", console.name_out(from.as_str()))
+    })
+}
+
+/// The failure of a download that left out what could not be read.
+fn damaged(report: &DownloadReport) -> Failure {
+    let missing = report.damaged.iter().flat_map(|damaged| &damaged.missing);
+    let bytes = ByteCount::new(missing.map(|range| range.last - range.first + 1).sum());
+    let stored = report.damaged.as_ref().map(|damaged| damaged.stored.display().to_string());
+    let message = format!(
+        "{bytes} of {} cannot be read from any node; the rest is in {}",
+        report.entry.path.as_str(),
+        stored.unwrap_or_default()
+    );
+    Failure::of(ErrorCode::Damaged, message)
+}
+
+fn print_report(console: &Console, item: &Item, report: &DownloadReport, several: bool) -> Result<(), Failure> {
+    let Some(to) = &item.to else {
+        // Stdout carries the file's content.
+        return Ok(());
+    };
+    let (to, missing) = match &report.damaged {
+        Some(damaged) => (damaged.stored.display(), damaged.missing.as_slice()),
+        None => (to.display(), [].as_slice()),
+    };
+    if console.is_json() {
+        return console.object(&json!({
+            "path": report.entry.path.as_str(),
+            "destination": to.to_string(),
+            "version": report.entry.version(),
+            "size": report.delivered.get(),
+            "resumed_bytes": report.resumed.get(),
+            "digest": report.entry.digest().map(|digest| digest.to_string()),
+            "digest_verified": report.digest_verified,
+            "missing_ranges": missing,
+            "bad_copies": report.bad,
+        }));
+    }
+    if !missing.is_empty() {
+        let ranges: Vec<String> = missing.iter().map(|range| format!("{}-{}", range.first, range.last)).collect();
+        return console.line(&format!("{to}  {}  missing: {}", report.delivered, ranges.join(" ")));
+    }
+    if several && console.verbosity() == 0 {
+        return Ok(());
+    }
+    let verified = if report.digest_verified { "digest verified" } else { "blocks verified" };
+    console.line(&format!("{to}  {}  {verified}", report.delivered))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_was_received_counts_as_verified() {
+        assert_eq!(proof(3, 3), (String::new(), ", every byte verified"));
+        assert_eq!(proof(0, 3), (" of 3".to_owned(), ", nothing was downloaded"));
+        assert_eq!(proof(2, 3), (" of 3".to_owned(), ", every byte of these verified"));
+    }
+}

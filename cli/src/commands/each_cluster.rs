@@ -1,0 +1,83 @@
+//! Starts, pauses or stops something that every cluster does by itself.
+
+use client::names::ClusterState;
+use client::{Client, Error};
+use serde_json::json;
+
+use crate::context::Context;
+use crate::output::failure::Failure;
+use crate::transfer::batch::BatchResult;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Action {
+    Start,
+    Pause,
+    Stop,
+}
+
+/// What is started, paused or stopped.
+#[derive(Clone, Copy)]
+pub(crate) enum Work {
+    Repair { force: bool, accept_unplanned: bool },
+    Rebalancing,
+    Verification,
+}
+
+impl Work {
+    /// Its key in JSON, and its name for people.
+    const fn names(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Repair { .. } => ("repair", "repair"),
+            Self::Rebalancing => ("rebalance", "rebalancing"),
+            Self::Verification => ("scrub", "verification"),
+        }
+    }
+
+    async fn set(self, client: &Client, cluster: &str, action: Action) -> Result<(), Error> {
+        let paused = action == Action::Pause;
+        match self {
+            Self::Repair { .. } if action == Action::Stop => client.stop_repair(cluster).await,
+            Self::Rebalancing if action == Action::Stop => client.stop_rebalance(cluster).await,
+            Self::Verification if action == Action::Stop => client.stop_scrub(cluster).await,
+            Self::Repair { force, accept_unplanned } => {
+                client.set_repair(cluster, paused, force).await?;
+                if accept_unplanned { client.accept_unplanned(cluster).await } else { Ok(()) }
+            }
+            Self::Rebalancing => client.set_rebalance(cluster, paused).await,
+            Self::Verification => client.set_scrub(cluster, paused).await,
+        }
+    }
+}
+
+/// Applies `action` to `work` in the cluster `only`, or in each of `clusters`, and prints what was done.
+pub(crate) async fn order(
+    context: &Context,
+    client: &Client,
+    clusters: Vec<ClusterState>,
+    only: Option<String>,
+    work: Work,
+    action: Action,
+) -> Result<(), Failure> {
+    let console = &context.console;
+    let names = match only {
+        Some(name) => vec![name],
+        None => clusters.into_iter().map(|cluster| cluster.name).collect(),
+    };
+    let (key, what) = work.names();
+    let what = if matches!((work, action), (Work::Verification, Action::Stop)) { "ordered verification" } else { what };
+    let done = match action {
+        Action::Start => "started",
+        Action::Pause => "paused",
+        Action::Stop => "stopped",
+    };
+    let mut parts = BatchResult::new(context, done);
+    for name in names {
+        let set = work.set(client, &name, action).await;
+        parts.add(&name, set, |()| {
+            console.item(&json!({ "cluster": name, key: done }), || {
+                format!("cluster {}  {what} {done}", console.name_out(&name))
+            })
+        })?;
+    }
+    parts.end(None)
+}

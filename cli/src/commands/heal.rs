@@ -1,0 +1,145 @@
+//! `dbfs heal`: shows how far the missing copies are, and directs their repair.
+
+use std::collections::BTreeMap;
+
+use common::ids::VersionId;
+use common::path::RemotePath;
+use serde_json::json;
+
+use crate::commands::each_cluster::{self, Action, Work};
+use crate::connection::Connection;
+use crate::context::Context;
+use crate::output::console::Console;
+use crate::output::failure::Failure;
+use crate::output::human;
+use client::health;
+use client::names::{ClusterState, ListOptions, RepairStep};
+
+/// Shows and directs the repair of missing copies.
+#[derive(Clone, Debug, clap::Args)]
+pub struct Args {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Clone, Debug, clap::Subcommand)]
+enum Verb {
+    /// Shows what is copied in which order, or would be if repair did not wait (admin)
+    Plan,
+    /// Shows how many chunks lack copies, and how long it takes to make them
+    Status {
+        /// Names the files that cannot be read whole at present (admin)
+        #[arg(long)]
+        files: bool,
+    },
+    /// Resumes repair (admin)
+    Start {
+        /// Only of this cluster
+        cluster: Option<String>,
+        /// Repairs although many nodes died at once: they are lost, and not just out of reach
+        #[arg(long)]
+        force: bool,
+        /// Frees the space of deleted files although nodes store chunks that their cluster never planned; these are kept
+        #[arg(long)]
+        accept_unplanned: bool,
+    },
+    /// Pauses repair (admin): no further copy begins, and no surplus copy is dropped
+    Pause {
+        /// Only of this cluster
+        cluster: Option<String>,
+    },
+    /// Pauses repair and cancels the copies that are being made (admin)
+    Stop {
+        /// Only of this cluster
+        cluster: Option<String>,
+    },
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    let connection = context.connection(None).await?;
+    let console = &context.console;
+    let clusters = connection.client.status().await?.clusters;
+    let (only, action, force, accept_unplanned) = match args.verb {
+        Verb::Plan => return clusters.iter().try_for_each(|cluster| plan(console, cluster)),
+        Verb::Status { files: true } => return damaged_files(&connection, console, &clusters).await,
+        Verb::Status { files: false } => {
+            return clusters.iter().try_for_each(|cluster| {
+                let (missing, repair) = (cluster.under_replicated_chunks, &cluster.repair);
+                let found = json!({ "cluster": cluster.name, "under_replicated_chunks": missing, "repair": repair });
+                console.item(&found, || line(&console.name_out(&cluster.name), cluster))
+            });
+        }
+        Verb::Start { cluster, force, accept_unplanned } => (cluster, Action::Start, force, accept_unplanned),
+        Verb::Pause { cluster } => (cluster, Action::Pause, false, false),
+        Verb::Stop { cluster } => (cluster, Action::Stop, false, false),
+    };
+    let work = Work::Repair { force, accept_unplanned };
+    each_cluster::order(context, &connection.client, clusters, only, work, action).await
+}
+
+fn plan(console: &Console, cluster: &ClusterState) -> Result<(), Failure> {
+    let repair = &cluster.repair;
+    let found = json!({ "cluster": cluster.name, "held_because": repair.held_because, "steps": repair.plan });
+    console.item(&found, || {
+        let first = line(&console.name_out(&cluster.name), cluster);
+        std::iter::once(first).chain(repair.plan.iter().map(step_line)).collect::<Vec<_>>().join("\n")
+    })
+}
+
+fn step_line(step: &RepairStep) -> String {
+    let action = match step {
+        RepairStep { blocked: true, copies: 0, .. } => "wait until a copy can be read".to_owned(),
+        RepairStep { blocked: true, .. } => "wait for another node".to_owned(),
+        _ if step.copies >= step.wanted => format!("move {} off draining or failing disks", step.size),
+        _ => format!("copy {}", step.size),
+    };
+    format!("  {} with {} of {} copies: {action}", human::count(step.chunks, "chunk"), step.copies, step.wanted)
+}
+
+/// Prints the path of each damaged file. The names layer knows no way from a version to its path, because every upload would
+/// pay for it: all files are listed until every version is found.
+async fn damaged_files(connection: &Connection, console: &Console, clusters: &[ClusterState]) -> Result<(), Failure> {
+    let damaged = clusters
+        .iter()
+        .flat_map(|cluster| cluster.repair.damaged_versions.iter().map(|version| (*version, cluster.name.as_str())));
+    let mut damaged: BTreeMap<VersionId, &str> = damaged.collect();
+    let options = ListOptions { recursive: true, ..ListOptions::default() };
+    let mut pages = connection.client.list(&RemotePath::root(), options);
+    while !damaged.is_empty()
+        && let Some(page) = pages.next_page().await?
+    {
+        for entry in page {
+            let found = entry.version().and_then(|version| damaged.remove_entry(&version));
+            if let Some((version, cluster)) = found {
+                let path = entry.path.to_string();
+                let file = json!({ "cluster": cluster, "path": path, "version": version.get() });
+                console.item(&file, || console.name_out(&path))?;
+            }
+        }
+    }
+    if !damaged.is_empty() {
+        let count = human::count(damaged.len() as u64, "more damaged version");
+        console.note(&format!("{count} in the trash, or deleted or replaced a moment ago"));
+    }
+    Ok(())
+}
+
+fn line(name: &str, cluster: &ClusterState) -> String {
+    let repair = &cluster.repair;
+    let state = match cluster.under_replicated_chunks {
+        0 => "every chunk has its copies".to_owned(),
+        missing => format!(
+            "{} without enough copies, {} with a single one, {} with none that can be read{}",
+            human::count(missing, "chunk"),
+            health::single_copy_chunks(repair),
+            repair.unreadable_chunks,
+            health::describe_repair_progress(repair)
+        ),
+    };
+    let nodes = if repair.needs_nodes { "; some need more nodes than there are" } else { "" };
+    let held = match repair.held_because.as_str() {
+        "" => String::new(),
+        reason => format!("; repair waits: {reason}"),
+    };
+    format!("cluster {name}  {state}{nodes}{held}")
+}

@@ -1,0 +1,197 @@
+//! `dbfs list`: lists a directory, or all files of the caller.
+
+use common::path::RemotePath;
+use proto::names::v1 as wire;
+
+use crate::connection::Connection;
+use crate::context::Context;
+use crate::output::console::{Colour, Console};
+use crate::output::failure::Failure;
+use crate::output::human;
+use crate::transfer::remote::Remote;
+use crate::transfer::resolve::{self, Below};
+use crate::transfer::sorter::Sorter;
+use crate::transfer::spool::SpoolPlace;
+use client::names::{Entry, EntryKind, ListOptions, Pages};
+
+/// The number of entries that are printed together, with aligned columns.
+const SHOWN_TOGETHER: usize = 1000;
+
+/// The order of a listing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
+pub(crate) enum Sort {
+    /// By name.
+    #[default]
+    Name,
+    /// The largest first.
+    Size,
+    /// The newest first.
+    Time,
+}
+
+/// Lists a directory; without a path, all of your files.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  dbfs list                 all of your files
+  dbfs list -l /me/photos   with size, date and owner
+  dbfs list /               the buckets that you can access")]
+pub struct Args {
+    /// A directory, a file, or a pattern in quotes
+    #[arg(value_name = "PATH")]
+    path: Option<String>,
+    /// Show kind, size, date (UTC), version and owner
+    #[arg(short, long)]
+    long: bool,
+    /// All files below the directory
+    #[arg(short, long)]
+    recursive: bool,
+    /// Order of the listing
+    #[arg(long, value_name = "ORDER", default_value = "name")]
+    sort: Sort,
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    let remote = args.path.as_deref().map(str::parse::<Remote>).transpose()?;
+    let connection = context.connection(remote.as_ref().and_then(|remote| remote.profile.as_deref())).await?;
+    let (remote, recursive) = match remote {
+        Some(remote) => (remote, args.recursive),
+        None => (own_bucket(&connection).await?.as_str().parse()?, true),
+    };
+    let place = SpoolPlace::of(context);
+    let mut listing = Listing {
+        console: &context.console,
+        long: args.long,
+        whole_paths: recursive,
+        sort: args.sort,
+        sorter: (args.sort != Sort::Name).then(|| Sorter::new(&place)),
+        together: Vec::new(),
+    };
+    walk(&connection, &place, &mut listing, &remote, recursive).await?;
+    listing.end()
+}
+
+pub(crate) async fn own_bucket(connection: &Connection) -> Result<RemotePath, Failure> {
+    let user =
+        if connection.user.is_empty() { connection.client.whoami().await?.name } else { connection.user.clone() };
+    Ok(RemotePath::root().join(&user)?)
+}
+
+async fn walk(
+    connection: &Connection,
+    place: &SpoolPlace,
+    listing: &mut Listing<'_>,
+    remote: &Remote,
+    recursive: bool,
+) -> Result<(), Failure> {
+    let path = &remote.path;
+    let client = &connection.client;
+    let options = || ListOptions { recursive, ..ListOptions::default() };
+    if path.is_root() {
+        return listing.pages(client.list(path, options())).await;
+    }
+    let below = if recursive { Below::LeaveOut } else { Below::Keep };
+    let resolved = resolve::expand(client, place, std::slice::from_ref(remote), below).await?;
+    let several = resolved.by_pattern;
+    listing.whole_paths |= several;
+    for entry in resolved.entries() {
+        let entry = entry?;
+        if entry.is_file() || (several && !recursive) {
+            listing.add(entry)?;
+        } else {
+            listing.pages(client.list(&entry.path, options())).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Collects the entries of a listing: prints them in batches, or sorts them first.
+struct Listing<'a> {
+    console: &'a Console,
+    long: bool,
+    whole_paths: bool,
+    sort: Sort,
+    /// Used if the order is not by name.
+    sorter: Option<Sorter<wire::Entry>>,
+    /// The next batch to print.
+    together: Vec<Entry>,
+}
+
+impl Listing<'_> {
+    async fn pages(&mut self, mut pages: Pages) -> Result<(), Failure> {
+        while let Some(page) = pages.next_page().await? {
+            page.into_iter().try_for_each(|entry| self.add(entry))?;
+            // Prints the batch now, so that the reader does not wait for the next page.
+            self.show()?;
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, entry: Entry) -> Result<(), Failure> {
+        let Some(sorter) = &mut self.sorter else {
+            return self.add_in_order(entry);
+        };
+        let first = match self.sort {
+            Sort::Name => 0,
+            Sort::Size => entry.size().get(),
+            Sort::Time => entry.modified.as_millis(),
+        };
+        sorter.push((u64::MAX - first).to_be_bytes(), &entry.into())
+    }
+
+    fn add_in_order(&mut self, entry: Entry) -> Result<(), Failure> {
+        self.together.push(entry);
+        if self.together.len() < SHOWN_TOGETHER {
+            return Ok(());
+        }
+        self.show()
+    }
+
+    /// Prints the sorted entries and the last batch.
+    fn end(mut self) -> Result<(), Failure> {
+        if let Some(sorter) = self.sorter.take() {
+            for entry in sorter.sorted()? {
+                self.add_in_order(Entry::try_from(entry?)?)?;
+            }
+        }
+        self.show()
+    }
+
+    fn show(&mut self) -> Result<(), Failure> {
+        let entries = std::mem::take(&mut self.together);
+        if self.console.is_json() {
+            return entries.iter().try_for_each(|entry| self.console.object(entry));
+        }
+        for line in lines(self.console, &entries, self.long, self.whole_paths) {
+            self.console.line(&line)?;
+        }
+        self.console.flush()
+    }
+}
+
+/// Formats entries for people, one line each.
+pub(crate) fn lines(console: &Console, entries: &[Entry], long: bool, whole_paths: bool) -> Vec<String> {
+    let name = |entry: &Entry| {
+        let text = if whole_paths { entry.path.as_str() } else { entry.path.name().unwrap_or("/") };
+        let text = console.name_out(text);
+        if entry.is_file() { text } else { console.paint_out(Colour::Bold, &format!("{text}/")) }
+    };
+    if !long {
+        return entries.iter().map(name).collect();
+    }
+    let row = |entry: &Entry| {
+        let (kind, size, version) = match &entry.kind {
+            EntryKind::File { size, version, .. } => ("file", size.to_string(), version.to_string()),
+            EntryKind::Directory => ("dir", "-".to_owned(), "-".to_owned()),
+            EntryKind::Bucket => ("bucket", "-".to_owned(), "-".to_owned()),
+        };
+        let date = match entry.modified.as_millis() {
+            0 => "-".to_owned(),
+            _ => human::date(entry.modified),
+        };
+        let owner = if entry.owner.is_empty() { "-".to_owned() } else { console.name_out(&entry.owner) };
+        vec![kind.to_owned(), size, date, version, owner, name(entry)]
+    };
+    let rows: Vec<Vec<String>> = entries.iter().map(row).collect();
+    human::table(&rows, &[false, true, false, true])
+}

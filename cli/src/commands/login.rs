@@ -1,0 +1,243 @@
+//! `dbfs login` and `dbfs logout`: manage the profile of an installation, with a pinned CA certificate.
+
+use std::path::PathBuf;
+
+use common::address;
+use proto::error::ErrorCode;
+
+use crate::connection::{Target, expiry};
+use crate::context::Context;
+use crate::first_contact;
+use crate::output::console::Console;
+use crate::output::failure::{Exit, Failure};
+use crate::secret;
+use client::profile::{Profile, is_profile_name};
+
+const PORT_DEFAULT: u16 = 7001;
+
+/// Logs in at an installation and keeps a token in a profile.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "\
+The first login shows the fingerprint of the installation's CA certificate and pins it: compare it with what
+`dbfs cert fingerprint` shows on a server, or state it with --ca-fingerprint. --yes does not confirm it.
+The password comes from a prompt, DBFS_PASSWORD or --password-stdin.")]
+pub struct Args {
+    /// A supernode: host:port, or https://host:port. Default: that of the profile
+    #[arg(value_name = "URL")]
+    url: Option<String>,
+    /// The login name. Default: that of the profile
+    #[arg(short, long, value_name = "NAME", env = "DBFS_USER")]
+    user: Option<String>,
+    /// Read the password from the first line of stdin
+    #[arg(long)]
+    password_stdin: bool,
+    /// The CA fingerprint that is expected: continues without asking if it matches, fails if not
+    #[arg(long, alias = "fingerprint", value_name = "HEX")]
+    ca_fingerprint: Option<String>,
+    /// Name of the profile to write. Default: the host's name
+    #[arg(long = "as", value_name = "NAME")]
+    name: Option<String>,
+}
+
+/// Ends the login of a profile, and forgets its token.
+#[derive(Clone, Debug, clap::Args)]
+pub struct LogoutArgs {}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    let store = context.environment.profiles()?;
+    let profiles = store.load()?;
+    let known = profiles.choose(context.options.profile.as_deref()).unwrap_or(None);
+    let address = match (&args.url, known) {
+        (Some(url), _) => address_of(url)?,
+        (None, Some((_, profile))) => profile.supernodes.first().cloned().unwrap_or_default(),
+        (None, None) => return Err(Failure::usage("name a supernode: dbfs login HOST:PORT")),
+    };
+    // Reuses the CA certificate of an existing profile for this installation, instead of trusting a new one.
+    let same = profiles.profiles.iter().find(|(_, profile)| profile.supernodes.contains(&address));
+    let user = args.user.clone();
+    let user = match user.or_else(|| same.map(|(_, profile)| profile.user.clone())) {
+        Some(user) => user,
+        None => ask_user(context).await?,
+    };
+    let name = args
+        .name
+        .clone()
+        .or_else(|| context.options.profile.clone())
+        .or_else(|| same.map(|(name, _)| name.clone()))
+        .unwrap_or_else(|| host_of(&address));
+    if !is_profile_name(&name) {
+        return Err(Failure::usage(format!("'{name}' cannot be a profile's name: use letters, digits, - _ .")));
+    }
+    let ca_pem = trusted_ca(context, &args, &address, same.map(|(_, profile)| profile)).await?;
+    let target = Target { supernodes: vec![address.clone()], ca_pem: ca_pem.clone(), profile: None };
+    // An earlier token tells the servers that this is not someone who guesses passwords.
+    let earlier = same.filter(|(_, profile)| profile.user == user && profile.ca_pem == ca_pem);
+    let client = context.connect(&target, earlier.and_then(|(_, profile)| profile.token.clone())).await?;
+    let password = secret::password(context, &user, args.password_stdin).await?;
+    let login = client.login(&user, &password).await?;
+    let mut supernodes = client.supernodes();
+    if !supernodes.contains(&address) {
+        supernodes.push(address);
+    }
+    let expires = expiry(context.seams.clock.wall(), &login);
+    let profile = Profile::new(supernodes, ca_pem, user.clone()).with_token(login.token.clone(), expires);
+    store.update(|all| {
+        all.profiles.insert(name.clone(), profile);
+        all.default = Some(name.clone());
+    })?;
+    if context.console.is_json() {
+        return context.console.document(&serde_json::json!({
+            "profile": name, "user": user, "token_expires_in_seconds": login.expires_in.as_secs(),
+        }));
+    }
+    context.console.line(&format!("logged in as {user}; profile '{name}' is the default now"))
+}
+
+/// Deletes the token even if the servers could not end the login, which is an error.
+pub(crate) async fn logout(context: &Context, _args: LogoutArgs) -> Result<(), Failure> {
+    let store = context.environment.profiles()?;
+    let profiles = store.load()?;
+    let Some((name, profile)) = profiles.choose(context.options.profile.as_deref())? else {
+        return Err(Failure::new(Exit::NotFound, ErrorCode::NoProfile, "no profile is in use"));
+    };
+    let ended = end_login(context, profile).await;
+    store.update(|all| {
+        if let Some(profile) = all.profiles.get_mut(name) {
+            profile.token = None;
+            profile.token_expires = None;
+            profile.password = None;
+        }
+    })?;
+    if let Err(mut failure) = ended {
+        failure.exit = Exit::Partial;
+        failure.message =
+            format!("profile '{name}' forgot its token, but the servers did not end the login: {}", failure.message);
+        return Err(failure.hint("log in again and run `dbfs user logout`: it ends all your logins"));
+    }
+    if context.console.is_json() {
+        return context.console.document(&serde_json::json!({ "profile": name, "logged_out": true }));
+    }
+    context.console.note(&format!("profile '{name}' is logged out"));
+    Ok(())
+}
+
+/// Ends the login of `profile` at the servers, so that its token is of no use to anyone.
+async fn end_login(context: &Context, profile: &Profile) -> Result<(), Failure> {
+    let Some(token) = profile.token.clone() else {
+        return Ok(());
+    };
+    let client = context.connect(&context.target(None)?, Some(token)).await?;
+    match client.logout(None).await {
+        // It had ended before.
+        Err(error) if error.is_denied() => Ok(()),
+        ended => Ok(ended.map(drop)?),
+    }
+}
+
+/// The CA certificate of the installation at `address`. A new one must be confirmed by its fingerprint before anything
+/// secret is sent.
+async fn trusted_ca(context: &Context, args: &Args, address: &str, known: Option<&Profile>) -> Result<String, Failure> {
+    let (ca_pem, is_trusted) = match (&context.options.ca, known) {
+        (Some(file), _) => (read(file)?, true),
+        (None, Some(profile)) => (profile.ca_pem.clone(), true),
+        (None, None) => (first_contact::presented_ca(&context.seams, address).await?, false),
+    };
+    let fingerprint = common::tls::fingerprint(&ca_pem)?;
+    if let Some(expected) = &args.ca_fingerprint {
+        let digits = |text: &str| -> String {
+            text.chars().filter(char::is_ascii_hexdigit).collect::<String>().to_ascii_lowercase()
+        };
+        if digits(expected) == digits(&fingerprint) {
+            return Ok(ca_pem);
+        }
+        return Err(Failure::new(
+            Exit::Denied,
+            ErrorCode::Fingerprint,
+            format!("the CA of {address} has another fingerprint: {fingerprint}"),
+        )
+        .hint("do not go on before you know why: someone may stand between you and the server"));
+    }
+    if is_trusted {
+        return Ok(ca_pem);
+    }
+    context
+        .console
+        .note(&format!("{address} is not known yet. Its CA certificate has the fingerprint\n  {fingerprint}"));
+    let ask = |console: &Console| {
+        let otherwise = "compare the fingerprint with `dbfs cert fingerprint` on a server, and state it with \
+                         --ca-fingerprint";
+        console.confirm_in_person("Trust this installation from now on?", otherwise)
+    };
+    context.answered(ask).await?;
+    Ok(ca_pem)
+}
+
+fn read(file: &PathBuf) -> Result<String, Failure> {
+    std::fs::read_to_string(file).map_err(|error| Failure::local("cannot read", file, &error))
+}
+
+async fn ask_user(context: &Context) -> Result<String, Failure> {
+    if !context.console.can_ask() {
+        return Err(Failure::usage("a login name is needed").hint("give it by --user or DBFS_USER"));
+    }
+    let answer = context.answered(|console| console.ask("Login name: ")).await?;
+    match answer.trim() {
+        "" => Err(Failure::usage("a login name is needed")),
+        name => Ok(name.to_owned()),
+    }
+}
+
+/// Parses the `host:port` that a user typed. Accepts a URL, and a host without a port if it is unambiguous.
+fn address_of(url: &str) -> Result<String, Failure> {
+    let rest = match url.split_once("://") {
+        Some(("https" | "dbfs", rest)) => rest.trim_end_matches('/'),
+        Some(_) => {
+            let failure = Failure::usage(format!("'{url}' is not an address"));
+            return Err(failure.hint("write host:port or https://host:port"));
+        }
+        None => url,
+    };
+    let error = match address::parse(rest) {
+        Ok(_) => return Ok(rest.to_owned()),
+        Err(error) => error,
+    };
+    // The suggested address differs only by the port, so the input had none.
+    match error.instead.strip_suffix(":PORT") {
+        Some(host) if host == rest || host.trim_matches(['[', ']']) == rest => {
+            let whole = format!("{host}:{PORT_DEFAULT}");
+            address::parse(&whole)?;
+            Ok(whole)
+        }
+        _ => Err(error.into()),
+    }
+}
+
+fn host_of(address: &str) -> String {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let plain: String = host.trim_matches(['[', ']']).replace(':', "-");
+    if is_profile_name(&plain) { plain } else { "default".to_owned() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_are_read_as_people_write_them() {
+        for (text, address) in [
+            ("host:7001", "host:7001"),
+            ("https://host:7001/", "host:7001"),
+            ("host", "host:7001"),
+            ("[::1]:9", "[::1]:9"),
+            ("::1", "[::1]:7001"),
+            ("[::1]", "[::1]:7001"),
+        ] {
+            assert_eq!(address_of(text).unwrap(), address, "{text}");
+        }
+        for text in ["", "ftp://host", "host:port", "host:", "a/b", "user@host", ":1", "::1:47061", "::1:7001"] {
+            assert!(address_of(text).is_err(), "{text}");
+        }
+        assert_eq!(host_of("10.0.0.1:7000"), "10.0.0.1");
+        assert_eq!(host_of("[::1]:7000"), "--1");
+    }
+}

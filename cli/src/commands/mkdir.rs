@@ -1,0 +1,59 @@
+//! `dbfs mkdir`: creates directories.
+
+use std::collections::BTreeMap;
+
+use common::path::RemotePath;
+use proto::error::ErrorCode;
+
+use crate::context::Context;
+use crate::output::failure::Failure;
+use crate::transfer::batch::{BatchResult, Retry};
+use crate::transfer::destination;
+use crate::transfer::remote::{profile_of, remotes};
+use client::Client;
+
+/// Creates directories and their missing parents; one that exists is fine.
+#[derive(Clone, Debug, clap::Args)]
+pub struct Args {
+    /// Remote directories
+    #[arg(required = true, value_name = "PATH")]
+    paths: Vec<String>,
+    /// Print what would be created
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    let remotes = remotes(&args.paths)?;
+    let profile = profile_of(&remotes)?;
+    let client = context.connection(profile).await?.client;
+    for remote in &remotes {
+        check(&client, &remote.path).await?;
+    }
+    let console = &context.console;
+    if args.dry_run {
+        return remotes.iter().try_for_each(|remote| console.planned(remote.path.as_str()));
+    }
+    let mut parts = BatchResult::new(context, "created");
+    for remote in &remotes {
+        let path = remote.path.as_str();
+        let created = client.make_directory(&remote.path, BTreeMap::new()).await;
+        parts.add(path, created, |entry| console.item(&entry, || format!("{}/", console.name_out(path))))?;
+    }
+    parts.end(Some(Retry { words: vec!["dbfs", "mkdir"], profile, last: None }))
+}
+
+async fn check(client: &Client, path: &RemotePath) -> Result<(), Failure> {
+    let failure = match destination::nearest(client, path).await? {
+        Some(there) if there.is_file() && there.path == *path => {
+            Failure::of(ErrorCode::Exists, format!("{path} is a file")).hint("choose another name")
+        }
+        Some(there) if there.is_file() => Failure::of(ErrorCode::NotADirectory, format!("{} is a file", there.path)),
+        None if !path.is_root() => {
+            Failure::of(ErrorCode::NotFound, format!("{path} is in no bucket that you can access"))
+                .hint("`dbfs list /` shows the buckets; each user has one")
+        }
+        _ => return Ok(()),
+    };
+    Err(failure.at(path.as_str()))
+}

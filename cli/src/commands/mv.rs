@@ -1,0 +1,210 @@
+//! `dbfs mv`: moves files and directories within their bucket.
+//!
+//! Invariant: everything is checked before the first move, so that a mistake or a taken name moves nothing.
+
+use std::iter::Peekable;
+use std::pin::pin;
+
+use common::path::RemotePath;
+use futures::{StreamExt, TryStreamExt};
+use proto::error::ErrorCode;
+use serde_json::json;
+
+use crate::context::Context;
+use crate::output::failure::Failure;
+use crate::output::json::With;
+use crate::transfer::batch::{BatchResult, Retry, changes_at_once};
+use crate::transfer::destination::{self, Meaning, Pair, Targets};
+use crate::transfer::remote::{Remote, profile_of, remotes, sources_and_destination};
+use crate::transfer::resolve::{self, Below, ResolvedSources};
+use crate::transfer::spool::SpoolPlace;
+use client::Client;
+use client::names::{Entry, EntryKind, ListOptions, Pages};
+
+/// The most targets that are checked one by one. For more, their directory is listed.
+const CHECKED_ONE_BY_ONE_MAX: u64 = 64;
+
+/// Moves or renames files and directories within one bucket, each in one atomic step.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  dbfs mv /me/a /me/b              /me/a becomes /me/b
+  dbfs mv /me/a /me/old/           /me/a becomes /me/old/a
+  dbfs mv '/me/*.log' /me/logs/    several sources need a destination that ends in /
+
+A destination that ends in / is a directory, in which the source keeps its name. Any other destination is the new name
+of the source, whatever exists there. Everything is checked before anything is moved.")]
+pub struct Args {
+    /// Remote files, directories or patterns; last the destination
+    #[arg(required = true, num_args = 2.., value_names = ["SRC", "DST"])]
+    paths: Vec<String>,
+    /// Replace an existing file
+    #[arg(long)]
+    replace: bool,
+    /// Print what would be moved
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    let (sources, to) = sources_and_destination(&args.paths)?;
+    let (sources, to): (_, Remote) = (remotes(sources)?, to.parse()?);
+    let profile = profile_of(sources.iter().chain([&to]))?;
+    let client = context.connection(profile).await?.client;
+    let place = SpoolPlace::of(context);
+    let resolved = resolve::expand(&client, &place, &sources, Below::LeaveOut).await?;
+    let meaning = plan(&client, &place, &sources, &resolved, &to, args.replace).await?;
+    let console = &context.console;
+    let line = |from: &RemotePath, to: &RemotePath| {
+        format!("{} -> {}", console.name_out(from.as_str()), console.name_out(to.as_str()))
+    };
+    if args.dry_run {
+        return resolved.entries().try_for_each(|entry| {
+            let entry = entry?;
+            let (from, to) = (&entry.path, target(meaning, &to, &entry)?);
+            let planned = json!({ "path": from.as_str(), "destination": to.as_str(), "dry_run": true });
+            console.item(&planned, || line(from, &to))
+        });
+    }
+    let mut parts = BatchResult::new(context, "moved");
+    let changes = futures::stream::iter(resolved.entries()).map(async |entry| {
+        let entry = entry?;
+        let to = target(meaning, &to, &entry)?;
+        let result = client.rename(&entry.path, &to, args.replace).await;
+        Ok::<_, Failure>((entry.path, result))
+    });
+    let mut ends = pin!(changes.buffered(changes_at_once(resolved.count)));
+    while let Some((from, result)) = ends.try_next().await? {
+        parts.add(from.as_str(), result, |moved| {
+            let text = || line(&from, &moved.path);
+            console.item(&With { extra: json!({ "from": from.as_str() }), object: &moved }, text)
+        })?;
+    }
+    let mut words = vec!["dbfs", "mv"];
+    words.extend(args.replace.then_some("--replace"));
+    parts.end(Some(Retry { words, profile, last: args.paths.last().map(String::as_str) }))
+}
+
+/// Checks all moves, and returns the meaning of the destination.
+async fn plan(
+    client: &Client,
+    place: &SpoolPlace,
+    sources: &[Remote],
+    resolved: &ResolvedSources,
+    to: &Remote,
+    replace: bool,
+) -> Result<Meaning, Failure> {
+    let meaning = destination::meaning(&to.as_typed(), resolve::are_several(sources, resolved))?;
+    if resolved.left_out > 0 && !sources.iter().any(|source| source.path.as_str().contains("**")) {
+        return Err(Failure::usage("one of the sources lies below another one, which moves with all its content"));
+    }
+    let mut targets = Targets::new(place);
+    for entry in resolved.entries() {
+        let entry = entry?;
+        let to = target(meaning, to, &entry)?;
+        check_move(&entry, &to)?;
+        targets.add(&Pair { target: to.to_string(), source: entry.path.to_string(), is_file: entry.is_file() })?;
+    }
+    let mut standing = match meaning {
+        Meaning::Into => TargetLookup::within(client, &to.path, resolved.count).await?,
+        Meaning::As => TargetLookup::Unknown,
+    };
+    for pair in targets.distinct()? {
+        let pair = pair?;
+        let to: RemotePath = pair.target.parse()?;
+        if pair.source != pair.target
+            && let Some(there) = standing.at(client, &to).await?
+        {
+            check_taken(&there, &to, pair.is_file, replace)?;
+        }
+    }
+    Ok(meaning)
+}
+
+fn target(meaning: Meaning, to: &Remote, entry: &Entry) -> Result<RemotePath, Failure> {
+    match (meaning, entry.path.name()) {
+        (Meaning::Into, Some(name)) => Ok(to.path.join(name)?),
+        _ => Ok(to.path.clone()),
+    }
+}
+
+/// Refuses moves that are impossible whatever exists at `to`.
+fn check_move(entry: &Entry, to: &RemotePath) -> Result<(), Failure> {
+    let from = &entry.path;
+    let failure = if entry.kind == EntryKind::Bucket || to.components().count() < 2 {
+        Failure::of(ErrorCode::Bucket, format!("cannot move {from} to {to}: buckets cannot be moved"))
+    } else if from.bucket() != to.bucket() {
+        Failure::of(ErrorCode::OtherBucket, format!("{from} and {to} are in different buckets"))
+    } else if from != to && from.contains(to) {
+        Failure::of(ErrorCode::IntoItself, format!("cannot move {from} into itself"))
+    } else {
+        return Ok(());
+    };
+    Err(failure.at(from.as_str()))
+}
+
+/// The existing entries at the targets, which are requested in order.
+enum TargetLookup {
+    /// Every target must be checked, including its parents.
+    Unknown,
+    /// The directory of all targets does not exist yet, so no target exists.
+    Nothing,
+    /// The directory of all targets exists, and there are few targets: each is checked separately.
+    Few,
+    /// There are many targets: one listing of their directory is compared with them.
+    Listed(Box<(Pages, Peekable<std::vec::IntoIter<Entry>>)>),
+}
+
+impl TargetLookup {
+    /// Prepares the check of `count` targets in `directory`.
+    async fn within(client: &Client, directory: &RemotePath, count: u64) -> Result<Self, Failure> {
+        match destination::nearest(client, directory).await? {
+            Some(there) if there.is_file() => Err(destination::not_a_directory(there.path.as_str())),
+            Some(there) if there.path == *directory => Ok(match count {
+                0..=CHECKED_ONE_BY_ONE_MAX => TargetLookup::Few,
+                _ => {
+                    let pages = client.list(directory, ListOptions::default());
+                    TargetLookup::Listed(Box::new((pages, Vec::new().into_iter().peekable())))
+                }
+            }),
+            _ => Ok(TargetLookup::Nothing),
+        }
+    }
+
+    /// The entry at `to`, or a file at one of its parents.
+    async fn at(&mut self, client: &Client, to: &RemotePath) -> Result<Option<Entry>, Failure> {
+        let (pages, page) = match self {
+            TargetLookup::Nothing => return Ok(None),
+            TargetLookup::Few => return destination::find(client, to).await,
+            TargetLookup::Unknown => {
+                let there = destination::nearest(client, to).await?;
+                return Ok(there.filter(|there| there.is_file() || there.path == *to));
+            }
+            TargetLookup::Listed(listed) => &mut **listed,
+        };
+        loop {
+            while page.next_if(|there| there.path < *to).is_some() {}
+            if page.peek().is_some() {
+                return Ok(page.next_if(|there| there.path == *to));
+            }
+            match pages.next_page().await? {
+                Some(next) => *page = next.into_iter().peekable(),
+                None => return Ok(None),
+            }
+        }
+    }
+}
+
+/// Refuses a move before it starts if the servers would refuse it because of the existing entry `there`.
+fn check_taken(there: &Entry, to: &RemotePath, is_file: bool, replace: bool) -> Result<(), Failure> {
+    let exists = || Failure::of(ErrorCode::Exists, format!("{to} already exists"));
+    let failure = match (replace, is_file, there.is_file()) {
+        _ if there.path != *to => Failure::of(ErrorCode::NotADirectory, format!("{} is a file", there.path)),
+        (true, true, true) => return Ok(()),
+        (true, true, false) => destination::is_a_directory(to.as_str()),
+        (true, false, true) => destination::not_a_directory(to.as_str()),
+        (_, _, false) => exists().hint(format!("write {to}/ to move it into that directory")),
+        (false, _, true) => exists().hint("use --replace to replace it"),
+    };
+    Err(failure.at(to.as_str()))
+}

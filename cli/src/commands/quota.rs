@@ -1,0 +1,32 @@
+//! A quota as people write it: a size, or `none` for no limit.
+
+use std::fmt;
+use std::str::FromStr;
+
+use common::units::{ByteCount, ParseByteCountError, number_or_text};
+
+/// How much a user may store; `None` is no limit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Quota(pub(crate) Option<ByteCount>);
+
+impl fmt::Display for Quota {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            Some(limit) => limit.fmt(f),
+            None => f.write_str("none"),
+        }
+    }
+}
+
+impl FromStr for Quota {
+    type Err = ParseByteCountError;
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if text == "none" { Ok(Self(None)) } else { text.parse().map(|limit| Self(Some(limit))) }
+    }
+}
+
+impl<'de> serde::Deserialize<'de> for Quota {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        number_or_text(deserializer)
+    }
+}

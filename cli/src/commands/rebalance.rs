@@ -1,0 +1,84 @@
+//! `dbfs rebalance`: shows how evenly the disks are filled, and directs the moves from full disks to empty ones.
+
+use serde_json::json;
+
+use crate::commands::each_cluster::{self, Action, Work};
+use crate::context::Context;
+use crate::output::failure::Failure;
+use crate::output::human;
+use client::names::{DiskMoves, Evenness};
+
+/// Shows and directs the moves of copies from full disks to empty ones.
+#[derive(Clone, Debug, clap::Args)]
+pub struct Args {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Clone, Debug, clap::Subcommand)]
+enum Verb {
+    /// Shows which copies move next, or would if rebalancing were not paused
+    Plan,
+    /// Shows how evenly the disks of each cluster are filled
+    Status,
+    /// Resumes rebalancing (admin)
+    Start {
+        /// Only of this cluster
+        cluster: Option<String>,
+    },
+    /// Pauses rebalancing (admin): copies that are being made are finished, and no others begin
+    Pause {
+        /// Only of this cluster
+        cluster: Option<String>,
+    },
+    /// Pauses rebalancing and cancels the moves that are under way (admin)
+    Stop {
+        /// Only of this cluster
+        cluster: Option<String>,
+    },
+}
+
+impl Args {
+    pub(crate) const fn changes_something(&self) -> bool {
+        matches!(self.verb, Verb::Start { .. } | Verb::Pause { .. } | Verb::Stop { .. })
+    }
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    let connection = context.connection(None).await?;
+    let console = &context.console;
+    let clusters = connection.client.status().await?.clusters;
+    let (only, action) = match args.verb {
+        Verb::Plan | Verb::Status => {
+            let shows_moves = matches!(args.verb, Verb::Plan);
+            return clusters.iter().try_for_each(|cluster| {
+                let found = json!({ "cluster": cluster.name, "balance": cluster.balance });
+                console.item(&found, || {
+                    let moves = cluster.balance.moves.iter().filter(|_| shows_moves).map(move_line);
+                    let first = format!("cluster {}  {}", console.name_out(&cluster.name), state(&cluster.balance));
+                    std::iter::once(first).chain(moves).collect::<Vec<_>>().join("\n")
+                })
+            });
+        }
+        Verb::Start { cluster } => (cluster, Action::Start),
+        Verb::Pause { cluster } => (cluster, Action::Pause),
+        Verb::Stop { cluster } => (cluster, Action::Stop),
+    };
+    each_cluster::order(context, &connection.client, clusters, only, Work::Rebalancing, action).await
+}
+
+fn state(balance: &Evenness) -> String {
+    let (least, most) = (balance.emptiest_permille / 10, balance.fullest_permille / 10);
+    let next = match (balance.moves.is_empty(), balance.paused) {
+        (true, false) => "nothing to move".to_owned(),
+        (true, true) => "paused".to_owned(),
+        (false, false) => format!("moving, about {} left", balance.uneven),
+        (false, true) => format!("paused, about {} to move", balance.uneven),
+    };
+    format!("disks are {least} % to {most} % full; {next}")
+}
+
+fn move_line(one: &DiskMoves) -> String {
+    let (chunks, size) = (human::count(one.chunks, "chunk"), one.size);
+    format!("  {chunks}, {size}  {} {} -> {} {}", one.from_node, one.from_disk, one.to_node, one.to_disk)
+}

@@ -1,0 +1,91 @@
+//! `dbfs search`: finds files by name, size and age.
+
+use common::path::RemotePath;
+
+use crate::commands::list;
+use crate::context::Context;
+use crate::output::failure::Failure;
+use crate::output::human;
+use crate::transfer::remote::Remote;
+use client::names::{Entry, SearchQuery};
+
+/// Finds files by name, size and age.
+#[derive(Clone, Debug, clap::Args)]
+#[command(
+    override_usage = "dbfs search [OPTIONS] [PATH] <PATTERN>",
+    after_help = "\
+Examples:
+  dbfs search /me '*' --size 0            empty files
+  dbfs search invoice                     names that contain the word, everywhere
+  dbfs search /me '*.mov' --size +1G      a pattern, below a directory, by size
+  dbfs search /me '**/raw/*' --newer 7d   a pattern with a slash is matched against the path
+  dbfs search /me 'target/'               the content of all directories with this name
+  dbfs search '*.tmp' -0 | xargs -0 dbfs delete"
+)]
+pub struct Args {
+    /// Where to search (default: everywhere), then a word or a pattern in quotes
+    #[arg(required = true, num_args = 1..=2, value_names = ["PATH", "PATTERN"])]
+    arguments: Vec<String>,
+    /// At least +10M, at most -10M, exactly 10M, or 1M..10M
+    #[arg(long, value_name = "SIZE", allow_hyphen_values = true)]
+    size: Option<String>,
+    /// Modified within this time (7d, 36h) or since this date (2026-11-21)
+    #[arg(long, value_name = "WHEN")]
+    newer: Option<String>,
+    /// The most results to print
+    #[arg(long, value_name = "N")]
+    limit: Option<usize>,
+    /// Show kind, size, date (UTC), version and owner
+    #[arg(short, long)]
+    long: bool,
+    /// End each path with a zero byte instead of a newline
+    #[arg(short = '0', long, conflicts_with_all = ["long", "json"])]
+    null: bool,
+}
+
+/// Runs the command. An empty result is not a failure.
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    let (place, pattern) = match args.arguments.as_slice() {
+        [pattern] => (None, pattern),
+        [place, pattern] => (Some(place.parse::<Remote>()?), pattern),
+        _ => return Err(Failure::usage("expected a pattern, or a path and a pattern")),
+    };
+    let connection = context.connection(place.as_ref().and_then(|place| place.profile.as_deref())).await?;
+    let path = place.map_or_else(RemotePath::root, |place| place.path);
+    let now = context.seams.clock.wall();
+    let (size_min, size_max) = args.size.as_deref().map(human::size_range).transpose()?.unwrap_or_default();
+    let query = SearchQuery {
+        pattern: pattern.clone(),
+        size_min,
+        size_max,
+        newer: args.newer.as_deref().map(|text| human::time(text, now)).transpose()?,
+        page_entries_max: None,
+    };
+    let mut left = args.limit.unwrap_or(usize::MAX);
+    let mut pages = connection.client.search(&path, query);
+    while left > 0
+        && let Some(mut page) = pages.next_page().await?
+    {
+        page.truncate(left);
+        left -= page.len();
+        show(context, &args, &page)?;
+    }
+    Ok(())
+}
+
+fn show(context: &Context, args: &Args, entries: &[Entry]) -> Result<(), Failure> {
+    let console = &context.console;
+    if console.is_json() {
+        entries.iter().try_for_each(|entry| console.object(entry))?;
+    } else if args.null {
+        for entry in entries {
+            console.raw(entry.path.as_str().as_bytes())?;
+            console.raw(b"\0")?;
+        }
+    } else {
+        for line in list::lines(console, entries, args.long, true) {
+            console.line(&line)?;
+        }
+    }
+    console.flush()
+}

@@ -1,0 +1,244 @@
+//! `dbfs status`: shows the state of the whole installation.
+
+use std::time::Duration;
+
+use crate::certificates;
+use crate::context::Context;
+use crate::output::console::{Colour, Console};
+use crate::output::failure::Failure;
+use crate::output::human;
+use crate::output::json::With;
+use client::health::{self, Health};
+use client::names::{ClusterState, DiskInfo, GroupState, Installation, Member, NodeInfo, NodeState, Replication};
+
+/// Shows health, leaders, nodes, space and missing copies.
+#[derive(Clone, Debug, clap::Args)]
+pub struct Args {
+    /// Show it again every two seconds, until Ctrl-C
+    #[arg(short, long)]
+    watch: bool,
+}
+
+const WATCH_PERIOD: Duration = Duration::from_secs(2);
+
+/// Runs the command. An unhealthy installation is a result, not a failure.
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    let connection = context.connection_without_quorum().await?;
+    let console = &context.console;
+    let mut first = true;
+    let mut expiring = None;
+    loop {
+        let status = connection.client.status().await;
+        // Once, since it takes a connection to every server.
+        if let Ok(installation) = &status
+            && expiring.is_none()
+        {
+            let wanted = is_for_administrators(installation);
+            expiring = Some(if wanted { certificates::expiring(context, installation).await? } else { Vec::new() });
+        }
+        let expiring = expiring.as_deref().unwrap_or_default();
+        match status {
+            Ok(installation) if console.is_json() => {
+                let status = json(&installation, expiring);
+                if args.watch { console.object(&status)? } else { console.document(&status)? }
+            }
+            Ok(installation) => {
+                if args.watch && console.is_screen() {
+                    // Moves the cursor to the top left and clears the screen.
+                    console.raw(b"\x1b[H\x1b[2J")?;
+                } else if args.watch && !first {
+                    console.line("")?;
+                }
+                first = false;
+                lines(console, &installation, expiring).iter().try_for_each(|line| console.line(line))?;
+            }
+            // With `--watch`, temporary errors are printed and the command continues.
+            Err(error) if args.watch && error.kind().is_passing() => console.failure(&error.into()),
+            Err(error) => return Err(error.into()),
+        }
+        console.flush()?;
+        if !args.watch {
+            return Ok(());
+        }
+        context.seams.clock.sleep(WATCH_PERIOD).await;
+    }
+}
+
+/// The installation with its health, as JSON shows it. `more` are problems that it does not know of.
+pub(crate) fn json<'a>(installation: &'a Installation, more: &[String]) -> With<&'a Installation> {
+    let (health, mut problems) = health::assess(installation);
+    problems.extend_from_slice(more);
+    With { extra: serde_json::json!({ "health": health, "problems": problems }), object: installation }
+}
+
+/// Whether it has space and load, which only administrators see.
+pub(crate) fn is_for_administrators(installation: &Installation) -> bool {
+    installation.clusters.iter().any(|cluster| cluster.load.capacity.get() > 0)
+}
+
+pub(crate) const fn colour(health: Health) -> Colour {
+    match health {
+        Health::Healthy => Colour::Green,
+        Health::Degraded => Colour::Yellow,
+        Health::Unavailable => Colour::Red,
+    }
+}
+
+/// `3 files, 1 MiB, 0 uploads in progress`
+pub(crate) fn contents(installation: &Installation) -> String {
+    let (files, uploads) = (installation.files, installation.uploads_open);
+    format!("{}, {}, {} in progress", human::count(files, "file"), installation.size, human::count(uploads, "upload"))
+}
+
+fn lines(console: &Console, installation: &Installation, expiring: &[String]) -> Vec<String> {
+    let (health, problems) = health::assess(installation);
+    let health = console.paint_out(colour(health), &human::word(&health));
+    let mut lines = vec![format!("{health}  {}", contents(installation))];
+    lines.extend(problems.iter().chain(expiring).map(|problem| format!("  - {problem}")));
+    if installation.buckets_with_one_copy > 0 {
+        let buckets = human::count(installation.buckets_with_one_copy, "bucket");
+        lines.push(format!("  {buckets} with reduced durability: a single copy of each file"));
+    }
+    lines.push(String::new());
+    lines.extend(names_lines(console, &installation.names));
+    for cluster in &installation.clusters {
+        lines.push(String::new());
+        lines.extend(cluster_lines(console, cluster));
+    }
+    lines
+}
+
+fn names_lines(console: &Console, names: &GroupState) -> Vec<String> {
+    let leader = names.leader.as_deref().unwrap_or("none");
+    let title = format!("names  leader {leader}, term {}", names.term);
+    let row = |member: &Member| {
+        vec![
+            format!("  {}", member.name),
+            match NodeInfo::of_supernode(member).state {
+                state @ (NodeState::Drained | NodeState::Draining) => {
+                    console.paint_out(Colour::Yellow, &human::word(&state))
+                }
+                _ => replication(console, member),
+            },
+            member.role(names.leader.as_ref()).to_owned(),
+            member.control.clone(),
+        ]
+    };
+    let rows: Vec<Vec<String>> = names.members.iter().map(row).collect();
+    std::iter::once(console.paint_out(Colour::Bold, &title)).chain(human::table(&rows, &[])).collect()
+}
+
+/// Describes how far a member has replicated the log, with the time since its last answer or the number of missing
+/// entries.
+fn replication(console: &Console, member: &Member) -> String {
+    match member.replication {
+        Replication::UpToDate => "up to date".to_owned(),
+        Replication::CatchingUp => {
+            let lag = member.lag_entries.unwrap_or_default();
+            console.paint_out(Colour::Yellow, &format!("{lag} log entries behind"))
+        }
+        Replication::Silent => {
+            let silent = human::span(member.silent_for.unwrap_or_default());
+            console.paint_out(Colour::Red, &format!("silent for {silent}"))
+        }
+        Replication::SetAside => console.paint_out(Colour::Red, "set aside"),
+        Replication::Unknown => console.paint_out(Colour::Yellow, "unknown"),
+    }
+}
+
+fn cluster_lines(console: &Console, cluster: &ClusterState) -> Vec<String> {
+    let leader = cluster.leader.as_deref().unwrap_or("none");
+    let title = format!("cluster {}  leader {leader}, term {}", cluster.name, cluster.term);
+    let reduced = if cluster.durability.reduced { ", reduced durability" } else { "" };
+    // Only administrators see space and load.
+    let sees_load = cluster.load.capacity.get() > 0;
+    let space = format!(
+        "{} used of {}, {} free; {}, {} under-replicated; ",
+        cluster.load.used,
+        cluster.load.capacity,
+        cluster.load.free,
+        human::count(cluster.chunks, "chunk"),
+        cluster.under_replicated_chunks,
+    );
+    let space = if sees_load { space.as_str() } else { "" };
+    let summary = format!("  {space}{}{reduced}", human::copies(cluster.durability.copies));
+    let row = |node: &NodeInfo| {
+        let state = human::word(&node.state);
+        let mut row = vec![
+            format!("  {}", node.member.name),
+            match node.state {
+                NodeState::Live => state,
+                NodeState::Dead | NodeState::Gone => console.paint_out(Colour::Red, &state),
+                _ => console.paint_out(Colour::Yellow, &state),
+            },
+            node.member.role(cluster.leader.as_ref()).to_owned(),
+            replication(console, &node.member),
+        ];
+        if sees_load {
+            row.push(format!("{} used", node.load.used));
+            row.push(format!("{} free", node.load.free));
+            row.push(format!("cpu {}%", node.load.cpu_permille / 10));
+        }
+        row.extend([node.member.zone.clone(), node.member.data.clone()]);
+        row
+    };
+    let rows: Vec<Vec<String>> = cluster.nodes.iter().map(row).collect();
+    let disks = cluster.nodes.iter().flat_map(|node| node.disks.iter().map(move |disk| disk_row(console, node, disk)));
+    let mut disks = human::table(&disks.collect::<Vec<_>>(), &[]).into_iter();
+    let mut lines = vec![console.paint_out(Colour::Bold, &title), summary];
+    for (node, line) in cluster.nodes.iter().zip(human::table(&rows, &[])) {
+        lines.push(line);
+        lines.extend(disks.by_ref().take(node.disks.len()));
+    }
+    lines
+}
+
+/// Path, state, space, latency and error of a disk. Only administrators receive disks.
+fn disk_row(console: &Console, node: &NodeInfo, disk: &DiskInfo) -> Vec<String> {
+    let state = match disk {
+        // The last report of a silent node is out of date.
+        _ if matches!(node.state, NodeState::Suspect | NodeState::Dead) => console.paint_out(Colour::Yellow, "unknown"),
+        DiskInfo { id: None, .. } => console.paint_out(Colour::Red, "offline"),
+        DiskInfo { failing: true, .. } => console.paint_out(Colour::Red, "failing"),
+        DiskInfo { draining: true, copies: 0, .. } => console.paint_out(Colour::Yellow, "drained"),
+        DiskInfo { draining: true, .. } => console.paint_out(Colour::Yellow, "draining"),
+        _ if !disk.refuses_because.is_empty() => console.paint_out(Colour::Yellow, "read-only"),
+        _ => "ok".to_owned(),
+    };
+    let [read, write, sync] = human::latencies(disk);
+    let measured = |text: String| if disk.id.is_some() { text } else { String::new() };
+    vec![
+        format!("    {}", disk.path),
+        state,
+        measured(format!("{} used", disk.used)),
+        measured(format!("{} free", disk.free)),
+        measured(format!("read {read}, write {write}, fsync {sync}")),
+        disk.refuses_because.clone(),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::installation;
+    use crate::options::Options;
+
+    #[test]
+    fn a_status_names_leaders_and_nodes() {
+        let sink = || Box::new(std::io::sink());
+        let console = Console::to_writers(&Options::default(), sink(), sink());
+        let text = lines(&console, &installation(), &["a certificate expires".to_owned()]).join("\n");
+        for part in [
+            "healthy  3 files, 1 MiB",
+            "leader supernode-1",
+            "cluster alpha  leader alpha-2",
+            "alpha-3  live",
+            "- a certificate",
+        ] {
+            assert!(text.contains(part), "{part} in\n{text}");
+        }
+        let json = serde_json::to_value(installation()).unwrap();
+        assert_eq!(json["clusters"][0]["nodes"][0]["name"], "alpha-1");
+        assert_eq!(json["clusters"][0]["leader"], "alpha-2");
+    }
+}

@@ -1,0 +1,30 @@
+//! Where the figures come from: the request of `dbfs status`, and a login for it.
+
+use client::names::Installation;
+
+use crate::connection::Connection;
+use crate::context::Context;
+use crate::output::failure::Failure;
+
+pub(super) struct Feed {
+    context: Context,
+    connection: Option<Connection>,
+}
+
+impl Feed {
+    pub(super) const fn new(context: Context) -> Self {
+        Self { context, connection: None }
+    }
+
+    /// Asks for the status. Logs in first if there is no login, or if it has ended and the profile can.
+    pub(super) async fn status(&mut self) -> Result<Installation, Failure> {
+        if let Some(connection) = &self.connection {
+            match connection.client.status().await {
+                Err(error) if error.is_denied() => self.connection = None,
+                status => return Ok(status?),
+            }
+        }
+        let connection = self.connection.insert(self.context.connection_without_quorum().await?);
+        Ok(connection.client.status().await?)
+    }
+}

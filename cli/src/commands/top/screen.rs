@@ -1,0 +1,370 @@
+//! The terminal of `dbfs top`: draws, and reacts to keys, new figures and the passing of time.
+//!
+//! Invariant: the terminal is restored however the command ends. [`Terminal`] does it when it is dropped, and a panic
+//! before it prints its message.
+
+use std::io;
+use std::pin::pin;
+use std::time::Duration;
+
+use client::names::Installation;
+use common::time::Instant;
+use futures::{StreamExt, stream};
+use proto::error::ErrorCode;
+use ratatui::crossterm::event::{self, Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
+use ratatui::layout::{Constraint, Layout, Rect};
+use ratatui::style::{Color, Modifier, Style};
+use ratatui::text::{Line as Row, Span};
+use ratatui::widgets::Paragraph;
+use ratatui::{DefaultTerminal, Frame};
+use tokio::sync::mpsc;
+use unicode_width::UnicodeWidthStr;
+
+use super::feed::Feed;
+use super::throughput::{History, Throughput};
+use super::view::{self, Cell, Line, Order};
+use crate::context::Context;
+use crate::output::console::{Colour, Console};
+use crate::output::failure::Failure;
+use crate::output::human;
+
+/// Between an answer and the next question.
+const PERIOD: Duration = Duration::from_secs(2);
+/// How often ages are drawn anew.
+const TICK: Duration = Duration::from_secs(1);
+/// How soon the thread that reads the keyboard notices the end.
+const KEY_WAIT_MAX: Duration = Duration::from_millis(250);
+const KEYS_MAX: usize = 64;
+/// How far an arrow scrolls sideways.
+const COLUMNS_AT_ONCE: usize = 8;
+
+pub(super) async fn run(context: &Context) -> Result<(), Failure> {
+    let clock = &context.seams.clock;
+    // Warnings would be written across the screen.
+    let silent = Console::to_writers(&context.options, Box::new(io::sink()), Box::new(io::sink()));
+    let feed = Feed::new(Context { console: silent, ..context.clone() });
+    let mut updates = pin!(stream::unfold((feed, Duration::ZERO), |(mut feed, wait)| async move {
+        clock.sleep(wait).await;
+        Some((feed.status().await, (feed, PERIOD)))
+    }));
+    let mut terminal = Terminal::open()?;
+    let mut keys = keys();
+    let mut screen = Screen { has_colour: context.console.has_colour(), since: clock.now(), ..Screen::default() };
+    loop {
+        terminal.0.draw(|frame| screen.draw(frame, clock.now())).map_err(|error| Failure::output(&error))?;
+        tokio::select! {
+            key = keys.recv() => match key {
+                Some(Ok(key)) => match screen.press(key) {
+                    Pressed::Quit => return Ok(()),
+                    Pressed::Interrupt => return Err(Failure::interrupted()),
+                    Pressed::Other => {}
+                },
+                Some(Err(error)) => return Err(Failure::of(ErrorCode::Process, format!("cannot read the keyboard: {error}"))),
+                None => return Err(Failure::interrupted()),
+            },
+            Some(update) = updates.next() => screen.update(update, clock.now())?,
+            () = clock.sleep(TICK) => {}
+        }
+    }
+}
+
+/// The terminal in raw mode, on its alternate screen.
+struct Terminal(DefaultTerminal);
+
+impl Terminal {
+    fn open() -> Result<Self, Failure> {
+        ratatui::try_init().map(Self).map_err(|error| {
+            // A part of it may have been done.
+            let _ = ratatui::try_restore();
+            Failure::output(&error)
+        })
+    }
+}
+
+impl Drop for Terminal {
+    fn drop(&mut self) {
+        // A terminal that is gone needs no restoring.
+        let _ = ratatui::try_restore();
+    }
+}
+
+/// Reads the keyboard on a thread of its own, because that blocks. An event that is no key only has the screen drawn anew.
+fn keys() -> mpsc::Receiver<io::Result<Option<KeyEvent>>> {
+    let (sender, keys) = mpsc::channel(KEYS_MAX);
+    let next = || match event::poll(KEY_WAIT_MAX)? {
+        true => event::read().map(Some),
+        false => Ok(None),
+    };
+    tokio::task::spawn_blocking(move || {
+        while !sender.is_closed() {
+            let key = match next() {
+                Ok(None) => continue,
+                Ok(Some(Event::Key(key))) if key.kind == KeyEventKind::Press => Ok(Some(key)),
+                Ok(Some(_)) => Ok(None),
+                Err(error) => Err(error),
+            };
+            let is_over = key.is_err();
+            if sender.blocking_send(key).is_err() || is_over {
+                return;
+            }
+        }
+    });
+    keys
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Pressed {
+    Quit,
+    Interrupt,
+    Other,
+}
+
+/// What is on the screen.
+#[derive(Debug, Default)]
+struct Screen {
+    installation: Option<Installation>,
+    throughput: Option<Throughput>,
+    history: History,
+    /// Why there are no newer figures.
+    failure: Option<String>,
+    /// When the last figures came, or the command began.
+    since: Instant,
+    order: Order,
+    /// The first line and column of the body that are shown.
+    top: usize,
+    left: usize,
+    /// The lines of the body that fit.
+    page: usize,
+    has_colour: bool,
+}
+
+impl Screen {
+    /// Takes in a new status.
+    /// Errors: it cannot succeed later.
+    fn update(&mut self, update: Result<Installation, Failure>, now: Instant) -> Result<(), Failure> {
+        match update {
+            Ok(installation) => {
+                self.throughput = self.history.add(now, &installation);
+                self.installation = Some(installation);
+                self.failure = None;
+                self.since = now;
+            }
+            Err(failure) if failure.retryable => self.failure = Some(failure.message),
+            Err(failure) => return Err(failure),
+        }
+        Ok(())
+    }
+
+    fn press(&mut self, key: Option<KeyEvent>) -> Pressed {
+        let Some(key) = key else {
+            return Pressed::Other;
+        };
+        match key.code {
+            KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => return Pressed::Interrupt,
+            KeyCode::Char('q') | KeyCode::Esc => return Pressed::Quit,
+            KeyCode::Char('s') => self.order = self.order.next(),
+            // Drawing corrects what is too far.
+            KeyCode::Up | KeyCode::Char('k') => self.top = self.top.saturating_sub(1),
+            KeyCode::Down | KeyCode::Char('j') => self.top = self.top.saturating_add(1),
+            KeyCode::PageUp => self.top = self.top.saturating_sub(self.page),
+            KeyCode::PageDown => self.top = self.top.saturating_add(self.page),
+            KeyCode::Home => (self.top, self.left) = (0, 0),
+            KeyCode::End => self.top = usize::MAX,
+            KeyCode::Left => self.left = self.left.saturating_sub(COLUMNS_AT_ONCE),
+            KeyCode::Right => self.left = self.left.saturating_add(COLUMNS_AT_ONCE),
+            _ => {}
+        }
+        Pressed::Other
+    }
+
+    fn draw(&mut self, frame: &mut Frame<'_>, now: Instant) {
+        let head = self.head(now, frame.area().width.into());
+        let rows = [Constraint::Length(number(head.len())), Constraint::Min(0), Constraint::Length(1)];
+        let [top, middle, bottom] = Layout::vertical(rows).areas(frame.area());
+        self.draw_lines(frame, top, &head, 0);
+        if let Some(installation) = &self.installation {
+            let body = view::body(installation, self.order, middle.width.into());
+            let length = |line: &Line| line.iter().map(|cell| cell.text.width()).sum::<usize>();
+            let width = body.iter().map(length).max().unwrap_or(0);
+            self.page = middle.height.into();
+            self.top = self.top.min(body.len().saturating_sub(self.page));
+            self.left = self.left.min(width.saturating_sub(middle.width.into()));
+            self.draw_lines(frame, middle, body.get(self.top..).unwrap_or_default(), self.left);
+        }
+        let keys = format!("q quit   s sort by {}   arrows scroll", human::word(&self.order.next()));
+        self.draw_lines(frame, bottom, &[vec![Cell { text: keys, colour: Some(Colour::Dim) }]], 0);
+    }
+
+    /// The headline, and whether it is of now.
+    fn head(&self, now: Instant, width: usize) -> Vec<Line> {
+        let mut head = Vec::new();
+        head.extend(self.installation.as_ref().map(|installation| view::headline(installation, self.throughput)));
+        let notice = match &self.failure {
+            Some(reason) => format!("no answer for {}, trying again: {reason}", human::span(now.since(self.since))),
+            None if head.is_empty() => "waiting for the supernodes".to_owned(),
+            None => return head,
+        };
+        let notice = view::wrap(&notice, width).into_iter();
+        head.extend(notice.map(|text| vec![Cell { text, colour: Some(Colour::Red) }]));
+        head
+    }
+
+    /// Draws `lines` from the column `left` on.
+    fn draw_lines(&self, frame: &mut Frame<'_>, area: Rect, lines: &[Line], left: usize) {
+        let span = |cell: &Cell| Span::styled(human::plain(&cell.text), self.style(cell.colour));
+        let shown = lines.iter().take(area.height.into());
+        let rows: Vec<Row<'_>> = shown.map(|line| line.iter().map(span).collect()).collect();
+        frame.render_widget(Paragraph::new(rows).scroll((0, number(left))), area);
+    }
+
+    fn style(&self, colour: Option<Colour>) -> Style {
+        let colour = match colour {
+            Some(Colour::Bold) => return Style::new().add_modifier(Modifier::BOLD),
+            Some(Colour::Red) => Color::Red,
+            Some(Colour::Green) => Color::Green,
+            Some(Colour::Yellow) => Color::Yellow,
+            Some(Colour::Dim) => Color::DarkGray,
+            None => return Style::new(),
+        };
+        if self.has_colour { Style::new().fg(colour) } else { Style::new() }
+    }
+}
+
+/// A number of lines or columns, as the terminal counts them.
+fn number(count: usize) -> u16 {
+    u16::try_from(count).unwrap_or(u16::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use ratatui::Terminal;
+    use ratatui::backend::TestBackend;
+
+    use super::*;
+    use crate::fixture::installation;
+    use client::names::{Load, NodeState};
+    use common::units::ByteCount;
+
+    fn at(seconds: u64) -> Instant {
+        Instant::new(Duration::from_secs(seconds))
+    }
+
+    /// What a terminal of this size shows at `now`.
+    fn shown(screen: &mut Screen, (width, height): (u16, u16), now: Instant) -> String {
+        let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
+        terminal.draw(|frame| screen.draw(frame, now)).unwrap();
+        let cells = terminal.backend().buffer().content();
+        let lines = cells.chunks(width.into()).map(|line| line.iter().map(|cell| cell.symbol()).collect::<String>());
+        lines.map(|line| line.trim_end().to_owned() + "\n").collect()
+    }
+
+    /// As an administrator sees it.
+    fn loaded() -> Installation {
+        let mut installation = installation();
+        let cluster = &mut installation.clusters[0];
+        let load = |cpu_permille| Load {
+            cpu_permille,
+            memory_permille: 950,
+            capacity: ByteCount::mib(100),
+            used: ByteCount::mib(92),
+            free: ByteCount::mib(8),
+            in_flight: ByteCount::mib(3),
+            requests_queued: 7,
+        };
+        cluster.load = load(200);
+        for (node, cpu) in cluster.nodes.iter_mut().zip([100, 300, 200]) {
+            node.load = load(cpu);
+        }
+        cluster.nodes[2].state = NodeState::Dead;
+        cluster.under_replicated_chunks = 12;
+        (cluster.repair.left, cluster.repair.rate) = (ByteCount::mib(60), ByteCount::mib(10));
+        installation
+    }
+
+    fn press(screen: &mut Screen, code: KeyCode) -> Pressed {
+        screen.press(Some(KeyEvent::new(code, KeyModifiers::NONE)))
+    }
+
+    #[test]
+    fn a_small_terminal_shows_what_matters() {
+        let mut screen = Screen::default();
+        screen.update(Ok(loaded()), at(1)).unwrap();
+        let mut more = loaded();
+        (more.size, more.files) = (ByteCount::mib(21), 13);
+        screen.update(Ok(more), at(3)).unwrap();
+        let text = shown(&mut screen, (80, 24), at(3));
+        let lines: Vec<String> =
+            text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+        for line in [
+            "degraded 13 files, 21 MiB, 0 uploads in progress, 10 MiB/s and 5 files/s stored",
+            "- node alpha-3 of cluster alpha is dead",
+            "CLUSTER LEADER DISK FREE CPU MEMORY WRITING UPLOADS MISSING QUEUE",
+            "names supernode-1 0",
+            "alpha alpha-2 92% 8 MiB 20% 95% 3 MiB 0 12 7",
+            "NODE CLUSTER STATE ROLE DISK FREE CPU MEMORY WRITING FSYNC",
+            "supernode-1 names live leader",
+            "alpha-2 alpha live leader 92% 8 MiB 30% 95% 3 MiB",
+            "disk ok 11% 8 MiB 2.0 ms",
+            "alpha-3 alpha dead voter 92% 8 MiB 20% 95% 3 MiB",
+        ] {
+            assert!(lines.iter().any(|shown| shown == line), "{line} in\n{text}");
+        }
+        assert!(lines.join(" ").contains("60 MiB to copy, 10 MiB/s, 6.0s left"), "{text}");
+        let wide = shown(&mut screen, (100, 24), at(3)).split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(wide.contains("30% 95% 3 MiB 7 disk ok 11% 8 MiB 2.0 ms /disks/1"), "{wide}");
+        // The lines that did not fit.
+        press(&mut screen, KeyCode::End);
+        let end = shown(&mut screen, (80, 10), at(3));
+        assert!(end.contains("alpha-3 ") && !end.contains("CLUSTER"), "{end}");
+        for size in [(1, 1), (10, 2), (20, 5), (300, 100)] {
+            shown(&mut screen, size, at(3));
+        }
+    }
+
+    #[test]
+    fn nodes_are_sorted_and_scrolled() {
+        let mut screen = Screen::default();
+        screen.update(Ok(loaded()), at(1)).unwrap();
+        let first = |text: &str| {
+            let nodes = ["alpha-1 ", "alpha-2 ", "alpha-3 "];
+            let (_, below) = text.split_once("NODE").unwrap();
+            nodes.into_iter().min_by_key(|name| below.find(name).unwrap_or(usize::MAX)).unwrap().trim_end().to_owned()
+        };
+        assert_eq!(first(&shown(&mut screen, (100, 40), at(1))), "alpha-1");
+        press(&mut screen, KeyCode::Char('s'));
+        press(&mut screen, KeyCode::Char('s'));
+        assert_eq!(first(&shown(&mut screen, (100, 40), at(1))), "alpha-2", "by CPU");
+        press(&mut screen, KeyCode::Down);
+        press(&mut screen, KeyCode::Right);
+        shown(&mut screen, (100, 40), at(1));
+        assert_eq!((screen.top, screen.left), (0, 0), "everything fits");
+        press(&mut screen, KeyCode::PageDown);
+        press(&mut screen, KeyCode::Right);
+        shown(&mut screen, (40, 10), at(1));
+        assert!(screen.top > 0 && screen.left > 0);
+        assert_eq!(press(&mut screen, KeyCode::Esc), Pressed::Quit);
+        let interrupt = KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL);
+        assert_eq!(screen.press(Some(interrupt)), Pressed::Interrupt);
+    }
+
+    #[test]
+    fn it_goes_on_without_supernodes() {
+        let mut screen = Screen { since: at(0), ..Screen::default() };
+        press(&mut screen, KeyCode::End);
+        press(&mut screen, KeyCode::Down);
+        assert!(shown(&mut screen, (80, 24), at(1)).starts_with("waiting for the supernodes\n"));
+        let silent = || Failure::of(ErrorCode::Unreachable, "no server answers");
+        screen.update(Err(silent()), at(12)).unwrap();
+        let text = shown(&mut screen, (80, 24), at(12));
+        assert!(text.starts_with("no answer for 12s, trying again: no server answers\n"), "{text}");
+        screen.update(Ok(installation()), at(13)).unwrap();
+        screen.update(Err(silent()), at(25)).unwrap();
+        let text = shown(&mut screen, (80, 24), at(33));
+        assert!(text.contains("healthy") && text.contains("no answer for 20s"), "{text}");
+        // Users who are no administrators see no load.
+        assert!(text.contains("alpha-3 ") && !text.contains("CPU"), "{text}");
+        screen.update(Ok(installation()), at(34)).unwrap();
+        assert!(!shown(&mut screen, (80, 24), at(34)).contains("no answer"));
+        assert!(screen.update(Err(Failure::of(ErrorCode::Denied, "no")), at(35)).is_err());
+    }
+}

@@ -1,0 +1,50 @@
+//! How much was stored of late: the difference between two statuses of the installation.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::time::Duration;
+
+use client::names::Installation;
+use common::time::Instant;
+
+use crate::output::human;
+
+/// The rate is that of the last while.
+const WINDOW: Duration = Duration::from_secs(10);
+
+/// What was stored within a time. What was deleted meanwhile is subtracted, so that this is a lower bound.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Throughput {
+    bytes: u64,
+    files: u64,
+    span: Duration,
+}
+
+impl fmt::Display for Throughput {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let files = self.files as f64 / self.span.as_secs_f64();
+        write!(f, "{} and {files:.0} files/s stored", human::rate(self.bytes, self.span))
+    }
+}
+
+/// The sizes of the installation within the last [`WINDOW`].
+#[derive(Debug, Default)]
+pub(super) struct History(VecDeque<(Instant, u64, u64)>);
+
+impl History {
+    /// Adds a status. Returns the throughput since the oldest one that is kept, if there is an earlier one.
+    pub(super) fn add(&mut self, now: Instant, installation: &Installation) -> Option<Throughput> {
+        let (bytes, files) = (installation.size.get(), installation.files);
+        self.0.push_back((now, bytes, files));
+        while self.0.get(1).is_some_and(|(then, ..)| now.since(*then) >= WINDOW) {
+            self.0.pop_front();
+        }
+        let (then, bytes_then, files_then) = *self.0.front()?;
+        let span = now.since(then);
+        (!span.is_zero()).then(|| Throughput {
+            bytes: bytes.saturating_sub(bytes_then),
+            files: files.saturating_sub(files_then),
+            span,
+        })
+    }
+}

@@ -1,0 +1,263 @@
+//! What `dbfs top` shows, as lines of coloured cells: drawn on a terminal, or printed as text. Pure.
+
+use client::names::{ClusterState, DiskInfo, Installation, Load, Member, NodeInfo, NodeState, Replication};
+use common::units::ByteCount;
+use unicode_width::UnicodeWidthStr;
+
+use super::throughput::Throughput;
+use crate::commands::status;
+use crate::output::console::Colour;
+use crate::output::human;
+use client::health;
+
+/// Disks above this share are shown as nearly full.
+const FULL_PERMILLE: u64 = 900;
+/// Processors and memory above this share are shown as busy.
+const BUSY_PERMILLE: u32 = 900;
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Cell {
+    pub(super) text: String,
+    pub(super) colour: Option<Colour>,
+}
+
+pub(super) type Line = Vec<Cell>;
+
+/// The order of the nodes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) enum Order {
+    #[default]
+    Cluster,
+    Disk,
+    Cpu,
+    Memory,
+    Writes,
+}
+
+impl Order {
+    pub(super) const fn next(self) -> Self {
+        match self {
+            Self::Cluster => Self::Disk,
+            Self::Disk => Self::Cpu,
+            Self::Cpu => Self::Memory,
+            Self::Memory => Self::Writes,
+            Self::Writes => Self::Cluster,
+        }
+    }
+
+    /// The larger, the earlier a node comes.
+    fn key(self, load: &Load) -> u64 {
+        match self {
+            Self::Cluster => 0,
+            Self::Disk => used_permille(load.used, load.capacity),
+            Self::Cpu => load.cpu_permille.into(),
+            Self::Memory => load.memory_permille.into(),
+            Self::Writes => load.in_flight.get(),
+        }
+    }
+}
+
+fn plain(text: impl Into<String>) -> Cell {
+    Cell { text: text.into(), colour: None }
+}
+
+fn coloured(colour: Colour, text: impl Into<String>) -> Cell {
+    Cell { text: text.into(), colour: Some(colour) }
+}
+
+/// The health, what is stored and what is being done, in one line.
+pub(super) fn headline(installation: &Installation, throughput: Option<Throughput>) -> Line {
+    let (health, _) = health::assess(installation);
+    let mut text = format!("  {}", status::contents(installation));
+    if let Some(throughput) = throughput {
+        text.push_str(&format!(", {throughput}"));
+    }
+    vec![coloured(status::colour(health), human::word(&health)), plain(text)]
+}
+
+/// Everything below the headline: problems, clusters, nodes and their disks. Problems are wrapped to `width` characters.
+pub(super) fn body(installation: &Installation, order: Order, width: usize) -> Vec<Line> {
+    let mut lines = Vec::new();
+    for problem in health::assess(installation).1 {
+        let wrapped = wrap(&problem, width.saturating_sub(4));
+        let marks = std::iter::once("  - ").chain(std::iter::repeat("    "));
+        lines.extend(wrapped.into_iter().zip(marks).map(|(text, mark)| vec![plain(format!("{mark}{text}"))]));
+    }
+    let sees_load = status::is_for_administrators(installation);
+    lines.push(Line::new());
+    lines.extend(table(clusters(installation, sees_load)));
+    lines.push(Line::new());
+    lines.extend(table(nodes(installation, order, sees_load)));
+    lines
+}
+
+/// Breaks `text` between words into lines of at most `width` characters, if its words allow that.
+pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
+    let mut lines = vec![String::new()];
+    for word in text.split(' ') {
+        match lines.last_mut() {
+            Some(line) if line.is_empty() => line.push_str(word),
+            Some(line) if line.width() + 1 + word.width() <= width => {
+                line.push(' ');
+                line.push_str(word);
+            }
+            _ => lines.push(word.to_owned()),
+        }
+    }
+    lines
+}
+
+/// Aligns the columns of `rows`, the first of which is the heading.
+fn table(rows: Vec<Line>) -> Vec<Line> {
+    let length = |cell: &Cell| cell.text.width();
+    let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
+    let width = |column| rows.iter().filter_map(|row| row.get(column)).map(length).max().unwrap_or(0);
+    let widths: Vec<usize> = (0..columns).map(width).collect();
+    let aligned = |(at, row): (usize, Line)| {
+        let last = row.len().saturating_sub(1);
+        let cell = |(column, (mut cell, width)): (usize, (Cell, &usize))| {
+            let gap = if column == last { 0 } else { width + 2 - length(&cell) };
+            cell.text.extend(std::iter::repeat_n(' ', gap));
+            cell.colour = if at == 0 { Some(Colour::Bold) } else { cell.colour };
+            cell
+        };
+        row.into_iter().zip(&widths).enumerate().map(cell).collect()
+    };
+    rows.into_iter().enumerate().map(aligned).collect()
+}
+
+const LOAD_HEADINGS: [&str; 5] = ["DISK", "FREE", "CPU", "MEMORY", "WRITING"];
+
+fn headings(first: &[&str], sees_load: bool, last: &[&str]) -> Line {
+    let load = if sees_load { LOAD_HEADINGS.as_slice() } else { &[] };
+    [first, load, last].concat().into_iter().map(plain).collect()
+}
+
+fn clusters(installation: &Installation, sees_load: bool) -> Vec<Line> {
+    let last: &[&str] = if sees_load { &["UPLOADS", "MISSING", "QUEUE"] } else { &[] };
+    let mut rows = vec![headings(&["CLUSTER", "LEADER"], sees_load, last)];
+    let leader = |leader: &Option<String>| match leader {
+        Some(leader) => plain(leader),
+        None => coloured(Colour::Red, "none"),
+    };
+    let mut names = vec![plain("names"), leader(&installation.names.leader)];
+    if sees_load {
+        names.extend(std::iter::repeat_n(plain(""), LOAD_HEADINGS.len() + last.len() - 1));
+        names.push(backlog(installation.requests_queued));
+    }
+    rows.push(names);
+    for cluster in &installation.clusters {
+        let mut row = vec![plain(&cluster.name), leader(&cluster.leader)];
+        if sees_load {
+            row.extend(load(&cluster.load));
+            row.push(plain(cluster.uploads_open.to_string()));
+            row.extend([cluster.under_replicated_chunks, cluster.load.requests_queued].map(backlog));
+        }
+        rows.push(row);
+    }
+    rows
+}
+
+/// A number that should be 0: chunks that lack copies, or requests that wait for their admission.
+fn backlog(count: u64) -> Cell {
+    match count {
+        0 => plain("0"),
+        _ => coloured(Colour::Yellow, count.to_string()),
+    }
+}
+
+fn load(load: &Load) -> [Cell; 5] {
+    [
+        used(load.used, load.capacity),
+        plain(load.free.to_string()),
+        busy(load.cpu_permille),
+        busy(load.memory_permille),
+        plain(load.in_flight.to_string()),
+    ]
+}
+
+const fn used_permille(used: ByteCount, capacity: ByteCount) -> u64 {
+    match (used.get().saturating_mul(1000)).checked_div(capacity.get()) {
+        Some(permille) => permille,
+        None => 0,
+    }
+}
+
+fn used(used: ByteCount, capacity: ByteCount) -> Cell {
+    let permille = used_permille(used, capacity);
+    let colour = (permille > FULL_PERMILLE).then_some(Colour::Yellow);
+    Cell { text: format!("{}%", permille / 10), colour }
+}
+
+fn busy(permille: u32) -> Cell {
+    let colour = (permille > BUSY_PERMILLE).then_some(Colour::Yellow);
+    Cell { text: format!("{}%", permille / 10), colour }
+}
+
+fn nodes(installation: &Installation, order: Order, sees_load: bool) -> Vec<Line> {
+    let last: &[&str] = if sees_load { &["FSYNC", "QUEUE", "PATH"] } else { &[] };
+    let mut rows = vec![headings(&["NODE", "CLUSTER", "STATE", "ROLE"], sees_load, last)];
+    let names = &installation.names;
+    for member in &names.members {
+        rows.push(node(&NodeInfo::of_supernode(member), &names.name, names.leader.as_ref()));
+    }
+    let mut all: Vec<(&ClusterState, &NodeInfo)> = installation
+        .clusters
+        .iter()
+        .flat_map(|cluster| cluster.nodes.iter().map(move |node| (cluster, node)))
+        .collect();
+    all.sort_by_key(|(_, node)| std::cmp::Reverse(order.key(&node.load)));
+    for (cluster, info) in all {
+        let mut row = node(info, &cluster.name, cluster.leader.as_ref());
+        if sees_load {
+            row.extend(load(&info.load));
+            row.extend([plain(""), backlog(info.load.requests_queued)]);
+        }
+        rows.push(row);
+        rows.extend(info.disks.iter().filter(|_| sees_load).map(disk));
+    }
+    rows
+}
+
+fn node(node: &NodeInfo, cluster: &str, leader: Option<&String>) -> Line {
+    let state = match (node.state, node.member.replication) {
+        // It serves, but its copy of the metadata is behind.
+        (NodeState::Live, Replication::UpToDate) => plain("live"),
+        (NodeState::Live, other) => coloured(Colour::Yellow, replication(other, &node.member)),
+        (state @ (NodeState::Dead | NodeState::Gone), _) => coloured(Colour::Red, human::word(&state)),
+        (state, _) => coloured(Colour::Yellow, human::word(&state)),
+    };
+    vec![plain(&node.member.name), plain(cluster), state, plain(node.member.role(leader))]
+}
+
+fn replication(replication: Replication, member: &Member) -> String {
+    match (replication, member.lag_entries) {
+        (Replication::CatchingUp, Some(lag)) => format!("{lag} behind"),
+        (other, _) => human::word(&other),
+    }
+}
+
+/// A disk, below its node. Its path comes last, because it may be long.
+fn disk(disk: &DiskInfo) -> Line {
+    let state = match (disk.draining, disk.refuses_because.is_empty()) {
+        (true, _) if disk.copies == 0 => coloured(Colour::Yellow, "drained"),
+        (true, _) => coloured(Colour::Yellow, "draining"),
+        (false, false) => coloured(Colour::Red, "no writes"),
+        (false, true) => plain("ok"),
+    };
+    let fsync = format!("{:.1} ms", disk.sync_micros as f64 / 1000.0);
+    vec![
+        plain("  disk"),
+        plain(""),
+        state,
+        plain(""),
+        used(disk.used, disk.capacity),
+        plain(disk.free.to_string()),
+        plain(""),
+        plain(""),
+        plain(""),
+        plain(fsync),
+        plain(""),
+        plain(&disk.path),
+    ]
+}

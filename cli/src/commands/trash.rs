@@ -1,0 +1,365 @@
+//! `dbfs trash`: lists, restores and releases deleted and replaced files.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use common::glob::{Glob, has_wildcard};
+use common::path::RemotePath;
+use prost::Message;
+use proto::error::ErrorCode;
+use serde_json::json;
+
+use crate::commands::list;
+use crate::connection::Connection;
+use crate::context::Context;
+use crate::output::console::Console;
+use crate::output::failure::Failure;
+use crate::output::human;
+use crate::output::json::With;
+use crate::transfer::batch::{BatchResult, Retry};
+use crate::transfer::destination;
+use crate::transfer::remote::{Remote, profile_of, remotes};
+use crate::transfer::sorter::Sorter;
+use crate::transfer::spool::{Spool, SpoolPlace};
+use client::Client;
+use client::names::TrashItem;
+
+/// The most targets that a dry run checks. Each check needs a request to the servers.
+const TARGETS_CHECKED_MAX: usize = 64;
+/// The most paths in a question; further ones are counted.
+const SHOWN_MAX: usize = 20;
+
+/// Lists, restores and empties the trash.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  dbfs trash list                       your own trash, the newest first
+  dbfs trash restore /me/report.pdf     the newest item of this path
+  dbfs trash restore '/me/logs/**'      a pattern in quotes
+  dbfs trash restore 42 --to /me/old    by the number that the list shows
+  dbfs trash empty /me/logs             frees the space; nothing can be restored
+
+Items that cannot be restored do not keep the others in the trash: the command lists both, and exits with 9.")]
+pub struct Args {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+impl Args {
+    /// Whether the subcommand changes something.
+    pub(crate) const fn changes_something(&self) -> bool {
+        !matches!(self.verb, Verb::List { .. })
+    }
+}
+
+#[derive(Clone, Debug, clap::Subcommand)]
+enum Verb {
+    /// Lists the trash, the newest first
+    #[command(visible_alias = "ls")]
+    List {
+        /// Only items from at or below this path (default: your own bucket; / for all that you can access)
+        #[arg(value_name = "PATH")]
+        path: Option<String>,
+    },
+    /// Restores items to their original path, or to another one in the same bucket
+    Restore(RestoreArgs),
+    /// Releases items permanently, so that their space is reclaimed
+    Empty {
+        /// Only items from at or below these paths, or patterns in quotes (default: your own bucket)
+        #[arg(value_name = "PATH")]
+        paths: Vec<String>,
+        /// Print what would be released
+        #[arg(short = 'n', long)]
+        dry_run: bool,
+    },
+}
+
+#[derive(Clone, Debug, clap::Args)]
+struct RestoreArgs {
+    /// Paths, patterns in quotes, or numbers from the list
+    #[arg(required = true, value_name = "WHAT")]
+    what: Vec<String>,
+    /// The target, for one item (default: its original path)
+    #[arg(long, value_name = "PATH")]
+    to: Option<String>,
+    /// Print what would be restored
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    match args.verb {
+        Verb::List { path } => {
+            let remote = path.as_deref().map(str::parse::<Remote>).transpose()?;
+            let profile = remote.as_ref().and_then(|remote| remote.profile.as_deref());
+            let connection = context.connection(profile).await?;
+            let path = match &remote {
+                Some(remote) => remote.path.clone(),
+                None => list::own_bucket(&connection).await?,
+            };
+            for_each(&connection, &path, |item| print_item(&context.console, &item)).await
+        }
+        Verb::Restore(args) => restore(context, &args).await,
+        Verb::Empty { paths, dry_run } => empty(context, &paths, dry_run).await,
+    }
+}
+
+/// Passes every item at or below `path` to `see`, page by page.
+async fn for_each(
+    connection: &Connection,
+    path: &RemotePath,
+    mut see: impl FnMut(TrashItem) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let mut pages = connection.client.trash(path);
+    while let Some(page) = pages.next_page().await.map_err(|error| Failure::from(error).at(path.as_str()))? {
+        page.into_iter().try_for_each(&mut see)?;
+    }
+    Ok(())
+}
+
+fn print_item(console: &Console, item: &TrashItem) -> Result<(), Failure> {
+    console.item(item, || {
+        let size = item.size.map_or_else(|| "directory".to_owned(), |size| size.to_string());
+        let span = |span: Duration| human::span(Duration::from_secs(span.as_secs()));
+        let (ago, left, path) = (span(item.trashed_ago), span(item.due_in), console.name_out(item.path.as_str()));
+        format!("{:>8}  {size:>10}  deleted {ago} ago, kept for {left}  {path}", item.id)
+    })
+}
+
+/// Whether the trash has items from at or below `path`.
+pub(crate) async fn has_items(client: &Client, path: &RemotePath) -> Result<bool, Failure> {
+    let mut pages = client.trash(path);
+    // A page without items may have a next one.
+    while let Some(page) = pages.next_page().await.map_err(|error| Failure::from(error).at(path.as_str()))? {
+        if !page.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+async fn restore(context: &Context, args: &RestoreArgs) -> Result<(), Failure> {
+    let (ids, paths): (Vec<String>, Vec<String>) =
+        args.what.iter().cloned().partition(|text| text.parse::<u64>().is_ok());
+    let remotes = remotes(&paths)?;
+    let to = args.to.as_deref().map(str::parse::<Remote>).transpose()?;
+    let profile = profile_of(remotes.iter().chain(&to))?;
+    let connection = context.connection(profile).await?;
+    let place = SpoolPlace::of(context);
+    let mut found = Sorter::new(&place);
+    let mut add = |item: Chosen| found.push(item.path.as_str(), &item);
+    choose_by_id(&connection, ids, &mut add).await?;
+    for remote in &remotes {
+        choose(&connection, &place, remote, &mut add).await?;
+    }
+    let chosen = distinct(&place, found)?;
+    if to.is_some() && chosen.count() != 1 {
+        return Err(Failure::usage("--to is for one item"));
+    }
+    let console = &context.console;
+    let mut parts = BatchResult::new(context, if args.dry_run { "restorable" } else { "restored" });
+    for (at, item) in chosen.reader().enumerate() {
+        let item = item?;
+        let (id, name) = (item.id, item.name.as_str());
+        // The servers check each target before they restore an item.
+        if args.dry_run {
+            let free = match at < TARGETS_CHECKED_MAX {
+                true => check_free(&connection.client, &item.target(to.as_ref())?).await,
+                false => Ok(()),
+            };
+            parts.add(name, free, |()| console.planned(name))?;
+            continue;
+        }
+        let target = to.as_ref().map(|to| item.target(Some(to))).transpose()?;
+        let restored = connection.client.restore(id, target.as_ref()).await;
+        parts.add(name, restored, |entry| {
+            let text = || format!("{}  restored", console.name_out(entry.path.as_str()));
+            console.item(&With { extra: json!({ "id": id }), object: &entry }, text)
+        })?;
+    }
+    parts.end(Some(Retry { words: vec!["dbfs", "trash", "restore"], profile, last: None }))
+}
+
+/// Refuses a target that the servers would refuse.
+async fn check_free(client: &Client, to: &RemotePath) -> Result<(), Failure> {
+    let failure = match destination::nearest(client, to).await? {
+        Some(there) if there.path == *to => {
+            Failure::of(ErrorCode::Exists, format!("{to} already exists")).at(to.as_str())
+        }
+        Some(there) if there.is_file() => destination::not_a_directory(there.path.as_str()),
+        _ => return Ok(()),
+    };
+    Err(failure.hint("use --to PATH to restore it elsewhere"))
+}
+
+fn not_in_trash(message: String, name: &str) -> Failure {
+    Failure::of(ErrorCode::NotFound, message).at(name).hint("`dbfs trash list` shows the trash")
+}
+
+/// An item of the trash that the user chose.
+#[derive(Clone, PartialEq, Message)]
+struct Chosen {
+    #[prost(uint64, tag = "1")]
+    id: u64,
+    /// Its path, or its id if the user named that.
+    #[prost(string, tag = "2")]
+    name: String,
+    /// Its original path.
+    #[prost(string, tag = "3")]
+    path: String,
+}
+
+impl Chosen {
+    /// The path to which the item is restored. A destination that ends in a slash keeps its name.
+    fn target(&self, to: Option<&Remote>) -> Result<RemotePath, Failure> {
+        let original: RemotePath = self.path.parse()?;
+        Ok(match (to, original.name()) {
+            (None, _) => original,
+            (Some(to), Some(name)) if to.directory => to.path.join(name)?,
+            (Some(to), _) => to.path.clone(),
+        })
+    }
+}
+
+/// Returns each item once, ordered by path: a directory comes before what was deleted from it earlier. Refuses two
+/// items from the same path.
+fn distinct(place: &SpoolPlace, found: Sorter<Chosen>) -> Result<Spool<Chosen>, Failure> {
+    let distinct = Spool::new(place);
+    let mut last = Chosen::default();
+    for item in found.sorted()? {
+        let item = item?;
+        if item.id == last.id {
+            continue;
+        }
+        if item.path == last.path {
+            return Err(destination::same_target(&last.name, &item.name, &item.path));
+        }
+        distinct.push(&item)?;
+        last = item;
+    }
+    Ok(distinct)
+}
+
+/// Passes the items with these `ids` to `add`. All of them must exist.
+async fn choose_by_id(
+    connection: &Connection,
+    ids: Vec<String>,
+    add: &mut impl FnMut(Chosen) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let mut wanted: BTreeMap<u64, String> =
+        ids.into_iter().filter_map(|name| Some((name.parse().ok()?, name))).collect();
+    let mut pages = connection.client.trash(&RemotePath::root());
+    while !wanted.is_empty()
+        && let Some(page) = pages.next_page().await?
+    {
+        let last = page.last().map(|item| item.id);
+        for item in page {
+            if let Some(name) = wanted.remove(&item.id) {
+                add(Chosen { id: item.id, name, path: item.path.to_string() })?;
+            }
+        }
+        // The newest come first.
+        if wanted.keys().next().zip(last).is_some_and(|(wanted, last)| last < *wanted) {
+            break;
+        }
+    }
+    match wanted.into_values().next() {
+        None => Ok(()),
+        Some(id) => Err(not_in_trash(format!("the trash has no item {id}"), &id)),
+    }
+}
+
+/// Passes the newest item that was at the path to `add`. If there is none and the path is a pattern, passes the newest
+/// item of each matching path.
+async fn choose(
+    connection: &Connection,
+    place: &SpoolPlace,
+    remote: &Remote,
+    add: &mut impl FnMut(Chosen) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let wanted = &remote.path;
+    let is_pattern = has_wildcard(wanted.as_str());
+    let above = if is_pattern { literal_above(wanted) } else { wanted.clone() };
+    let glob = is_pattern.then(|| Glob::parse(wanted.as_str())).transpose()?;
+    let mut exact = None;
+    let mut matching = Sorter::new(place);
+    for_each(connection, &above, |item| {
+        let (id, path) = (item.id, item.path.to_string());
+        if item.path == *wanted {
+            exact.get_or_insert(id);
+        }
+        if glob.as_ref().is_some_and(|glob| glob.matches(path.trim_start_matches('/'))) {
+            matching.push(path.clone(), &Chosen { id, name: path.clone(), path })?;
+        }
+        Ok(())
+    })
+    .await?;
+    if let Some(id) = exact {
+        return add(Chosen { id, name: wanted.to_string(), path: wanted.to_string() });
+    }
+    // The servers list the newest item of a path first.
+    let mut last = None;
+    for item in matching.sorted()? {
+        let item = item?;
+        if last.as_ref() != Some(&item.path) {
+            last = Some(item.path.clone());
+            add(item)?;
+        }
+    }
+    match last {
+        Some(_) => Ok(()),
+        None => Err(not_in_trash(format!("the trash has no item from {wanted}"), wanted.as_str())),
+    }
+}
+
+/// The longest parent of `path` without a wildcard.
+fn literal_above(path: &RemotePath) -> RemotePath {
+    let above = std::iter::successors(Some(path.clone()), RemotePath::parent);
+    above.into_iter().find(|path| !has_wildcard(path.as_str())).unwrap_or_else(RemotePath::root)
+}
+
+async fn empty(context: &Context, paths: &[String], dry_run: bool) -> Result<(), Failure> {
+    let remotes = remotes(paths)?;
+    let connection = context.connection(profile_of(&remotes)?).await?;
+    let place = SpoolPlace::of(context);
+    let chosen = Spool::new(&place);
+    if remotes.is_empty() {
+        chosen.push(&list::own_bucket(&connection).await?.to_string())?;
+    }
+    for remote in &remotes {
+        let path = &remote.path;
+        if !has_wildcard(path.as_str()) || has_items(&connection.client, path).await? {
+            chosen.push(&path.to_string())?;
+        } else {
+            choose(&connection, &place, remote, &mut |item| chosen.push(&item.path)).await?;
+        }
+    }
+    let console = &context.console;
+    if dry_run {
+        for path in chosen.reader() {
+            for_each(&connection, &path?.parse()?, |item| console.planned(item.path.as_str())).await?;
+        }
+        return Ok(());
+    }
+    let shown = chosen.reader().take(SHOWN_MAX).map(|path| Ok(console.name(&path?)));
+    let shown = shown.collect::<Result<Vec<_>, Failure>>()?.join(", ");
+    let more = match chosen.count().saturating_sub(SHOWN_MAX as u64) {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    context.confirm(format!("Permanently delete the trash of {shown}{more}?")).await?;
+    let mut parts = BatchResult::new(context, "emptied");
+    for path in chosen.reader() {
+        let path = path?;
+        let emptied = connection.client.empty_trash(&path.parse()?).await;
+        parts.add(&path, emptied, |items| print_emptied(console, &path, items))?;
+    }
+    parts.end(None)
+}
+
+/// Prints that `items` of the trash at or below `path` were released.
+pub(crate) fn print_emptied(console: &Console, path: &str, items: u64) -> Result<(), Failure> {
+    console.item(&json!({ "path": path, "items": items }), || {
+        format!("{}  {} of the trash released", console.name_out(path), human::count(items, "item"))
+    })
+}

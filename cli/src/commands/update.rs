@@ -1,0 +1,140 @@
+//! `dbfs update`: replaces the content of an existing file atomically.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use common::ids::VersionId;
+use common::path::RemotePath;
+use proto::error::ErrorCode;
+use proto::metadata::MODIFIED_NANOS;
+use serde_json::json;
+
+use crate::commands::upload::receipt_lines;
+use crate::context::Context;
+use crate::output::failure::Failure;
+use crate::output::json::With;
+use crate::transfer::destination::Meaning;
+use crate::transfer::parallel::{self, Job};
+use crate::transfer::remote::Remote;
+use crate::transfer::{attributes, destination, walk};
+use client::names::Entry;
+use client::upload::{Source, UploadOptions, UploadReceipt};
+use client::{Client, Progress};
+
+/// Replaces a file's content atomically: readers see the old version or the new one.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "\
+If the destination ends in /, it is the directory of a file with the source's name. The metadata of the file, as `dbfs
+stat` shows it, is preserved.")]
+pub struct Args {
+    /// The local file, or - for stdin
+    #[arg(value_name = "SRC")]
+    source: PathBuf,
+    /// The remote file
+    #[arg(value_name = "DST")]
+    destination: String,
+    /// Only if this is the file's current version
+    #[arg(long, value_name = "VERSION")]
+    if_match: Option<u64>,
+    /// Print what would be updated
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    let console = &context.console;
+    let remote: Remote = args.destination.parse()?;
+    let meaning = destination::meaning(&remote.as_typed(), false)?;
+    let is_stdin = args.source.as_os_str() == "-";
+    if is_stdin {
+        console.check_stdin()?;
+    }
+    let to = match meaning {
+        Meaning::As => remote.path.clone(),
+        Meaning::Into if is_stdin => {
+            return Err(Failure::usage(format!("{remote} is a directory")).hint("name the file"));
+        }
+        Meaning::Into => remote.path.join(&walk::own_name(&args.source)?)?,
+    };
+    let size = if is_stdin { None } else { Some(local_size(&args)?) };
+    let connection = context.connection(remote.profile.as_deref()).await?;
+    let if_match = args.if_match.map(VersionId::new);
+    let current = check(&connection.client, &to, if_match).await?;
+    if args.dry_run {
+        let (source, path) = (args.source.display().to_string(), current.path.as_str());
+        let version = current.version();
+        let planned = json!({ "source": source, "path": path, "size": size, "version": version, "dry_run": true });
+        return console.item(&planned, || {
+            let version = version.unwrap_or_default();
+            format!("{} -> {} (now version {version})", console.name_out(&source), console.name_out(path))
+        });
+    }
+    let metadata = updated_metadata(current.metadata, (!is_stdin).then_some(args.source.as_path()));
+    let job = Job { name: args.source.display().to_string(), size, work: () };
+    let send = |(), progress: Progress| {
+        let source = if is_stdin { Source::stream(tokio::io::stdin()) } else { Source::file(&args.source) };
+        let options = UploadOptions {
+            progress,
+            metadata: metadata.clone(),
+            shutdown: context.shutdown.clone(),
+            ..UploadOptions::default()
+        };
+        let (client, to) = (connection.client.clone(), to.clone());
+        async move { Ok(client.update(source, &to, if_match, options).await?) }
+    };
+    let print = |receipt: UploadReceipt| {
+        if console.is_json() {
+            let source = args.source.display().to_string();
+            console.object(&With { extra: json!({ "source": source }), object: &receipt })?;
+        } else {
+            receipt_lines(console, &receipt, false).iter().try_for_each(|line| console.line(line))?;
+            let UploadReceipt { chunks, chunks_sent, sent, .. } = &receipt;
+            console.line(&format!("  sent    {chunks_sent} of {chunks} chunks, {sent}"))?;
+        }
+        Ok(receipt.path.to_string())
+    };
+    let parts = parallel::run(context, ("updating", "updated"), parallel::only(job), 1, send, print).await?;
+    parts.end(None)
+}
+
+/// The metadata that remains valid for the new content. Only the modification time changes.
+fn updated_metadata(mut metadata: BTreeMap<String, String>, source: Option<&Path>) -> BTreeMap<String, String> {
+    if metadata.remove(MODIFIED_NANOS).is_some()
+        && let Some(source) = source
+        && let Ok(found) = std::fs::metadata(source)
+    {
+        let now = attributes::of(&found).remove(MODIFIED_NANOS);
+        metadata.extend(now.map(|nanos| (MODIFIED_NANOS.to_owned(), nanos)));
+    }
+    metadata
+}
+
+/// The size of the source, if it is a file with a known size.
+fn local_size(args: &Args) -> Result<u64, Failure> {
+    let source = &args.source;
+    let found = std::fs::metadata(source).map_err(|error| Failure::local("cannot read", source, &error))?;
+    let shown = source.display().to_string();
+    if found.is_dir() {
+        return Err(Failure::usage(format!("{shown} is a directory")).at(&shown));
+    }
+    if !found.is_file() {
+        // A pipe or a device must be read once, in order, like stdin.
+        return Err(Failure::usage(format!("{shown} is neither a file nor a directory"))
+            .at(&shown)
+            .hint("read it from stdin: dbfs update - DST < FILE"));
+    }
+    Ok(found.len())
+}
+
+/// Refuses an update before the transfer if the servers would refuse it at the end.
+async fn check(client: &Client, to: &RemotePath, if_match: Option<VersionId>) -> Result<Entry, Failure> {
+    let current = client.stat(to).await.map_err(|error| Failure::from(error).at(to.as_str()))?;
+    match current.version() {
+        None => Err(destination::is_a_directory(to.as_str())),
+        Some(version) if if_match.is_some_and(|wanted| wanted != version) => {
+            let message = format!("the current version of {to} is {version}");
+            Err(Failure::of(ErrorCode::Version, message).at(to.as_str()))
+        }
+        Some(_) => Ok(current),
+    }
+}

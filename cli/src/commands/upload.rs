@@ -1,0 +1,281 @@
+//! `dbfs upload`: uploads local files, directory trees or stdin.
+//!
+//! Invariant: afterwards a file is either complete or absent. If an earlier run of the same command was interrupted,
+//! `send.rs` learns its outcome and resumes it before it sends anything twice.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use common::ids::VersionId;
+use common::path::RemotePath;
+use common::units::ByteCount;
+use futures::TryStreamExt;
+use serde_json::json;
+
+use crate::connection::Connection;
+use crate::context::Context;
+use crate::output::console::Console;
+use crate::output::failure::Failure;
+use crate::output::human;
+use crate::output::json::With;
+use crate::transfer::attributes::{self, LeftOut};
+use crate::transfer::batch::BatchResult;
+use crate::transfer::parallel::{self, TransferOptions};
+use crate::transfer::remote::{Remote, sources_and_destination};
+use crate::transfer::resume::ResumeStates;
+use crate::transfer::send::send_one;
+use crate::transfer::upload_plan::{UploadPlan, Work, left_out, roots};
+use client::upload::{Condition, UploadOptions, UploadReceipt};
+use client::{Client, Progress};
+
+/// Uploads files, directories (-r) or stdin (-).
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  dbfs upload report.pdf /me/reports/          keeps the name: /me/reports/report.pdf
+  dbfs upload -r photos /me/                   /me/photos/...
+  dbfs upload -r photos /me/pictures           /me/pictures/...
+  tar c src | dbfs upload - /me/src.tar        from stdin
+
+A destination that ends in / is a directory, in which the source keeps its name. Any other destination is the name of the
+copy, also for a directory, whatever exists there: a repeated command has the same effect. Several sources need a
+destination that ends in /. -r preserves files, empty directories, their modification times and the executable bit, but
+not the times of other directories, owners, other permissions, extended attributes and hard links; it skips and counts
+symbolic links and special files. An interrupted upload of a large file resumes when the same command runs again.")]
+pub struct Args {
+    /// Local files or directories, or - for stdin; last the destination (/bucket/dir/name)
+    #[arg(required = true, num_args = 2.., value_names = ["SRC", "DST"])]
+    paths: Vec<String>,
+    #[command(flatten)]
+    transfer: TransferOptions,
+    /// With -r: follow symbolic links instead of skipping them
+    #[arg(long)]
+    follow: bool,
+    /// Store this metadata with the file (repeatable)
+    #[arg(long, value_name = "KEY=VALUE")]
+    meta: Vec<String>,
+    /// Only if no file exists there yet
+    #[arg(long, conflicts_with = "if_match")]
+    if_none_match: bool,
+    /// Only if this is the file's current version
+    #[arg(long, value_name = "VERSION")]
+    if_match: Option<u64>,
+}
+
+/// The result for one file or directory.
+enum Done {
+    File(String, Box<UploadReceipt>),
+    Directory(RemotePath),
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    let (sources, to) = sources_and_destination(&args.paths)?;
+    let to: Remote = to.parse()?;
+    let metadata = metadata(&args.meta)?;
+    if sources.iter().any(|source| source == "-") {
+        if sources.len() > 1 {
+            return Err(Failure::usage("stdin (-) can only be uploaded alone"));
+        }
+        context.console.check_stdin()?;
+    }
+    let connection = context.connection(to.profile.as_deref()).await?;
+    let selection = args.transfer.selection()?;
+    let roots = roots(&connection.client, sources, &to, args.transfer.recursive).await?;
+    let plan = UploadPlan::begin(context, roots, selection, args.follow);
+    if args.if_match.is_some() && plan.is_several {
+        return Err(Failure::usage("--if-match is for one file"));
+    }
+    if args.transfer.dry_run {
+        let printing = Box::pin(print_plan(context, plan));
+        return context.shutdown.guard(printing).await.unwrap_or_else(|| Err(Failure::interrupted()));
+    }
+    let options = UploadOptions {
+        condition: condition(args.if_none_match, args.if_match),
+        metadata,
+        shutdown: context.shutdown.clone(),
+        ..UploadOptions::default()
+    };
+    upload_all(context, &connection, plan, &options, &args.transfer).await
+}
+
+async fn upload_all(
+    context: &Context,
+    connection: &Connection,
+    plan: UploadPlan,
+    options: &UploadOptions,
+    transfer: &TransferOptions,
+) -> Result<(), Failure> {
+    let began = context.seams.clock.now();
+    let several = plan.is_several;
+    let states = ResumeStates::new(context, connection, !transfer.no_resume);
+    let send = |work: Work, progress: Progress| {
+        let options = UploadOptions { progress, ..options.clone() };
+        let (client, states) = (connection.client.clone(), states.clone());
+        async move { Box::pin(upload_one(&client, &states, work, options, transfer.recursive)).await }
+    };
+    let (mut files, mut bytes) = (0, 0);
+    let print = |done: Done| match done {
+        Done::Directory(path) => Ok(path.to_string()),
+        Done::File(source, receipt) => {
+            files += 1;
+            bytes += receipt.size.get();
+            print_receipt(context, &source, &receipt, several)?;
+            Ok(source)
+        }
+    };
+    let verbs = ("uploading", "uploaded");
+    let jobs = (plan.expected, plan.jobs);
+    let mut parts = parallel::run(context, verbs, jobs, transfer.jobs, send, print).await?;
+    let left_out = left_out(plan.walking).await.unwrap_or_else(|failure| {
+        parts.failed("the rest of the files", failure);
+        LeftOut::default()
+    });
+    print_left_out(context, left_out);
+    if transfer.recursive && context.console.is_json() {
+        context.console.object(&attributes::summary(files, bytes, left_out))?;
+    }
+    if several && !context.console.is_json() {
+        let totals = parallel::totals(context, began, &human::count(files, "file"), files, bytes);
+        context.console.line(&totals)?;
+    }
+    parts.end(None)
+}
+
+/// Uploads one file or directory of the plan; with `keeps_attributes` also its modification time and mode.
+async fn upload_one(
+    client: &Client,
+    states: &ResumeStates,
+    work: Work,
+    mut options: UploadOptions,
+    keeps_attributes: bool,
+) -> Result<Done, Failure> {
+    // If the attributes cannot be read, the read of the file reports the error.
+    let attributes_of =
+        |local: &Path| std::fs::metadata(local).map_or_else(|_| BTreeMap::new(), |found| attributes::of(&found));
+    match work {
+        Work::Refused(failure) => Err(failure),
+        Work::EmptyDirectory { local, to } => {
+            client.make_directory(&to, attributes_of(&local)).await?;
+            Ok(Done::Directory(to))
+        }
+        Work::File(item) => {
+            if let Some(local) = item.local.as_deref().filter(|_| keeps_attributes) {
+                for (key, value) in attributes_of(local) {
+                    options.metadata.entry(key).or_insert(value);
+                }
+            }
+            let source = item.source();
+            match Box::pin(send_one(client, states, &item, options)).await {
+                Ok(receipt) => Ok(Done::File(source, Box::new(receipt))),
+                Err(failure) => Err(failure.at(&source)),
+            }
+        }
+    }
+}
+
+fn print_left_out(context: &Context, left_out: LeftOut) {
+    if let Some(left_out) = left_out.words()
+        && !context.console.is_json()
+    {
+        context.console.note(&format!("left out {left_out} (--follow follows links)"));
+    }
+}
+
+async fn print_plan(context: &Context, plan: UploadPlan) -> Result<(), Failure> {
+    let console = &context.console;
+    let mut parts = BatchResult::new(context, "planned");
+    let mut jobs = plan.jobs;
+    while let Some(job) = jobs.try_next().await? {
+        match job.work {
+            Work::File(item) => {
+                let to = item.to.as_str();
+                let planned = json!({ "source": item.source(), "path": to, "size": job.size, "dry_run": true });
+                console.item(&planned, || {
+                    let size = job.size.map_or_else(|| "?".to_owned(), |size| ByteCount::new(size).to_string());
+                    format!("{} -> {} ({size})", console.name_out(&job.name), console.name_out(to))
+                })?;
+                parts.done(&job.name);
+            }
+            Work::EmptyDirectory { .. } => {}
+            Work::Refused(failure) => parts.failed(&job.name, failure),
+        }
+    }
+    print_left_out(context, left_out(plan.walking).await?);
+    parts.end(None)
+}
+
+fn print_receipt(context: &Context, source: &str, receipt: &UploadReceipt, several: bool) -> Result<(), Failure> {
+    let console = &context.console;
+    if console.is_json() {
+        return console.object(&With { extra: json!({ "source": source }), object: receipt });
+    }
+    if several && console.verbosity() == 0 {
+        return Ok(());
+    }
+    receipt_lines(console, receipt, several).iter().try_for_each(|line| console.line(line))
+}
+
+/// Formats a receipt for people: one line, or three with the proof of storage.
+pub(crate) fn receipt_lines(console: &Console, receipt: &UploadReceipt, short: bool) -> Vec<String> {
+    let path = console.name_out(receipt.path.as_str());
+    let again = if receipt.already_published { ", stored by an earlier run" } else { "" };
+    let first = format!("{path}  {}  version {}{again}", receipt.size, receipt.version);
+    if short {
+        return vec![first];
+    }
+    let mut lines = vec![first, format!("  digest  {}", receipt.digest)];
+    if let Some(durability) = receipt.durability {
+        let names: Vec<&str> = receipt.places.iter().map(|place| place.name.as_str()).collect();
+        let nodes = match (&receipt.cluster, names.is_empty()) {
+            (Some(cluster), true) => format!("in cluster {cluster}"),
+            (Some(cluster), false) => format!("on {} in cluster {cluster}", names.join(", ")),
+            // A majority has it when the upload is acknowledged, and the others soon after.
+            (None, _) => format!("or more on the supernodes {}", names.join(", ")),
+        };
+        let reduced = if durability.reduced { ", reduced durability" } else { "" };
+        lines.push(format!(
+            "  copies  {} {nodes} ({}, {}{reduced})",
+            durability.copies,
+            human::count(durability.hosts.into(), "host"),
+            human::count(durability.zones.into(), "zone"),
+        ));
+    }
+    lines
+}
+
+fn condition(absent: bool, version: Option<u64>) -> Condition {
+    match version {
+        Some(version) => Condition::Version(VersionId::new(version)),
+        None if absent => Condition::Absent,
+        None => Condition::Any,
+    }
+}
+
+fn metadata(pairs: &[String]) -> Result<BTreeMap<String, String>, Failure> {
+    let split = |pair: &String| {
+        pair.split_once('=')
+            .filter(|(key, _)| !key.is_empty())
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .ok_or_else(|| Failure::usage(format!("'{pair}' is not KEY=VALUE")))
+    };
+    pairs.iter().map(split).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn metadata_has_keys() {
+        let pairs = |texts: &[&str]| metadata(&texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>());
+        assert_eq!(pairs(&["a=b=c"]).unwrap()["a"], "b=c");
+        assert!(pairs(&["=b"]).is_err() && pairs(&["b"]).is_err());
+    }
+
+    #[test]
+    fn conditions_are_what_was_asked() {
+        assert_eq!(condition(false, None), Condition::Any);
+        assert_eq!(condition(true, None), Condition::Absent);
+        assert_eq!(condition(false, Some(7)), Condition::Version(VersionId::new(7)));
+    }
+}

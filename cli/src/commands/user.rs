@@ -1,0 +1,156 @@
+//! `dbfs user` and `dbfs whoami`: manage and show the users of the installation.
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use common::units::ByteCount;
+
+use crate::commands::quota::Quota;
+use crate::context::Context;
+use crate::output::failure::Failure;
+use crate::output::human;
+use crate::secret;
+use client::names::{NewUser, Role, User};
+
+/// Creates, lists and changes users.
+#[derive(Clone, Debug, clap::Args)]
+pub struct Args {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Clone, Debug, clap::Subcommand)]
+enum Verb {
+    /// Creates a user and the bucket of the same name (admin)
+    Add {
+        /// The login name
+        name: String,
+        /// Grant all permissions
+        #[arg(long)]
+        admin: bool,
+        /// The storage quota, for example 500GiB
+        #[arg(long, value_name = "SIZE")]
+        quota: Option<ByteCount>,
+        /// Read the password from the first line of stdin
+        #[arg(long)]
+        password_stdin: bool,
+    },
+    /// Lists all users (admin), or yourself
+    #[command(visible_alias = "ls")]
+    List,
+    /// Changes a user (admin)
+    Set {
+        /// The login name
+        name: String,
+        /// The storage quota, for example 500GiB, or `none`. What is stored beyond it stays
+        #[arg(long, value_name = "SIZE")]
+        quota: Option<Quota>,
+        /// admin or user. A former administrator has to log in again
+        #[arg(long, value_name = "ROLE", value_parser = roles(), hide_possible_values = true)]
+        role: Option<Role>,
+    },
+    /// Changes your password, or as admin that of any user. All other logins of the user end
+    Passwd {
+        /// The user whose password to change (admin); default: yourself
+        name: Option<String>,
+        /// Read the new password from the first line of stdin
+        #[arg(long)]
+        password_stdin: bool,
+    },
+    /// Ends all your logins or, as admin, those of any user
+    Logout {
+        /// The user whose logins to end (admin); default: yourself
+        name: Option<String>,
+    },
+    /// Disables a user: the user cannot log in, and all their logins end at once (admin)
+    Disable {
+        /// The login name
+        name: String,
+    },
+    /// Enables a disabled user (admin)
+    Enable {
+        /// The login name
+        name: String,
+    },
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    let connection = context.connection(None).await?;
+    let client = &connection.client;
+    let user = match args.verb {
+        Verb::Add { name, admin, quota, password_stdin } => {
+            let password = secret::new_password(context, &name, password_stdin).await?;
+            let role = if admin { Role::Admin } else { Role::User };
+            client.create_user(NewUser { name, password, role, quota }).await?
+        }
+        Verb::List => {
+            let users = client.list_users().await?;
+            if context.console.is_json() {
+                return users.iter().try_for_each(|user| context.console.object(user));
+            }
+            let rows: Vec<Vec<String>> = users.iter().map(|user| row(context, user)).collect();
+            return context.console.table(&rows, &[]);
+        }
+        Verb::Set { name, quota, role } => {
+            let mut changed = None;
+            if let Some(quota) = quota {
+                changed = Some(client.set_quota(&name, quota.0).await?);
+            }
+            // Last, because it may end the login of this command.
+            if let Some(role) = role {
+                changed = Some(client.set_role(&name, role).await?);
+            }
+            changed.ok_or_else(|| Failure::usage("nothing to change: use --quota or --role"))?
+        }
+        Verb::Passwd { name, password_stdin } => {
+            let whose = name.as_deref().unwrap_or(&connection.user);
+            let password = secret::new_password(context, whose, password_stdin).await?;
+            let user = client.set_password(name.as_deref(), &password).await?;
+            if whose == connection.user
+                && let Err(failure) = context.log_in_anew(&connection, &user.name, &password).await
+            {
+                context.console.warn(&format!("log in again: {}", failure.message));
+            }
+            user
+        }
+        Verb::Logout { name } => {
+            let name = match name {
+                Some(name) => name,
+                None => client.whoami().await?.name,
+            };
+            client.logout(Some(&name)).await?
+        }
+        Verb::Disable { name } => client.set_user_enabled(&name, false).await?,
+        Verb::Enable { name } => client.set_user_enabled(&name, true).await?,
+    };
+    print(context, &user)
+}
+
+fn roles() -> impl TypedValueParser<Value = Role> {
+    PossibleValuesParser::new(["admin", "user"]).map(|word| if word == "admin" { Role::Admin } else { Role::User })
+}
+
+/// Runs `whoami`: prints the user that the servers identify the caller as.
+pub(crate) async fn whoami(context: &Context) -> Result<(), Failure> {
+    print(context, &context.connection(None).await?.client.whoami().await?)
+}
+
+fn print(context: &Context, user: &User) -> Result<(), Failure> {
+    context.console.answer(user, || {
+        let quota = user.quota.map_or_else(|| "no quota".to_owned(), |quota| format!("quota {quota}"));
+        let disabled = if user.enabled { "" } else { ", disabled" };
+        let name = context.console.name_out(&user.name);
+        let (role, used, entries) = (human::word(&user.role), user.used, user.entries);
+        format!("{name}  {role}, {used} stored, {quota}, {entries} files and directories{disabled}")
+    })
+}
+
+fn row(context: &Context, user: &User) -> Vec<String> {
+    let state = if user.enabled { "enabled" } else { "disabled" };
+    let quota = user.quota.map_or_else(|| "no quota".to_owned(), |quota| format!("of {quota}"));
+    vec![
+        context.console.name_out(&user.name),
+        human::word(&user.role),
+        state.to_owned(),
+        format!("{} {quota}", user.used),
+        human::date(user.created),
+    ]
+}

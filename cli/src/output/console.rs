@@ -1,0 +1,450 @@
+//! The terminal: writes results to stdout and everything else to stderr.
+//!
+//! Invariant: stdout carries only the result, so that it can be piped. Progress, notes, hints, questions and errors
+//! go to stderr.
+
+use proto::error::ErrorCode;
+use std::borrow::Cow;
+use std::io::{self, BufWriter, IsTerminal, Write};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use serde::Serialize;
+
+use crate::options::{Environment, Options, When};
+use crate::output::failure::Failure;
+use crate::output::human;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Shown {
+    /// A bar that is redrawn.
+    Bar,
+    /// A line every 10 s.
+    Lines,
+    Nothing,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Colour {
+    Red,
+    Green,
+    Yellow,
+    /// A heading or command.
+    Bold,
+    Dim,
+}
+
+/// The standard streams that were closed when the process started.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Closed {
+    pub stdin: bool,
+    pub stdout: bool,
+}
+
+/// How a command reacts to a failed write to stdout.
+#[derive(Default)]
+enum Output {
+    /// The output is the purpose of the command: the command fails.
+    #[default]
+    Purpose,
+    /// The output only reports changes: the command continues, and fails at its end with the first write error.
+    Report(Option<Failure>),
+}
+
+/// A cloneable handle to the terminal.
+#[derive(Clone)]
+pub struct Console {
+    out: Arc<Mutex<Box<dyn Write + Send>>>,
+    output: Arc<Mutex<Output>>,
+    closed: Closed,
+    err: Arc<Mutex<Box<dyn Write + Send>>>,
+    json: bool,
+    quiet: bool,
+    verbose: u8,
+    yes: bool,
+    shown: Shown,
+    err_colour: bool,
+    out_colour: bool,
+    /// Whether stdout and stderr are terminals, which must not interpret control characters in names.
+    out_seen: bool,
+    err_seen: bool,
+    asks: bool,
+}
+
+impl Console {
+    /// Creates the console of this process according to `options`.
+    pub fn of_process(options: &Options, environment: &Environment) -> Self {
+        let stderr_seen = std::io::stderr().is_terminal();
+        let colour = |seen: bool| match options.color {
+            When::Always => true,
+            When::Never => false,
+            When::Auto => seen && environment.get("NO_COLOR").is_none() && environment.get("TERM") != Some("dumb"),
+        };
+        let shown = match options.progress {
+            _ if options.quiet => Shown::Nothing,
+            // A progress bar is not JSON.
+            When::Always | When::Auto if options.json => Shown::Lines,
+            When::Always | When::Auto if stderr_seen => Shown::Bar,
+            When::Always | When::Auto => Shown::Lines,
+            When::Never => Shown::Nothing,
+        };
+        Self {
+            out: Arc::new(Mutex::new(Box::new(BufWriter::new(std::io::stdout())))),
+            output: Arc::default(),
+            closed: Closed::default(),
+            err: Arc::new(Mutex::new(Box::new(std::io::stderr()))),
+            json: options.json,
+            quiet: options.quiet,
+            verbose: options.verbose,
+            yes: options.yes,
+            shown,
+            err_colour: colour(stderr_seen),
+            out_colour: colour(std::io::stdout().is_terminal()) && !options.json,
+            out_seen: std::io::stdout().is_terminal(),
+            err_seen: stderr_seen,
+            // A question is not JSON.
+            asks: stderr_seen && std::io::stdin().is_terminal() && !options.json,
+        }
+    }
+
+    /// Creates a console that writes to `out` and `err` and never asks questions.
+    pub fn to_writers(options: &Options, out: Box<dyn Write + Send>, err: Box<dyn Write + Send>) -> Self {
+        Self {
+            out: Arc::new(Mutex::new(out)),
+            err: Arc::new(Mutex::new(err)),
+            shown: Shown::Nothing,
+            err_colour: false,
+            out_colour: false,
+            out_seen: false,
+            err_seen: false,
+            asks: false,
+            ..Self::of_process(options, &Environment::default())
+        }
+    }
+
+    /// Marks standard streams that were closed when the process started.
+    #[must_use]
+    pub const fn without(mut self, closed: Closed) -> Self {
+        self.closed = closed;
+        self
+    }
+
+    /// Continues from now on if a write to stdout fails. For commands that change something, whose reader may exit
+    /// early (`dbfs upload -r ... | head`).
+    pub fn only_reports(&self) {
+        *self.output.lock() = Output::Report(None);
+    }
+
+    /// Refuses to read files from a stdin that the process does not have.
+    pub fn check_stdin(&self) -> Result<(), Failure> {
+        if self.closed.stdin {
+            return Err(Failure::usage("stdin is closed").hint("use < /dev/null for an empty file"));
+        }
+        Ok(())
+    }
+
+    /// Refuses to write files to a stdout that the process does not have.
+    pub fn check_stdout(&self) -> Result<(), Failure> {
+        if self.closed.stdout {
+            return Err(Failure::output(&io::Error::other("stdout is closed")));
+        }
+        Ok(())
+    }
+
+    /// Writes to stdout, and handles a failed write according to [`Output`].
+    fn write_out(&self, write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> Result<(), Failure> {
+        let written = write(&mut **self.out.lock()).map_err(|error| Failure::output(&error));
+        match (&mut *self.output.lock(), written) {
+            (Output::Report(first), Err(failure)) => {
+                first.get_or_insert(failure);
+                Ok(())
+            }
+            (_, written) => written,
+        }
+    }
+
+    /// As [`Console::write_out`], for the result of a command. Fails if stdout was closed at the start and the output
+    /// is the purpose.
+    fn write_result(&self, write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> Result<(), Failure> {
+        if matches!(*self.output.lock(), Output::Purpose) {
+            self.check_stdout()?;
+        }
+        self.write_out(write)
+    }
+
+    pub const fn is_json(&self) -> bool {
+        self.json
+    }
+
+    /// The number of `-v` flags.
+    pub const fn verbosity(&self) -> u8 {
+        self.verbose
+    }
+
+    pub const fn shown(&self) -> Shown {
+        self.shown
+    }
+
+    pub const fn can_ask(&self) -> bool {
+        self.asks
+    }
+
+    /// Whether stdout is a terminal. It can then be redrawn, and control characters in names must be escaped.
+    pub const fn is_screen(&self) -> bool {
+        self.out_seen
+    }
+
+    /// Formats a name in the result: escaped on a terminal, exact elsewhere, so that a pipe receives valid paths.
+    pub fn name_out(&self, name: &str) -> String {
+        shown_name(name, self.out_seen)
+    }
+
+    /// Formats a name in a message on stderr: escaped on a terminal, exact elsewhere and in JSON.
+    pub fn name(&self, name: &str) -> String {
+        shown_name(name, self.err_seen && !self.json)
+    }
+
+    /// Writes a line of the result. On a terminal control characters are escaped; elsewhere the line is exact.
+    pub fn line(&self, text: &str) -> Result<(), Failure> {
+        let text = self.escaped(text, self.out_seen);
+        self.write_result(|out| writeln!(out, "{text}"))
+    }
+
+    /// Writes rows of the result in aligned columns. `right` selects right-aligned columns.
+    pub fn table(&self, rows: &[Vec<String>], right: &[bool]) -> Result<(), Failure> {
+        human::table(rows, right).iter().try_for_each(|line| self.line(line))
+    }
+
+    /// Writes the only result of a command: `value` as a JSON document, or `text`.
+    pub fn answer(&self, value: &impl Serialize, text: impl FnOnce() -> String) -> Result<(), Failure> {
+        if self.json { self.document(value) } else { self.line(&text()) }
+    }
+
+    /// Writes one of several results: `value` as a JSON object on one line, or `text`.
+    pub fn item(&self, value: &impl Serialize, text: impl FnOnce() -> String) -> Result<(), Failure> {
+        if self.json { self.object(value) } else { self.line(&text()) }
+    }
+
+    /// Writes bytes of the result unchanged.
+    pub fn raw(&self, bytes: &[u8]) -> Result<(), Failure> {
+        self.write_result(|out| out.write_all(bytes))
+    }
+
+    /// Writes the result as one JSON document, indented for readability.
+    pub fn document(&self, value: &impl Serialize) -> Result<(), Failure> {
+        self.line(&encoded(serde_json::to_string_pretty(value))?)
+    }
+
+    /// Writes one JSON object of a stream, on one line.
+    pub fn object(&self, value: &impl Serialize) -> Result<(), Failure> {
+        self.line(&encoded(serde_json::to_string(value))?)
+    }
+
+    /// Writes a path that `--dry-run` finds.
+    pub(crate) fn planned(&self, path: &str) -> Result<(), Failure> {
+        self.item(&serde_json::json!({ "path": path, "dry_run": true }), || self.name_out(path))
+    }
+
+    pub fn flush(&self) -> Result<(), Failure> {
+        self.write_out(|out| out.flush())
+    }
+
+    /// Flushes stdout at the end of the command.
+    pub fn finish(&self) -> Result<(), Failure> {
+        self.flush()?;
+        match &mut *self.output.lock() {
+            Output::Report(Some(failure)) => Err(failure.clone()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Prints an informational message to stderr; nothing with `-q`.
+    pub fn note(&self, text: &str) {
+        if !self.quiet {
+            self.message(text);
+        }
+    }
+
+    /// Prints an important message to stderr, even with `-q`; as a JSON object `{"note": ...}` if results are JSON.
+    pub fn message(&self, text: &str) {
+        if self.json {
+            self.write_err(&serde_json::json!({ "note": text }).to_string());
+        } else {
+            self.write_err(text);
+        }
+    }
+
+    /// Prints a warning to stderr; as a JSON object `{"warning": ...}` if results are JSON.
+    pub fn warn(&self, text: &str) {
+        if self.json {
+            self.write_err(&serde_json::json!({ "warning": text }).to_string());
+        } else {
+            self.write_err(&format!("{} {text}", self.paint(Colour::Yellow, "warning:")));
+        }
+    }
+
+    /// Prints a failure to stderr: text, or one JSON object.
+    pub fn failure(&self, failure: &Failure) {
+        if failure.is_silent() {
+            return;
+        }
+        if self.json {
+            self.write_err(&serde_json::to_string(failure).unwrap_or_else(|_| failure.to_string()));
+            return;
+        }
+        let mark = self.paint(Colour::Red, &format!("error[{}]:", failure.code));
+        self.write_err(&format!("{mark} {}", failure.message));
+        if !failure.hint.is_empty() {
+            self.write_err(&format!("{} {}", self.paint(Colour::Bold, "hint:"), failure.hint));
+        }
+        if !failure.request_id.is_empty() {
+            self.write_err(&format!("request: {}", failure.request_id));
+        }
+    }
+
+    /// See [`crate::context::Context::confirm`]. Blocks.
+    pub(crate) fn confirm(&self, question: &str) -> Result<(), Failure> {
+        if self.yes {
+            return Ok(());
+        }
+        let otherwise = "use --yes to confirm in advance, or --dry-run to see what the command would do";
+        self.confirm_in_person(question, otherwise)
+    }
+
+    /// As [`Console::confirm`], but `--yes` is no answer. `otherwise` is the hint if there is no terminal.
+    pub(crate) fn confirm_in_person(&self, question: &str, otherwise: &str) -> Result<(), Failure> {
+        if !self.asks {
+            return Err(Failure::usage(format!("{question} There is no terminal to ask on.")).hint(otherwise));
+        }
+        let answer = self.ask(&format!("{question} [y/N] "))?;
+        if matches!(answer.trim(), "y" | "Y" | "yes") {
+            Ok(())
+        } else {
+            Err(Failure::of(ErrorCode::Declined, "nothing was done"))
+        }
+    }
+
+    /// Asks a question and returns the line that the user types. Blocks.
+    pub(crate) fn ask(&self, question: &str) -> Result<String, Failure> {
+        // Treats a closed terminal as an empty answer.
+        let question = human::for_screen(question);
+        let _ = write!(self.err.lock(), "{question}").and_then(|()| std::io::stderr().flush());
+        let mut answer = String::new();
+        std::io::stdin()
+            .read_line(&mut answer)
+            .map_err(|error| Failure::usage(format!("cannot read the answer: {error}")))?;
+        Ok(answer)
+    }
+
+    /// Whether stdout has colours.
+    pub const fn has_colour(&self) -> bool {
+        self.out_colour
+    }
+
+    /// Colours text for stderr, if colours are enabled.
+    pub fn paint(&self, colour: Colour, text: &str) -> String {
+        painted(self.err_colour, colour, text)
+    }
+
+    /// Colours text for stdout, if colours are enabled.
+    pub fn paint_out(&self, colour: Colour, text: &str) -> String {
+        painted(self.out_colour, colour, text)
+    }
+
+    fn write_err(&self, text: &str) {
+        // A failed write to stderr cannot be reported anywhere.
+        let _ = writeln!(self.err.lock(), "{}", self.escaped(text, self.err_seen));
+    }
+
+    /// Escapes what a terminal would interpret instead of displaying it.
+    fn escaped<'a>(&self, text: &'a str, on_terminal: bool) -> Cow<'a, str> {
+        match (on_terminal, self.json) {
+            (false, _) => text.into(),
+            (true, false) => human::for_screen(text).into(),
+            (true, true) => human::json_for_screen(text).into(),
+        }
+    }
+}
+
+fn shown_name(name: &str, on_terminal: bool) -> String {
+    if on_terminal { human::plain(name) } else { name.to_owned() }
+}
+
+fn painted(wanted: bool, colour: Colour, text: &str) -> String {
+    let code = match colour {
+        _ if !wanted => return text.to_owned(),
+        Colour::Red => "1;31",
+        Colour::Green => "32",
+        Colour::Yellow => "33",
+        Colour::Bold => "1",
+        Colour::Dim => "2",
+    };
+    format!("\u{1b}[{code}m{text}\u{1b}[0m")
+}
+
+fn encoded(result: Result<String, serde_json::Error>) -> Result<String, Failure> {
+    result.map_err(|error| Failure::output(&error.into()))
+}
+
+impl std::fmt::Debug for Console {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Console").field("shown", &self.shown).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Clone, Default)]
+    struct Written(Arc<Mutex<Vec<u8>>>);
+
+    impl Write for Written {
+        fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+            self.0.lock().extend_from_slice(bytes);
+            Ok(bytes.len())
+        }
+        fn flush(&mut self) -> std::io::Result<()> {
+            Ok(())
+        }
+    }
+
+    impl Written {
+        fn text(&self) -> String {
+            String::from_utf8(std::mem::take(&mut *self.0.lock())).unwrap()
+        }
+    }
+
+    #[test]
+    fn names_act_on_no_terminal_and_stay_what_they_are_elsewhere() {
+        const NAME: &str = "a\u{1b}[2J\u{202e}b";
+        for seen in [true, false] {
+            let (out, err) = (Written::default(), Written::default());
+            let options = Options::default();
+            let mut console = Console::to_writers(&options, Box::new(out.clone()), Box::new(err.clone()));
+            (console.out_seen, console.err_seen) = (seen, seen);
+            let shown = if seen { "a\\u{1b}[2J\\u{202e}b".to_owned() } else { NAME.to_owned() };
+            console.line(NAME).unwrap();
+            assert_eq!(out.text(), format!("{shown}\n"));
+            console.failure(&Failure::usage(NAME).hint(NAME));
+            let said = err.text();
+            assert_eq!(said.matches(&shown).count(), 2, "{said:?}");
+            console.warn(NAME);
+            assert_eq!(err.text(), format!("warning: {shown}\n"));
+            assert_eq!([console.name(NAME), console.name_out(NAME)], [shown.clone(), shown]);
+            console.json = true;
+            // JSON escapes control characters itself, so its text is the same everywhere.
+            assert_eq!(console.name(NAME), NAME);
+            console.document(&NAME).unwrap();
+            let printed = out.text();
+            assert_eq!(serde_json::from_str::<String>(&printed).unwrap(), NAME);
+            console.warn(NAME);
+            let said = err.text();
+            let warning: serde_json::Value = serde_json::from_str(&said).unwrap();
+            assert_eq!(warning["warning"], NAME);
+            for text in [printed, said] {
+                assert_eq!(text.contains('\u{202e}'), !seen, "{text:?}");
+            }
+        }
+    }
+}

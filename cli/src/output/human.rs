@@ -1,0 +1,267 @@
+//! Formats dates, rates and durations for people, and parses the sizes and ages that they type. All times are UTC.
+
+use std::time::Duration;
+
+use client::names::DiskInfo;
+pub use common::human::{copies, count, span};
+use common::telemetry::is_deceptive;
+use common::time::WallTime;
+use common::units::{ByteCount, Span};
+use time::{Date, Month, UtcDateTime};
+use unicode_width::UnicodeWidthStr;
+
+use crate::output::failure::Failure;
+
+/// `2026-11-21 02:11:28` (UTC).
+pub fn date(time: WallTime) -> String {
+    let seconds = i64::try_from(time.as_millis() / 1000).unwrap_or(i64::MAX);
+    let time = UtcDateTime::from_unix_timestamp(seconds).unwrap_or(UtcDateTime::MAX);
+    format!("{} {:02}:{:02}:{:02}", time.date(), time.hour(), time.minute(), time.second())
+}
+
+/// Parses `2026-11-21` as midnight UTC. Returns `None` for a day that does not exist or is before 1970.
+fn midnight_of(text: &str) -> Option<WallTime> {
+    let (year, rest) = text.split_once('-')?;
+    let (month, day) = rest.split_once('-')?;
+    let month = Month::try_from(month.parse::<u8>().ok()?).ok()?;
+    let date = Date::from_calendar_date(year.parse().ok()?, month, day.parse().ok()?).ok()?;
+    let seconds = u64::try_from(date.midnight().as_utc().unix_timestamp()).ok()?;
+    Some(WallTime::from_millis(seconds * 1000))
+}
+
+/// `1.2 GiB/s`.
+pub fn rate(bytes: u64, span: Duration) -> String {
+    let seconds = span.as_secs_f64();
+    if seconds <= 0.0 {
+        return "- B/s".to_owned();
+    }
+    format!("{}/s", ByteCount::new((bytes as f64 / seconds) as u64))
+}
+
+/// The read, write and fsync latencies of a disk.
+pub(crate) fn latencies(disk: &DiskInfo) -> [String; 3] {
+    [disk.read_micros, disk.write_micros, disk.sync_micros].map(|micros| format!("{:.1}ms", micros as f64 / 1000.0))
+}
+
+/// The name of an enum variant without fields, in lower case.
+pub fn word(value: &impl std::fmt::Debug) -> String {
+    format!("{value:?}").to_ascii_lowercase()
+}
+
+/// Parses a size range: `+10M` at least, `-10M` at most, `10M` exactly, `1M..10M` both. `None` means no bound; 0 is a
+/// bound.
+pub fn size_range(text: &str) -> Result<(Option<ByteCount>, Option<ByteCount>), Failure> {
+    let size = |part: &str| {
+        part.parse::<ByteCount>()
+            .map_err(|error| Failure::usage(error.to_string()).hint("use --size +10M, -10M, 10M or 1M..10M"))
+    };
+    if let Some((from, to)) = text.split_once("..") {
+        let (from, to) = (size(from)?, size(to)?);
+        if from > to {
+            return Err(Failure::usage(format!("'{text}' is an empty range of sizes")));
+        }
+        return Ok((Some(from), Some(to)));
+    }
+    match text.split_at_checked(1) {
+        Some(("+", rest)) => Ok((Some(size(rest)?), None)),
+        Some(("-", rest)) => Ok((None, Some(size(rest)?))),
+        _ => size(text).map(|exact| (Some(exact), Some(exact))),
+    }
+}
+
+/// Parses a past time: an age (`7d`, `36h`, `10m`) before `now`, or a date (`2026-11-21`, UTC).
+pub fn time(text: &str, now: WallTime) -> Result<WallTime, Failure> {
+    if let Ok(age) = text.parse::<Span>() {
+        return Ok(WallTime::from_millis(now.as_millis().saturating_sub(age.as_millis())));
+    }
+    midnight_of(text).ok_or_else(|| {
+        Failure::usage(format!("'{text}' is neither an age nor a date")).hint("use for example 36h, 7d or 2026-11-21")
+    })
+}
+
+/// Formats rows in aligned columns. `right` selects right-aligned columns. The last cell of a row is not padded,
+/// because it may be a name that ends with a space.
+pub fn table(rows: &[Vec<String>], right: &[bool]) -> Vec<String> {
+    let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
+    let widths: Vec<usize> = (0..columns)
+        .map(|column| {
+            let cells = rows.iter().filter_map(|row| row.get(column));
+            cells.map(|cell| visible(cell)).max().unwrap_or(0)
+        })
+        .collect();
+    let line = |row: &Vec<String>| {
+        let filled = row.iter().rposition(|cell| !cell.is_empty());
+        let count = filled.map_or(0, |last| last + 1);
+        let cells = row.iter().zip(&widths).take(count).enumerate();
+        let cells = cells.map(|(column, (cell, width))| {
+            let gap = " ".repeat(width.saturating_sub(visible(cell)));
+            match right.get(column) {
+                Some(true) => format!("{gap}{cell}"),
+                _ if column + 1 == count => cell.clone(),
+                _ => format!("{cell}{gap}"),
+            }
+        });
+        cells.collect::<Vec<_>>().join("  ")
+    };
+    rows.iter().map(line).collect()
+}
+
+/// The number of terminal columns that `text` takes. Colour sequences take none.
+fn visible(text: &str) -> usize {
+    let mut parts = text.split('\u{1b}');
+    let first = parts.next().map_or(0, str::width);
+    first + parts.filter_map(|part| part.split_once('m')).map(|(_, shown)| shown.width()).sum::<usize>()
+}
+
+/// Escapes a name for a terminal or a single line. Escapes control characters and Unicode direction marks, so that a
+/// name cannot control the terminal, look like two lines, or imitate another name.
+pub fn plain(name: &str) -> String {
+    let mut plain = String::with_capacity(name.len());
+    name.chars().for_each(|c| push_escaped(&mut plain, c));
+    plain
+}
+
+fn push_escaped(to: &mut String, c: char) {
+    if is_deceptive(c) {
+        to.extend(c.escape_default());
+    } else {
+        to.push(c);
+    }
+}
+
+/// Escapes a message that may contain names. As [`plain`], but keeps our own colour sequences and line breaks.
+/// Continued lines are indented, so that no part of the text looks like a separate message.
+pub fn for_screen(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    let mut rest = text;
+    while let Some(c) = rest.chars().next() {
+        let ours = OUR_COLOURS.iter().find(|colour| rest.starts_with(**colour));
+        let length = match ours {
+            Some(colour) => {
+                shown.push_str(colour);
+                colour.len()
+            }
+            None if c == '\n' => {
+                let is_indented = rest.starts_with("\n  ");
+                shown.push_str(if is_indented { "\n" } else { "\n  " });
+                1
+            }
+            None => {
+                push_escaped(&mut shown, c);
+                c.len_utf8()
+            }
+        };
+        rest = rest.get(length..).unwrap_or_default();
+    }
+    shown
+}
+
+/// Escapes JSON for a terminal: the document stays equivalent, without active control characters.
+pub fn json_for_screen(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for c in text.chars() {
+        if c != '\n' && is_deceptive(c) {
+            // These characters occur only within JSON strings, and none needs a surrogate pair.
+            shown.push_str(&format!("\\u{:04x}", u32::from(c)));
+        } else {
+            shown.push(c);
+        }
+    }
+    shown
+}
+
+/// The colour sequences that `Console::paint` writes.
+const OUR_COLOURS: [&str; 6] = ["\u{1b}[1;31m", "\u{1b}[32m", "\u{1b}[33m", "\u{1b}[1m", "\u{1b}[2m", "\u{1b}[0m"];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dates_are_of_the_calendar() {
+        for (millis, text) in [
+            (0, "1970-01-01 00:00:00"),
+            (951_782_400_000, "2000-02-29 00:00:00"),
+            (1_795_227_088_000, "2026-11-21 02:11:28"),
+        ] {
+            assert_eq!(date(WallTime::from_millis(millis)), text);
+        }
+        assert_eq!(date(WallTime::from_millis(u64::MAX)), "9999-12-31 23:59:59");
+        assert_eq!(midnight_of("2000-02-29"), Some(WallTime::from_millis(951_782_400_000)));
+        for text in ["2026-02-29", "2026-13-01", "2026-00-01", "1969-12-31", "10000-01-01", "2026-01-01-01"] {
+            assert_eq!(midnight_of(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn ages_and_dates_are_moments() {
+        let now = WallTime::from_millis(10 * 86_400_000);
+        assert_eq!(time("7d", now).unwrap(), WallTime::from_millis(3 * 86_400_000));
+        assert_eq!(time("1970-01-03", now).unwrap(), WallTime::from_millis(2 * 86_400_000));
+        assert!(time("yesterday", now).is_err());
+    }
+
+    #[test]
+    fn sizes_are_ranges() {
+        let size = |bytes| Some(ByteCount::new(bytes));
+        assert_eq!(size_range("+10M").unwrap(), (size(10 << 20), None));
+        assert_eq!(size_range("-1K").unwrap(), (None, size(1024)));
+        assert_eq!(size_range("5").unwrap(), (size(5), size(5)));
+        assert_eq!(size_range("1K..2K").unwrap(), (size(1024), size(2048)));
+        // Zero is a valid size: it selects empty files.
+        assert_eq!(size_range("0").unwrap(), (size(0), size(0)));
+        assert_eq!(size_range("-0").unwrap(), (None, size(0)));
+        assert_eq!(size_range("0..0").unwrap(), (size(0), size(0)));
+        assert_eq!(size_range("+0").unwrap(), (size(0), None));
+        for text in ["", "+", "ten", "2K..1K"] {
+            assert!(size_range(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn columns_line_up() {
+        let rows = vec![
+            vec!["a".to_owned(), "1".to_owned(), "x".to_owned()],
+            vec!["bcd".to_owned(), "\u{1b}[31m200\u{1b}[0m".to_owned(), String::new()],
+        ];
+        let lines = table(&rows, &[false, true]);
+        assert_eq!(lines, ["a      1  x", "bcd  \u{1b}[31m200\u{1b}[0m"]);
+        let names = [vec!["f ".to_owned()], vec!["longer".to_owned()]];
+        assert_eq!(table(&names, &[]), ["f ", "longer"]);
+        let wide = ["\u{65e5}\u{672c}", "e\u{301}"].map(|name| vec![name.to_owned(), "x".to_owned()]);
+        assert_eq!(table(&wide, &[]), ["\u{65e5}\u{672c}  x", "e\u{301}     x"]);
+    }
+
+    #[test]
+    fn names_cannot_command_the_terminal() {
+        assert_eq!(plain("a\u{1b}[2Jb"), "a\\u{1b}[2Jb");
+        assert_eq!(plain("\u{e9}"), "\u{e9}");
+        assert_eq!(plain("a\r\n\u{9b}b"), "a\\r\\n\\u{9b}b");
+        // It looks like `exe.jpg`, but is a program.
+        assert_eq!(plain("\u{202e}gpj.exe"), "\\u{202e}gpj.exe");
+        assert_eq!(plain("\u{2066}a\u{200f}"), "\\u{2066}a\\u{200f}");
+        // Letters and joined emoji of any script remain unchanged.
+        for name in ["\u{5e9}\u{5dc}\u{5d5}\u{5dd}", "\u{1f469}\u{200d}\u{1f680}", "e\u{301}"] {
+            assert_eq!(plain(name), name);
+        }
+    }
+
+    #[test]
+    fn a_screen_gets_our_colours_and_nobody_elses_codes() {
+        let ours = "\u{1b}[1;31merror\u{1b}[0m: a\n  b";
+        assert_eq!(for_screen(ours), ours);
+        let theirs = "no '\u{1b}]0;x\u{7}\u{1b}[2J\u{202e}'\nerror[E_X]: forged";
+        let shown = for_screen(theirs);
+        assert!(!shown.chars().any(|c| is_deceptive(c) && c != '\n'), "{shown:?}");
+        assert!(shown.ends_with("\n  error[E_X]: forged"), "{shown:?}");
+    }
+
+    #[test]
+    fn spans_and_rates_are_short() {
+        assert_eq!(span(Duration::from_millis(850)), "850ms");
+        assert_eq!(span(Duration::from_millis(1500)), "1.5s");
+        assert_eq!(span(Duration::from_secs(200)), "3m 20s");
+        assert_eq!(rate(2 << 30, Duration::from_secs(2)), "1 GiB/s");
+        assert_eq!(rate(1, Duration::ZERO), "- B/s");
+    }
+}

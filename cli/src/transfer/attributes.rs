@@ -1,0 +1,148 @@
+//! Preserves the modification time and the executable bit of local files.
+//!
+//! `upload -r` stores them as metadata under reserved keys (`proto::metadata`), and `download -r` restores them. The
+//! result reports what is not preserved: symbolic links and special files are skipped and counted; the times of
+//! directories with content, owners, other permissions, extended attributes and hard links are ignored.
+
+use std::collections::BTreeMap;
+use std::fs::{File, FileTimes, Metadata};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use proto::metadata::{EXECUTABLE, MODIFIED_NANOS, TRUE};
+use serde::Serialize;
+
+use crate::output::failure::Failure;
+use crate::output::human;
+
+/// Properties that no command preserves.
+const NEVER_KEPT: [&str; 5] = [
+    "modification times of directories that are not empty",
+    "owners",
+    "other permissions",
+    "extended attributes",
+    "hard links",
+];
+
+/// Sets the executable bit for each class that may read.
+const fn executable(mode: u32) -> u32 {
+    mode | ((mode & 0o444) >> 2)
+}
+
+/// The metadata to store with a file or directory.
+pub(crate) fn of(found: &Metadata) -> BTreeMap<String, String> {
+    let mut kept = BTreeMap::new();
+    let nanos = found.mtime().checked_mul(1_000_000_000).and_then(|nanos| nanos.checked_add(found.mtime_nsec()));
+    kept.extend(nanos.map(|nanos| (MODIFIED_NANOS.to_owned(), nanos.to_string())));
+    if found.is_file() && found.mode() & 0o100 != 0 {
+        kept.insert(EXECUTABLE.to_owned(), TRUE.to_owned());
+    }
+    kept
+}
+
+/// Restores the stored properties of a local file or directory.
+pub(crate) fn restore(local: &Path, metadata: &BTreeMap<String, String>) -> Result<(), Failure> {
+    let restore = || {
+        // A pipe that was written directly must not be opened again.
+        let found = std::fs::metadata(local)?;
+        if !found.is_file() && !found.is_dir() {
+            return Ok(());
+        }
+        let file = File::open(local)?;
+        let is_executable = metadata.get(EXECUTABLE).is_some_and(|value| value == TRUE);
+        // Without a time the mode was not stored either.
+        if found.is_file() && (is_executable || metadata.contains_key(MODIFIED_NANOS)) {
+            let mut permissions = found.permissions();
+            let mode = permissions.mode();
+            permissions.set_mode(if is_executable { executable(mode) } else { mode & !0o111 });
+            file.set_permissions(permissions)?;
+        }
+        let nanos = metadata.get(MODIFIED_NANOS).and_then(|text| text.parse().ok());
+        match nanos.and_then(system_time) {
+            Some(modified) => file.set_times(FileTimes::new().set_modified(modified)),
+            None => Ok(()),
+        }
+    };
+    restore().map_err(|error| Failure::local("cannot set the time and mode of", local, &error))
+}
+
+fn system_time(nanos: i64) -> Option<SystemTime> {
+    let span = Duration::from_nanos(nanos.unsigned_abs());
+    if nanos < 0 { SystemTime::UNIX_EPOCH.checked_sub(span) } else { SystemTime::UNIX_EPOCH.checked_add(span) }
+}
+
+/// The JSON summary of a transfer of trees.
+pub(crate) fn summary(files: u64, bytes: u64, left_out: LeftOut) -> serde_json::Value {
+    serde_json::json!({
+        "summary": true, "files": files, "bytes": bytes, "left_out": left_out, "never_kept": NEVER_KEPT,
+    })
+}
+
+/// The number of skipped entries of a tree, by kind.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+pub(crate) struct LeftOut {
+    pub symbolic_links: u64,
+    pub special_files: u64,
+}
+
+impl LeftOut {
+    /// Adds the counts of another tree.
+    pub(crate) fn add(&mut self, other: Self) {
+        self.symbolic_links += other.symbolic_links;
+        self.special_files += other.special_files;
+    }
+
+    /// The counts in words; `None` if nothing was skipped.
+    pub(crate) fn words(self) -> Option<String> {
+        let count = |number, thing| (number > 0).then(|| human::count(number, thing));
+        let links = count(self.symbolic_links, "symbolic link");
+        let specials = count(self.special_files, "special file");
+        let all: Vec<String> = links.into_iter().chain(specials).collect();
+        (!all.is_empty()).then(|| all.join(" and "))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_kept_comes_back() {
+        let place = tempfile::tempdir().unwrap();
+        for (name, seconds, nanos, mode, there) in [
+            ("new", 1_700_000_000, 123_456_789, 0o755, 0o640),
+            ("old", -5, 999_999_999, 0o644, 0o640),
+            ("epoch", 0, 0, 0o700, 0o640),
+            ("no program any more", 7, 0, 0o600, 0o750),
+        ] {
+            let (from, to) = (place.path().join(name), place.path().join(format!("{name}.back")));
+            std::fs::write(&from, "x").unwrap();
+            std::fs::write(&to, "x").unwrap();
+            std::fs::set_permissions(&to, PermissionsExt::from_mode(there)).unwrap();
+            std::fs::set_permissions(&from, PermissionsExt::from_mode(mode)).unwrap();
+            let modified = system_time(seconds * 1_000_000_000 + nanos).unwrap();
+            File::options()
+                .append(true)
+                .open(&from)
+                .unwrap()
+                .set_times(FileTimes::new().set_modified(modified))
+                .unwrap();
+            let kept = of(&std::fs::metadata(&from).unwrap());
+            assert!(kept.iter().all(|(key, value)| proto::metadata::is_allowed(key, value)), "{kept:?}");
+            restore(&to, &kept).unwrap();
+            let back = std::fs::metadata(&to).unwrap();
+            assert_eq!((back.mtime(), back.mtime_nsec()), (seconds, nanos), "{name}");
+            // Executable for every class that may read.
+            let expected = if mode & 0o100 == 0 { 0o640 } else { 0o750 };
+            assert_eq!(back.mode() & 0o777, expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn what_was_left_out_has_words() {
+        assert_eq!(LeftOut::default().words(), None);
+        let some = LeftOut { symbolic_links: 1, special_files: 2 };
+        assert_eq!(some.words().as_deref(), Some("1 symbolic link and 2 special files"));
+    }
+}

@@ -1,0 +1,223 @@
+//! The common rule for commands on several items: check everything first and do nothing if a check fails. If only a
+//! part succeeds, exit with 9 and list both sides.
+//!
+//! Invariant: memory use does not depend on the number of items. Failures are printed as they occur. A limited number
+//! of names is kept; the rest is counted.
+
+use crate::context::Context;
+use crate::options::Options;
+use crate::output::console::Console;
+use crate::output::failure::{Failure, RUN_AGAIN};
+use proto::error::ErrorCode;
+
+/// The most names per side that are kept for the summary.
+const NAMES_MAX: usize = 1000;
+/// The most names of completed items that are shown to a person.
+const SHOWN_MAX: usize = 20;
+
+/// The number of parallel changes of names, if there are many: they share the servers' commits.
+const CHANGES_AT_ONCE: usize = 16;
+
+/// How many of `count` changes run in parallel. A few changes run one after the other, like separate commands.
+pub(crate) const fn changes_at_once(count: u64) -> usize {
+    if count > CHANGES_AT_ONCE as u64 { CHANGES_AT_ONCE } else { 1 }
+}
+
+/// The items completed and failed so far.
+#[derive(Debug)]
+pub(crate) struct BatchResult {
+    /// The past participle for messages: `moved`, `deleted`, ...
+    verb: &'static str,
+    console: Console,
+    /// The options of this command, of which a suggested command needs some too.
+    options: Options,
+    done: Names,
+    failed: Names,
+    /// The first failure. If the command has only one item, the caller prints it.
+    first: Option<Failure>,
+    is_first_printed: bool,
+}
+
+#[derive(Debug, Default)]
+struct Names {
+    count: usize,
+    kept: Vec<String>,
+}
+
+impl Names {
+    fn add(&mut self, name: &str) {
+        self.count += 1;
+        if self.kept.len() < NAMES_MAX {
+            self.kept.push(name.to_owned());
+        }
+    }
+}
+
+/// The command that does the rest: `words`, the names of the failed items, and `last`, at the same installation.
+pub(crate) struct Retry<'a> {
+    pub(crate) words: Vec<&'a str>,
+    /// The profile that the remote paths name.
+    pub(crate) profile: Option<&'a str>,
+    pub(crate) last: Option<&'a str>,
+}
+
+impl BatchResult {
+    /// Creates an empty summary; `verb` as in "not moved".
+    pub(crate) fn new(context: &Context, verb: &'static str) -> Self {
+        Self {
+            verb,
+            console: context.console.clone(),
+            options: context.options.clone(),
+            done: Names::default(),
+            failed: Names::default(),
+            first: None,
+            is_first_printed: false,
+        }
+    }
+
+    /// Records the `result` for `name`. Prints a success with `print`, and a failure at once.
+    pub(crate) fn add<T>(
+        &mut self,
+        name: &str,
+        result: Result<T, impl Into<Failure>>,
+        print: impl FnOnce(T) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        match result {
+            Ok(value) => {
+                print(value)?;
+                self.done(name);
+            }
+            Err(error) => self.failed(name, error.into()),
+        }
+        Ok(())
+    }
+
+    /// Records that `name` was completed.
+    pub(crate) fn done(&mut self, name: &str) {
+        self.print_first();
+        self.done.add(name);
+    }
+
+    /// Records that `name` failed. Prints the failure at once, because only the first one is kept.
+    pub(crate) fn failed(&mut self, name: &str, failure: Failure) {
+        self.print_first();
+        let failure = failure.at(name);
+        let is_more = self.count() > 0;
+        self.failed.add(name);
+        if is_more {
+            self.print_failure(name, &failure);
+        }
+        if self.first.is_none() {
+            (self.first, self.is_first_printed) = (Some(failure), is_more);
+        }
+    }
+
+    /// Prints the first failure once there is more than one item.
+    fn print_first(&mut self) {
+        if let (false, Some(first), Some(name)) = (self.is_first_printed, &self.first, self.failed.kept.first()) {
+            self.print_failure(name, first);
+            self.is_first_printed = true;
+        }
+    }
+
+    fn print_failure(&self, name: &str, failure: &Failure) {
+        if self.console.is_json() {
+            self.console.failure(failure);
+            return;
+        }
+        let (name, Failure { message, code, .. }) = (self.console.name(name), failure);
+        self.console.warn(&format!("not {}: {name}: {message} [{code}]", self.verb));
+    }
+
+    /// The number of completed items.
+    pub(crate) const fn count_done(&self) -> usize {
+        self.done.count
+    }
+
+    /// The number of all items.
+    pub(crate) const fn count(&self) -> usize {
+        self.done.count + self.failed.count
+    }
+
+    /// Lists both sides if an item failed. The hint is the command `retry`, or to repeat the same command. Fails with
+    /// the failure itself if there was only one item, with the first failure if all items failed, otherwise with
+    /// `E_PARTIAL`.
+    pub(crate) fn end(mut self, retry: Option<Retry<'_>>) -> Result<(), Failure> {
+        let total = self.count();
+        if total > 1 {
+            self.print();
+        }
+        let Some(first) = self.first else {
+            return Ok(());
+        };
+        if self.done.count == 0 {
+            return Err(first);
+        }
+        let failed = self.failed.count;
+        // Suggests a command only if it would cover all failed items.
+        let hint = match retry.filter(|_| self.failed.kept.len() == failed) {
+            Some(retry) => format!("for the rest: {}", retry.command(&self.options, &self.failed.kept)),
+            None => RUN_AGAIN.to_owned(),
+        };
+        let message = format!("{failed} of {total} were not {}; the first: {}", self.verb, first.message);
+        Err(Failure::of(ErrorCode::Partial, message).hint(hint).sides(self.done.kept, self.failed.kept))
+    }
+
+    /// Prints which items were completed and which were not.
+    pub(crate) fn print(&mut self) {
+        self.print_first();
+        if self.failed.count == 0 || self.done.count == 0 || self.console.is_json() {
+            return;
+        }
+        let shown: Vec<String> = self.done.kept.iter().take(SHOWN_MAX).map(|name| self.console.name(name)).collect();
+        let more = match self.done.count - shown.len() {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        self.console.warn(&format!("{}: {}{more}", self.verb, shown.join(", ")));
+    }
+}
+
+impl Retry<'_> {
+    /// The shell command line for the `failed` items.
+    fn command(&self, options: &Options, failed: &[String]) -> String {
+        let profile = self.profile.map(str::to_owned).or_else(|| options.profile.clone());
+        let endpoints = (!options.endpoints.is_empty()).then(|| options.endpoints.join(","));
+        let ca = options.ca.as_ref().map(|file| file.display().to_string());
+        let at = [("--profile", profile), ("--endpoints", endpoints), ("--ca", ca)];
+        let at = at.into_iter().filter_map(|(flag, value)| Some([flag.to_owned(), quoted(&value?)]));
+        let words = self.words.iter().copied().map(quoted).chain(at.flatten());
+        let words = words.chain(failed.iter().map(|name| quoted(name)));
+        words.chain(self.last.map(quoted)).collect::<Vec<_>>().join(" ")
+    }
+}
+
+/// Quotes a word for a shell where necessary.
+fn quoted(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-+:,=@%".contains(c);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace('\'', "'\\''"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rest_is_done_by_a_command_for_a_shell() {
+        let failed = ["/me/a", "/me/a b", "/me/it's"].map(str::to_owned);
+        let mut retry = Retry { words: vec!["dbfs", "mv"], profile: Some("lab"), last: Some("/me/x*") };
+        let options = Options { profile: Some("home".to_owned()), ..Options::default() };
+        let rest = "/me/a '/me/a b' '/me/it'\\''s' '/me/x*'";
+        assert_eq!(retry.command(&options, &failed), format!("dbfs mv --profile lab {rest}"));
+        retry.profile = None;
+        assert_eq!(retry.command(&options, &failed), format!("dbfs mv --profile home {rest}"));
+        let endpoints = ["a:1", "b:1"].map(str::to_owned).to_vec();
+        let options = Options { endpoints, ca: Some("my ca".into()), ..Options::default() };
+        let at = "--endpoints a:1,b:1 --ca 'my ca'";
+        assert_eq!(retry.command(&options, &failed), format!("dbfs mv {at} {rest}"));
+    }
+}

@@ -1,0 +1,219 @@
+//! Interprets destinations, and refuses sources that cannot be written to them.
+//!
+//! Invariant: the meaning of a destination depends only on its text, never on existing files. With a trailing slash
+//! it means *into*, without one *as*, so that a repeated command has the same effect.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use common::error::Kind;
+use common::path::RemotePath;
+use prost::Message;
+use proto::error::ErrorCode;
+
+use crate::output::failure::Failure;
+use crate::transfer::sorter::Sorter;
+use crate::transfer::spool::SpoolPlace;
+use client::Client;
+use client::names::Entry;
+
+/// The entry at `path`; `None` if there is none.
+pub(crate) async fn find(client: &Client, path: &RemotePath) -> Result<Option<Entry>, Failure> {
+    match client.stat(path).await {
+        Ok(entry) => Ok(Some(entry)),
+        Err(error) if error.kind() == Kind::NotFound => Ok(None),
+        Err(error) => Err(Failure::from(error).at(path.as_str())),
+    }
+}
+
+/// The nearest existing entry at or above `path`; `None` if the caller cannot even see the bucket.
+pub(crate) async fn nearest(client: &Client, path: &RemotePath) -> Result<Option<Entry>, Failure> {
+    let mut at = Some(path.clone());
+    while let Some(path) = at.filter(|path| !path.is_root()) {
+        if let Some(entry) = find(client, &path).await? {
+            return Ok(Some(entry));
+        }
+        at = path.parent();
+    }
+    Ok(None)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Meaning {
+    /// The destination is a directory, in which the source keeps its name.
+    Into,
+    /// The destination is the new path of the source.
+    As,
+}
+
+/// Interprets `to`. `several` means that there may be more than one source, which need a directory.
+pub(crate) fn meaning(to: &str, several: bool) -> Result<Meaning, Failure> {
+    let last = to.rsplit('/').next().unwrap_or(to);
+    if matches!(last, "" | "." | "..") {
+        return Ok(Meaning::Into);
+    }
+    if several {
+        return Err(Failure::usage(format!("several sources cannot have the same target {to}"))
+            .hint(format!("write {to}/ to put them into that directory")));
+    }
+    Ok(Meaning::As)
+}
+
+/// Refuses a target before any transfer if a file would replace a directory, or the other way round.
+pub(crate) async fn check_remote(client: &Client, to: &RemotePath, is_file: bool) -> Result<(), Failure> {
+    match nearest(client, to).await? {
+        Some(there) if there.path == *to && there.is_file() == is_file => Ok(()),
+        Some(there) if there.is_file() => Err(not_a_directory(there.path.as_str())),
+        Some(there) if there.path == *to => Err(is_a_directory(to.as_str())),
+        _ => Ok(()),
+    }
+}
+
+/// As [`check_remote`] for a local destination.
+pub(crate) fn check_local(to: &Path, meaning: Meaning, is_file: bool) -> Result<(), Failure> {
+    let shown = to.display().to_string();
+    // Removes the trailing slash, with which the system does not find a file.
+    let to: std::path::PathBuf = to.components().collect();
+    // If the target cannot be read, the write reports the error.
+    match (std::fs::metadata(&to), meaning) {
+        (Ok(there), Meaning::As) if is_file && there.is_dir() => Err(is_a_directory(&shown)),
+        (Ok(there), Meaning::As) if !is_file && !there.is_dir() => Err(not_a_directory(&shown)),
+        (Ok(there), Meaning::Into) if !there.is_dir() => Err(not_a_directory(&shown)),
+        (Err(error), _) if error.kind() == std::io::ErrorKind::NotADirectory => {
+            let above = to.ancestors().find(|path| path.exists()).unwrap_or(&to);
+            Err(not_a_directory(&above.display().to_string()))
+        }
+        _ => Ok(()),
+    }
+}
+
+pub(crate) fn is_a_directory(path: &str) -> Failure {
+    Failure::of(ErrorCode::IsADirectory, format!("{path} is a directory"))
+        .at(path)
+        .hint(format!("write {path}/ to put something into it"))
+}
+
+pub(crate) fn not_a_directory(path: &str) -> Failure {
+    Failure::of(ErrorCode::NotADirectory, format!("{path} is a file")).at(path)
+}
+
+/// Refuses two sources with the same target. For lists that fit on a command line.
+pub(crate) fn check_distinct<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<(), Failure> {
+    let mut taken = BTreeMap::new();
+    for (target, source) in pairs {
+        if let Some(other) = taken.insert(target, source) {
+            return Err(same_target(other, source, target));
+        }
+    }
+    Ok(())
+}
+
+#[derive(Clone, PartialEq, Eq, Message)]
+pub(crate) struct Pair {
+    #[prost(string, tag = "1")]
+    pub(crate) target: String,
+    /// The source as the user knows it.
+    #[prost(string, tag = "2")]
+    pub(crate) source: String,
+    #[prost(bool, tag = "3")]
+    pub(crate) is_file: bool,
+}
+
+/// Refuses two sources with the same target, for lists of any length.
+#[derive(Debug)]
+pub(crate) struct Targets(Sorter<Pair>);
+
+impl Targets {
+    pub(crate) fn new(place: &SpoolPlace) -> Self {
+        Self(Sorter::new(place))
+    }
+
+    pub(crate) fn add(&mut self, pair: &Pair) -> Result<(), Failure> {
+        self.0.push(pair.target.as_str(), pair)
+    }
+
+    /// All pairs, ordered by target. Two pairs with the same target end the iteration with a usage error that names
+    /// both.
+    pub(crate) fn distinct(self) -> Result<impl Iterator<Item = Result<Pair, Failure>>, Failure> {
+        let mut last = None::<Pair>;
+        Ok(self.0.sorted()?.map(move |pair| {
+            let pair = pair?;
+            match last.replace(pair.clone()) {
+                Some(last) if last.target == pair.target => Err(same_target(&last.source, &pair.source, &pair.target)),
+                _ => Ok(pair),
+            }
+        }))
+    }
+
+    /// Refuses two sources with the same target.
+    pub(crate) fn check(self) -> Result<(), Failure> {
+        self.distinct()?.try_for_each(|pair| pair.map(drop))
+    }
+}
+
+/// The error for two sources with the same `target`.
+pub(crate) fn same_target(first: &str, second: &str, target: &str) -> Failure {
+    Failure::usage(format!("{first} and {second} have the same target {target}"))
+        .at(target)
+        .hint("give them different names or destinations")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transfer::spool::tests::place_in;
+
+    #[test]
+    fn a_destination_means_what_it_says() {
+        for (to, several, expected) in [
+            ("/me/x/", false, Some(Meaning::Into)),
+            ("/me/x/", true, Some(Meaning::Into)),
+            ("/me/x", false, Some(Meaning::As)),
+            ("/me/x", true, None),
+            ("/", false, Some(Meaning::Into)),
+            (".", true, Some(Meaning::Into)),
+            ("../..", false, Some(Meaning::Into)),
+            ("back", false, Some(Meaning::As)),
+            ("a.", false, Some(Meaning::As)),
+        ] {
+            assert_eq!(meaning(to, several).ok(), expected, "{to}");
+        }
+    }
+
+    #[test]
+    fn a_destination_is_not_of_another_kind() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("f");
+        std::fs::write(&file, "x").unwrap();
+        let code = |to: &Path, meaning, is_file| {
+            check_local(to, meaning, is_file).err().map(|failure| failure.code.to_string())
+        };
+        assert_eq!(code(directory.path(), Meaning::As, true).as_deref(), Some("E_IS_A_DIRECTORY"));
+        assert_eq!(code(&file, Meaning::As, false).as_deref(), Some("E_NOT_A_DIRECTORY"));
+        assert_eq!(code(&file, Meaning::Into, true).as_deref(), Some("E_NOT_A_DIRECTORY"));
+        assert_eq!(code(&file, Meaning::As, true), None);
+        let below = file.join("x/y");
+        for meaning in [Meaning::As, Meaning::Into] {
+            assert_eq!(code(&below, meaning, true).as_deref(), Some("E_NOT_A_DIRECTORY"));
+        }
+        assert_eq!(code(&directory.path().join("new"), Meaning::Into, true), None);
+    }
+
+    #[test]
+    fn two_sources_have_two_targets() {
+        let directory = tempfile::tempdir().unwrap();
+        let check = |pairs: &[(&str, &str)]| {
+            let mut targets = Targets::new(&place_in(directory.path()));
+            for (target, source) in pairs {
+                let (target, source) = ((*target).to_owned(), (*source).to_owned());
+                let is_file = true;
+                targets.add(&Pair { target, source, is_file }).unwrap();
+            }
+            targets.check()
+        };
+        assert!(check(&[("/x/a", "1/a"), ("/x/b", "1/b")]).is_ok());
+        let failure = check(&[("/x/a", "1/a"), ("/x/b", "b"), ("/x/a", "2/a")]).unwrap_err();
+        assert!(failure.message.contains("1/a") && failure.message.contains("2/a"), "{failure}");
+        assert_eq!(failure.exit, crate::output::failure::Exit::Usage);
+    }
+}

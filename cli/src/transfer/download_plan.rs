@@ -1,0 +1,272 @@
+//! The plan of a download: the files that its sources name, and the target of each.
+//!
+//! Invariants: the plan is complete and checked before any transfer, and is not held in memory (P10). The list is in
+//! a spool, which is read once per check and once for the transfer, so that the servers are asked only once.
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use common::path::RemotePath;
+use prost::Message;
+
+use crate::output::failure::Failure;
+use crate::transfer::destination::{self, Meaning, Pair, Targets};
+use crate::transfer::glob::Selection;
+use crate::transfer::name_collisions;
+use crate::transfer::parallel::{Expected, Job};
+use crate::transfer::remote::Remote;
+use crate::transfer::resolve::{self, Below, ResolvedSources};
+use crate::transfer::spool::{Spool, SpoolPlace};
+use client::Client;
+use client::download::is_stdout;
+use client::names::{Entry, ListOptions};
+
+/// One file to download.
+#[derive(Clone, Debug)]
+pub(crate) struct Item {
+    pub(crate) from: RemotePath,
+    /// `None` for stdout.
+    pub(crate) to: Option<PathBuf>,
+}
+
+/// A file or directory in the spooled list.
+#[derive(Clone, PartialEq, Message)]
+struct Listed {
+    #[prost(string, tag = "1")]
+    from: String,
+    /// The number of leading path components that are not part of the target.
+    #[prost(uint32, tag = "2")]
+    skipped: u32,
+    #[prost(uint64, tag = "3")]
+    size: u64,
+    #[prost(map = "string, string", tag = "4")]
+    metadata: HashMap<String, String>,
+}
+
+impl Listed {
+    fn new(entry: &Entry, skipped: usize) -> Self {
+        Self {
+            from: entry.path.to_string(),
+            skipped: u32::try_from(skipped).unwrap_or(u32::MAX),
+            size: entry.size().get(),
+            metadata: HashMap::new(),
+        }
+    }
+
+    /// The target path relative to the destination. Components of a remote path are never `..`, empty or absolute, so
+    /// the target is always below the destination.
+    fn target(&self) -> Result<String, Failure> {
+        let from: RemotePath = self.from.parse()?;
+        let kept: Vec<&str> = from.components().skip(self.skipped as usize).collect();
+        Ok(kept.join("/"))
+    }
+
+    fn local(&self, base: &Path) -> Result<PathBuf, Failure> {
+        Ok(match self.target()?.as_str() {
+            "" => base.to_owned(),
+            target => base.join(target),
+        })
+    }
+}
+
+/// The request for a download plan, without the paths.
+pub(crate) struct DownloadRequest<'a> {
+    /// The connection to the installation.
+    pub(crate) client: &'a Client,
+    /// The place for temporary files of lists that do not fit in memory.
+    pub(crate) place: &'a SpoolPlace,
+    /// Whether directories are downloaded with everything below them.
+    pub(crate) recursive: bool,
+    /// The filter for files below the sources.
+    pub(crate) selection: &'a Selection,
+    /// Counts the files as they are found.
+    pub(crate) expected: &'a Arc<Expected>,
+}
+
+/// The files and directories to download.
+pub(crate) struct DownloadPlan {
+    /// The local destination; `None` for stdout.
+    base: Option<PathBuf>,
+    files: Spool<Listed>,
+    directories: Spool<Listed>,
+    expected: Arc<Expected>,
+}
+
+impl DownloadPlan {
+    /// The number of files.
+    pub(crate) fn count(&self) -> u64 {
+        self.files.count()
+    }
+
+    /// The number and the total size of the files.
+    pub(crate) fn expected(&self) -> Arc<Expected> {
+        Arc::clone(&self.expected)
+    }
+
+    /// Whether files go to stdout.
+    pub(crate) const fn is_for_stdout(&self) -> bool {
+        self.base.is_none()
+    }
+
+    /// All files, from the first.
+    pub(crate) fn jobs(&self) -> impl Iterator<Item = Result<Job<Item>, Failure>> + use<> {
+        let base = self.base.clone();
+        self.files.reader().map(move |listed| {
+            let listed = listed?;
+            let from: RemotePath = listed.from.parse()?;
+            Ok(Job {
+                name: from.to_string(),
+                size: Some(listed.size),
+                work: Item { to: base.as_deref().map(|base| listed.local(base)).transpose()?, from },
+            })
+        })
+    }
+
+    /// All local directories with their saved metadata, each before its content.
+    pub(crate) fn directories(
+        &self,
+    ) -> impl Iterator<Item = Result<(PathBuf, BTreeMap<String, String>), Failure>> + use<> {
+        let base = self.base.clone().unwrap_or_default();
+        self.directories.reader().map(move |listed| {
+            let listed = listed?;
+            Ok((listed.local(&base)?, listed.metadata.into_iter().collect()))
+        })
+    }
+
+    fn add_file(&self, entry: &Entry, skipped: usize) -> Result<(), Failure> {
+        self.expected.add(Some(entry.size().get()));
+        self.files.push(&Listed::new(entry, skipped))
+    }
+
+    fn add_directory(&self, entry: Entry, skipped: usize) -> Result<(), Failure> {
+        let listed = Listed::new(&entry, skipped);
+        self.directories.push(&Listed { metadata: entry.metadata.into_iter().collect(), ..listed })
+    }
+
+    /// Refuses names that the local file system rejects or cannot distinguish.
+    fn check_names(&self, place: &SpoolPlace) -> Result<(), Failure> {
+        let Some(base) = &self.base else {
+            return Ok(());
+        };
+        let targets = || self.files.reader().map(|listed| listed?.target());
+        name_collisions::check_lengths(base, targets())?;
+        match self.count() {
+            0 | 1 => Ok(()),
+            _ => {
+                name_collisions::check_links(base, place, targets)?;
+                name_collisions::check(base, place, targets())
+            }
+        }
+    }
+}
+
+impl DownloadRequest<'_> {
+    /// Finds everything that `sources` name, and checks that it can be written to `to`.
+    pub(crate) async fn plan(&self, sources: &[Remote], to: &str) -> Result<DownloadPlan, Failure> {
+        let below = if self.recursive { Below::LeaveOut } else { Below::Keep };
+        let resolved = resolve::expand(self.client, self.place, sources, below).await?;
+        let for_stdout = to == "-" || is_stdout(Path::new(to));
+        let plan = DownloadPlan {
+            base: (!for_stdout).then(|| PathBuf::from(to)),
+            files: Spool::new(self.place),
+            directories: Spool::new(self.place),
+            expected: Arc::clone(self.expected),
+        };
+        if let Some(path) = resolved.directory.as_ref().map(RemotePath::as_str) {
+            if for_stdout {
+                let message = format!("{path} is a directory, which cannot be written to stdout");
+                return Err(Failure::usage(message).at(path));
+            }
+            if !self.recursive {
+                return Err(Failure::usage(format!("{path} is a directory"))
+                    .at(path)
+                    .hint("use -r to download it with all its content"));
+            }
+        }
+        let mut meaning = Meaning::As;
+        if let Some(base) = &plan.base {
+            meaning = destination::meaning(to, resolve::are_several(sources, &resolved))?;
+            self.check_targets(base, meaning, &resolved)?;
+        }
+        for entry in resolved.entries() {
+            let entry = entry?;
+            let skipped = skipped(meaning, &entry.path);
+            if entry.is_file() {
+                plan.add_file(&entry, skipped)?;
+            } else {
+                self.add_tree(&plan, entry, skipped).await?;
+            }
+        }
+        plan.expected.complete();
+        plan.check_names(self.place)?;
+        Ok(plan)
+    }
+
+    /// Refuses sources that cannot be written to their targets.
+    fn check_targets(&self, base: &Path, meaning: Meaning, resolved: &ResolvedSources) -> Result<(), Failure> {
+        if meaning == Meaning::Into {
+            destination::check_local(base, meaning, true)?;
+        }
+        let mut targets = Targets::new(self.place);
+        for entry in resolved.entries() {
+            let entry = entry?;
+            let local = Listed::new(&entry, skipped(meaning, &entry.path)).local(base)?;
+            destination::check_local(&local, Meaning::As, entry.is_file())?;
+            targets.add(&Pair {
+                target: local.display().to_string(),
+                source: entry.path.to_string(),
+                is_file: entry.is_file(),
+            })?;
+        }
+        targets.check()
+    }
+
+    async fn add_tree(&self, plan: &DownloadPlan, root: Entry, skipped: usize) -> Result<(), Failure> {
+        let options = ListOptions { recursive: true, directories: true, ..ListOptions::default() };
+        let above = root.path.clone();
+        plan.add_directory(root, skipped)?;
+        let mut pages = self.client.list(&above, options);
+        while let Some(page) = pages.next_page().await? {
+            for entry in page.into_iter().filter(|entry| above.contains(&entry.path)) {
+                let relative = entry.path.as_str().strip_prefix(above.as_str());
+                let relative = relative.unwrap_or_default().trim_start_matches('/');
+                if entry.is_file() {
+                    if self.selection.takes(relative) {
+                        plan.add_file(&entry, skipped)?;
+                    }
+                } else if !self.selection.has_includes() && !self.selection.excludes_directory(relative) {
+                    plan.add_directory(entry, skipped)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The number of components of a source's path that are not part of its target.
+fn skipped(meaning: Meaning, source: &RemotePath) -> usize {
+    let components = source.components().count();
+    match meaning {
+        Meaning::As => components,
+        Meaning::Into => components.saturating_sub(1),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn targets_stay_below_the_destination() {
+        let listed = |skipped| Listed { from: "/me/src/a/b".to_owned(), skipped, ..Listed::default() };
+        for (skipped, expected) in [(1, "to/src/a/b"), (2, "to/a/b"), (4, "to"), (9, "to")] {
+            let local = listed(skipped).local(Path::new("to")).unwrap();
+            assert_eq!(local.as_os_str(), expected);
+        }
+        for from in ["/me/../x", "/me//x", "x"] {
+            let from = from.to_owned();
+            assert!(Listed { from, ..Listed::default() }.local(Path::new("to")).is_err());
+        }
+    }
+}

@@ -1,0 +1,17 @@
+//! Works on many files at once: resolves sources and destinations, plans, runs in parallel, and resumes.
+
+pub(crate) mod attributes;
+pub(crate) mod batch;
+pub(crate) mod destination;
+pub(crate) mod download_plan;
+pub(crate) mod glob;
+pub(crate) mod name_collisions;
+pub(crate) mod parallel;
+pub(crate) mod remote;
+pub(crate) mod resolve;
+pub(crate) mod resume;
+pub(crate) mod send;
+pub(crate) mod sorter;
+pub(crate) mod spool;
+pub(crate) mod upload_plan;
+pub(crate) mod walk;

@@ -1,0 +1,297 @@
+//! Detects names that the local file system cannot distinguish or store: they differ only by case or Unicode
+//! normalization, they are too long, or symbolic links make them one file.
+//!
+//! Which names are equal depends on the file system and may differ by directory. This module therefore tests it: it
+//! creates an empty file for every name in a scratch directory beside the targets, and a name that already exists
+//! there reveals a collision. It does so only if a first pair of names shows that the file system folds names at all.
+//!
+//! Invariant (P10): names collide only within one directory. The scratch directory therefore holds only the names of
+//! one directory and of its parents, and memory holds those of one path.
+
+use std::fs::OpenOptions;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use common::path::COMPONENT_BYTES_MAX;
+
+use crate::output::failure::Failure;
+use crate::transfer::destination::{Pair, Targets};
+use crate::transfer::sorter::Sorter;
+use crate::transfer::spool::SpoolPlace;
+
+/// A name, and variants of it that a folding file system treats as equal: by case, and with a decomposed accent.
+const NAME: &str = "dbfs-\u{e9}";
+const FOLDED: [&str; 3] = ["DBFS-\u{e9}", "dbfs-\u{c9}", "dbfs-e\u{301}"];
+
+/// A scratch directory of empty files, which is removed on drop.
+struct Scratch(PathBuf);
+
+/// The nearest existing directory at or above `target`.
+fn existing(target: &Path) -> io::Result<PathBuf> {
+    let absolute = std::path::absolute(target)?;
+    let existing = absolute.ancestors().find(|path| path.is_dir());
+    Ok(existing.unwrap_or(Path::new(".")).to_owned())
+}
+
+impl Scratch {
+    /// Creates the scratch directory in `target` or in its nearest existing parent.
+    fn near(target: &Path) -> io::Result<Self> {
+        let above = existing(target)?;
+        let mut number = 0;
+        loop {
+            let folder = above.join(format!(".dbfs-names-{}-{number}", std::process::id()));
+            match std::fs::create_dir(&folder) {
+                // A killed process left it behind, and process ids repeat, most of all in containers.
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
+                made => return made.map(|()| Self(folder)),
+            }
+        }
+    }
+
+    fn folds(&self) -> io::Result<bool> {
+        self.take("", NAME, false)?;
+        Ok(FOLDED.iter().any(|name| self.0.join(name).symlink_metadata().is_ok()))
+    }
+
+    /// Creates an empty file or directory in `directory`. If the name is taken, returns the existing name.
+    fn take(&self, directory: &str, name: &str, is_directory: bool) -> io::Result<Option<String>> {
+        let folder = self.0.join(directory);
+        let path = folder.join(name);
+        let made = if is_directory {
+            std::fs::create_dir(&path)
+        } else {
+            OpenOptions::new().write(true).create_new(true).open(&path).map(drop)
+        };
+        match made {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+            made => return made.map(|()| None),
+        }
+        let number = path.symlink_metadata()?.ino();
+        for entry in std::fs::read_dir(folder)? {
+            let entry = entry?;
+            let other = entry.file_name().to_string_lossy().into_owned();
+            if other != name && entry.metadata()?.ino() == number {
+                return Ok(Some(other));
+            }
+        }
+        Ok(Some(name.to_owned()))
+    }
+
+    /// Deletes the content of a finished directory. Only its name is still needed.
+    fn leave(&self, directory: &str) -> io::Result<()> {
+        let path = self.0.join(directory);
+        std::fs::remove_dir_all(&path)?;
+        std::fs::create_dir(&path)
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        // If the removal fails, an empty directory remains, whose name says what it was.
+        let _ = std::fs::remove_dir_all(&self.0);
+    }
+}
+
+/// Creates names in a scratch directory, path by path, in the order of their components.
+struct NameProbe<'a> {
+    scratch: &'a Scratch,
+    /// The directory of the last path and its parents, each as a full path.
+    open: Vec<String>,
+}
+
+impl NameProbe<'_> {
+    /// Creates `path`. Returns another path that the file system treats as equal, if there is one.
+    fn go(&mut self, path: &str) -> io::Result<Option<(String, String)>> {
+        let directories: Vec<&str> = path.match_indices('/').filter_map(|(at, _)| path.get(..at)).collect();
+        let shared = self.open.iter().zip(&directories).take_while(|(open, wanted)| open == wanted).count();
+        if let Some(left) = self.open.get(shared) {
+            self.scratch.leave(left)?;
+        }
+        self.open.truncate(shared);
+        for new in directories.into_iter().skip(shared) {
+            if let Some(other) = self.make(new, true)? {
+                return Ok(Some((other, new.to_owned())));
+            }
+            self.open.push(new.to_owned());
+        }
+        let other = self.make(path, false)?;
+        Ok(other.map(|other| (other, path.to_owned())))
+    }
+
+    fn make(&self, path: &str, is_directory: bool) -> io::Result<Option<String>> {
+        let (directory, name) = path.rsplit_once('/').unwrap_or(("", path));
+        let other = self.scratch.take(directory, name, is_directory)?;
+        Ok(other.map(|other| match directory {
+            "" => other,
+            directory => format!("{directory}/{other}"),
+        }))
+    }
+}
+
+/// Refuses targets, relative to `base`, that the local file system cannot distinguish.
+pub(crate) fn check(
+    base: &Path,
+    place: &SpoolPlace,
+    targets: impl Iterator<Item = Result<String, Failure>>,
+) -> Result<(), Failure> {
+    // If the destination is not writable, the download itself fails, with a better message.
+    let Ok(scratch) = Scratch::near(base) else {
+        return Ok(());
+    };
+    if !matches!(scratch.folds(), Ok(true)) {
+        return Ok(());
+    }
+    let mut sorter = Sorter::new(place);
+    for target in targets {
+        let target = target?;
+        // Sorts the content of each directory together.
+        sorter.push(target.replace('/', "\0"), &target)?;
+    }
+    let mut descent = NameProbe { scratch: &scratch, open: Vec::new() };
+    for target in sorter.sorted()? {
+        match descent.go(&target?) {
+            Ok(None) => {}
+            Ok(Some((first, second))) => {
+                let message = format!("the file system here cannot distinguish {first} and {second}");
+                return Err(Failure::usage(message).hint("download them into different directories"));
+            }
+            Err(_) => return Ok(()),
+        }
+    }
+    Ok(())
+}
+
+/// Resolves the symbolic links on the way to targets. Targets of one directory usually come together.
+struct LinkResolver {
+    base: PathBuf,
+    /// The directory of the last target, and where it is without links.
+    last: (PathBuf, PathBuf),
+}
+
+impl LinkResolver {
+    /// The file to which a download to `target` writes, if links lead there.
+    fn follow(&mut self, target: &str) -> Option<PathBuf> {
+        let path = self.base.join(target);
+        let directory = common::disk::parent(&path);
+        if self.last.0 != directory {
+            self.last = (directory.to_owned(), without_links(directory));
+        }
+        let real = &self.last.1;
+        match path.read_link() {
+            Ok(to) => Some(without_links(&real.join(to))),
+            Err(_) if real == directory => None,
+            Err(_) => Some(real.join(path.file_name()?)),
+        }
+    }
+}
+
+/// The absolute `path` without links, as far as it exists.
+fn without_links(path: &Path) -> PathBuf {
+    let found = path.ancestors().find_map(|above| {
+        let rest = path.strip_prefix(above).ok()?;
+        Some(above.canonicalize().ok()?.components().chain(rest.components()).collect())
+    });
+    found.unwrap_or_else(|| path.to_owned())
+}
+
+/// Refuses targets, relative to `base`, that symbolic links lead to one file.
+pub(crate) fn check_links<I: Iterator<Item = Result<String, Failure>>>(
+    base: &Path,
+    place: &SpoolPlace,
+    targets: impl Fn() -> I,
+) -> Result<(), Failure> {
+    // Without the directory there are no links in it.
+    let Ok(base) = base.canonicalize() else {
+        return Ok(());
+    };
+    let mut links = LinkResolver { last: (base.clone(), base.clone()), base };
+    if !targets().any(|target| target.is_ok_and(|target| links.follow(&target).is_some())) {
+        return Ok(());
+    }
+    let mut distinct = Targets::new(place);
+    for source in targets() {
+        let source = source?;
+        let target = links.follow(&source).unwrap_or_else(|| links.base.join(&source));
+        distinct.add(&Pair { target: target.display().to_string(), source, is_file: true })?;
+    }
+    distinct.check()
+}
+
+/// Refuses targets, relative to `base`, whose names are too long for the local file system.
+pub(crate) fn check_lengths(
+    base: &Path,
+    targets: impl Iterator<Item = Result<String, Failure>>,
+) -> Result<(), Failure> {
+    let space = existing(base).and_then(|base| Ok(rustix::fs::statvfs(base)?));
+    // Some file systems report no limit.
+    match space.map(|space| usize::try_from(space.f_namemax)) {
+        Ok(Ok(bytes_max)) if (1..COMPONENT_BYTES_MAX).contains(&bytes_max) => refuse_longer(bytes_max, targets),
+        _ => Ok(()),
+    }
+}
+
+fn refuse_longer(bytes_max: usize, mut targets: impl Iterator<Item = Result<String, Failure>>) -> Result<(), Failure> {
+    targets.try_for_each(|target| {
+        let target = target?;
+        match target.split('/').find(|name| name.len() > bytes_max) {
+            None => Ok(()),
+            Some(name) => Err(Failure::usage(format!(
+                "the name {name} has {} bytes; the file system here allows at most {bytes_max}",
+                name.len()
+            ))
+            .at(&target)
+            .hint("download to another file system, or exclude it with --exclude")),
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transfer::spool::tests::place_in;
+
+    #[test]
+    fn what_the_file_system_takes_for_one_is_named() {
+        let place = tempfile::tempdir().unwrap();
+        let scratch = Scratch::near(&place.path().join("not/there/yet")).unwrap();
+        assert!(scratch.0.starts_with(place.path().canonicalize().unwrap()) || scratch.0.starts_with(place.path()));
+        let mut descent = NameProbe { scratch: &scratch, open: Vec::new() };
+        for path in ["a/b/c/1", "a/b/c/2", "a/b/d", "b/x/1", "b/x/2"] {
+            assert_eq!(descent.go(path).unwrap(), None, "{path}");
+        }
+        let left = std::fs::read_dir(scratch.0.join("a")).unwrap().count();
+        assert_eq!(left, 0, "a directory that is done keeps its names");
+        assert!(Scratch::near(place.path()).is_ok(), "a scratch directory was left behind");
+        // Simulates a file system that treats both names as one file.
+        std::fs::hard_link(scratch.0.join("b/x/2"), scratch.0.join("b/x/TWO")).unwrap();
+        let clash = descent.go("b/x/TWO").unwrap();
+        assert_eq!(clash, Some(("b/x/2".to_owned(), "b/x/TWO".to_owned())));
+        // Directories collide too, even with a finished one.
+        std::fs::create_dir(scratch.0.join("A")).unwrap();
+        assert!(descent.go("A/1").unwrap().is_some());
+        let folder = scratch.0.clone();
+        drop(scratch);
+        assert!(!folder.exists());
+    }
+
+    #[test]
+    fn a_file_system_that_folds_nothing_is_found_out_by_one_file() {
+        let place = tempfile::tempdir().unwrap();
+        let scratch = Scratch::near(place.path()).unwrap();
+        // Simulates a file system that treats both names as one file.
+        std::fs::write(scratch.0.join(FOLDED[2]), "").unwrap();
+        assert!(scratch.folds().unwrap());
+        drop(scratch);
+        let targets = ["a", "A"].map(|name| Ok(name.to_owned()));
+        assert!(check(place.path(), &place_in(place.path()), targets.into_iter()).is_ok());
+        assert_eq!(std::fs::read_dir(place.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn a_name_that_is_too_long_is_refused() {
+        let targets = || ["d/short", "d/much-longer/x"].map(|name| Ok(name.to_owned())).into_iter();
+        assert!(refuse_longer(11, targets()).is_ok());
+        assert!(refuse_longer(10, targets()).unwrap_err().message.contains("much-longer has 11 bytes"));
+    }
+}

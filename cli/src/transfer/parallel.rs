@@ -1,0 +1,336 @@
+//! Runs many transfers in parallel: several small files, few large ones, with one progress display for all.
+//!
+//! Invariants: a failed file does not stop the others, and the command reports what was done and what was not (exit
+//! 9). A job is taken from the stream when it can begin, and each result is passed on at once: memory use depends
+//! neither on the number of jobs nor on the number of results.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use common::time::Instant;
+use common::units::ByteCount;
+use futures::{Stream, StreamExt};
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use crate::context::Context;
+use crate::output::failure::{Exit, Failure};
+use crate::output::human;
+use crate::output::progress::{ProgressDisplay, Reading};
+use crate::transfer::batch::BatchResult;
+use crate::transfer::glob::Selection;
+use client::{Progress, chunks_at_once};
+
+/// A file above this size can use the full bandwidth alone, so only few of them run in parallel.
+const LARGE_FROM: ByteCount = ByteCount::mib(64);
+const LARGE_AT_ONCE_MAX: usize = 2;
+/// The highest value of `-j`.
+const PARALLEL_MAX: u64 = 64;
+
+/// The options that `upload` and `download` share.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct TransferOptions {
+    /// Transfer directories with all their content
+    #[arg(short, long)]
+    pub(crate) recursive: bool,
+    /// The number of files to transfer in parallel
+    // By default enough that small files do not wait for each other's commits.
+    #[arg(short, long, value_name = "N", default_value_t = 16,
+          value_parser = clap::value_parser!(u64).range(1..=PARALLEL_MAX))]
+    pub(crate) jobs: u64,
+    /// With -r: only files that match this glob (repeatable)
+    #[arg(long, value_name = "GLOB")]
+    include: Vec<String>,
+    /// With -r: no files that match this glob (repeatable)
+    #[arg(long, value_name = "GLOB")]
+    exclude: Vec<String>,
+    /// Transfer the whole file again after an interruption
+    #[arg(long)]
+    pub(crate) no_resume: bool,
+    /// Print what would be transferred
+    #[arg(short = 'n', long)]
+    pub(crate) dry_run: bool,
+}
+
+impl TransferOptions {
+    pub(crate) fn selection(&self) -> Result<Selection, Failure> {
+        Selection::new(&self.include, &self.exclude)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Job<T> {
+    pub name: String,
+    pub size: Option<u64>,
+    pub work: T,
+}
+
+/// The total to transfer, as far as it is known: transfers begin before the last file is found.
+#[derive(Debug, Default)]
+pub(crate) struct Expected {
+    files: AtomicU64,
+    bytes: AtomicU64,
+    /// Whether a file has no known length.
+    is_unsized: AtomicBool,
+    is_complete: AtomicBool,
+}
+
+impl Expected {
+    /// Adds one file, with its `size` if known.
+    pub(crate) fn add(&self, size: Option<u64>) {
+        self.files.fetch_add(1, Ordering::Relaxed);
+        self.bytes.fetch_add(size.unwrap_or(0), Ordering::Relaxed);
+        if size.is_none() {
+            self.is_unsized.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Marks the list as complete.
+    pub(crate) fn complete(&self) {
+        self.is_complete.store(true, Ordering::Release);
+    }
+
+    /// The progress of the search for files.
+    pub(crate) fn reading(&self) -> Reading {
+        Reading { name: format!("found {}", human::count(self.files(), "file")), ..Reading::default() }
+    }
+
+    fn is_complete(&self) -> bool {
+        self.is_complete.load(Ordering::Acquire)
+    }
+
+    fn files(&self) -> u64 {
+        self.files.load(Ordering::Relaxed)
+    }
+
+    /// The total size; `None` until it is known.
+    fn bytes(&self) -> Option<u64> {
+        let is_known = self.is_complete() && !self.is_unsized.load(Ordering::Relaxed);
+        is_known.then(|| self.bytes.load(Ordering::Relaxed))
+    }
+}
+
+/// The progress of all transfers together.
+struct TotalProgress {
+    verb: &'static str,
+    expected: Arc<Expected>,
+    files_done: AtomicU64,
+    bytes_done: AtomicU64,
+    /// The running transfers, by job.
+    active: Mutex<BTreeMap<usize, (String, Progress)>>,
+}
+
+impl TotalProgress {
+    /// The number of files, followed by a plus while more may be found.
+    fn files(&self) -> String {
+        let more = if self.expected.is_complete() { "" } else { "+" };
+        format!("{}{more}", self.expected.files())
+    }
+
+    fn reading(&self) -> Reading {
+        let active = self.active.lock();
+        let moving: u64 = active.values().map(|(_, progress)| progress.now().bytes_done).sum();
+        // The total of a stream is known only at its end.
+        let is_only = self.expected.is_complete() && self.expected.files() == 1;
+        let only = active.values().next().filter(|_| is_only);
+        let name = match active.values().next() {
+            Some((name, _)) if is_only => name.clone(),
+            Some((name, _)) => {
+                let done = self.files_done.load(Ordering::Relaxed);
+                format!("{} {done}/{} {name}", self.verb, self.files())
+            }
+            None => self.verb.to_owned(),
+        };
+        Reading {
+            name,
+            done: Some(self.bytes_done.load(Ordering::Relaxed) + moving),
+            total: self.expected.bytes().or_else(|| only.and_then(|(_, progress)| progress.now().bytes_total)),
+        }
+    }
+}
+
+/// A list with a single job.
+pub(crate) fn only<T>(job: Job<T>) -> (Arc<Expected>, impl Stream<Item = Result<Job<T>, Failure>>) {
+    let expected = Arc::new(Expected::default());
+    expected.add(job.size);
+    expected.complete();
+    (expected, futures::stream::iter([Ok(job)]))
+}
+
+/// Describes finished transfers: `40 files, 2 MiB in 1.5s (27 files/s, 1.3 MiB/s)`.
+pub(crate) fn totals(context: &Context, began: Instant, files: &str, count: u64, bytes: u64) -> String {
+    let elapsed = context.seams.clock.now().since(began);
+    format!(
+        "{files}, {} in {} ({:.0} files/s, {})",
+        ByteCount::new(bytes),
+        human::span(elapsed),
+        count as f64 / elapsed.as_secs_f64().max(0.001),
+        human::rate(bytes, elapsed),
+    )
+}
+
+/// Runs `transfer` for every job, at most `parallel` at once, with one progress display for all. Takes a job only when
+/// it can start, so that memory holds only the running ones. Passes each result to `print` on completion; `print`
+/// returns the name for messages, and no result is kept. `past` is the past participle of the verb, as in "not
+/// uploaded".
+///
+/// Fails with the error of `print` (stdout is closed), which prevents the start of further jobs, or with one
+/// interruption for all interrupted jobs. Other failures are in the returned parts.
+pub(crate) async fn run<T, R, F, Fut>(
+    context: &Context,
+    (verb, past): (&'static str, &'static str),
+    (expected, jobs): (Arc<Expected>, impl Stream<Item = Result<Job<T>, Failure>>),
+    parallel: u64,
+    transfer: F,
+    mut print: impl FnMut(R) -> Result<String, Failure>,
+) -> Result<BatchResult, Failure>
+where
+    F: Fn(T, Progress) -> Fut,
+    Fut: Future<Output = Result<R, Failure>>,
+{
+    let total = Arc::new(TotalProgress {
+        verb,
+        expected,
+        files_done: AtomicU64::new(0),
+        bytes_done: AtomicU64::new(0),
+        active: Mutex::new(BTreeMap::new()),
+    });
+    let display = ProgressDisplay::start(&context.console, &context.seams.clock, {
+        let total = Arc::clone(&total);
+        move || total.reading()
+    });
+    let large = Semaphore::new(LARGE_AT_ONCE_MAX);
+    let width = usize::try_from(parallel.clamp(1, PARALLEL_MAX)).unwrap_or(1);
+    let width = width.min(chunks_at_once(context.options.bwlimit));
+    // An interruption ends the list, however long it is.
+    let jobs = jobs.take_until(context.shutdown.triggered());
+    let runs = jobs.enumerate().map(|(index, job)| {
+        let (total, large, transfer) = (&total, &large, &transfer);
+        async move {
+            let job = match job {
+                Ok(job) => job,
+                Err(failure) => return ("the list of files".to_owned(), Err(failure)),
+            };
+            let result = run_job(context, total, large, transfer, index, job.work, (&job.name, job.size)).await;
+            (job.name, result)
+        }
+    });
+    let mut ends = pin!(runs.buffer_unordered(width));
+    let mut parts = BatchResult::new(context, past);
+    let mut interrupted = 0;
+    while let Some((name, result)) = ends.next().await {
+        match result {
+            Ok(result) => parts.done(&print(result)?),
+            Err(failure) if failure.exit == Exit::Interrupted => interrupted += 1,
+            Err(failure) => parts.failed(&name, failure),
+        }
+    }
+    drop(display);
+    let is_whole = total.expected.is_complete() && parts.count() as u64 == total.expected.files();
+    if interrupted > 0 || (context.shutdown.is_triggered() && !is_whole) {
+        parts.print();
+        let is_single = total.expected.is_complete() && total.expected.files() < 2;
+        return Err(if is_single {
+            Failure::interrupted()
+        } else {
+            Failure::interrupted_while(verb, parts.count_done(), &total.files())
+        });
+    }
+    Ok(parts)
+}
+
+async fn run_job<T, R, F, Fut>(
+    context: &Context,
+    total: &TotalProgress,
+    large: &Semaphore,
+    transfer: &F,
+    index: usize,
+    work: T,
+    (name, size): (&str, Option<u64>),
+) -> Result<R, Failure>
+where
+    F: Fn(T, Progress) -> Fut,
+    Fut: Future<Output = Result<R, Failure>>,
+{
+    let is_large = size.is_some_and(|size| size > LARGE_FROM.get());
+    // The semaphore is never closed, so that a permit always comes.
+    let _permit = if is_large { large.acquire().await.ok() } else { None };
+    if context.shutdown.is_triggered() {
+        return Err(Failure::interrupted());
+    }
+    let progress = Progress::new();
+    total.active.lock().insert(index, (name.to_owned(), progress.clone()));
+    let result = transfer(work, progress.clone()).await;
+    total.active.lock().remove(&index);
+    total.files_done.fetch_add(1, Ordering::Relaxed);
+    let counted = size.unwrap_or_else(|| progress.now().bytes_done);
+    total.bytes_done.fetch_add(counted, Ordering::Relaxed);
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::options::{Environment, Options};
+    use crate::output::console::Console;
+    use common::shutdown::Shutdown;
+    use std::sync::atomic::AtomicUsize;
+
+    /// A job or a result that counts how many of its kind there are.
+    struct Counted(Arc<AtomicUsize>);
+
+    impl Counted {
+        fn new(alive: &Arc<AtomicUsize>) -> Self {
+            alive.fetch_add(1, Ordering::SeqCst);
+            Self(Arc::clone(alive))
+        }
+    }
+
+    impl Drop for Counted {
+        fn drop(&mut self) {
+            self.0.fetch_sub(1, Ordering::SeqCst);
+        }
+    }
+
+    #[tokio::test]
+    async fn no_job_and_no_result_is_kept_however_many_there_are() {
+        const FILES: usize = 20_000;
+        let options = Options::default();
+        let context = Context {
+            console: Console::to_writers(&options, Box::new(std::io::sink()), Box::new(std::io::sink())),
+            ..Context::of_process(options, Environment::default(), Shutdown::new())
+        };
+        let (waiting, alive) = (Arc::default(), Arc::default());
+        let most_waiting = AtomicUsize::new(0);
+        let expected = Arc::new(Expected::default());
+        let jobs = futures::stream::iter(0..FILES).map(|at| {
+            expected.add(Some(1));
+            let work = (at, Counted::new(&waiting));
+            most_waiting.fetch_max(waiting.load(Ordering::SeqCst), Ordering::SeqCst);
+            Ok(Job { name: at.to_string(), size: Some(1), work })
+        });
+        let transfer = |(at, job): (usize, Counted), _| {
+            let alive = Arc::clone(&alive);
+            async move {
+                tokio::task::yield_now().await;
+                drop(job);
+                if at.is_multiple_of(2) { Ok(Counted::new(&alive)) } else { Err(Failure::usage("odd")) }
+            }
+        };
+        let mut most = 0;
+        let print = |result: Counted| {
+            most = most.max(result.0.load(Ordering::SeqCst));
+            Ok(String::new())
+        };
+        let jobs = (Arc::clone(&expected), jobs);
+        let parts = run(&context, ("moving", "moved"), jobs, 8, transfer, print).await.unwrap();
+        assert_eq!((parts.count_done(), parts.count()), (FILES / 2, FILES));
+        assert!(most <= 8, "{most} results at once");
+        let most_waiting = most_waiting.into_inner();
+        assert!(most_waiting <= 8, "{most_waiting} jobs at once");
+        let sides = parts.end(None).unwrap_err().sides.unwrap();
+        assert!(sides.done.len() <= 1000 && sides.not_done.len() <= 1000);
+    }
+}

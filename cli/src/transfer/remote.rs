@@ -1,0 +1,123 @@
+//! Remote paths on the command line: `/bucket/dir/name` and `profile:/bucket/...`, and the split into sources and
+//! destination.
+
+use common::path::RemotePath;
+
+use crate::output::failure::Failure;
+use client::profile::is_profile_name;
+
+/// A remote path from the command line.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Remote {
+    /// The profile before the colon, if any.
+    pub profile: Option<String>,
+    /// The path without a trailing slash.
+    pub path: RemotePath,
+    /// Whether the text had a trailing slash, which means a directory, existing or not.
+    pub directory: bool,
+}
+
+impl std::str::FromStr for Remote {
+    type Err = Failure;
+    fn from_str(text: &str) -> Result<Self, Failure> {
+        let (profile, rest) = match text.split_once(":/") {
+            Some((profile, rest)) if is_profile_name(profile) => (Some(profile.to_owned()), format!("/{rest}")),
+            _ => (None, text.to_owned()),
+        };
+        let trimmed = rest.trim_end_matches('/');
+        let directory = rest.len() != trimmed.len();
+        let path = if trimmed.is_empty() && directory {
+            RemotePath::root()
+        } else {
+            let path: Result<RemotePath, _> = trimmed.parse();
+            path.map_err(|error| Failure::from(error).at(text))?
+        };
+        Ok(Self { profile, path, directory })
+    }
+}
+
+impl Remote {
+    /// The path, with a trailing slash if the user typed one.
+    pub(crate) fn as_typed(&self) -> String {
+        let slash = if self.directory && !self.path.is_root() { "/" } else { "" };
+        format!("{}{slash}", self.path)
+    }
+}
+
+pub(crate) fn remotes(texts: &[String]) -> Result<Vec<Remote>, Failure> {
+    texts.iter().map(|text| text.parse()).collect()
+}
+
+impl std::fmt::Display for Remote {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if let Some(profile) = &self.profile {
+            write!(f, "{profile}:")?;
+        }
+        self.path.fmt(f)
+    }
+}
+
+/// The single profile that `remotes` name; `None` if none names one.
+pub(crate) fn profile_of<'a>(remotes: impl IntoIterator<Item = &'a Remote>) -> Result<Option<&'a str>, Failure> {
+    let mut found = None;
+    for remote in remotes {
+        let named = remote.profile.as_deref();
+        match found {
+            _ if named.is_none() => {}
+            Some(other) if Some(other) != named => {
+                return Err(Failure::usage("all paths of one command must belong to one profile")
+                    .hint("download from one installation, then upload to the other"));
+            }
+            _ => found = named,
+        }
+    }
+    Ok(found)
+}
+
+/// Splits the arguments of a command with several sources and one destination.
+pub(crate) fn sources_and_destination(paths: &[String]) -> Result<(&[String], &str), Failure> {
+    if paths.iter().any(String::is_empty) {
+        return Err(Failure::usage("a path is empty")
+            .hint("write . for this directory; a variable of your script may be unset"));
+    }
+    match paths.split_last() {
+        Some((destination, sources)) if !sources.is_empty() => Ok((sources, destination)),
+        _ => Err(Failure::usage("name at least one source and the destination")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_may_name_a_profile_and_mean_a_directory() {
+        let remote: Remote = "lab:/me/dir/".parse().unwrap();
+        assert_eq!(remote.profile.as_deref(), Some("lab"));
+        assert_eq!((remote.path.as_str(), remote.directory), ("/me/dir", true));
+        assert_eq!(remote.to_string(), "lab:/me/dir");
+        let plain: Remote = "/me/a:/b".parse().unwrap();
+        assert_eq!((plain.profile, plain.path.as_str()), (None, "/me/a:/b"));
+        let root: Remote = "/".parse().unwrap();
+        assert!(root.path.is_root() && root.directory);
+        for bad in ["", "me/x", "lab:me", "/me/../x", "/me//x"] {
+            assert!(bad.parse::<Remote>().is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn an_empty_path_names_nothing() {
+        let split = |paths: [&str; 2]| sources_and_destination(&paths.map(str::to_owned)).map(drop);
+        assert_eq!(split(["", "/me/x"]).unwrap_err().exit.number(), 2);
+        assert_eq!(split(["/me/x", ""]).unwrap_err().exit.number(), 2);
+        assert!(split(["/me/x", "."]).is_ok());
+    }
+
+    #[test]
+    fn one_command_speaks_to_one_installation() {
+        let remotes = |texts: &[&str]| -> Vec<Remote> { texts.iter().map(|text| text.parse().unwrap()).collect() };
+        assert_eq!(profile_of(&remotes(&["/a", "x:/b"])).unwrap(), Some("x"));
+        assert!(profile_of(&remotes(&["y:/a", "x:/b"])).is_err());
+        assert_eq!(profile_of(&remotes(&["/a"])).unwrap(), None);
+    }
+}

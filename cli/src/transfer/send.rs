@@ -1,0 +1,101 @@
+//! Uploads one local file, and resumes it if an earlier run of the same command was interrupted.
+//!
+//! Invariant (P1, P4): a version of an earlier run is reported as stored only if the path currently has the bytes of
+//! the local file. An earlier upload that cannot be resumed (other file, other content, or an ended session) is
+//! aborted at the servers first, so that its old content never replaces the new. Then the same command uploads the
+//! file from the beginning.
+
+use std::path::Path;
+
+use crate::output::failure::Failure;
+use crate::transfer::resume::{ResumeFile, ResumeStates};
+use crate::transfer::upload_plan::Item;
+use client::upload::{OnInterrupt, ResumeState, Source, UploadOptions, UploadReceipt};
+use client::{Client, Error};
+
+pub(crate) async fn send_one(
+    client: &Client,
+    states: &ResumeStates,
+    item: &Item,
+    options: UploadOptions,
+) -> Result<UploadReceipt, Failure> {
+    let Some(local) = &item.local else {
+        let source = Source::stream(tokio::io::stdin());
+        return Ok(client.upload(source, &item.to, options).await?);
+    };
+    let Some(unfinished) = states.of(local, &item.to) else {
+        return Ok(client.upload(Source::file(local), &item.to, options).await?);
+    };
+    let options = UploadOptions { on_interrupt: OnInterrupt::Keep, ..options };
+    if let Some(state) = unfinished.load() {
+        match resume(client, &unfinished, &state, local, &options).await? {
+            ResumeResult::Done(receipt) => return Ok(receipt),
+            ResumeResult::Restart(why) => {
+                let name = local.display();
+                unfinished.note(&format!("{name} is uploaded from the beginning: {why}"));
+            }
+        }
+        let aborted = options.shutdown.guard(Box::pin(client.forget_upload(&state))).await;
+        aborted.unwrap_or(Err(Error::Interrupted))?;
+        unfinished.delete();
+    }
+    let kept = unfinished.keep(&options.checkpoint);
+    let result = client.upload(Source::file(local), &item.to, options.clone()).await;
+    drop(kept);
+    unfinished.save_or_delete(&options, &result);
+    Ok(result?)
+}
+
+enum ResumeResult {
+    Done(UploadReceipt),
+    /// The upload cannot be resumed, for this reason.
+    Restart(String),
+}
+
+async fn resume(
+    client: &Client,
+    unfinished: &ResumeFile,
+    state: &ResumeState,
+    local: &Path,
+    options: &UploadOptions,
+) -> Result<ResumeResult, Failure> {
+    if !unfinished.place.resumes {
+        return Ok(ResumeResult::Restart("--no-resume".to_owned()));
+    }
+    if state.condition != options.condition {
+        return Ok(ResumeResult::Restart("it began with another condition".to_owned()));
+    }
+    if state.metadata != options.metadata {
+        return Ok(ResumeResult::Restart("it began with other metadata".to_owned()));
+    }
+    let kept = unfinished.keep(&options.checkpoint);
+    let result = client.resume_upload(state, Source::file(local), options.clone()).await;
+    drop(kept);
+    let receipt = match result {
+        Err(error) if error.is_upload_over() => {
+            return Ok(ResumeResult::Restart(error.root_cause().to_string()));
+        }
+        result => {
+            if result.is_err() {
+                unfinished.save_or_delete(options, &result);
+            }
+            result?
+        }
+    };
+    // If this check fails, the next run needs the state: without it, it would store the file a second time.
+    if receipt.already_published && !is_current(client, &receipt).await? {
+        let path = &receipt.path;
+        return Ok(ResumeResult::Restart(format!("an earlier run stored it, but {path} does not show that any more")));
+    }
+    unfinished.delete();
+    Ok(ResumeResult::Done(receipt))
+}
+
+/// Whether the path of `receipt` currently has the content that the receipt describes.
+async fn is_current(client: &Client, receipt: &UploadReceipt) -> Result<bool, Failure> {
+    match client.stat(&receipt.path).await {
+        Ok(entry) => Ok((entry.size(), entry.digest()) == (receipt.size, Some(receipt.digest))),
+        Err(error) if error.kind() == common::error::Kind::NotFound => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}

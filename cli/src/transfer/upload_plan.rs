@@ -1,0 +1,228 @@
+//! The plan of an upload: its sources, and the files below them, which are found while the first ones are already
+//! sent.
+//!
+//! Invariants: the sources are checked before any transfer, and no two have the same target. Files of different
+//! sources therefore never collide, and no check needs the whole tree. Memory use does not depend on the size of the
+//! tree (P10).
+
+use std::fs::Metadata;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use common::path::RemotePath;
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use tokio::task::JoinHandle;
+
+use crate::context::Context;
+use crate::output::failure::Failure;
+use crate::transfer::attributes::LeftOut;
+use crate::transfer::destination::{self, Meaning};
+use crate::transfer::glob::Selection;
+use crate::transfer::parallel::{Expected, Job};
+use crate::transfer::remote::Remote;
+use crate::transfer::resume;
+use crate::transfer::spool::{Reader, Spool, SpoolPlace};
+use crate::transfer::walk::{Found, Kind, Walk, own_name};
+use client::{Client, Error};
+
+/// The most targets that are checked before any transfer.
+const ROOTS_CHECKED_MAX: usize = 64;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Item {
+    /// The local file; `None` for stdin.
+    pub(crate) local: Option<PathBuf>,
+    pub(crate) to: RemotePath,
+}
+
+impl Item {
+    /// The local file as the user knows it; `-` for stdin.
+    pub(crate) fn source(&self) -> String {
+        self.local.as_deref().map_or_else(|| "-".to_owned(), |local| local.display().to_string())
+    }
+}
+
+/// The action for one entry that the walk found.
+#[derive(Debug)]
+pub(crate) enum Work {
+    File(Item),
+    /// Creates the directory, with the metadata of the local one.
+    EmptyDirectory {
+        local: PathBuf,
+        to: RemotePath,
+    },
+    /// The entry cannot be uploaded.
+    Refused(Failure),
+}
+
+/// Everything to upload. The first files are sent while the walk continues, so that a list of all files costs neither
+/// time nor memory.
+pub(crate) struct UploadPlan {
+    /// Whether there may be more than one file.
+    pub(crate) is_several: bool,
+    /// The number and size of the files found so far.
+    pub(crate) expected: Arc<Expected>,
+    /// The jobs, in the order in which the walk finds them.
+    pub(crate) jobs: BoxStream<'static, Result<Job<Work>, Failure>>,
+    /// Ends when the walk is complete.
+    pub(crate) walking: JoinHandle<Result<LeftOut, Failure>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Root {
+    source: String,
+    to: RemotePath,
+    /// `None` for stdin.
+    local: Option<(PathBuf, Metadata)>,
+}
+
+/// Checks all sources before any transfer. Files of different sources cannot collide, because their targets are
+/// distinct.
+pub(crate) async fn roots(
+    client: &Client,
+    sources: &[String],
+    to: &Remote,
+    recursive: bool,
+) -> Result<Vec<Root>, Failure> {
+    let meaning = destination::meaning(&to.as_typed(), sources.len() > 1)?;
+    let mut roots = Vec::new();
+    for source in sources {
+        let is_stdin = source == "-";
+        if is_stdin && meaning == Meaning::Into {
+            return Err(Failure::usage("stdin has no name that could be kept")
+                .hint("name the target itself, for example /me/dir/name"));
+        }
+        let path = Path::new(source);
+        let local = if is_stdin {
+            None
+        } else {
+            let found = std::fs::metadata(path).map_err(|error| Failure::local("cannot read", path, &error))?;
+            Some((path.to_owned(), found))
+        };
+        let to = match meaning {
+            Meaning::Into => to.path.join(&own_name(path)?)?,
+            Meaning::As => to.path.clone(),
+        };
+        let source = source.clone();
+        roots.push(Root { source, to, local });
+    }
+    let pairs = roots.iter().map(|root| (root.to.as_str(), root.source.as_str()));
+    destination::check_distinct(pairs)?;
+    // Each check of a target needs a request to the servers, so only the first ones are checked.
+    for root in roots.iter().take(ROOTS_CHECKED_MAX) {
+        destination::check_remote(client, &root.to, !root.is_directory()).await?;
+    }
+    for root in &roots {
+        root.check_kind(recursive)?;
+    }
+    Ok(roots)
+}
+
+impl Root {
+    fn is_directory(&self) -> bool {
+        self.local.as_ref().is_some_and(|(_, found)| found.is_dir())
+    }
+
+    fn check_kind(&self, recursive: bool) -> Result<(), Failure> {
+        let source = &self.source;
+        match &self.local {
+            Some((_, found)) if found.is_dir() && !recursive => {
+                Err(Failure::usage(format!("{source} is a directory")).hint("use -r to upload it with all its content"))
+            }
+            // A pipe or a device must be read once, in order, like stdin.
+            Some((_, found)) if !found.is_dir() && !found.is_file() => {
+                Err(Failure::usage(format!("{source} is neither a file nor a directory"))
+                    .hint("upload it from stdin: dbfs upload - DST < FILE"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Creates the job for an entry that was found below this source.
+    fn job(&self, found: Found) -> Job<Work> {
+        let name = match (&self.local, found.relative.as_str()) {
+            (None, _) => "stdin".to_owned(),
+            (Some(_), "") => self.source.clone(),
+            (Some(_), shown) if found.kind() == Kind::Unnameable => shown.to_owned(),
+            // The same form as in receipts, so that the lists of done and failed files match.
+            (Some((local, _)), relative) => local.join(relative).display().to_string(),
+        };
+        let work = match self.work(&found) {
+            Ok(work) => work,
+            Err(failure) => Work::Refused(failure),
+        };
+        Job { name, size: found.size, work }
+    }
+
+    fn work(&self, found: &Found) -> Result<Work, Failure> {
+        if let Some(failure) = found.failure() {
+            return Err(failure);
+        }
+        let local = self.local.as_ref().map(|(local, _)| local.clone());
+        let (local, to) = match found.relative.as_str() {
+            "" => (local, self.to.clone()),
+            relative => (local.map(|local| local.join(relative)), self.to.join(relative)?),
+        };
+        Ok(match (found.kind(), local) {
+            (Kind::EmptyDirectory, Some(local)) => Work::EmptyDirectory { local, to },
+            (_, local) => Work::File(Item { local, to }),
+        })
+    }
+}
+
+impl UploadPlan {
+    /// Starts to walk the trees below `roots`.
+    pub(crate) fn begin(context: &Context, roots: Vec<Root>, selection: Selection, follow: bool) -> Self {
+        let (place, roots) = (SpoolPlace::of(context), Arc::<[Root]>::from(roots));
+        let (expected, spool) = (Arc::new(Expected::default()), Spool::new(&place));
+        let is_several = roots.len() > 1 || roots.iter().any(Root::is_directory);
+        let start = (Arc::clone(&roots), spool.reader());
+        let jobs = futures::stream::try_unfold(start, async |(roots, mut found): (Arc<[Root]>, Reader<Found>)| {
+            let next = found.wait().await?;
+            let job = next.and_then(|found| Some(roots.get(found.root as usize)?.job(found)));
+            Ok(job.map(|job| (job, (roots, found))))
+        });
+        let states = resume::directory(context);
+        let walking = {
+            let expected = Arc::clone(&expected);
+            move || {
+                let mut left_out = LeftOut::default();
+                for (number, root) in (0..).zip(roots.iter()) {
+                    let own = root.local.as_ref().and_then(|(local, _)| below(local, states.as_deref()?));
+                    let mut see = |found: Found| {
+                        if !spool.has_readers() {
+                            return Err(Failure::interrupted());
+                        }
+                        if own.as_ref().is_some_and(|own| Path::new(&found.relative).starts_with(own)) {
+                            return Ok(());
+                        }
+                        expected.add(found.size.or(root.local.as_ref().map(|_| 0)));
+                        spool.push(&Found { root: number, ..found })
+                    };
+                    match &root.local {
+                        Some((local, found)) if found.is_dir() => {
+                            let walk = Walk { root: local, selection: &selection, follow, place: &place };
+                            left_out.add(walk.run(&mut see)?);
+                        }
+                        local => see(Found::file(String::new(), local.as_ref().map(|(_, found)| found.len())))?,
+                    }
+                }
+                expected.complete();
+                Ok(left_out)
+            }
+        };
+        Self { is_several, expected, jobs: jobs.boxed(), walking: tokio::task::spawn_blocking(walking) }
+    }
+}
+
+/// Returns the path of `inner` relative to `tree`; `None` if it does not lie below it.
+fn below(tree: &Path, inner: &Path) -> Option<PathBuf> {
+    let relative = inner.strip_prefix(std::path::absolute(tree).ok()?).ok()?;
+    (!relative.as_os_str().is_empty()).then(|| relative.to_owned())
+}
+
+/// Returns what the walk skipped, once it has ended.
+pub(crate) async fn left_out(walking: JoinHandle<Result<LeftOut, Failure>>) -> Result<LeftOut, Failure> {
+    walking.await.map_err(|error| Failure::from(Error::of_task(error)))?
+}

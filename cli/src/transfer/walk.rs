@@ -1,0 +1,348 @@
+//! Walks local trees: selects the files for an upload of a directory, and derives their remote names.
+//!
+//! Invariant (P10): memory use depends neither on the size of the tree nor on that of one directory. A spool holds
+//! the directories that are still to be read, and a sorter sorts the names of one directory.
+
+use proto::error::ErrorCode;
+use std::fs::Metadata;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use prost::{Enumeration, Message};
+
+use crate::output::failure::Failure;
+use crate::transfer::attributes::LeftOut;
+use crate::transfer::glob::Selection;
+use crate::transfer::sorter::Sorter;
+use crate::transfer::spool::{Spool, SpoolPlace};
+
+/// An entry that the walk found.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Found {
+    /// The index of the tree. The caller sets it, not the walk.
+    #[prost(uint32, tag = "1")]
+    pub(crate) root: u32,
+    #[prost(enumeration = "Kind", tag = "2")]
+    pub(crate) kind: i32,
+    /// The path relative to the root of the walk, with slashes; empty for the root itself.
+    #[prost(string, tag = "3")]
+    pub(crate) relative: String,
+    /// The length of a file, if known.
+    #[prost(uint64, optional, tag = "4")]
+    pub(crate) size: Option<u64>,
+    /// Why the entry cannot be uploaded.
+    #[prost(string, tag = "5")]
+    pub(crate) problem: String,
+}
+
+/// The kind of an entry that the walk found.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Enumeration)]
+#[repr(i32)]
+pub(crate) enum Kind {
+    /// A regular file that the selection includes.
+    File = 0,
+    /// A directory without any selected entry. Not reported if the selection has includes.
+    EmptyDirectory = 1,
+    /// An entry whose name is not valid as a remote name.
+    Unnameable = 2,
+    /// An entry that the local file system refuses to read.
+    Unreadable = 3,
+}
+
+impl Found {
+    pub(crate) fn file(relative: String, size: Option<u64>) -> Self {
+        Self { kind: Kind::File.into(), relative, size, ..Self::default() }
+    }
+
+    fn unreadable(relative: &str, path: &Path, why: &dyn std::fmt::Display) -> Self {
+        Self {
+            kind: Kind::Unreadable.into(),
+            relative: relative.to_owned(),
+            problem: format!("cannot walk {}: {why}", path.display()),
+            ..Self::default()
+        }
+    }
+
+    /// Why the entry cannot be uploaded; `None` if it can.
+    pub(crate) fn failure(&self) -> Option<Failure> {
+        let code = match self.kind() {
+            Kind::File | Kind::EmptyDirectory => return None,
+            Kind::Unnameable => ErrorCode::Path,
+            Kind::Unreadable => ErrorCode::LocalFile,
+        };
+        Some(Failure::of(code, self.problem.clone()))
+    }
+}
+
+/// One name in the directory that is being read.
+#[derive(Clone, PartialEq, Message)]
+struct Name {
+    #[prost(bytes = "vec", tag = "1")]
+    bytes: Vec<u8>,
+    #[prost(enumeration = "Type", tag = "2")]
+    kind: i32,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Enumeration)]
+#[repr(i32)]
+enum Type {
+    Special = 0,
+    File = 1,
+    Directory = 2,
+    Link = 3,
+}
+
+impl From<std::fs::FileType> for Type {
+    fn from(found: std::fs::FileType) -> Self {
+        match found {
+            found if found.is_file() => Type::File,
+            found if found.is_dir() => Type::Directory,
+            found if found.is_symlink() => Type::Link,
+            _ => Type::Special,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Walk<'a> {
+    pub(crate) root: &'a Path,
+    pub(crate) selection: &'a Selection,
+    /// Whether to follow symbolic links.
+    pub(crate) follow: bool,
+    /// The place for temporary files of lists that do not fit in memory.
+    pub(crate) place: &'a SpoolPlace,
+}
+
+/// The state for one directory that is being read.
+struct OpenDirectory<'a, F> {
+    /// The path relative to the root of the walk.
+    directory: &'a str,
+    /// Directories that are still to be read.
+    pending: &'a Spool<String>,
+    see: &'a mut F,
+    left_out: &'a mut LeftOut,
+    is_empty: bool,
+}
+
+impl Walk<'_> {
+    /// Passes every entry to `see`, also those that cannot be read: directory by directory, each sorted by name. An
+    /// error of `see` ends the walk.
+    pub(crate) fn run(&self, see: &mut impl FnMut(Found) -> Result<(), Failure>) -> Result<LeftOut, Failure> {
+        let mut left_out = LeftOut::default();
+        let pending = Spool::new(self.place);
+        pending.push(&String::new())?;
+        for directory in pending.reader() {
+            let directory = directory?;
+            self.read(OpenDirectory {
+                directory: &directory,
+                pending: &pending,
+                see: &mut *see,
+                left_out: &mut left_out,
+                is_empty: true,
+            })?;
+        }
+        Ok(left_out)
+    }
+
+    fn read<F: FnMut(Found) -> Result<(), Failure>>(&self, mut open: OpenDirectory<'_, F>) -> Result<(), Failure> {
+        let path = self.root.join(open.directory);
+        let mut names = Sorter::new(self.place);
+        let mut refused = None;
+        match std::fs::read_dir(&path) {
+            Err(error) => refused = Some(error),
+            Ok(entries) => {
+                for entry in entries {
+                    match entry.and_then(|entry| Ok((entry.file_name().into_vec(), entry.file_type()?))) {
+                        Ok((bytes, kind)) => {
+                            let kind = Type::from(kind).into();
+                            names.push(bytes.clone(), &Name { bytes, kind })?;
+                        }
+                        Err(error) => {
+                            refused = Some(error);
+                            break;
+                        }
+                    }
+                }
+            }
+        }
+        if let Some(error) = refused {
+            open.is_empty = false;
+            (open.see)(Found::unreadable(open.directory, &path, &error))?;
+        }
+        for name in names.sorted()? {
+            self.visit(&path, &name?, &mut open)?;
+        }
+        if open.is_empty && !self.selection.has_includes() {
+            (open.see)(Found {
+                kind: Kind::EmptyDirectory.into(),
+                relative: open.directory.to_owned(),
+                ..Found::default()
+            })?;
+        }
+        Ok(())
+    }
+
+    fn visit<F: FnMut(Found) -> Result<(), Failure>>(
+        &self,
+        above: &Path,
+        name: &Name,
+        open: &mut OpenDirectory<'_, F>,
+    ) -> Result<(), Failure> {
+        let path = above.join(std::ffi::OsStr::from_bytes(&name.bytes));
+        let Ok(text) = std::str::from_utf8(&name.bytes) else {
+            let shown = path.display().to_string();
+            open.is_empty = false;
+            return (open.see)(Found {
+                kind: Kind::Unnameable.into(),
+                problem: format!("the name {shown:?} is not UTF-8, which remote names must be"),
+                relative: shown,
+                ..Found::default()
+            });
+        };
+        let relative = match open.directory {
+            "" => text.to_owned(),
+            directory => format!("{directory}/{text}"),
+        };
+        let kind = match name.kind() {
+            Type::Link if self.follow => match self.follow_link(open.directory, &path) {
+                Ok(found) => found.file_type().into(),
+                Err(error) => {
+                    open.is_empty = false;
+                    return (open.see)(Found::unreadable(&relative, &path, &error));
+                }
+            },
+            kind => kind,
+        };
+        match kind {
+            Type::Directory if self.selection.excludes_directory(&relative) => Ok(()),
+            Type::Directory => {
+                open.is_empty = false;
+                open.pending.push(&relative)
+            }
+            Type::File if self.selection.takes(&relative) => {
+                open.is_empty = false;
+                // If the file was removed meanwhile, the read reports that.
+                let size = std::fs::metadata(&path).map_or(0, |found| found.len());
+                (open.see)(Found::file(relative, Some(size)))
+            }
+            Type::File => Ok(()),
+            Type::Link => {
+                open.left_out.symbolic_links += 1;
+                Ok(())
+            }
+            Type::Special => {
+                open.left_out.special_files += 1;
+                Ok(())
+            }
+        }
+    }
+
+    /// Reads the target of the link at `path` in `directory`. Refuses a directory that contains the link, because the
+    /// walk would never end.
+    fn follow_link(&self, directory: &str, path: &Path) -> std::io::Result<Metadata> {
+        let found = std::fs::metadata(path)?;
+        let is_found = |above: &Path| {
+            let above = std::fs::metadata(self.root.join(above));
+            above.is_ok_and(|above| (above.dev(), above.ino()) == (found.dev(), found.ino()))
+        };
+        if found.is_dir() && Path::new(directory).ancestors().any(is_found) {
+            return Err(std::io::Error::other("the link leads to a directory that it is in"));
+        }
+        Ok(found)
+    }
+}
+
+/// The name of `local` itself: its last component, also for `.` and `dir/`.
+pub(crate) fn own_name(local: &Path) -> Result<String, Failure> {
+    let resolved;
+    let named = match local.file_name() {
+        Some(_) => local,
+        None => {
+            resolved = local.canonicalize().map_err(|error| Failure::local("cannot read", local, &error))?;
+            &resolved
+        }
+    };
+    named.file_name().and_then(|name| name.to_str()).map(str::to_owned).ok_or_else(|| {
+        Failure::usage(format!("{} has no name, or one that is not UTF-8", local.display()))
+            .hint("name the target itself, for example /me/name")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transfer::spool::tests::place_in;
+
+    /// The entries that a walk finds, with their kinds, and what it skips.
+    fn walk(root: &Path, selection: &Selection, follow: bool) -> (Vec<(Kind, String)>, LeftOut) {
+        let spools = tempfile::tempdir().unwrap();
+        let walk = Walk { root, selection, follow, place: &place_in(spools.path()) };
+        let mut all = Vec::new();
+        let left_out = walk.run(&mut |found| {
+            all.push((found.kind(), found.relative));
+            Ok(())
+        });
+        (all, left_out.unwrap())
+    }
+
+    fn of(kind: Kind, all: &[(Kind, String)]) -> Vec<&str> {
+        let wanted = all.iter().filter(|(found, _)| *found == kind);
+        wanted.map(|(_, path)| path.as_str()).collect()
+    }
+
+    #[test]
+    fn a_walk_takes_what_is_wanted() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path();
+        for path in ["src/deep/a.rs", "src/b.rs", "target/junk.rs", "notes.txt"] {
+            let file = root.join(path);
+            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+            std::fs::write(file, path).unwrap();
+        }
+        std::fs::create_dir_all(root.join("empty/er")).unwrap();
+        std::os::unix::fs::symlink("notes.txt", root.join("link")).unwrap();
+        let (all, left_out) = walk(root, &Selection::new(&[], &["target".to_owned()]).unwrap(), false);
+        assert_eq!(of(Kind::File, &all), ["notes.txt", "src/b.rs", "src/deep/a.rs"]);
+        assert_eq!(of(Kind::EmptyDirectory, &all), ["empty/er"]);
+        assert_eq!((left_out.symbolic_links, left_out.special_files), (1, 0));
+        let (rust, _) = walk(root, &Selection::new(&["*.rs".to_owned()], &[]).unwrap(), false);
+        assert_eq!((of(Kind::File, &rust).len(), rust.len()), (3, 3));
+        let (nothing, _) = walk(&root.join("empty/er"), &Selection::default(), false);
+        assert_eq!(nothing, [(Kind::EmptyDirectory, String::new())]);
+        let (followed, _) = walk(root, &Selection::default(), true);
+        assert_eq!(of(Kind::File, &followed).len(), 5);
+    }
+
+    #[test]
+    fn a_link_to_a_directory_above_it_is_not_followed_for_ever() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path();
+        std::fs::create_dir_all(root.join("a/b")).unwrap();
+        std::fs::create_dir(root.join("c")).unwrap();
+        std::fs::write(root.join("c/f"), "x").unwrap();
+        for (to, link) in [("../..", "a/b/up"), ("../../c", "a/b/aside"), ("nowhere", "broken")] {
+            std::os::unix::fs::symlink(to, root.join(link)).unwrap();
+        }
+        let (all, _) = walk(root, &Selection::default(), true);
+        assert_eq!(of(Kind::File, &all), ["c/f", "a/b/aside/f"]);
+        assert_eq!(of(Kind::Unreadable, &all), ["broken", "a/b/up"]);
+    }
+
+    #[test]
+    fn a_name_that_is_not_text_is_told() {
+        let directory = tempfile::tempdir().unwrap();
+        let name = std::ffi::OsStr::from_bytes(b"bad\xff");
+        std::fs::write(directory.path().join(name), "x").unwrap();
+        let (all, _) = walk(directory.path(), &Selection::default(), false);
+        assert_eq!((of(Kind::Unnameable, &all).len(), all.len()), (1, 1));
+    }
+
+    #[test]
+    fn directories_have_names() {
+        assert_eq!(own_name(Path::new("a/b/")).unwrap(), "b");
+        let here = std::env::current_dir().unwrap();
+        assert_eq!(own_name(Path::new(".")).unwrap(), here.file_name().unwrap().to_str().unwrap());
+        assert!(own_name(Path::new("/")).is_err());
+    }
+}

@@ -1,0 +1,496 @@
+//! Derives the health of an installation from its status: one word, and a list of problems. Pure.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use common::human;
+use common::tls::Role;
+use serde::Serialize;
+
+use crate::names::{
+    ClusterState, DiskInfo, GroupState, Installation, Member, NodeInfo, NodeState, Repair, Replication,
+};
+
+/// The age from which a report is too old: the cluster's leader is silent.
+const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
+
+/// The overall health.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Health {
+    /// All promises hold.
+    Healthy,
+    /// The installation works, but something needs repair or attention.
+    Degraded,
+    /// A part of the installation does not work now.
+    Unavailable,
+}
+
+/// Something that an operator has to know.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Problem {
+    /// The health of an installation with this problem alone.
+    pub health: Health,
+    /// A description for the operator.
+    pub text: String,
+    /// What to do about it.
+    pub fix: &'static str,
+}
+
+impl Problem {
+    const fn new(health: Health, text: String, fix: &'static str) -> Self {
+        Self { health, text, fix }
+    }
+}
+
+const START_MAJORITY: &str = "start a majority of its voters, and check that they reach each other";
+const CHECK_SERVER: &str =
+    "if it lasts, check that it runs, read its log, and run `dbfs doctor --config` on its machine";
+const CHECK_CLUSTER: &str = "start a majority of its voters, and check that they reach the supernodes";
+const AWAIT_DRAIN: &str = "wait for the end: `dbfs node drain --wait`";
+const END_DRAIN: &str = "put it back to work with `dbfs node undrain`, or retire it with `dbfs node decommission`";
+const AWAIT_REPAIR: &str = "start the nodes that are down, or wait for the repair: `dbfs heal status` shows it";
+
+/// The servers of an installation, with the roles that their certificates prove.
+pub fn members(installation: &Installation) -> impl Iterator<Item = (&Member, Role)> {
+    let supernodes = installation.names.members.iter().map(|member| (member, Role::Supernode));
+    let nodes = installation.clusters.iter().flat_map(|cluster| {
+        let running = cluster.nodes.iter().filter(|node| node.state != NodeState::Gone);
+        running.map(|node| (&node.member, Role::Chunkserver(cluster.name.clone())))
+    });
+    supernodes.chain(nodes)
+}
+
+/// Returns the overall health and the problems.
+pub fn assess(installation: &Installation) -> (Health, Vec<String>) {
+    let found = problems(installation);
+    let worst = found.iter().map(|problem| problem.health).max().unwrap_or(Health::Healthy);
+    (worst, found.into_iter().map(|problem| problem.text).collect())
+}
+
+/// Returns the problems with their fixes.
+pub fn problems(installation: &Installation) -> Vec<Problem> {
+    let mut found = Vec::new();
+    check_names(&installation.names, &mut found);
+    if installation.clusters.is_empty() {
+        found.push(Problem::new(
+            Health::Unavailable,
+            "no cluster has registered, so no file can be stored".to_owned(),
+            "start the chunkservers of a cluster, and check `supernodes` in their configuration",
+        ));
+    }
+    for cluster in &installation.clusters {
+        check_cluster(cluster, &mut found);
+    }
+    found
+}
+
+fn check_names(names: &GroupState, found: &mut Vec<Problem>) {
+    if names.leader.is_none() {
+        let text = "the names group has no leader: a majority of its supernodes must run";
+        found.push(Problem::new(Health::Unavailable, text.to_owned(), START_MAJORITY));
+        return;
+    }
+    for member in &names.members {
+        let (known, node) = (format!("supernode {}", member.name), NodeInfo::of_supernode(member));
+        match node.state {
+            // It is as somebody wants it to be.
+            NodeState::Drained => found.push(Problem::new(
+                Health::Healthy,
+                format!("{known} is {}", describe_drained_node(&node)),
+                END_DRAIN,
+            )),
+            NodeState::Draining => {
+                let text = format!("{known} is being drained: {}", node.needed_because);
+                found.push(Problem::new(Health::Degraded, text, AWAIT_DRAIN));
+            }
+            _ => check_member(&known, member, found),
+        }
+    }
+    check_voters("the names group", names.voters_wanted, &names.members, found);
+    let answers = |member: &&Member| matches!(member.replication, Replication::UpToDate);
+    check_distinct("supernodes", names.members.iter().filter(answers), found);
+}
+
+/// Adds each name that several running members of a group have: commands cannot tell them apart.
+fn check_distinct<'a>(kind: &str, running: impl Iterator<Item = &'a Member>, found: &mut Vec<Problem>) {
+    let mut known = BTreeSet::new();
+    let repeated: BTreeSet<&str> =
+        running.map(|member| member.name.as_str()).filter(|name| !known.insert(*name)).collect();
+    for name in repeated {
+        let text = format!("several {kind} have the name {name}: give each its own in its configuration");
+        found.push(Problem::new(
+            Health::Degraded,
+            text,
+            "change `name` or `node` in the configuration of one of them, and restart it",
+        ));
+    }
+}
+
+/// Adds the problem of one member, if the group's leader reports one.
+fn check_member(name: &str, member: &Member, found: &mut Vec<Problem>) {
+    let text = match member.replication {
+        Replication::UpToDate => return,
+        Replication::Unknown => format!("{name} is in an unknown state"),
+        Replication::Silent => match member.silent_for {
+            Some(silent) => format!("{name} has not answered for {}", human::span(silent)),
+            None => format!("{name} does not answer"),
+        },
+        Replication::CatchingUp => match member.lag_entries {
+            Some(lag) => format!("{name} lacks {lag} entries of the log and is catching up"),
+            None => format!("{name} is catching up"),
+        },
+        Replication::SetAside => format!("{name} was set aside after a long silence"),
+    };
+    found.push(Problem::new(Health::Degraded, text, CHECK_SERVER));
+}
+
+fn check_voters<'a>(group: &str, wanted: u32, members: impl IntoIterator<Item = &'a Member>, found: &mut Vec<Problem>) {
+    let voters = members.into_iter().filter(|member| member.voter).count();
+    if voters < wanted as usize {
+        let text = format!("{group} has {voters} of the {wanted} voters that it is configured for");
+        found.push(Problem::new(
+            Health::Degraded,
+            text,
+            "start or add members, or lower `voters` in the configuration",
+        ));
+    }
+}
+
+fn check_cluster(cluster: &ClusterState, found: &mut Vec<Problem>) {
+    let name = &cluster.name;
+    let age = cluster.report_age.filter(|age| *age <= REPORT_AGE_MAX);
+    match (cluster.report_age, &cluster.leader) {
+        (None, _) => found.push(Problem::new(
+            Health::Unavailable,
+            format!("cluster {name} has not reported to the supernode that answers"),
+            CHECK_CLUSTER,
+        )),
+        (Some(age), _) if age > REPORT_AGE_MAX => found.push(Problem::new(
+            Health::Unavailable,
+            format!("cluster {name} last reported {} ago", human::span(age)),
+            CHECK_CLUSTER,
+        )),
+        (Some(_), None) => {
+            found.push(Problem::new(Health::Unavailable, format!("cluster {name} has no leader"), START_MAJORITY))
+        }
+        (Some(_), Some(_)) => {}
+    }
+    if age.is_some() {
+        check_group(cluster, found);
+    }
+    check_nodes_and_disks(cluster, found);
+    if cluster.under_replicated_chunks > 0 {
+        let chunks = human::count(cluster.under_replicated_chunks, "chunk");
+        let progress = describe_repair_progress(&cluster.repair);
+        let text = format!("{chunks} of cluster {name} have fewer copies than promised{progress}");
+        found.push(Problem::new(Health::Degraded, text, AWAIT_REPAIR));
+        if cluster.repair.needs_nodes {
+            let text = format!(
+                "cluster {name} has fewer nodes than some files should have copies: add nodes, or lower the copies of \
+                 their buckets"
+            );
+            found.push(Problem::new(Health::Degraded, text, "`dbfs bucket ls` shows the copies of each bucket"));
+        }
+    }
+    check_copies(cluster, found);
+    if !cluster.repair.held_because.is_empty() {
+        let text = format!("cluster {name} repairs nothing: {}", cluster.repair.held_because);
+        found.push(Problem::new(
+            Health::Degraded,
+            text,
+            "`dbfs heal status` shows what holds the repair; `dbfs heal start` resumes it",
+        ));
+    }
+    if !cluster.accepts_files {
+        let reason = &cluster.refuses_because;
+        found.push(Problem::new(
+            Health::Degraded,
+            format!("cluster {name} accepts no new files: {reason}"),
+            "start its nodes, or add nodes or disks if it is full",
+        ));
+    }
+    if cluster.durability.reduced {
+        let copies = cluster.durability.copies;
+        let text = format!("cluster {name} runs with reduced durability: it promises {}", human::copies(copies));
+        found.push(Problem::new(
+            Health::Degraded,
+            text,
+            "add nodes, then take `durability: reduced` out of their configuration",
+        ));
+    }
+}
+
+fn check_nodes_and_disks(cluster: &ClusterState, found: &mut Vec<Problem>) {
+    let name = &cluster.name;
+    for node in &cluster.nodes {
+        let text = |what: &str| format!("node {} of cluster {name} is {what}", node.member.name);
+        match node.state {
+            NodeState::Live | NodeState::Gone => {}
+            NodeState::Suspect => found.push(Problem::new(Health::Degraded, text("silent"), CHECK_SERVER)),
+            NodeState::Dead => found.push(Problem::new(
+                Health::Degraded,
+                text("dead"),
+                "start it, or retire it if it is lost: `dbfs node decommission --force`",
+            )),
+            NodeState::Joining => found.push(Problem::new(
+                Health::Degraded,
+                text("joining"),
+                "wait until it has opened its disks; its log shows the progress",
+            )),
+            NodeState::Draining => {
+                let why = format!("being drained: {}", node.needed_because);
+                found.push(Problem::new(Health::Degraded, text(why.trim_end_matches(": ")), AWAIT_DRAIN));
+            }
+            // It is as somebody wants it to be.
+            NodeState::Drained => {
+                found.push(Problem::new(Health::Healthy, text(&describe_drained_node(node)), END_DRAIN))
+            }
+            // The missing report is the problem.
+            NodeState::Unknown if cluster.report_age.is_none() => {}
+            NodeState::Unknown => found.push(Problem::new(
+                Health::Degraded,
+                text("in an unknown state"),
+                "use a `dbfs` command as new as the servers",
+            )),
+        }
+    }
+    for (node, disk) in cluster.nodes.iter().flat_map(|node| node.disks.iter().map(move |disk| (node, disk))) {
+        let (path, name, reason) = (&disk.path, &node.member.name, &disk.refuses_because);
+        if disk.draining {
+            let health = if disk.copies == 0 { Health::Healthy } else { Health::Degraded };
+            found.push(Problem::new(
+                health,
+                format!("disk {path} of node {name} is {}", describe_disk_drain(disk)),
+                "`dbfs node disk remove` on its machine releases it once it is empty",
+            ));
+        } else if !reason.is_empty() {
+            found.push(Problem::new(
+                Health::Degraded,
+                format!("disk {path} of node {name} takes no new data: {reason}"),
+                "make room on it, or replace it if it fails: `dbfs node info` shows it",
+            ));
+        }
+    }
+}
+
+/// Adds what is lost or nearly lost, and what keeps a cluster from finding that out.
+fn check_copies(cluster: &ClusterState, found: &mut Vec<Problem>) {
+    let (name, repair) = (&cluster.name, &cluster.repair);
+    let have = |count| if count == 1 { "has" } else { "have" };
+    let lost = repair.unreadable_chunks;
+    if lost > 0 {
+        let chunks = human::count(lost, "chunk");
+        let text = format!(
+            "{chunks} of cluster {name} {} no copy that can be read: `dbfs heal status --files` names the files",
+            have(lost)
+        );
+        found.push(Problem::new(
+            Health::Unavailable,
+            text,
+            "bring back the nodes and disks that are missing, or upload these files again",
+        ));
+    }
+    let single = single_copy_chunks(repair);
+    if single > 0 {
+        let chunks = human::count(single, "chunk");
+        found.push(Problem::new(
+            Health::Degraded,
+            format!("{chunks} of cluster {name} {} a single copy", have(single)),
+            AWAIT_REPAIR,
+        ));
+    }
+    if !repair.reclaim_held_because.is_empty() {
+        let text = format!("cluster {name} does not free all space: {}", repair.reclaim_held_because);
+        found.push(Problem::new(
+            Health::Degraded,
+            text,
+            "find out where these chunks come from, then `dbfs heal start --accept-unplanned`",
+        ));
+    }
+    if repair.contradictions > 0 {
+        let rows = human::count(repair.contradictions, "row");
+        let text = format!("{rows} of cluster {name}'s tables contradict others: please report this defect");
+        found.push(Problem::new(
+            Health::Degraded,
+            text,
+            "attach the file that `dbfs debug bundle` writes to the report",
+        ));
+    }
+}
+
+/// How many chunks have a single copy that can be read.
+pub const fn single_copy_chunks(repair: &Repair) -> u64 {
+    repair.at_risk_chunks.saturating_sub(repair.unreadable_chunks)
+}
+
+/// How far a disk is that an administrator wants to be empty.
+pub fn describe_disk_drain(disk: &DiskInfo) -> String {
+    match disk.copies {
+        0 => "drained: it may be removed".to_owned(),
+        copies => format!("being drained, copies still to be moved: {copies}"),
+    }
+}
+
+/// Says whether the machine of a drained node may be switched off.
+pub fn describe_drained_node(node: &NodeInfo) -> String {
+    match node.needed_because.as_str() {
+        "" => "drained: its machine may be switched off".to_owned(),
+        reason => format!("drained, and still needed: {reason}"),
+    }
+}
+
+/// Says how much is left to copy, and how long that takes at the present rate.
+pub fn describe_repair_progress(repair: &Repair) -> String {
+    let (left, rate) = (repair.left, repair.rate);
+    match left.get().checked_div(rate.get()) {
+        Some(seconds) => {
+            let time = human::span(Duration::from_secs(seconds));
+            format!(": {left} to copy, {rate}/s, {time} left")
+        }
+        None if left.get() > 0 => format!(": {left} to copy"),
+        None => String::new(),
+    }
+}
+
+/// Checks the replication of a cluster's metadata. Skips nodes that are not live, because that is reported
+/// separately.
+fn check_group(cluster: &ClusterState, found: &mut Vec<Problem>) {
+    let group = format!("cluster {}", cluster.name);
+    for node in &cluster.nodes {
+        if node.state == NodeState::Live {
+            let name = format!("node {} of {group}", node.member.name);
+            check_member(&name, &node.member, found);
+        }
+    }
+    let members = cluster.nodes.iter().map(|node| &node.member);
+    check_voters(&group, cluster.voters_wanted, members, found);
+    let live = cluster.nodes.iter().filter(|node| node.state == NodeState::Live).map(|node| &node.member);
+    check_distinct(&format!("nodes of {group}"), live, found);
+}
+
+#[cfg(test)]
+mod fixture;
+
+#[cfg(test)]
+mod tests {
+    use super::fixture::{disk, installation};
+    use super::*;
+    use crate::names::VotePolicy;
+    use common::units::ByteCount;
+
+    #[test]
+    fn a_disk_that_takes_no_writes_is_told() {
+        let mut stopped = installation();
+        stopped.clusters[0].nodes[1].disks = vec![disk("it could not fsync segment-1")];
+        let (health, problems) = assess(&stopped);
+        let told = "disk /disks/1 of node alpha-2 takes no new data: it could not fsync segment-1";
+        assert_eq!((health, problems), (Health::Degraded, vec![told.to_owned()]));
+        // What an administrator wants is no trouble once it is done.
+        let draining = DiskInfo { draining: true, ..disk("it is being drained") };
+        for (copies, health, told) in [
+            (4, Health::Degraded, "is being drained, copies still to be moved: 4"),
+            (0, Health::Healthy, "is drained: it may be removed"),
+        ] {
+            stopped.clusters[0].nodes[1].disks = vec![DiskInfo { copies, ..draining.clone() }];
+            assert_eq!(assess(&stopped), (health, vec![format!("disk /disks/1 of node alpha-2 {told}")]));
+        }
+    }
+
+    #[test]
+    fn lost_chunks_are_told_from_those_at_risk() {
+        let mut losing = installation();
+        losing.clusters[0].under_replicated_chunks = 9;
+        losing.clusters[0].repair = Repair {
+            at_risk_chunks: 5,
+            unreadable_chunks: 3,
+            reclaim_held_because: "node alpha-1 lies".to_owned(),
+            ..Repair::default()
+        };
+        let (health, problems) = assess(&losing);
+        assert_eq!((health, problems.len()), (Health::Unavailable, 4), "{problems:?}");
+        assert!(problems[1].starts_with("3 chunks") && problems[1].contains("heal status --files"));
+        assert!(problems[2].starts_with("2 chunks") && problems[2].ends_with("have a single copy"));
+        assert!(problems[3].ends_with("node alpha-1 lies"));
+    }
+
+    #[test]
+    fn a_supernode_that_may_be_switched_off_is_no_trouble() {
+        let mut drained = installation();
+        let member = &mut drained.names.members[2];
+        (member.vote_policy, member.replication) = (VotePolicy::Excluded, Replication::Silent);
+        let told = "supernode supernode-3 is drained: its machine may be switched off";
+        assert_eq!(assess(&drained), (Health::Healthy, vec![told.to_owned()]));
+        drained.names.members[2].needed_because = "it leads the group".to_owned();
+        let told = "supernode supernode-3 is being drained: it leads the group";
+        assert_eq!(assess(&drained), (Health::Degraded, vec![told.to_owned()]));
+    }
+
+    #[test]
+    fn a_name_that_several_running_members_have_is_told() {
+        let mut twins = installation();
+        "supernode-1".clone_into(&mut twins.names.members[1].name);
+        "alpha-1".clone_into(&mut twins.clusters[0].nodes[1].member.name);
+        let (health, problems) = assess(&twins);
+        assert_eq!((health, problems.len()), (Health::Degraded, 2), "{problems:?}");
+        assert!(problems[0].starts_with("several supernodes have the name supernode-1"), "{problems:?}");
+        assert!(problems[1].starts_with("several nodes of cluster alpha have the name alpha-1"));
+        // A node with an emptied disk is another one, and the old one is dead.
+        twins.clusters[0].nodes[1].state = NodeState::Dead;
+        twins.names.members[1].replication = Replication::Silent;
+        assert!(assess(&twins).1.iter().all(|problem| !problem.starts_with("several")));
+    }
+
+    #[test]
+    fn what_is_wrong_is_told() {
+        assert_eq!(assess(&installation()), (Health::Healthy, Vec::new()));
+        let mut one_down = installation();
+        one_down.clusters[0].nodes[2].state = NodeState::Dead;
+        one_down.clusters[0].under_replicated_chunks = 1;
+        one_down.clusters[0].repair =
+            Repair { left: ByteCount::mib(60), rate: ByteCount::mib(10), ..Repair::default() };
+        let (health, problems) = assess(&one_down);
+        assert_eq!((health, problems.len()), (Health::Degraded, 2), "{problems:?}");
+        assert!(problems[1].ends_with("60 MiB to copy, 10 MiB/s, 6.0s left"), "{problems:?}");
+        let mut leaderless = installation();
+        leaderless.names.leader = None;
+        assert_eq!(assess(&leaderless).0, Health::Unavailable);
+        let mut silent = installation();
+        silent.clusters[0].report_age = Some(Duration::from_secs(60));
+        assert_eq!(assess(&silent).0, Health::Unavailable);
+        silent.clusters[0].report_age = None;
+        silent.clusters[0].nodes[0].state = NodeState::Unknown;
+        let (health, problems) = assess(&silent);
+        assert_eq!((health, problems.len()), (Health::Unavailable, 1), "{problems:?}");
+    }
+
+    #[test]
+    fn every_member_of_every_group_counts() {
+        let conditions = [
+            (Replication::Silent, "has not answered for 9.0s"),
+            (Replication::CatchingUp, "lacks 5000 entries"),
+            (Replication::SetAside, "set aside"),
+            (Replication::Unknown, "unknown state"),
+        ];
+        for (condition, said) in conditions {
+            let worse = |member: &mut Member| {
+                member.replication = condition;
+                member.silent_for = Some(Duration::from_secs(9));
+                member.lag_entries = Some(5000);
+            };
+            let (mut names, mut cluster) = (installation(), installation());
+            worse(&mut names.names.members[2]);
+            worse(&mut cluster.clusters[0].nodes[1].member);
+            for (installation, who) in [(names, "supernode-3"), (cluster, "alpha-2")] {
+                let (health, problems) = assess(&installation);
+                assert_eq!((health, problems.len()), (Health::Degraded, 1), "{problems:?}");
+                assert!(problems[0].contains(who) && problems[0].contains(said), "{problems:?}");
+            }
+        }
+        let mut too_few = installation();
+        too_few.names.members.pop();
+        too_few.clusters[0].nodes[0].member.voter = false;
+        assert_eq!(assess(&too_few).1.len(), 2);
+    }
+}
