@@ -13,6 +13,7 @@ use chunkstore::config::StoreConfig;
 use common::shutdown::Shutdown;
 use common::tls::{Identity, Role};
 use consensus::{Group, Settings};
+use futures::future::BoxFuture;
 use proto::CONTROL_MESSAGE_BYTES_MAX;
 use proto::files::v1::files_server::FilesServer;
 use proto::nodes::v1::nodes_server::NodesServer;
@@ -43,7 +44,13 @@ const COMMAND_BYTES_MAX: usize = CONTROL_MESSAGE_BYTES_MAX / 2;
 
 /// Runs a chunkserver until `seams.shutdown` is triggered. `disks` says which data directories it uses.
 /// Errors: the chunkserver cannot start, or a part of it failed.
-pub async fn run(config: Config, disks: watch::Receiver<StoreConfig>, seams: Seams) -> Result<(), Error> {
+///
+/// The future is boxed, so that its code is generated in this crate and not again in each caller.
+pub fn run(config: Config, disks: watch::Receiver<StoreConfig>, seams: Seams) -> BoxFuture<'static, Result<(), Error>> {
+    Box::pin(run_on_own_threads(config, disks, seams))
+}
+
+async fn run_on_own_threads(config: Config, disks: watch::Receiver<StoreConfig>, seams: Seams) -> Result<(), Error> {
     config.validate()?;
     let mut threads = Threads::default();
     let mut start = |name, count: u32| threads.start(name, count as usize).map_err(Error::part("the start of threads"));

@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::output::failure::{Exit, Failure};
 use client::chunks_at_once;
 use client::names::Login;
-use client::profile::{Profile, Profiles, Store};
+use client::profile::{Profile, Profiles};
 use client::{Client, Limits, Settings};
 use proto::trace::TraceParent;
 

@@ -12,7 +12,6 @@ use std::path::{Path, PathBuf};
 
 use common::private::{Exposed, check_private};
 use common::time::WallTime;
-use proto::error::ErrorCode;
 use serde::{Deserialize, Serialize};
 
 use crate::durable;

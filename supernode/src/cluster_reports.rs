@@ -175,6 +175,7 @@ impl ClusterReports {
             let reason = refuses_because(&report.candidate(*id, now), policy);
             let own = report.status.refuses_because.as_str();
             let shown = ReportView {
+                level: report.level,
                 status: Arc::clone(&report.status),
                 age: now.since(report.received),
                 refuses_because: reason.map(|reason| if own.is_empty() { reason } else { format!("{reason}: {own}") }),

@@ -6,6 +6,11 @@ use std::time::Duration;
 use common::shutdown::Shutdown;
 use common::tls::{ALPN_CONTROL, Identity, Reloadable, Role};
 use consensus::{Group, Settings};
+use futures::future::BoxFuture;
+use futures::future::BoxFuture;
+use futures::future::BoxFuture;
+use futures::future::BoxFuture;
+use futures::future::BoxFuture;
 use proto::CONTROL_MESSAGE_BYTES_MAX;
 use proto::names::v1::names_server::NamesServer;
 use proto::registry::v1::registry_server::RegistryServer;
@@ -50,7 +55,13 @@ const SCAN_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Runs a supernode until `seams.shutdown` triggers.
 /// Errors: the supernode cannot start, or a part of it failed.
-pub async fn run(config: Config, seams: Seams) -> Result<(), Error> {
+///
+/// The future is boxed, so that its code is generated in this crate and not again in each caller.
+pub fn run(config: Config, seams: Seams) -> BoxFuture<'static, Result<(), Error>> {
+    Box::pin(run_process(config, seams))
+}
+
+async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
     config.validate()?;
     let identity = Identity::load(&config.identity_dir)?;
     let metrics = Metrics::create(&[])?;
