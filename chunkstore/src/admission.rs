@@ -20,7 +20,7 @@ use super::space::Reservation;
 use super::store_state::StoreState;
 use super::writer::{Begun, Open, Progress, Writer, is_length, layout_for};
 
-/// Whether a record of the replica exists that does not conflict with the new one.
+/// Whether the store already has a matching record of the replica.
 enum Presence {
     Absent,
     Same(ReplicaId),
@@ -124,7 +124,7 @@ impl StoreState {
         }
     }
 
-    /// The error if no disk is attached that may take the record.
+    /// The error to return if no attached disk is eligible for the record.
     fn refusal_of_offline(&self, disk: Option<DiskId>) -> Refusal {
         if let Some(disk) = disk {
             let missing = || Error::Unwritable { reason: format!("disk {disk} is not in use here") };
@@ -137,9 +137,10 @@ impl StoreState {
         Refusal(offline.or(draining).map(|reason| Error::Unwritable { reason }))
     }
 
-    /// The disks in order of preference: healthy ones first, then by free space per active writer. Only `disk`, if
-    /// given; otherwise none that is to become empty. If none of them has room by what is known, each is measured and
-    /// returned again: a disk that hangs delays no record that another one takes.
+    /// The disks in order of preference: healthy ones first, then by free space per active writer. Returns only `disk`
+    /// if it is given, and otherwise skips draining disks. The first pass uses the cached free space, so that a hanging
+    /// disk does not delay a record that another disk can take. The second pass measures each disk and returns it
+    /// again.
     fn by_preference(&self, disk: Option<DiskId>) -> impl Stream<Item = DiskHandle> + Send + use<> {
         let is_allowed = |handle: &&DiskHandle| match disk {
             Some(disk) => disk == handle.disk.owner.disk,

@@ -7,11 +7,11 @@
 //!    is never locked for long, then the tombstones. Every record before a segment's copied end was in the index at that
 //!    time, and is copied unless it has been removed since. A record that is entered later may be copied as well;
 //!    recovery then finds it again in its segment. Changes during the copy have their entries in the new journal.
-//! 3. Sync the segments with punched holes, so that the bytes of records that the copy no longer lists are gone for
-//!    good.
+//! 3. Sync the segments with punched holes, so that the bytes of records that the copy no longer lists are permanently
+//!    freed.
 //! 4. Sync the file and rename it, which is atomic.
-//! 5. Delete all checkpoints but the latest two, and the journals that neither of these needs. There are two, so that
-//!    a damaged one costs a longer replay and nothing else.
+//! 5. Delete all checkpoints but the latest two, and the journals that neither of them needs. Two are kept so that a
+//!    damaged checkpoint only costs a longer replay.
 
 use std::collections::BTreeSet;
 
@@ -52,7 +52,8 @@ pub(super) async fn make(handle: &DiskHandle) -> Result<(), Error> {
     remove_old(handle, list).await
 }
 
-/// Writes the content of a checkpoint, and syncs the holes of what it no longer lists. Returns the length of the file.
+/// Writes the content of a checkpoint, and syncs the holes of the records that it no longer lists. Returns the length
+/// of the file.
 async fn write(handle: &DiskHandle, file: &DiskFile, journal: u64, number: u64) -> Result<u64, Error> {
     let disk = &handle.disk;
     let end = copy_index(handle, file, journal, number).await?;
@@ -104,7 +105,7 @@ async fn copy_index(handle: &DiskHandle, file: &DiskFile, journal: u64, number: 
     Ok(end)
 }
 
-/// Writes `pieces` at `end`, and moves it behind them.
+/// Writes `pieces` at `end`, and advances `end` past them.
 async fn append(file: &DiskFile, end: &mut u64, pieces: Vec<AlignedBuf>) -> Result<(), Error> {
     for piece in pieces {
         let length = piece.len() as u64;
@@ -148,7 +149,7 @@ async fn remove_old(handle: &DiskHandle, mut list: CheckpointList) -> Result<(),
     }
     let (oldest, needed) = list.files.first().copied().unwrap_or_default();
     for name in disk.disk.list().await? {
-        // A checkpoint that was damaged or unreadable at the start: two newer, intact ones replace it.
+        // A checkpoint that was damaged or unreadable at startup is deleted once two newer, intact ones exist.
         let is_outdated = parse_name(&name).is_some_and(|number| number < oldest);
         if is_outdated && list.files.len() > 1 {
             remove_if_there(&disk.disk, &name).await?;

@@ -1,5 +1,5 @@
-//! The format of checkpoint files ([`super::checkpoint`]). They are written and read in pieces, because they have as many
-//! records as the disk.
+//! The format of checkpoint files ([`super::checkpoint`]). They are written and read in pieces, because their size
+//! grows with the number of records on the disk.
 //!
 //! A file is one page of head and a body. Head: `tag | version | cluster | disk | number | first journal needed |
 //! highest segment | epoch | counts | body length | body checksum | head checksum`. Body: segments (25 bytes each),
@@ -26,7 +26,7 @@ const PIECE_BYTES: usize = 1 << 20;
 const SEGMENT_BYTES: usize = 25;
 const RECORD_BYTES: usize = 66;
 const TOMBSTONE_BYTES: usize = 24;
-/// A longer body is treated as damaged: 200 million records.
+/// A longer body is treated as damaged. The limit allows about 200 million records.
 const BODY_BYTES_MAX: u64 = 12 << 30;
 
 pub(super) fn file_name(number: u64) -> String {
@@ -37,7 +37,7 @@ pub(super) fn parse_name(name: &str) -> Option<u64> {
     name.strip_prefix(NAME_PREFIX).and_then(parse_file_number)
 }
 
-/// What a checkpoint holds.
+/// The decoded content of a checkpoint.
 #[derive(Default, Debug)]
 #[cfg_attr(test, derive(PartialEq))]
 pub(super) struct Snapshot {
@@ -151,7 +151,7 @@ pub(super) struct Encoder {
 }
 
 impl Encoder {
-    /// `journal`: the first one that the checkpoint does not contain.
+    /// `journal` is the first journal that the checkpoint does not contain.
     pub(super) fn new(journal: u64, disk: &DiskContent) -> Self {
         let head = Head { journal, highest_segment: disk.highest_segment, epoch: disk.epoch, ..Head::default() };
         Self { head, pieces: Vec::new(), checksum: Crc64::default() }
@@ -208,12 +208,12 @@ impl Encoder {
 /// Decodes the body of a checkpoint.
 struct Decoder {
     disk: DiskNumber,
-    /// How many entries are left of each kind.
+    /// The number of remaining entries of each kind.
     segments: u64,
     records: u64,
     tombstones: u64,
     checksum: Crc64,
-    /// The beginning of an entry that the next piece continues.
+    /// The first part of an entry that continues in the next piece.
     begun: Vec<u8>,
     snapshot: Snapshot,
 }
@@ -265,7 +265,7 @@ impl Decoder {
         Some(())
     }
 
-    /// Returns what was decoded if it is whole.
+    /// Returns the snapshot if it is complete and its checksum matches.
     fn finish(self, checksum: u64) -> Option<Snapshot> {
         let is_whole = self.entry_bytes().is_none() && self.checksum.finish() == checksum;
         is_whole.then_some(self.snapshot)
@@ -391,12 +391,12 @@ pub(super) mod tests {
         let head = Head::decode(bytes, owner(), NUMBER).ok()?;
         let body = bytes.get(PAGE_BYTES..)?.get(..usize::try_from(head.body_bytes).ok()?)?;
         let mut decoder = Decoder::new(head, DISK);
-        // Entries are cut everywhere.
+        // Small pieces split the entries at every possible offset.
         body.chunks(7).try_for_each(|piece| decoder.add(piece))?;
         decoder.finish(head.body_checksum)
     }
 
-    /// The file with the length and the checksums of its present content.
+    /// Recomputes the file's length and checksums from its current content.
     pub(crate) fn reseal(bytes: &[u8]) -> Vec<u8> {
         let mut file = bytes.to_vec();
         file.resize(bytes.len().max(PAGE_BYTES), 0);

@@ -26,18 +26,17 @@ common::settings! {
         pub directories: Vec<DirectoryConfig> = Vec::new(),
         /// Bytes to keep free on every disk, so that deletions can be persisted when it is full.
         pub reserve_bytes: ByteCount = ByteCount::mib(256),
-        /// A directory of another part of this node, and the bytes that it keeps free on its file system. Data directories
-        /// on the same file system keep them free in addition to their own reserve.
+        /// The directory of another component of this node, and the bytes that this component keeps free on its file
+        /// system. Data directories on the same file system add that amount to their own reserve.
         #[serde(skip)]
         pub beside: Option<(PathBuf, ByteCount)> = None,
-        /// Directory that records on which file system each data directory lies. Derived from the node's own data
-        /// directory.
+        /// Directory that records the file system of each data directory. Derived from the node's own data directory.
         #[serde(skip)]
         pub mounts_dir: Option<PathBuf> = None,
-        /// Disks in memory that take the place of the directories of their names, for simulation.
+        /// In-memory disks for simulation. Each replaces the directory of the same name.
         #[serde(skip)]
         pub simulated: Vec<SimulatedDisk> = Vec::new(),
-        /// A segment file of this length takes no further record.
+        /// A segment file is sealed once it reaches this length.
         pub segment_bytes: ByteCount = ByteCount::mib(256),
         /// Chunks that one disk receives at once; further ones are refused as busy.
         pub writers_per_disk_max: u32 = 32,
@@ -45,11 +44,11 @@ common::settings! {
         pub direct_io: bool = true,
         /// I/O operations that run at once per disk.
         pub io_threads_per_disk: u32 = 8,
-        /// A disk on which one operation takes longer fails: it takes no writes, and its chunks are copied to other disks, until
-        /// the operation returns.
+        /// A disk is treated as failed while an operation on it takes longer than this: it accepts no writes, and its
+        /// chunks are copied to other disks.
         pub disk_hang_after: Span = Span::seconds(10),
-        /// How often a disk's index is checkpointed if at least a sixteenth of its records changed. Any smaller change is
-        /// checkpointed after ten periods. A longer period means a longer replay after a crash.
+        /// How often a disk's index is checkpointed if at least 1/16 of its records changed. Any smaller change is
+        /// checkpointed after 10 periods. A longer period means a longer replay after a crash.
         pub checkpoint_period: Span = Span::seconds(60),
         /// Memory for blocks that are being read.
         pub read_buffer_bytes_max: ByteCount = ByteCount::mib(128),

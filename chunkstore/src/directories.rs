@@ -1,11 +1,11 @@
-//! The list of a store's data directories. It only ever grows, so that a reader needs no lock ([`super::reconfigure`]).
+//! The list of a store's data directories. It is append-only, so that readers need no lock ([`super::reconfigure`]).
 
 use std::sync::{Arc, OnceLock};
 
 use super::index::DiskNumber;
 use super::slot::DataDirectory;
 
-/// Directories that a store can have used, released ones included, before the node has to be restarted.
+/// The maximum number of directories, including released ones, that a store can use between restarts.
 const DIRECTORIES_MAX: usize = 1024;
 
 /// The data directories by number.
@@ -19,12 +19,12 @@ impl Directories {
         Self(all.into())
     }
 
-    /// In order of their numbers, without those that were released.
+    /// Iterates in order of disk number, skipping released directories.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<DataDirectory>> {
         self.added_after(0).filter(|slot| !slot.is_released())
     }
 
-    /// All but the first `known` ones, released or not.
+    /// Iterates over all directories after the first `known`, including released ones.
     pub(super) fn added_after(&self, known: usize) -> impl Iterator<Item = &Arc<DataDirectory>> {
         self.0.iter().map_while(OnceLock::get).skip(known)
     }
@@ -33,7 +33,7 @@ impl Directories {
         self.0.get(usize::from(number.0))?.get()
     }
 
-    /// The number of the next directory; `None` if there is no place for it.
+    /// The number of the next directory; `None` if the list is full.
     pub(super) fn next_number(&self) -> Option<DiskNumber> {
         let next = self.0.iter().position(|place| place.get().is_none())?;
         u16::try_from(next).ok().map(DiskNumber)

@@ -1,9 +1,10 @@
 //! One disk of the store: its idle segments, its open files, its free space.
 //!
-//! A disk hangs while one operation takes longer than `disk_hang_after`. Until it returns, the disk takes no writes.
+//! A disk counts as hanging while an operation has run for longer than `disk_hang_after`. It accepts no writes until
+//! that operation returns.
 //!
-//! Invariant: a segment is held by one writer, or idle here, or sealed; never two of these. The index (shared by all
-//! disks), the journal and the batcher of small records are separate.
+//! Invariant: a segment is in exactly one state: held by a writer, idle here, or sealed. This module does not own the
+//! index (shared by all disks), the journal or the batcher of small records.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,10 +31,10 @@ use super::space::Space;
 const REMOVE: &str = "remove an empty segment";
 const MEASURE: &str = "measure free space";
 
-/// How long a start, a stop or an order waits for a disk before it works without it.
+/// How long startup, shutdown or a leader's order waits for a disk before it continues without that disk.
 pub(super) const ANSWER_MAX: Duration = Duration::from_secs(10);
 
-/// An operation that takes longer may never return.
+/// A disk is avoided while an operation takes longer than this, because the operation may never return.
 const SLOW_AFTER: Duration = Duration::from_secs(1);
 
 /// Segments that are tried before a disk counts as unreadable.
@@ -108,28 +109,28 @@ impl StoreDisk {
         held.or_else(|| self.disk.stopped()).or_else(|| self.silence())
     }
 
-    /// Whether the disk hangs.
+    /// Returns the reason for refusing writes if the disk hangs.
     fn silence(&self) -> Option<String> {
         let waited = self.disk.longest_operation();
-        (waited >= self.hang_after).then(|| format!("it has not answered for {} s", waited.as_secs()))
+        (waited >= self.hang_after).then(|| format!("it has not responded for {} s", waited.as_secs()))
     }
 
-    /// Whether another disk should be preferred: this one fails, or an operation takes strangely long.
+    /// Whether another disk should be preferred, because this one is failing or an operation is unusually slow.
     pub(super) fn is_in_trouble(&self) -> bool {
         self.operator_warning().is_some() || self.disk.longest_operation() >= SLOW_AFTER
     }
 
-    /// Whether the medium refuses changes, or the disk does not answer.
+    /// Whether the medium rejects writes or the disk hangs.
     pub(super) fn is_failing(&self) -> bool {
         self.disk.stopped().is_some() || self.silence().is_some()
     }
 
-    /// The problem of the disk that an operator should know, if there is one.
+    /// Describes the disk's problem for an operator, if it has one.
     pub(super) fn operator_warning(&self) -> Option<String> {
         let because = |reason: String, outlook: &str| Some(format!("{reason}; {outlook}"));
         match self.disk.standing() {
             DiskState::Poisoned(reason) => because(reason, "check the disk, then restart this node"),
-            DiskState::Stopped(reason) => because(reason, "it is tried again from time to time"),
+            DiskState::Stopped(reason) => because(reason, "it is retried periodically"),
             standing => self.refusal().or(match standing {
                 DiskState::Strained(reason) => Some(reason),
                 _ => None,
@@ -137,7 +138,7 @@ impl StoreDisk {
         }
     }
 
-    /// Whether an attempt to use the disk is due. Schedules the next one if so.
+    /// Whether a retry of the disk is due. If so, schedules the next one.
     pub(super) fn is_due(&self, now: Instant) -> bool {
         self.retry.lock().is_due(now)
     }
@@ -152,7 +153,7 @@ impl StoreDisk {
     /// Logs that an operation succeeds again, if its failure was logged.
     pub(super) fn log_success(&self, what: &'static str) {
         if self.logged.lock().remove(what) {
-            tracing::info!(disk = self.disk.describe(), "can {what} again");
+            tracing::info!(disk = self.disk.describe(), "able to {what} again");
         }
     }
 
@@ -172,7 +173,7 @@ impl StoreDisk {
             return Ok(segment);
         }
         let id = self.index.write(|content| content.disk(self.number).next_segment()).ok_or_else(|| {
-            let reason = format!("{}: its segment numbers are used up", self.disk.describe());
+            let reason = format!("{}: it has run out of segment numbers", self.disk.describe());
             Error::Unwritable { reason }
         })?;
         let name = SegmentName { id, seed: self.random.number() };
@@ -225,7 +226,7 @@ impl StoreDisk {
         self.remove_empty_segments().await;
     }
 
-    /// Deletes the files of sealed segments without records. Maintenance retries what fails.
+    /// Deletes the files of sealed segments without records. Maintenance retries failed deletions.
     pub(super) async fn remove_empty_segments(&self) {
         if self.refusal().is_some() {
             return;
@@ -291,14 +292,15 @@ impl StoreDisk {
         self.in_time(file.read(offset, bytes, buffer)).await
     }
 
-    /// Does not wait for a disk that hangs: readers have other copies, and hold places that others need.
+    /// Applies a timeout to `operation`. If the disk hangs, a reader can use another replica, and should release its
+    /// resources for other readers.
     async fn in_time<T>(&self, operation: impl Future<Output = Result<T, common::disk::Error>>) -> Result<T, Error> {
         let answer = self.space.clock.timeout(self.hang_after, operation).await;
         let silent = || Error::Silent { disk: self.disk.describe().to_owned() };
         Ok(answer.ok_or_else(silent)??)
     }
 
-    /// Reads some segments from the medium, until one can be read. Fails if none can.
+    /// Reads a sample of segments from the medium until one read succeeds. Fails if none does.
     pub(super) async fn try_reading(&self) -> Result<(), Error> {
         let ids: Vec<SegmentId> = self.index.read(|content| {
             let own = content.disks.get(&self.number);
@@ -356,7 +358,7 @@ impl StoreDisk {
             }
             measuring.get_or_insert_with(|| self.start_measuring()).clone()
         };
-        // The channel only ever closes.
+        // Nothing is ever sent: the channel closes when the measurement ends.
         let _ = self.space.clock.timeout(ANSWER_MAX, ended.changed()).await;
     }
 

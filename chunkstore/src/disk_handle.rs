@@ -22,7 +22,8 @@ pub(super) struct DiskHandle {
     pub(super) batcher: SmallRecordBatcher,
     /// Stops the disk's background tasks.
     pub(super) stop: Shutdown,
-    /// The checkpoints that exist. While the disk takes writes, only the holder of `checkpoint_permit` changes this.
+    /// The existing checkpoints. While the disk accepts writes, only the holder of `checkpoint_permit` changes this
+    /// list.
     pub(super) checkpoints: Arc<Mutex<CheckpointList>>,
     pub(super) checkpoint_permit: Arc<Semaphore>,
 }
@@ -51,11 +52,11 @@ pub struct DiskUsage {
     pub records: u64,
     /// Bytes that new chunks can still reserve. Excludes the configured reserve.
     pub free: ByteCount,
-    /// Why the disk refuses writes, or some of them: one sentence. `None` if it takes all.
+    /// One sentence that says why the disk refuses some or all writes. `None` if it accepts all.
     pub refuses_because: Option<String>,
-    /// The medium refuses changes, or the disk does not answer.
+    /// The medium rejects writes, or the disk hangs.
     pub is_failing: bool,
-    /// How long operations take.
+    /// The latency of I/O operations.
     pub latency: Latency,
 }
 
@@ -63,7 +64,7 @@ pub struct DiskUsage {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SegmentUsage {
     pub count: u64,
-    /// Their bytes that hold no record: mostly holes, which take no space.
+    /// Bytes in these files that hold no record. Most are holes, which take no space.
     pub slack: ByteCount,
 }
 

@@ -69,7 +69,7 @@ pub async fn owner_at(path: &Path) -> Result<Option<Identity>, Error> {
     Ok(owner.map(|owner| Identity { cluster: owner.cluster, node: owner.node }))
 }
 
-/// A file that is there although nothing was stored yet.
+/// Returns a file that a new data directory should not contain, if there is one.
 fn stranger(names: &[String]) -> Option<&String> {
     let own = [aside(NAME), aside("probe")];
     names.iter().find(|name| *name != NAME && !own.contains(name))
@@ -77,22 +77,20 @@ fn stranger(names: &[String]) -> Option<&String> {
 
 fn unknown(stranger: &str) -> String {
     format!(
-        "it holds files (for example '{stranger}') but no '{NAME}' file of DBFS; name an empty directory, or put the \
-         '{NAME}' file back"
+        "it contains files (for example '{stranger}') but no DBFS '{NAME}' file; configure an empty directory, or restore the '{NAME}' file"
     )
 }
 
 fn check(owner: Owner, who: Identity) -> Result<(), String> {
     if owner.cluster != who.cluster {
         return Err(format!(
-            "it belongs to cluster {}, this node to cluster {}; name another directory",
+            "it belongs to cluster {}, but this node belongs to cluster {}; configure another directory",
             owner.cluster, who.cluster
         ));
     }
     if owner.node != who.node {
         return Err(format!(
-            "it belongs to node {}, this is node {}; name another directory, or, if this machine was that node and has \
-             lost its data_dir, stop it and run `dbfs node reset --keep-chunks`",
+            "it belongs to node {}, but this is node {}; configure another directory. If this machine was that node and lost its data_dir, stop it and run `dbfs node reset --keep-chunks`",
             owner.node, who.node
         ));
     }
@@ -109,7 +107,7 @@ async fn read(disk: &Disk) -> Result<Vec<u8>, Error> {
     Ok(buffer.as_slice().to_vec())
 }
 
-/// Encodes the identity as readable lines and a checksum over them, padded to a page with line ends.
+/// Encodes the identity as readable lines and a checksum over them, padded to a page with newlines.
 pub(super) fn print(owner: Owner) -> AlignedBuf {
     let mut text = format!(
         "{TITLE}\nformat: {FORMAT_VERSION}\ncluster: {}\nnode: {}\ndisk: {}\n",
@@ -125,7 +123,7 @@ pub(super) fn print(owner: Owner) -> AlignedBuf {
 }
 
 pub(super) fn parse(bytes: &[u8]) -> Result<Owner, String> {
-    let damaged = || "its identity file is damaged; restore the file, or name an empty directory".to_owned();
+    let damaged = || "its identity file is damaged; restore the file, or configure an empty directory".to_owned();
     let text = std::str::from_utf8(bytes).map_err(|_| damaged())?;
     let (body, rest) = text.split_once("check: ").ok_or_else(damaged)?;
     let sum = u64::from_str_radix(rest.trim_end(), 16).map_err(|_| damaged())?;
@@ -170,7 +168,8 @@ pub(super) async fn create_aside(disk: &Disk, name: &str) -> Result<DiskFile, Er
     Ok(disk.open(&aside, OpenMode::Create).await?)
 }
 
-/// Atomically and durably replaces `name` by `file` if it was written whole, otherwise removes `file`. Returns `written`.
+/// Atomically and durably replaces `name` with `file` if `written` is `Ok`, and removes `file` otherwise. Returns
+/// `written`.
 pub(super) async fn put_in_place<T>(
     disk: &Disk,
     name: &str,

@@ -1,10 +1,10 @@
-//! Retries disks that are stopped, held or offline until they work. Each disk is looked after by itself, because one that
-//! hangs must not keep the others waiting.
+//! Retries stopped, held and offline disks until they work. Each disk is retried independently, so that a hanging disk
+//! does not delay the others.
 //!
-//! A disk is *held* if something on it could not be read or persisted during recovery ([`super::recovery`]). The
-//! store serves the records that are certain and changes nothing on the disk. The cause is often temporary
-//! (descriptors, memory, access rights, a network file system), so the whole recovery is repeated, and its result
-//! replaces the disk's part of the index.
+//! A disk is *held* if something on it could not be read or persisted during recovery ([`super::recovery`]). The store
+//! serves the records that are known to be valid and changes nothing on the disk. The cause is often temporary (file
+//! descriptors, memory, permissions, a network file system), so the whole recovery is repeated, and its result replaces
+//! the disk's part of the index.
 //!
 //! Invariant: recovery is not repeated after a failed fsync. The kernel may have marked the affected pages as clean
 //! although they are not on the medium; only a new process reads the medium.
@@ -19,9 +19,9 @@ use super::slot::DataDirectory;
 use super::store_state::StoreState;
 
 impl StoreState {
-    /// Makes the attempt that is due: attaches an offline disk, probes a stopped one, recovers a held one.
+    /// Runs the retry that is due: attaches an offline disk, probes a stopped one, or recovers a held one.
     pub(super) async fn retry_disk(&self, slot: &DataDirectory) {
-        // The task that began to open or recover the disk at the start may still wait for it.
+        // The startup task that opens or recovers the disk may still be running.
         let Some(_recovery_lock) = slot.try_lock_recovery() else {
             return;
         };
@@ -42,7 +42,7 @@ impl StoreState {
         let works = match standing {
             DiskState::Working => true,
             DiskState::Strained(_) => disk.disk.probe().await.is_ok(),
-            // The probe reads only what it has just written.
+            // The probe only reads back its own write, so existing segments are read as well.
             DiskState::Stopped(_) => is_due && disk.try_reading().await.is_ok() && disk.disk.probe().await.is_ok(),
             DiskState::Poisoned(_) => false,
         };
@@ -52,7 +52,7 @@ impl StoreState {
         disk.measure().await;
     }
 
-    /// Whether something on the disk is not known or not certain.
+    /// Whether the disk's recovery is incomplete.
     pub(super) fn is_held(&self, handle: &DiskHandle) -> bool {
         let number = handle.disk.number;
         let held = |content: &Content| content.disks.get(&number).map(|own| own.held.is_some());

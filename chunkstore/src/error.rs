@@ -19,18 +19,18 @@ pub enum Error {
     #[error("no disk of this node has room for {bytes} more bytes; add a disk or delete data")]
     Full { bytes: u64 },
     /// No disk accepts writes, and the ones that are not full have failed.
-    #[error("no disk of this node takes writes: {reason}")]
+    #[error("no disk of this node accepts writes: {reason}")]
     Unwritable {
-        /// The reason of one of them.
+        /// The failure of one of these disks.
         reason: String,
     },
     /// A concurrency limit is reached.
     #[error("too many {what} at once")]
     Busy { what: &'static str },
     /// A disk hangs.
-    #[error("{disk} does not answer")]
+    #[error("{disk} is not responding")]
     Silent { disk: String },
-    /// The attempt is unknown, but may lie on a disk that is not recovered yet.
+    /// The attempt is unknown, but may be on a disk that is not recovered yet.
     #[error("a disk of this node is not recovered yet: {reason}")]
     Unrecovered { reason: String },
     /// No record of this attempt exists.
@@ -58,7 +58,7 @@ pub enum Error {
     #[error("the record of attempt {attempt} is damaged: {part}")]
     Damaged { attempt: AttemptId, part: &'static str },
     /// The order comes from a leader of an earlier epoch.
-    #[error("the order is of epoch {epoch}, but epoch {highest} has been seen")]
+    #[error("the order has epoch {epoch}, but this node has already seen epoch {highest}")]
     Stale {
         epoch: Epoch,
         /// The highest epoch seen here.

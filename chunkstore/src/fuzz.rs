@@ -1,5 +1,5 @@
-//! The fuzz targets of this crate: everything that a disk returns. The files of `mounts.rs` have none: any bytes are a
-//! path.
+//! The fuzz targets of this crate: all decoders of on-disk data. The files of `mounts.rs` need no target, because any
+//! byte string is a valid path.
 
 use common::checksum::crc64;
 use common::disk::PAGE_BYTES;
@@ -25,7 +25,7 @@ fn notes() -> Vec<JournalEntry> {
     vec![JournalEntry::Tombstone(replica(1)), JournalEntry::Epoch(Epoch::new(9)), JournalEntry::Suspect(replica(2))]
 }
 
-/// A file whose name is taken for that of another one would be opened under the wrong name.
+/// A name that parses must print back unchanged. Otherwise the store would open the file under the wrong name.
 fn file_name(bytes: &[u8]) -> Option<String> {
     let name = std::str::from_utf8(bytes).ok()?;
     let known = SegmentName::parse(name).map(SegmentName::file_name);

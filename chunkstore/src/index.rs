@@ -24,8 +24,8 @@ use super::tombstone::Tombstones;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct DiskNumber(pub(super) u16);
 
-/// The id of a segment, unique per disk: ids increase and are never reused. The files have room for 64 bits; 32 keep
-/// the index small.
+/// The id of a segment, unique per disk: ids increase and are never reused. The file format allows 64 bits, but 32 bits
+/// keep the index small.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) struct SegmentId(pub(super) u32);
 
@@ -43,7 +43,7 @@ pub(super) struct Entry {
     pub(super) index: u32,
 }
 
-/// A node holds millions of small records: each costs this much memory.
+/// The memory cost per record. It matters because a node holds millions of small records.
 const _: () = assert!(size_of::<(ReplicaId, Entry)>() == 64);
 
 impl Entry {
@@ -166,7 +166,7 @@ impl Index {
         if all().any(|(_, entry)| entry.state == State::Suspect) {
             return Err(damaged_before(attempt));
         }
-        // A newer replica may lie on a disk that is not recovered.
+        // A newer replica may be on a disk that is not recovered.
         let has_tombstone = || content.disks.values().any(|disk| disk.tombstones.contains_any_of(attempt));
         let is_certain = content.held().is_none() && (all().next().is_some() || has_tombstone());
         Err(if is_certain { Error::Dropped { attempt } } else { content.unknown(attempt) })
@@ -174,7 +174,7 @@ impl Index {
 }
 
 const fn damaged_before(attempt: AttemptId) -> Error {
-    Error::Damaged { attempt, part: "it was found damaged before" }
+    Error::Damaged { attempt, part: "the damage was detected earlier" }
 }
 
 impl Content {
@@ -182,7 +182,7 @@ impl Content {
         self.disks.values().any(|disk| disk.tombstones.contains(replica))
     }
 
-    /// The error for an attempt of which no replica is known.
+    /// The error for an attempt without any known replica.
     fn unknown(&self, attempt: AttemptId) -> Error {
         match self.held() {
             Some(reason) => Error::Unrecovered { reason: reason.to_owned() },
@@ -190,12 +190,12 @@ impl Content {
         }
     }
 
-    /// Why a disk is not recovered, if there is such a disk: an unknown replica may lie on it.
+    /// If any disk is not recovered, returns the reason. An unknown replica may be on that disk.
     pub(super) fn held(&self) -> Option<&str> {
         self.disks.values().find_map(|disk| disk.held.as_deref())
     }
 
-    /// Whether a record of `replica` is in the index or being written, on whichever disk.
+    /// Whether a record of `replica` is in the index or being written, on any disk.
     pub(super) fn knows(&self, replica: ReplicaId) -> bool {
         self.records.contains(replica) || self.writing.contains_key(&replica)
     }

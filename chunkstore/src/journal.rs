@@ -32,11 +32,11 @@ use super::schema::{FORMAT_VERSION, JOURNAL_TAG, PAGE, Unreadable, check_version
 pub(super) const JOURNAL_BYTES: u64 = 1 << 20;
 
 const NAME_PREFIX: &str = "journal-";
-const CREATE: &str = "make the next journal";
+const CREATE: &str = "create the next journal";
 const HEAD_BYTES: usize = 8 + 2 + 2 + 4 + 16 + 8;
 const NOTE_BYTES: usize = 25;
 const NOTES_PER_PAGE_MAX: usize = (PAGE_BYTES - HEAD_BYTES - 8) / NOTE_BYTES;
-/// Entries that share one sync, at most.
+/// The maximum number of entries that share one sync.
 const NOTES_PER_SYNC_MAX: usize = 10_000;
 const REQUESTS_WAITING_MAX: usize = 256;
 
@@ -110,7 +110,7 @@ impl Task {
             if !answers.is_empty() {
                 let outcome = self.append(&notes).await;
                 for answer in answers {
-                    // A caller that no longer waits finds the entries in the index.
+                    // The caller may have stopped waiting. Its entries are in the index regardless.
                     let _ = answer.send(outcome.as_ref().copied().map_err(Error::shared));
                 }
             }

@@ -24,13 +24,13 @@
 //! - A record that [`writer::Writer::finish`] acknowledged reads back whole, or is detected as damaged and not
 //!   served, until the leader orders its drop (P1, P3, P5).
 //! - A replica that [`Store::drop_replicas`] reported as dropped never reappears (P6). The attempt can be stored again
-//!   under a higher generation, which no order or damage of the old replica affects.
+//!   under a higher generation, which is not affected by drop orders for the old replica or by damage to it.
 //! - A full disk and a failed fsync return errors that name the remedy (P11).
 //! - A data directory that cannot be used does not affect the others ([`slot`]).
 //!
 //! The store does not know the network, the cluster's manifests, or which other nodes hold a replica.
 //!
-//! Read [`segment`] first (the disk format), then [`recovery`] (what a start does).
+//! Read [`segment`] first (the disk format), then [`recovery`] (startup).
 
 pub mod config;
 pub mod disk_identity;
@@ -101,7 +101,7 @@ use slot::{DataDirectory, DiskOrigin};
 use store_state::StoreState;
 use writer::Begun;
 
-/// Why a disk takes nothing new that is to become empty.
+/// The reason that a draining disk gives for refusing new records.
 const BEING_DRAINED: &str = "it is being drained";
 /// How long [`Store::close`] waits for the last checkpoint of all disks.
 const LAST_CHECKPOINT_MAX: Duration = Duration::from_secs(30);
@@ -145,8 +145,8 @@ impl Store {
         (Self(inner), reports)
     }
 
-    /// Begins to write the record of a replica, of at most `length_max` bytes: chooses a disk, or takes `disk` and no
-    /// other, and reserves the space. Never waits for another writer.
+    /// Begins to write the record of a replica, of at most `length_max` bytes, and reserves the space. Uses `disk` if
+    /// it is given, and chooses a disk otherwise. Never waits for another writer.
     /// Errors: [`Error::Conflict`] if the replica is being written, or is stored for another upload, version or index, or on
     /// another disk than `disk`; [`Error::Dropped`]; [`Error::Full`]; [`Error::Busy`]; [`Error::Unwritable`]; [`Error::Invalid`] for a length
     /// of 0 or above 64 MiB.
@@ -179,7 +179,7 @@ impl Store {
         self.0.gaps(disk)
     }
 
-    /// Reads a gap, and enters the whole records in it that the index lacks. Returns how many there were.
+    /// Scans a gap and adds the complete records in it that are missing from the index. Returns their number.
     ///
     /// Errors: [`Error::Disk`], [`Error::Closed`].
     pub async fn enter_unindexed(&self, gap: &Gap) -> Result<usize, Error> {
@@ -219,7 +219,7 @@ impl Store {
         self.0.drop_on(disk, epoch, replicas).await
     }
 
-    /// Reclaims the bytes of dropped records on `disk`. Skips what the disk refuses now; maintenance retries it.
+    /// Reclaims the bytes of dropped records on `disk`. If the disk refuses, maintenance retries later.
     pub async fn punch_dropped(&self, disk: DiskId) {
         self.0.punch_dropped(disk).await;
     }
@@ -230,8 +230,8 @@ impl Store {
         self.0.list(disk, after, limit, |entry| entry.state != State::Dropped)
     }
 
-    /// Whether a record of `replica` is here, damaged or not, or is being written. `None` if it may lie on `disk`, which is not
-    /// recovered or not attached.
+    /// Whether a record of `replica` is stored here (even if damaged) or is being written. Returns `None` if the record
+    /// may be on `disk` and that disk is not recovered or not attached.
     pub fn holds(&self, replica: ReplicaId, disk: DiskId) -> Option<bool> {
         let number = self.0.disks().find(|handle| handle.disk.owner.disk == disk)?.disk.number;
         self.0.index.read(|content| {
@@ -252,20 +252,20 @@ impl Store {
         std::mem::take(&mut *self.0.lost.lock())
     }
 
-    /// Puts nothing new on `disks` from now on, and on all others again, until the next call or the next start.
+    /// Sets the disks that are draining and accept no new records. The list applies until the next call or restart.
     pub fn set_draining(&self, disks: Vec<DiskId>) {
         *self.0.draining.lock() = disks;
     }
 
-    /// Uses the data directories that `config` names from now on. [`Store::maintain`] attaches new ones. One that is not named
-    /// any more is released; those that hold chunks stay in use and are returned. Other settings stay as they were. Only one task
-    /// may call this.
+    /// Switches to the data directories in `config`. [`Store::maintain`] attaches the new ones. Directories that are no
+    /// longer listed are released, unless they hold chunks: those stay in use and are returned. Other settings do not
+    /// change. Only one task may call this.
     /// Errors: [`Error::Invalid`] if the configuration is invalid: nothing changes.
     pub async fn follow(&self, config: &StoreConfig) -> Result<Vec<String>, Error> {
         self.0.follow(config).await
     }
 
-    /// Returns the limit of the memory into which records are read.
+    /// Returns the memory limit for read buffers.
     pub fn read_buffer_bytes_max(&self) -> ByteCount {
         self.0.config.read_buffer_bytes_max
     }

@@ -1,4 +1,4 @@
-//! The store's maintenance loops: one per disk, so that a disk that hangs stops only its own.
+//! The store's maintenance loops. There is one per disk, so that a hanging disk blocks only its own loop.
 //!
 //! | task | trigger | may change |
 //! |---|---|---|
@@ -20,7 +20,7 @@ use super::slot::DataDirectory;
 use super::store_state::StoreState;
 use super::{checkpoint, reclaim};
 
-/// A checkpoint is due after this many bytes of new records, so that a start scans no more than about this per disk.
+/// A checkpoint is due after this many bytes of new records. This bounds how much recovery must scan per disk.
 const CHECKPOINT_AFTER_BYTES: u64 = 4 << 30;
 const TICK: Duration = Duration::from_secs(1);
 
@@ -50,7 +50,7 @@ impl StoreState {
             tokio::select! {
                 _ = disks.next(), if !disks.is_empty() => {}
                 () = self.added.notified() => {}
-                () = &mut too_late => return tracing::warn!("a disk does not answer; the store stops without it"),
+                () = &mut too_late => return tracing::warn!("a disk is not responding; stopping the store without waiting for it"),
             }
         }
     }

@@ -1,5 +1,6 @@
-//! Remembers which data directories have held a disk, and their mount points. Without it, the store would take the empty
-//! directory of a lost disk or a missing mount for a new disk, hide the loss, and perhaps fill the wrong file system.
+//! Records which data directories have held a disk, and their mount points. Without these records, the store would
+//! mistake the empty directory of a lost or unmounted disk for a new disk. That would hide the loss and could fill the
+//! wrong file system.
 //!
 //! One file per data directory, named after the checksum of its path, contains the path of the mount point. An empty file
 //! beside it tells a running store that the operator has replaced the disk.
@@ -16,7 +17,7 @@ use common::disk::{create_directories, write_durably};
 /// The extension of the file that marks a disk as replaced.
 const REPLACED: &str = "replaced";
 
-/// The directory of these files, if there is one.
+/// The directory that holds the mount records, if one is configured.
 #[derive(Clone, Debug, Default)]
 pub struct Mounts(pub(super) Option<PathBuf>);
 
@@ -31,7 +32,7 @@ impl Mounts {
         self.known(directory).is_some()
     }
 
-    /// Allows a new disk in `directory`. A running store gives up the old one at its next [`crate::Store::follow`].
+    /// Allows a new disk in `directory`. A running store releases the old one at its next [`crate::Store::follow`].
     pub fn replace(&self, directory: &Path) -> io::Result<()> {
         if let Some(file) = self.file(directory).filter(|file| file.exists()) {
             write_durably(&file.with_extension(REPLACED), &[], 0o600)?;

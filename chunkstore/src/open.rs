@@ -1,6 +1,6 @@
 //! Opens the store: attaches the disks, recovers each, merges the results into one index, and starts the tasks.
 //!
-//! Invariant: a disk that hangs or is slow delays the start by a limited time. It joins the store when it is ready.
+//! Invariant: a slow or hanging disk delays startup only for a bounded time. It joins the store when it is ready.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -39,19 +39,20 @@ use super::store_state::StoreState;
 /// once.
 const TRAILERS_CACHED_MAX: usize = 1024;
 
-/// How long a start waits for the recovery of the disks. Reading what is newer than the last checkpoint takes less on most.
+/// How long startup waits for the disks to recover. Most disks need less to read the data written since their last
+/// checkpoint.
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
 
 /// An opened disk of this node.
 pub(super) struct OwnDisk {
     disk: Disk,
-    /// Bytes that other parts of this node keep free on its file system.
+    /// Bytes that other components of this node keep free on the disk's file system.
     beside: ByteCount,
     owner: Owner,
     is_new: bool,
 }
 
-/// An opened disk, or why it cannot be used, with its handle if there is one.
+/// An opened disk, or the error that makes it unusable together with its handle, if it could be opened.
 pub(super) type Opened = Result<OwnDisk, (Option<Disk>, Error)>;
 
 /// Returns the directories of `config`, none of them opened.
@@ -112,8 +113,8 @@ pub(super) async fn open(
     (inner, reports)
 }
 
-/// Runs `works` at the same time and returns the results of those that end within `limit`. The others keep running, and `late`
-/// gets their results.
+/// Runs `works` concurrently and returns the results of those that finish within `limit`. The others keep running, and
+/// their results are passed to `late`.
 async fn in_time<T, F>(
     clock: &Clock,
     limit: Duration,
@@ -169,7 +170,7 @@ pub(super) fn merge(content: &mut Content, mut all: Vec<(DiskNumber, &mut Loaded
                 }
             }
             if is_twice {
-                loaded.problem(format!("replica {replica} is stored on two disks; the copy here is left alone"));
+                loaded.problem(format!("replica {replica} is stored on two disks; the copy on this disk is ignored"));
             } else if entry.state == State::Suspect {
                 suspects.insert(replica);
             }
@@ -204,8 +205,8 @@ pub(super) fn merge(content: &mut Content, mut all: Vec<(DiskNumber, &mut Loaded
 }
 
 impl DiskHandle {
-    /// Reclaims records that an earlier process had dropped, and checkpoints the recovered index. Maintenance retries
-    /// what fails.
+    /// Reclaims records that an earlier process dropped, and checkpoints the recovered index. Maintenance retries on
+    /// failure.
     pub(super) async fn tidy_after_recovery(&self) {
         reclaim::punch_dropped(&self.disk).await;
         if let Err(error) = self.checkpoint().await {
@@ -214,8 +215,8 @@ impl DiskHandle {
         }
     }
 
-    /// Continues after the journals and checkpoints that recovery found. Must run before the index declares the disk
-    /// writable, because a journal of an earlier process is never appended to.
+    /// Continues the numbering of the journals and checkpoints that recovery found. Must run before the index declares
+    /// the disk writable, because the store never appends to a journal of an earlier process.
     pub(super) fn continue_from(&self, loaded: &Loaded) {
         self.disk.raise_next_journal(loaded.next_journal);
         *self.checkpoints.lock() = loaded.checkpoints.clone();
@@ -244,11 +245,11 @@ impl StoreState {
             }
         };
         let mut answered = in_time(&self.clock, ANSWER_MAX, opening, late).await;
-        // Of two copies of one disk, every start uses the same one.
+        // Sorted so that, if two directories are copies of one disk, every start picks the same one.
         answered.sort_by_key(|(slot, ..)| slot.number);
         for slot in self.slots.iter() {
             if !answered.iter().any(|(known, ..)| known.number == slot.number) {
-                tracing::error!(disk = slot.path(), "the disk does not answer; the store starts without it");
+                tracing::error!(disk = slot.path(), "the disk is not responding; starting the store without it");
             }
         }
         let attached = answered.into_iter().filter_map(|(slot, opened, recovery_lock)| {
@@ -258,7 +259,8 @@ impl StoreState {
         attached.collect()
     }
 
-    /// Recovers the attached disks, and merges those that are ready in time together. The others join by themselves.
+    /// Recovers the attached disks. Those that finish in time are merged into the index together; the others are merged
+    /// one by one when they finish.
     async fn recover_disks(self: &Arc<Self>, attached: Vec<(DiskHandle, bool, OwnedMutexGuard<()>)>) -> Vec<Recovered> {
         let loading = attached.into_iter().map(|(handle, is_new, recovery_lock)| async move {
             let disk = &handle.disk;
@@ -294,7 +296,7 @@ impl StoreState {
         reports
     }
 
-    /// Opens the disk of `slot` and reads whose it is.
+    /// Opens the disk of `slot` and checks its owner.
     pub(super) async fn open_disk(&self, slot: &DataDirectory) -> Opened {
         let (disk, beside) = slot.open().await.map_err(|error| (None, error))?;
         match claim(&disk, self.identity, &self.random).await {
@@ -319,11 +321,11 @@ impl StoreState {
             Ok(own) => {
                 let is_new = own.is_new;
                 let handle = self.start(slot, own, &mut tasks);
-                ("it is not read yet".to_owned(), Some((slot.fill(handle), is_new)))
+                ("it has not been read yet".to_owned(), Some((slot.fill(handle), is_new)))
             }
             Err((disk, error)) => (slot.leave(disk.as_ref(), &error), None),
         };
-        // The configuration may have stopped naming it while it was being opened.
+        // The directory may have been removed from the configuration while it was being opened.
         let is_released = slot.is_released();
         if is_released {
             slot.release();
@@ -332,7 +334,7 @@ impl StoreState {
         taken.filter(|_| !is_released)
     }
 
-    /// Fails if the store is closed, or uses a copy of this disk.
+    /// Fails if the store is closed or already uses a copy of this disk.
     fn check_new(&self, own: &OwnDisk) -> Result<(), Error> {
         self.check_open()?;
         match self.disks().find(|other| other.disk.owner.disk == own.owner.disk) {
@@ -340,8 +342,7 @@ impl StoreState {
             Some(twin) => Err(Error::Directory {
                 path: own.disk.describe().into(),
                 reason: format!(
-                    "it is a copy of {}, which is in use (both are disk {}); remove one of the two from \
-                     store.directories: the one that is out of date",
+                    "it is a copy of {}, which is in use (both are disk {}); remove the outdated one from store.directories",
                     twin.disk.disk.describe(),
                     own.owner.disk
                 ),

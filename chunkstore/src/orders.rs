@@ -23,7 +23,7 @@ use super::store_state::StoreState;
 /// The maximum number of replicas in one order.
 pub const DROPS_PER_ORDER_MAX: usize = 10_000;
 
-const NOTE_DROPS: &str = "write down what is dropped";
+const NOTE_DROPS: &str = "persist tombstones";
 
 /// How long the other disks may take to persist an epoch after the first one has.
 const EPOCH_GRACE: std::time::Duration = std::time::Duration::from_millis(500);
@@ -53,7 +53,7 @@ impl StoreState {
             *highest = (*highest).max(epoch);
             return Ok(());
         }
-        // On every disk that takes writes, because the only disk with the epoch could fail next.
+        // Persist the epoch on every writable disk, because a single disk that has it could fail next.
         let mut raising = JoinSet::new();
         for handle in self.disks() {
             let journal = handle.journal.clone();
@@ -61,7 +61,7 @@ impl StoreState {
             raising.spawn_on(append, &self.runtime);
         }
         let first = self.clock.timeout(ANSWER_MAX, first_success(&mut raising)).await;
-        first.unwrap_or_else(|| Err(Error::Unwritable { reason: "its disks do not answer".to_owned() }))?;
+        first.unwrap_or_else(|| Err(Error::Unwritable { reason: "its disks are not responding".to_owned() }))?;
         let others = async { while raising.join_next().await.is_some() {} };
         // One durable copy is enough. A disk that hangs persists the epoch later or never.
         let _ = self.clock.timeout(EPOCH_GRACE, others).await;
@@ -127,7 +127,7 @@ impl StoreState {
         Ok(())
     }
 
-    /// Reclaims the bytes of dropped records on `disk`. Skips what the disk refuses now.
+    /// Reclaims the bytes of dropped records on `disk`. If the disk refuses, maintenance retries later.
     pub(super) async fn punch_dropped(&self, disk: DiskId) {
         if let Ok(handle) = self.handle_of(disk) {
             reclaim::punch_dropped(&handle.disk).await;
@@ -181,7 +181,7 @@ async fn first_success(tasks: &mut JoinSet<Result<(), Error>>) -> Result<(), Err
 pub struct Dropped {
     /// The replicas with durable tombstones.
     pub replicas: Vec<ReplicaId>,
-    /// The number of replicas without one, because their disks refused.
+    /// The number of replicas that have no tombstone because their disks refused the write.
     pub left: usize,
     /// The first error of such a disk.
     pub failure: Option<Error>,

@@ -71,8 +71,8 @@ impl Reader {
         self.record.stored()
     }
 
-    /// Bypasses the page cache from now on, for blocks that nobody will read again: they would displace those of users, and
-    /// cost a copy in memory.
+    /// Bypasses the page cache from now on. Use it for blocks that will not be read again: caching them would evict
+    /// blocks that clients read, and cost an extra copy in memory.
     pub const fn bypass_cache(&mut self) {
         self.from = ReadFrom::Medium;
     }
@@ -97,7 +97,7 @@ impl Reader {
         self.next_block..self.end_block.min(self.next_block + BLOCKS_PER_PART_MAX)
     }
 
-    /// Passes over these blocks without reading them.
+    /// Skips the blocks of [`Reader::next_blocks`] without reading them.
     pub fn skip(&mut self) {
         self.next_block = self.next_blocks().end;
     }
@@ -229,7 +229,7 @@ impl StoreState {
     async fn read_blocks(&self, record: &Record, first: u32, count: u32, from: ReadFrom) -> Result<Bytes, Error> {
         let (bytes, bad) = match self.try_blocks(record, first, count, from).await {
             Ok((bytes, None)) => return Ok(bytes),
-            // The cached copy or the transfer may have been corrupted: the medium decides.
+            // The page cache or the transfer may have corrupted the bytes, so read them again from the medium.
             Ok(_) | Err(Error::Disk(_)) => self.try_blocks(record, first, count, ReadFrom::Medium).await?,
             Err(error) => return Err(error),
         };
@@ -313,8 +313,8 @@ impl StoreState {
         }
     }
 
-    /// Decides what a failed read means. If the medium fails here but returns other bytes, the record is lost to a bad
-    /// sector. If it returns nothing at all, the disk has failed. Any other cause is temporary (memory, descriptors) and
+    /// Classifies a failed read. After a medium error, the record is lost to a bad sector if other parts of the disk
+    /// are readable, and the disk has failed if none are. Any other error is temporary (memory, file descriptors) and
     /// says nothing about the record.
     async fn unreadable(&self, handle: &DiskHandle, replica: ReplicaId, part: &'static str, error: Error) -> Error {
         if !is_of_medium(&error) {

@@ -10,10 +10,10 @@ use common::ids::ReplicaId;
 use super::disk::StoreDisk;
 use super::index::{Entry, SegmentId};
 
-const PUNCH: &str = "give the space of dropped records back";
+const PUNCH: &str = "reclaim the space of dropped records";
 
-/// Punches out every dropped record of `disk`, then deletes empty segments. What fails stays listed and is retried by
-/// the next call. Concurrent calls are safe.
+/// Punches a hole for every dropped record of `disk`, then deletes empty segments. After a failure the record stays
+/// listed, and the next call retries it. Concurrent calls are safe.
 pub(super) async fn punch_dropped(disk: &StoreDisk) {
     if disk.refusal().is_some() {
         return;

@@ -1,5 +1,5 @@
-//! Changes the data directories of an open store: new ones are attached, and those that the configuration does not name any
-//! more are released, so that their disks can be unmounted.
+//! Changes the data directories of an open store. New directories are attached. Directories that were removed from the
+//! configuration are released, so that their disks can be unmounted.
 //!
 //! Invariant: a directory that holds chunks and works is not released, unless the operator has replaced its disk.
 
@@ -14,8 +14,8 @@ use super::slot::{DataDirectory, SILENT};
 use super::store_state::StoreState;
 
 impl StoreState {
-    /// Uses the directories that `config` names. Returns those that it does not name and that still hold chunks. Only one task
-    /// calls this.
+    /// Switches to the directories in `config`. Returns the directories that are no longer listed but still hold
+    /// chunks. Only one task calls this.
     pub(super) async fn follow(&self, config: &StoreConfig) -> Result<Vec<String>, Error> {
         config.validate()?;
         let is_named = |slot: &DataDirectory| config.directories.iter().any(|entry| slot.is_at(&entry.path));
@@ -44,7 +44,7 @@ impl StoreState {
     fn add(&self, entry: &DirectoryConfig) -> Result<(), Error> {
         let path = entry.path.display();
         let number = self.slots.next_number().ok_or_else(|| Error::Invalid {
-            reason: format!("restart the node to use {path}: it has changed too many disks"),
+            reason: format!("restart the node to use {path}: too many data directories were added since it started"),
         })?;
         self.index.write(|content| content.disk(number).held = Some(SILENT.to_owned()));
         self.slots.add(slot_of(&self.config, number, entry));
@@ -56,7 +56,7 @@ impl StoreState {
     /// Releases a directory, unless it holds chunks that can be read. Returns whether it did.
     async fn release(&self, slot: &DataDirectory) -> bool {
         let path = slot.path();
-        // Only after the disk has been read is it known what is on it. One that hangs is released all the same.
+        // Wait for recovery, because the disk's content is unknown until then. A hanging disk is released anyway.
         let _recovery_lock = self.clock.timeout(ANSWER_MAX, slot.lock_recovery()).await;
         if let Some(handle) = slot.handle().filter(|handle| !handle.disk.is_failing()) {
             if self.is_in_use(handle) {
@@ -83,10 +83,10 @@ impl StoreState {
             content.disk(slot.number).held = None;
             content.remove_records_of(slot.number);
         });
-        tracing::info!(path = slot.path(), "a data directory was released: it is not in use any more");
+        tracing::info!(path = slot.path(), "released a data directory; it is no longer in use");
     }
 
-    /// Whether chunks are on the disk, may be there, or are being written there.
+    /// Whether the disk holds chunks, may hold chunks, or is receiving one.
     fn is_in_use(&self, handle: &DiskHandle) -> bool {
         let (disk, number) = (handle.disk.owner.disk, handle.disk.number);
         self.is_held(handle)

@@ -1,16 +1,16 @@
 //! The records of the index, ordered by replica.
 //!
-//! A node has millions of small records, and a map of the standard library that grows in this order is only half full. So
-//! they are kept in pages: sorted lists, which stay nearly full if records arrive almost in order.
+//! A node has millions of small records, and a `BTreeMap` that is filled in key order stays only half full. The records
+//! are therefore kept in pages: sorted vectors that stay nearly full if records arrive roughly in order.
 
 use std::collections::BTreeMap;
 
 use common::ids::{AttemptId, Generation, ReplicaId};
 
-/// Records in a page, at most: it takes 16 KiB.
+/// The maximum number of records in a page. A full page takes 16 KiB.
 const PAGE_RECORDS_MAX: usize = if cfg!(test) { 8 } else { 256 };
 
-/// The key of the first page, which takes every replica below those of the next one.
+/// The key of the first page, which holds all replicas below the key of the second page.
 const FIRST_KEY: ReplicaId = ReplicaId::new(AttemptId::MIN, Generation::new(0));
 
 type Page<E> = Vec<(ReplicaId, E)>;
@@ -18,7 +18,7 @@ type Page<E> = Vec<(ReplicaId, E)>;
 /// A map from replicas to their entries.
 #[derive(Debug)]
 pub(super) struct Records<E> {
-    /// Under each key the records from there on to the next key: at least one.
+    /// Each page holds the records from its key up to the next page's key. No page is empty.
     pages: BTreeMap<ReplicaId, Page<E>>,
 }
 
@@ -48,7 +48,7 @@ impl<E> Records<E> {
         self.get(replica).is_some()
     }
 
-    /// Inserts a record, or replaces that of the same replica.
+    /// Inserts a record, replacing any record of the same replica.
     pub(super) fn insert(&mut self, replica: ReplicaId, entry: E) {
         let page = match self.pages.range_mut(..=replica).next_back() {
             Some((_, page)) => page,
@@ -67,7 +67,7 @@ impl<E> Records<E> {
             page.insert(at, (replica, entry));
             return;
         }
-        // A record that arrives in order leaves a full page behind.
+        // Split at the insertion point, so that inserts in key order leave full pages.
         let mut behind = page.split_off(at.max(PAGE_RECORDS_MAX / 2));
         if at < PAGE_RECORDS_MAX / 2 {
             page.insert(at, (replica, entry));
@@ -79,10 +79,10 @@ impl<E> Records<E> {
         }
     }
 
-    /// Takes the records of `others`, but none that is known already. Calls `visit` for each, with whether it is known.
+    /// Adds the records of `others`, skipping duplicates. Calls `visit` for each record, with `true` for a duplicate.
     pub(super) fn merge(&mut self, others: Self, mut visit: impl FnMut(ReplicaId, &E, bool)) {
         if self.pages.is_empty() {
-            // As it is: the allocator would keep the memory of a million records that were copied.
+            // Move the pages instead of copying the records: the allocator would retain the memory of the originals.
             others.iter().for_each(|(replica, entry)| visit(*replica, entry, false));
             *self = others;
             return;
@@ -194,7 +194,7 @@ mod tests {
     }
 
     proptest! {
-        /// Compares with a map of the standard library.
+        /// Compares the behaviour with `BTreeMap`.
         #[test]
         fn records_are_a_map(changes in prop::collection::vec((0_u64..90, 0_u32..3), 0..400)) {
             let (mut records, mut map) = (Records::default(), BTreeMap::new());

@@ -8,9 +8,10 @@
 //!   ([`super::sync_recovered::sync_found`]).
 //! - The store never writes into a segment of an earlier process: recovery seals each segment after its last record
 //!   ([`super::replay`]).
-//! - If something cannot be read or synced, it is not deleted, sealed, truncated or omitted from a checkpoint; the
-//!   disk is held instead. A held disk serves only the records that are certain, and nothing on it changes until the
-//!   whole recovery succeeds ([`super::disk_retry`]). Damage (bytes that are readable but wrong) does not hold the disk.
+//! - If something cannot be read or synced, it is not deleted, sealed, truncated or omitted from a checkpoint; the disk
+//!   is held instead. A held disk serves only the records that are known to be valid, and nothing on it changes until
+//!   the whole recovery succeeds ([`super::disk_retry`]). Damage (bytes that are readable but wrong) does not cause a
+//!   disk to be held.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -32,7 +33,7 @@ use super::schema::{PAGE, Unreadable, refuse_version};
 use super::segment::{Owner, SegmentName};
 use super::sync_recovered::sync_found;
 
-/// What recovery found in one data directory.
+/// The recovery report of one data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovered {
     pub disk: DiskId,
@@ -44,7 +45,7 @@ pub struct Recovered {
     pub replayed: u64,
     /// Bytes read from segments.
     pub scanned_bytes: u64,
-    /// Records that a crash had cut short; recovery removed them.
+    /// Records that a crash left incomplete. Recovery removed them.
     pub torn: u64,
     /// Damaged records, marked as suspect.
     pub suspects: u64,
@@ -69,13 +70,13 @@ pub(super) struct Loaded {
     pub(super) report: Recovered,
 }
 
-/// Reads `disk`, seals its segments and persists what was found. An I/O error, or data of another format, holds the
-/// disk.
+/// Reads `disk`, seals its segments and persists the data that it finds. After an I/O error, or data in another format,
+/// the disk is held.
 pub(super) async fn load(disk: &Disk, owner: Owner, number: DiskNumber, is_new: bool) -> Loaded {
     let mut loaded = Loaded::new(disk, owner, is_new);
     if let Err(error) = loaded.load_all(disk, owner, number).await {
-        // Without all journal entries, any record may have been dropped; without all segments, none can be called
-        // missing.
+        // Discard the partial result. Without all journal entries, any record may have been dropped. Without all
+        // segments, no record can be reported as missing.
         loaded.records = Records::default();
         loaded.content.segments.clear();
         loaded.hold(chain(&error));
@@ -112,9 +113,9 @@ impl Loaded {
         self.report.problems.push(sentence);
     }
 
-    /// Holds the disk. Only the first reason is kept.
+    /// Marks the disk as held. Only the first reason is kept.
     fn hold(&mut self, reason: String) {
-        self.problem(format!("nothing is written here until this passes: {reason}"));
+        self.problem(format!("the disk is read-only until this is resolved: {reason}"));
         self.content.held.get_or_insert(reason);
     }
 
@@ -123,7 +124,7 @@ impl Loaded {
         let names = disk.list().await?;
         for name in names.iter().filter(|name| name.ends_with(&aside(""))) {
             if let Err(error) = remove_if_there(disk, name).await {
-                self.problem(format!("{name} is not removed yet: {error}"));
+                self.problem(format!("failed to remove {name}: {error}"));
             }
         }
         self.load_checkpoint(disk, owner, number, &names).await?;
@@ -160,7 +161,7 @@ impl Loaded {
         let mut is_found = false;
         for at in numbers.into_iter().rev() {
             let opened = match CheckpointFile::open(disk, owner, at).await {
-                // The journals that an older one needs are kept, and that is all that is used of it.
+                // Only the newest valid checkpoint is loaded. Older ones only determine which journals are kept.
                 Ok(Ok(file)) if !is_found => match file.read(number).await {
                     Ok(Some(snapshot)) => {
                         self.take_snapshot(file.journal(), snapshot);
@@ -202,7 +203,7 @@ impl Loaded {
         self.content.segments = segments.into_iter().collect();
         self.records = records;
         for replica in tombstones {
-            // The checkpoint does not say which of them are awaited.
+            // The checkpoint does not record which tombstones are awaited, so treat all as awaited.
             self.content.tombstones.insert(replica, true);
         }
     }
@@ -232,7 +233,7 @@ impl Loaded {
             if damaged > 1 {
                 self.problem(format!("journal {number} has {damaged} damaged pages; deletions may be undone"));
             }
-            // Entries that a killed process had not synced count now, and permanently once they are durable.
+            // Entries that a killed process had not synced take effect now, and must be made durable.
             if let Err(error) = sync_journal(disk, number, end).await {
                 self.hold(format!("journal {number} could not be made durable: {}", chain(&error)));
             }

@@ -25,10 +25,10 @@ use super::schema::{Extent, PAGE, Unreadable, refuse_version};
 use super::segment::{SegmentName, decode_head};
 use super::sync_recovered::sync_found;
 
-/// The records of a scanned segment that count.
+/// The records of a scanned segment that recovery keeps.
 struct ClassifiedRecords {
     records: Vec<(ReplicaId, Entry)>,
-    /// End of the last record that counts, from the checkpoint or from this scan.
+    /// End of the last record that is kept, from the checkpoint or from this scan.
     end: u64,
     torn: u64,
     /// Start of the first record that cannot be classified: its replica is stored elsewhere as well, or part of it is
@@ -57,7 +57,7 @@ impl Loaded {
         if known.is_some_and(|segment| segment.sealed) {
             return Ok(());
         }
-        // If the disk refuses writes, nothing can be synced, so reading would be in vain.
+        // If the disk refuses writes, nothing can be synced, so there is no point in reading.
         disk.check()?;
         let file = disk.open(&name.file_name(), OpenMode::ReadDirect).await?;
         self.check_head(&file, name).await?;
@@ -76,12 +76,12 @@ impl Loaded {
         self.records.extend(classified.records);
         if !scan.unreadable.is_empty() {
             self.problem(format!(
-                "{} has {} pages that cannot be read; it is looked at again at the next start",
+                "{} has {} pages that cannot be read; it will be scanned again at the next start",
                 name.file_name(),
                 scan.unreadable.len()
             ));
         } else if !sealed && unsure.is_none() {
-            self.problem(format!("space behind the records of {} is not given back yet", name.file_name()));
+            self.problem(format!("failed to free the space after the last record of {}", name.file_name()));
         }
         let segment = Segment {
             seed: name.seed,
@@ -114,7 +114,7 @@ impl Loaded {
                 // Zeros mean that the power failed before the segment's first record was synced.
                 if head.as_slice().iter().any(|byte| *byte != 0) {
                     self.problem(format!(
-                        "the head of {} is damaged; its records are read all the same",
+                        "the head of {} is damaged; its records are read anyway",
                         name.file_name()
                     ));
                 }
@@ -123,7 +123,7 @@ impl Loaded {
         }
     }
 
-    /// Decides which of the scanned records count, and how many were torn.
+    /// Decides which of the scanned records to keep, and counts the torn ones.
     fn classify(&mut self, number: DiskNumber, name: SegmentName, scan: &Scan, from: u64) -> ClassifiedRecords {
         let mut classified =
             ClassifiedRecords { records: Vec::new(), end: from, torn: 0, unsure: scan.unreadable.first().copied() };
@@ -168,7 +168,7 @@ impl Loaded {
             };
             if self.records.contains(found.replica) || !entered.insert(found.replica) {
                 classified.mark_unclassified_from(found.start);
-                self.problem(format!("replica {} is stored twice; the second copy is left alone", found.replica));
+                self.problem(format!("replica {} is stored twice; the second copy is ignored", found.replica));
                 continue;
             }
             classified.end = classified.end.max(extent.end());

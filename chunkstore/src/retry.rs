@@ -1,4 +1,4 @@
-//! When a disk that does not work is tried again.
+//! The retry schedule for a failed disk.
 
 use std::time::Duration;
 

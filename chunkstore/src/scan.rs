@@ -1,4 +1,4 @@
-//! Finds the records of a segment by reading it, whatever else the file contains.
+//! Finds the records of a segment by reading it, skipping any other bytes in the file.
 //!
 //! Invariant: a record is reported as whole only if its header, its trailer and every block match. The scan steps
 //! over everything else page by page, so that damage affects only the record in which it lies (P5).
@@ -46,8 +46,8 @@ pub(super) struct Scan {
     pub(super) unreadable: BTreeSet<u64>,
 }
 
-/// Scans the part `range` of the segment `name`, from a page boundary on. Fails if the whole disk is unreadable, if the
-/// failure may be temporary, or if this build does not read the version of a record.
+/// Scans `range` of the segment `name`. The range must start at a page boundary. Fails if the whole disk is unreadable,
+/// if a read error may be temporary, or if a record has a version that this build cannot read.
 pub(super) async fn scan(file: &DiskFile, name: SegmentName, range: Range<u64>) -> Result<Scan, Error> {
     let length = file.length().await?.min(range.end);
     let mut scanner = Scanner { name, length, window: Window::new(file.clone()) };
@@ -119,7 +119,8 @@ impl Scanner {
         }
     }
 
-    /// Looks first where the header's length places the trailer. A streamed record may have ended earlier.
+    /// First tries the offset that follows from the header's length, then searches: a streamed record may be shorter
+    /// than that.
     async fn find_trailer(&mut self, header: &Header, start: u64) -> Result<Option<Trailer>, Error> {
         let fits = |trailer: &Trailer| {
             trailer.replica == header.meta.replica
@@ -245,8 +246,8 @@ impl Window {
         Ok(())
     }
 
-    /// Reads page by page and substitutes zeros for unreadable ones. Fails if no page is readable, here and at the
-    /// file's head.
+    /// Reads page by page and substitutes zeros for unreadable pages. Fails if neither these pages nor the file's head
+    /// can be read.
     async fn fill_by_page(&mut self, at: u64) -> Result<AlignedBuf, Error> {
         let mut out = AlignedBuf::unpooled(WINDOW_BYTES);
         let mut readable = 0;
@@ -275,7 +276,7 @@ impl Window {
         }
     }
 
-    /// Whether the medium returns any part of the file. If not, the disk failed, not a single sector.
+    /// Whether the file's head can be read. If not, the whole disk has failed, not just a sector.
     async fn head_is_readable(&self) -> bool {
         let page = AlignedBuf::unpooled(PAGE_BYTES);
         self.file.read(0, PAGE_BYTES, page).await.is_ok()

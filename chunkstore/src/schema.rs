@@ -8,9 +8,9 @@
 //! | `DBFS.jnl` | every page of a journal | tombstones, epochs, suspects |
 //! | `DBFS.chk` | first page of a checkpoint | the index at the start of a journal file |
 //!
-//! A version follows each tag. A format change adds a version here, a decoder for the old one, and a frozen fixture
-//! in `tests/` (P12). Data of a version that this build does not read is refused, never treated as damaged. Version 1
-//! is such a one: it had no generations, and no release wrote it.
+//! A version follows each tag. A format change adds a version here, a decoder for the old one, and a frozen fixture in
+//! `tests/` (P12). Data of a version that this build does not read is refused, never treated as damaged. Version 1 is
+//! refused: it has no generations, and no release wrote it.
 
 use bytes::Buf;
 use common::checksum::crc64;
@@ -48,14 +48,14 @@ pub(super) enum Unreadable {
     OtherVersion(u16),
 }
 
-/// What an operator has to know about data of another version: the end of a sentence.
+/// Describes an unsupported format version and the remedy. The text completes a sentence such as "it has a journal
+/// ...".
 pub(super) fn refuse_version(version: u16) -> String {
     if version > FORMAT_VERSION {
         format!("of format {version}, which a newer build wrote; run the newer version")
     } else {
         format!(
-            "of format {version}, which only builds before the first release wrote and this one does not read; name an \
-             empty directory and upload the data again (nothing in this one was changed)"
+            "of format {version}, a pre-release format that this build cannot read; configure an empty directory and upload the data again (the old directory is unchanged)"
         )
     }
 }

@@ -11,16 +11,16 @@
 //!
 //! **A segment file**, in order:
 //!
-//! 1. One page of head: tag, version, cluster, node, disk, id, seed. It serves people and tools. The store does not
-//!    depend on it, because the file name also contains id and seed; one damaged page therefore does not lose a
-//!    segment.
+//! 1. One page of head: tag, version, cluster, node, disk, id, seed. It is meant for operators and tools. The store
+//!    does not depend on it, because the file name also contains id and seed; one damaged page therefore does not lose
+//!    a segment.
 //! 2. Records, contiguous, each a whole number of pages ([`super::record`]): header, payload, trailer. Pages, because
 //!    bulk data is written with direct I/O; contiguous, because disks are fastest at sequential I/O.
 //! 3. Unused bytes: preallocated space, or remains of an abandoned record.
 //!
-//! **The seed** is a random number per file. It is part of the checksum of every header and trailer, together with
-//! the offset. The store therefore never mistakes for records: misplaced bytes, remains of an earlier file in reused
-//! disk blocks, and payload that looks like a record (such as a backup of a data directory).
+//! **The seed** is a random number per file. It is part of the checksum of every header and trailer, together with the
+//! offset. This keeps the store from accepting false records: misplaced bytes, remains of an earlier file in reused
+//! disk blocks, or payload that looks like a record (such as a backup of a data directory).
 //!
 //! **One writer at a time.** A writer takes one of the disk's idle segments, or a new one, and returns it only after
 //! its record is synced or abandoned. The next record overwrites an abandoned one. At any moment all records of a

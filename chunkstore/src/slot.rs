@@ -2,8 +2,8 @@
 //!
 //! A directory is *offline* while it cannot be opened, or while its identity file does not name this node. The store
 //! changes nothing in it, uses the other disks, and retries with backoff until the disk can be attached
-//! ([`super::disk_retry`]). While a disk is offline, the index counts it as held: an unknown attempt may lie on it and is
-//! therefore never reported as absent. A directory that does not answer is offline until it does.
+//! ([`super::disk_retry`]). While a disk is offline, the index counts it as held: an unknown attempt may be on it and
+//! is therefore never reported as absent. An unresponsive directory is offline until it responds.
 //!
 //! Invariant: after a failed fsync in a directory, this process does not open it again, unless the operator has replaced its disk.
 
@@ -44,9 +44,9 @@ pub(super) struct DataDirectory {
     recovery_lock: Arc<AsyncMutex<()>>,
     /// Set once, when the disk is attached.
     handle: OnceLock<DiskHandle>,
-    /// Guards why the disk is offline, and when the next attempt is due.
+    /// Guards the reason why the disk is offline, and the time of the next retry.
     offline: Mutex<Offline>,
-    /// The configuration does not name it any more.
+    /// Set when the directory is removed from the configuration.
     released: AtomicBool,
 }
 
@@ -58,8 +58,8 @@ pub(super) enum DiskOrigin {
     Opened(Disk),
 }
 
-/// Why a directory is offline that was not opened yet.
-pub(super) const SILENT: &str = "it does not answer; check the disk, and whether its file system can be reached";
+/// The offline reason of a directory that has not been opened yet.
+pub(super) const SILENT: &str = "it is not responding; check the disk and that its file system is reachable";
 
 struct Offline {
     reason: String,
@@ -81,12 +81,12 @@ impl DataDirectory {
         })
     }
 
-    /// Waits until no other task attends to the disk.
+    /// Waits until no other task is opening, recovering or probing the disk.
     pub(super) async fn lock_recovery(&self) -> OwnedMutexGuard<()> {
         Arc::clone(&self.recovery_lock).lock_owned().await
     }
 
-    /// Returns `None` if another task attends to the disk: it may hang.
+    /// Returns `None` if another task holds the lock. That task may be hanging.
     pub(super) fn try_lock_recovery(&self) -> Option<MutexGuard<'_, ()>> {
         self.recovery_lock.try_lock().ok()
     }
@@ -96,7 +96,7 @@ impl DataDirectory {
         self.handle.get().filter(|_| !self.is_released())
     }
 
-    /// Closes the disk for good.
+    /// Closes the disk permanently.
     pub(super) fn release(&self) {
         self.released.store(true, Ordering::SeqCst);
         if let Some(handle) = self.handle.get() {
@@ -117,7 +117,7 @@ impl DataDirectory {
         self.handle.get_or_init(|| handle)
     }
 
-    /// Reads or changes the record of this directory, on a thread that may block. `None` for a simulated disk.
+    /// Reads or changes the mount record of this directory on a blocking thread. Returns `None` for a simulated disk.
     pub(super) async fn with_mounts<T: Send + 'static>(&self, work: fn(&Mounts, &Path) -> T) -> Option<T> {
         let DiskOrigin::Directory { path, mounts, .. } = &self.place else {
             return None;
@@ -126,8 +126,8 @@ impl DataDirectory {
         tokio::task::spawn_blocking(move || work(&mounts, &path)).await.ok()
     }
 
-    /// Opens the directory; creates it if it is missing. Returns also how many bytes other parts of this node keep free
-    /// on its file system.
+    /// Opens the directory, creating it if it is missing. Also returns how many bytes other components of this node
+    /// keep free on its file system.
     pub(super) async fn open(&self) -> Result<(Disk, ByteCount), Error> {
         let (path, settings, mounts, beside) = match &self.place {
             DiskOrigin::Opened(disk) => {
@@ -141,7 +141,7 @@ impl DataDirectory {
                 (path.clone(), *settings, mounts.clone(), beside.clone())
             }
         };
-        // On a thread of its own: a file system that hangs then blocks no thread of the runtime.
+        // Use a blocking thread, so that a hanging file system does not block the async runtime.
         let opening = tokio::task::spawn_blocking(move || {
             let disk = open_directory(&path, settings, &mounts)?;
             Ok((disk, beside.map_or_else(ByteCount::default, |(other, bytes)| shared(&path, &other, bytes))))
@@ -154,7 +154,7 @@ impl DataDirectory {
     pub(super) fn leave(&self, disk: Option<&Disk>, error: &Error) -> String {
         let reason = match error {
             Error::Directory { reason, .. } => reason.clone(),
-            other => format!("{}; check the disk and what this process may do there", chain(other)),
+            other => format!("{}; check the disk and this process's permissions on it", chain(other)),
         };
         let mut offline = self.offline.lock();
         if let Some(disk) = disk {
@@ -175,7 +175,7 @@ impl DataDirectory {
             return None;
         }
         let offline = self.offline.lock();
-        let outlook = if offline.poisoned { "restart this node then" } else { "it is tried again from time to time" };
+        let outlook = if offline.poisoned { "then restart this node" } else { "it is retried periodically" };
         Some(OfflineDisk { path: self.path(), reason: format!("it is not used: {}; {outlook}", offline.reason) })
     }
 
@@ -193,8 +193,8 @@ impl DataDirectory {
     }
 }
 
-/// Returns `bytes` unless the two directories are on different file systems: each part of a node has its own reserve, and
-/// they do not share one (P11).
+/// Returns `bytes`, or 0 if the two directories are on different file systems. Each component of a node has its own
+/// reserve, so reserves on one file system add up (P11).
 fn shared(directory: &Path, other: &Path, bytes: ByteCount) -> ByteCount {
     let file_system = |path: &Path| path.metadata().ok().map(|found| found.dev());
     match (file_system(directory), file_system(other)) {
@@ -208,10 +208,10 @@ fn open_directory(path: &Path, settings: Settings, mounts: &Mounts) -> Result<Di
     let cannot = |error: std::io::Error| {
         refuse(match error.kind() {
             std::io::ErrorKind::PermissionDenied => {
-                format!("{error}; let the user of this process read and write it")
+                format!("{error}; give this process's user read and write access to it")
             }
             std::io::ErrorKind::ResourceBusy => {
-                format!("{error}; stop that process, or name another directory")
+                format!("{error}; stop that process, or configure another directory")
             }
             _ => format!("{error}; check the disk, and whether it is mounted"),
         })

@@ -177,7 +177,7 @@ impl Task {
             let SmallRecord { meta, length, digest, promise, .. } = request.record;
             promise.keep(Layout::Packed.record_bytes(length));
             let stored = meta.stored(self.disk.owner.disk, length, digest);
-            // A caller that no longer waits can query the replica.
+            // The caller may have stopped waiting. It can still look the replica up.
             let _ = request.answer.send(outcome.map(|()| stored));
         }
         if dropped {

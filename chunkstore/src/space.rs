@@ -18,7 +18,7 @@ const MEASURE_PERIOD: Duration = Duration::from_secs(1);
 pub(super) struct Space {
     capacity: Option<u64>,
     reserve: u64,
-    /// Bytes that other parts of this node keep free on the file system.
+    /// Bytes that other components of this node keep free on the file system.
     beside: u64,
     pub(super) clock: Clock,
     counts: Mutex<Counts>,
@@ -136,12 +136,12 @@ impl Space {
         Ok(Reservation { space: Arc::clone(self), bytes, holds_segment })
     }
 
-    /// Replaces the number of used bytes by what recovery found.
+    /// Sets the used bytes to the amount that recovery found.
     pub(super) fn set_used(&self, bytes: u64) {
         self.counts.lock().used = bytes;
     }
 
-    /// Counts bytes as used that are written without a reservation: journals, checkpoints, heads of segments.
+    /// Accounts for bytes that are written without a reservation: journals, checkpoints and segment heads.
     pub(super) fn add(&self, bytes: u64) {
         self.counts.lock().used += bytes;
     }
@@ -204,7 +204,7 @@ mod tests {
         assert_eq!(space.room().free, 900);
         let promise = space.promise(900, true, 9).ok().unwrap();
         promise.keep(900);
-        assert!(space.promise(1, true, 9).is_err(), "what was promised since counts");
+        assert!(space.promise(1, true, 9).is_err(), "reservations since the last measurement count");
         space.remove(900);
         assert!(space.is_stale());
     }
@@ -217,7 +217,7 @@ mod tests {
             space.measured(FileSystem { total: ByteCount::new(10_000), available: ByteCount::new(available) });
             space.room().free
         };
-        assert_eq!(measured(9_000), 4_900, "the limit of the directory is its own");
+        assert_eq!(measured(9_000), 4_900, "the other reserve does not reduce the directory's capacity");
         assert_eq!(measured(1_000), 600);
         assert_eq!(measured(400), 0);
     }

@@ -1,4 +1,4 @@
-//! The state of an open store, which all its operations share. Each operation is an `impl` beside its own steps.
+//! The state that all operations of an open store share. Each operation has an `impl` block in its own module.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,7 +38,7 @@ pub(super) struct StoreState {
     pub(super) closed: AtomicBool,
     /// The background tasks of the disks.
     pub(super) tasks: Mutex<Vec<JoinHandle<()>>>,
-    /// Guards the disks that are to become empty: nothing new is put on them.
+    /// Guards the disks that are draining and accept no new records.
     pub(super) draining: Mutex<Vec<DiskId>>,
     /// Guards the replicas that a later recovery found missing, until [`super::Store::take_lost`] returns them.
     pub(super) lost: Mutex<Vec<ReplicaId>>,
@@ -54,7 +54,6 @@ impl StoreState {
         self.slots.iter().filter_map(|slot| slot.handle())
     }
 
-    /// Whether the disk is to become empty.
     pub(super) fn is_draining(&self, handle: &DiskHandle) -> bool {
         self.draining.lock().contains(&handle.disk.owner.disk)
     }
@@ -64,7 +63,8 @@ impl StoreState {
         slot.and_then(|slot| slot.handle()).ok_or(Error::Closed)
     }
 
-    /// Returns at most `limit` records, in order. Looks at the index in slices, because few of many may be wanted.
+    /// Returns at most `limit` records, in order. Reads the index in slices to bound the time that it holds the lock,
+    /// because the filter may reject most records.
     pub(super) fn list(
         &self,
         disk: Option<DiskId>,

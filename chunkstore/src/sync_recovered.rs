@@ -1,4 +1,4 @@
-//! Makes data durable that recovery found.
+//! Syncs the data that recovery found.
 
 use std::ops::Range;
 

@@ -1,12 +1,13 @@
 //! Tombstones: replicas that were dropped and never reappear.
 //!
-//! A tombstone has two purposes. First, it hides the replica's record until its bytes are reclaimed: this is the
-//! index entry in state `Dropped`, which stays in the index and in every checkpoint until then. Second, it refuses a
-//! late write of the same replica: this is the set below. The set is bounded and evicts the oldest first, which is
-//! safe because no write outlives its grant by long.
+//! A tombstone has two purposes. First, it hides the replica's record until its bytes are reclaimed. The index entry in
+//! state `Dropped` does this, and stays in the index and in every checkpoint until then. Second, it rejects a late
+//! write of the same replica. The set in this module does this. The set is bounded and evicts the oldest tombstone
+//! first, which is safe because a write cannot last much longer than its grant.
 //!
-//! While a disk of the node is not recovered, the set also keeps the tombstone of every replica without a known record:
-//! the record may lie on that disk. There are at most as many as that disk has records, and those of an earlier process.
+//! While a disk of the node is not recovered, the set also keeps the tombstone of every replica without a known record,
+//! because the record may be on that disk. These tombstones are *awaited*. Their number is bounded by the records on
+//! that disk plus the tombstones loaded at startup.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -18,9 +19,9 @@ pub(super) const TOMBSTONES_PER_DISK_MAX: usize = 256 << 10;
 #[derive(Default)]
 pub(super) struct Tombstones {
     known: BTreeSet<ReplicaId>,
-    /// Those that can be evicted, oldest first.
+    /// The tombstones that can be evicted, oldest first.
     order: VecDeque<ReplicaId>,
-    /// Those whose records may lie on a disk that is not recovered, oldest first.
+    /// The tombstones whose records may be on a disk that is not recovered, oldest first.
     awaited: VecDeque<ReplicaId>,
 }
 
@@ -33,7 +34,7 @@ impl Tombstones {
         self.known.range(ReplicaId::all_of(attempt)).next().is_some()
     }
 
-    /// `is_awaited`: the replica's record may lie on a disk that is not recovered.
+    /// `is_awaited` means that the replica's record may be on a disk that is not recovered.
     pub(super) fn insert(&mut self, replica: ReplicaId, is_awaited: bool) {
         if self.known.insert(replica) {
             let list = if is_awaited { &mut self.awaited } else { &mut self.order };
@@ -41,8 +42,8 @@ impl Tombstones {
         }
     }
 
-    /// Evicts the oldest tombstones beyond the limit, except those whose bytes are not reclaimed yet, and unless
-    /// `all_recovered` those that are awaited.
+    /// Evicts the oldest tombstones beyond the limit. Keeps those whose bytes are not reclaimed yet. Also keeps the
+    /// awaited ones, unless `all_recovered` is set.
     pub(super) fn trim(&mut self, all_recovered: bool, has_bytes: impl Fn(ReplicaId) -> bool) {
         if all_recovered {
             self.awaited.append(&mut self.order);

@@ -1,10 +1,12 @@
-//! Finds whole records that the index lacks. A start scans only what is newer than the last checkpoint, so a record
-//! that is missing from it would take space, and be missed by the cluster, for ever.
+//! Finds complete records that are missing from the index. Startup scans only data that is newer than the last
+//! checkpoint. Without this search, a record missing from the checkpoint would occupy space forever and stay invisible
+//! to the cluster.
 //!
-//! Only the parts of sealed segments are read that no entry covers. Most of them are holes, which cost little.
+//! The search reads only the parts of sealed segments that no index entry covers. Most of them are holes, which are
+//! cheap to read.
 //!
 //! Invariant (P6): a dropped replica does not reappear. Its entry stays until its bytes are reclaimed, and its
-//! tombstone applies to whatever is entered here.
+//! tombstone also applies to records found here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -57,7 +59,7 @@ impl StoreState {
         gaps
     }
 
-    /// Returns where the records of these segments lie, in order.
+    /// Returns the sorted extents of the records in each of these segments.
     fn covered(&self, disk: DiskNumber, segments: &BTreeSet<SegmentId>) -> BTreeMap<SegmentId, Vec<Extent>> {
         let mut covered: BTreeMap<SegmentId, Vec<Extent>> = BTreeMap::new();
         let mut after: Option<ReplicaId> = None;
@@ -80,7 +82,7 @@ impl StoreState {
 
     pub(super) async fn enter_unindexed(&self, gap: &Gap) -> Result<usize, Error> {
         match self.search(gap).await {
-            // The segment was deleted since.
+            // The segment was deleted in the meantime.
             Err(Error::Disk(common::disk::Error::NotFound { .. })) => Ok(0),
             outcome => outcome,
         }
@@ -103,13 +105,13 @@ impl StoreState {
         let ranges: Vec<Range<u64>> = found.iter().map(|found| found.start..found.end).collect();
         sync_found(&disk.open_for_change(gap.segment).await?, &ranges).await?;
         let entered = enter(handle, gap.segment, &found).await;
-        // The next start does not scan the segment, so it would lose them again.
+        // Without a checkpoint the next start would lose these records again, because it does not scan the segment.
         handle.checkpoint().await?;
         Ok(entered)
     }
 }
 
-/// A segment without any record in the index is being deleted.
+/// Whether to search `segment`. A sealed segment without indexed records is skipped, because it is being deleted.
 const fn is_searched(segment: &Segment) -> bool {
     segment.sealed && segment.records > 0
 }

@@ -95,7 +95,7 @@ impl Writer {
         outcome
     }
 
-    /// Waits until the disk has taken the writes that [`Writer::append`] began. Nothing is synced.
+    /// Waits until the writes that [`Writer::append`] started have completed. Nothing is synced.
     /// Errors: [`Error::Disk`], after which the writer can only be dropped.
     pub async fn flush(&mut self) -> Result<(), Error> {
         let open = self.open.as_mut().ok_or(Error::Closed)?;
@@ -352,7 +352,7 @@ pub(super) const fn layout_for(length_max: u64) -> Layout {
     if length_max <= PACKED_BYTES_MAX { Layout::Packed } else { Layout::Bulk }
 }
 
-/// Whether a chunk may have this maximum length.
+/// Whether `length_max` is a valid chunk length.
 pub(super) const fn is_length(length_max: u64) -> bool {
     length_max > 0 && length_max <= CHUNK_BYTES_MAX
 }

@@ -1,4 +1,4 @@
-//! Runs work that blocks beside the asynchronous threads.
+//! Runs blocking work outside the async runtime's worker threads.
 
 use std::io;
 

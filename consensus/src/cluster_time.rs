@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use crate::state::Applied;
 
-/// By how much cluster time can have advanced while this member was away, at most.
+/// The maximum advance of cluster time that is assumed for the time that this member was down.
 const ABSENCE_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
 
 /// This member's knowledge of cluster time.
@@ -106,13 +106,13 @@ impl Timekeeper {
         self.leading.send_replace(Some(leading));
     }
 
-    /// Records that this member no longer leads.
+    /// Records that this member is no longer the leader.
     pub(crate) fn end(&self) {
         self.leading.send_if_modified(|leading| leading.take().is_some());
     }
 
-    /// Records the cluster time that a leader sent. Believes no more than what leaders can have stamped since the last
-    /// time: cluster time follows the clock, and each new leader adds `ahead_max`.
+    /// Records the cluster time that a leader sent, capped at the highest plausible value: cluster time advances with
+    /// the clock, and each new leader adds `ahead_max`.
     pub(crate) fn record_leader_time(&self, millis: u64) {
         let said = ClusterTime::from_millis(millis).min(self.latest_stamp());
         let at = self.clock.now();
@@ -141,7 +141,7 @@ impl Timekeeper {
         }
     }
 
-    /// The longest cluster time for which the group can have gone on since the last entry that this member has applied.
+    /// An upper bound on how far cluster time has advanced since the last entry that this member applied.
     pub(crate) fn missed_time_max(&self) -> Duration {
         match self.leading() {
             Some(leading) => (self.idle(leading) + self.ahead_max).saturating_mul(4),
@@ -155,7 +155,7 @@ impl Timekeeper {
         Some(self.clock.now().since(at))
     }
 
-    /// How long this member's leadership has been in force; `None` if it does not lead.
+    /// How long this member's leadership has been in force; `None` if it is not the leader.
     pub(crate) fn leading_for(&self) -> Option<Duration> {
         let leading = self.leading()?;
         Some(self.clock.now().since(leading.since))

@@ -1,5 +1,5 @@
-//! Databases that a member derives from its state machine and can build anew, such as an index. They are not replicated, and
-//! their pages carry checksums as those of the state machine do.
+//! Databases that a member derives from its state machine and can rebuild, such as an index. They are not replicated.
+//! Their pages have checksums, like those of the state machine.
 
 use std::io;
 use std::path::Path;
@@ -14,13 +14,14 @@ pub fn open_writer(path: &Path) -> io::Result<Connection> {
     sqlite::open_writer(path, Sync::Normal)
 }
 
-/// Opens it for queries, which do not wait for the writer.
+/// Opens the database at `path` for queries, which do not wait for the writer.
 pub fn open_reader(path: &Path) -> io::Result<Connection> {
     sqlite::open_reader(path)
 }
 
-/// Removes all files of a database to which no connection is open.
+/// Removes all files of a database. No connection to it may be open.
 pub fn remove(path: &Path) -> io::Result<()> {
-    // SQLite discards a write-ahead log without a database, but would read a database that has lost its log.
+    // Remove the database first: SQLite discards a write-ahead log without a database, but would read a database that
+    // has lost its log.
     ["", "-wal", "-shm"].iter().try_for_each(|suffix| remove_if_there(&with_suffix(path, suffix)))
 }

@@ -59,16 +59,16 @@ pub(crate) enum Answer {
     Applied,
     /// One outcome per command, in order: `Vec<Outcome<M::Reply>>`.
     Commands(Box<dyn Any + Send + Sync>),
-    /// The id of the new member, or the reason why the group refused it, or what it said about itself.
+    /// The id of the new member, or the reason why the group refused the join or the member's record.
     Joined(Result<NodeId, String>),
-    /// What became of a member's announcement.
+    /// The outcome of a member's announcement.
     Announced(Announced),
 }
 
-/// What becomes of a member's announcement.
+/// The outcome of a member's announcement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Announced {
-    /// Its record is as it says.
+    /// The announced record is stored.
     Recorded,
     /// The sender does not have the key of that member.
     NotTheMember,

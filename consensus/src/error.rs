@@ -1,4 +1,4 @@
-//! The errors that callers of a group get.
+//! The errors that a group returns.
 
 use std::path::PathBuf;
 
@@ -12,13 +12,13 @@ use crate::status::Member;
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
     /// This member is not the leader. Nothing was proposed.
-    #[error("this member does not lead{}", leader.as_ref().map(|leader| format!(": ask {}", leader.control)).unwrap_or_default())]
+    #[error("this member is not the leader{}", leader.as_ref().map(|leader| format!(": ask {}", leader.control)).unwrap_or_default())]
     NotLeader {
         /// The leader, if this member knows it.
         leader: Option<Box<Member>>,
     },
     /// A queue is full. Nothing was proposed.
-    #[error("too many requests wait for the group")]
+    #[error("too many requests are queued for the group")]
     Busy,
     /// A temporary failure: no quorum, an election, a slow peer. Nothing was proposed.
     #[error("the group cannot answer now: {reason}")]
@@ -46,7 +46,7 @@ pub enum Error {
         limit_bytes: usize,
     },
     /// The command belongs to a feature level that is not in force. Nothing was proposed.
-    #[error("this needs feature level {needed}, and the group works at {level}: upgrade all of its members")]
+    #[error("this needs feature level {needed}, but the group is at level {level}: upgrade all of its members")]
     Level {
         /// The level that the command needs.
         needed: FeatureLevel,
@@ -73,7 +73,7 @@ pub enum Error {
     Directory {
         /// The directory.
         path: PathBuf,
-        /// What is wrong, and what the operator can do.
+        /// The problem and the remedy.
         reason: String,
     },
     /// The settings are invalid.
@@ -88,24 +88,24 @@ pub enum Error {
         /// The reason that the group gave.
         reason: String,
     },
-    /// What an administrator ordered of a member cannot be carried out. Nothing was proposed.
+    /// An administrator's order for a member cannot be carried out. Nothing was proposed.
     #[error("{reason}")]
     Order {
         /// The error code for the administrator.
         code: &'static str,
-        /// Which member it is about, and why not.
+        /// The member concerned, and why the order cannot be carried out.
         reason: String,
-        /// What to do about it.
+        /// The remedy.
         hint: &'static str,
     },
     /// This member was shut down.
     #[error("the group is shut down")]
     Closed,
-    /// This member has ended and must not continue: its disk or its database is broken, or a Raft invariant was
-    /// violated. The group works on without it, but an operator must repair it.
-    #[error("this member ended: {reason}")]
+    /// This member has failed and must not continue: its disk or its database is broken, or a Raft invariant was
+    /// violated. The group continues without it, but an operator must repair it.
+    #[error("this member failed: {reason}")]
     Fatal {
-        /// The failure that ended the member.
+        /// The failure that stopped the member.
         reason: String,
     },
 }

@@ -1,34 +1,34 @@
-//! What a member counts and measures, for metrics. Reading it waits for nothing.
+//! A member's counters and gauges, for metrics. Reading them does not block.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The figures of one member. Totals count since its process started.
+/// The metrics of one member. Totals count from the start of its process.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct GroupFigures {
     /// Entries in the log that are not known to be committed.
     pub commit_lag_entries: u64,
     /// Committed entries that this member has not applied.
     pub apply_lag_entries: u64,
-    /// Leaderships of this member that came into force.
+    /// How often this member became the leader.
     pub leaderships: u64,
     /// Bytes of payload appended to the log.
     pub log_bytes: u64,
     /// Transactions of the log, each with one fsync.
     pub fsyncs: u64,
-    /// How long they took, all together.
+    /// The total duration of these transactions.
     pub fsync_time: Duration,
-    /// Snapshots that another member has received whole from this one.
+    /// Snapshots that this member has successfully sent to others.
     pub snapshots_sent: u64,
     /// Snapshots that have replaced the state of this member.
     pub snapshots_installed: u64,
     /// Free bytes on the disk of the member, and how many of them are reserved; `None` before they are measured.
     pub space: Option<(u64, u64)>,
-    /// Commands that wait for the log, and how many may.
+    /// The number of queued commands, and the queue's capacity.
     pub proposals: (u64, u64),
 }
 
-/// Events of a member.
+/// Event counters of a member.
 #[derive(Debug, Default)]
 pub(crate) struct Events {
     pub(crate) leaderships: Count,

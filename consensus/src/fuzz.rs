@@ -1,4 +1,4 @@
-//! The fuzz targets of this crate: what a member reads from its disk and from other members.
+//! The fuzz targets of this crate: the decoders of data from disk and from other members.
 
 use std::any::type_name;
 use std::fmt::Debug;
@@ -23,7 +23,7 @@ use crate::vfs::{PAGE_BYTES, is_intact, stamp};
 
 const PAGE_AT: u64 = 3 * PAGE_BYTES as u64;
 
-/// A value with a checksum behind it.
+/// A value followed by its checksum.
 fn sealed<T: Message + Default + PartialEq + Debug + 'static>(example: T) -> Target {
     let reseal = |bytes: &[u8]| {
         let content = &bytes[..bytes.len().saturating_sub(8)];
@@ -33,7 +33,7 @@ fn sealed<T: Message + Default + PartialEq + Debug + 'static>(example: T) -> Tar
     Target::protected(type_name::<T>(), [example], |value| schema::seal(value), open, reseal)
 }
 
-/// The columns of a row of the log, one after the other.
+/// The concatenated columns of a log row.
 fn row(index: u64, term: u64, payload: &[u8]) -> Vec<u8> {
     let sum = schema::row_checksum(index, term, payload);
     [index.to_be_bytes().as_slice(), &term.to_be_bytes(), &sum.to_be_bytes(), payload].concat()

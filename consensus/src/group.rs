@@ -61,7 +61,7 @@ struct Inner<M: Machine> {
     status: watch::Receiver<GroupStatus>,
     /// Stops the background loops.
     loops: Shutdown,
-    /// Triggered when the member has ended and released its directory.
+    /// Triggered when the member has stopped and released its directory.
     ended: Shutdown,
     /// Whether a shutdown has begun.
     ending: AtomicBool,
@@ -89,10 +89,10 @@ impl<M: Machine> std::fmt::Debug for Group<M> {
 }
 
 impl<M: Machine> Group<M> {
-    /// Founds or joins the group, or resumes membership from `settings.directory`. Returns once this process has an
-    /// id in the group; a joiner therefore waits until it has found a leader. If `settings.shutdown` is triggered
-    /// during that wait, returns [`Error::Closed`]. Mount [`Group::routes`] directly afterwards: this member cannot
-    /// take part before the others reach it.
+    /// Founds or joins the group, or resumes membership from `settings.directory`. Returns once this process has an id
+    /// in the group; a joiner therefore waits until it has found a leader. If `settings.shutdown` is triggered during
+    /// that wait, returns [`Error::Closed`]. Mount [`Group::routes`] directly afterwards: this member cannot
+    /// participate until the others can reach it.
     ///
     /// # Errors
     /// Invalid settings, an unusable directory, or a refusal by the group; see [`Error`].
@@ -187,7 +187,8 @@ impl<M: Machine> Group<M> {
         self.put(Some(epoch), &command).await
     }
 
-    /// Runs `proposing`. The commands that it proposes before it first waits share a log entry, as far as they fit.
+    /// Runs `proposing`. The commands that it proposes before it first yields share one log entry, up to the entry's
+    /// size limit.
     pub async fn together<F: Future>(&self, proposing: F) -> F::Output {
         self.inner.plug.during(proposing).await
     }
@@ -228,12 +229,12 @@ impl<M: Machine> Group<M> {
             mpsc::error::TrySendError::Full(_) => Error::Busy,
             mpsc::error::TrySendError::Closed(_) => self.gone(),
         })?;
-        // The member ended while the command was queued or in the log.
+        // An error means that the member stopped while the command was queued or in the log.
         outcome.await.map_err(|_| Error::OutcomeUnknown)?
     }
 
-    /// Identifies the content of the tables on this member: while it stays the same, a query has the same result. Read it before the
-    /// query whose result is cached.
+    /// The revision of the tables on this member. A query returns the same result as long as the revision is unchanged.
+    /// To cache a result, read the revision before the query.
     pub fn revision(&self) -> LogIndex {
         self.inner.state.shared.position.borrow().changed.0
     }
@@ -268,7 +269,7 @@ impl<M: Machine> Group<M> {
         self.inner.proposer.member_view.status()
     }
 
-    /// What this member counts and measures.
+    /// This member's counters and gauges.
     pub fn figures(&self) -> GroupFigures {
         let Inner { log, state, proposals, space, .. } = &*self.inner;
         let index = |id: Option<LogId>| id.map_or(0, |id| id.index());
@@ -295,15 +296,16 @@ impl<M: Machine> Group<M> {
         self.inner.proposer.member_view.epoch()
     }
 
-    /// If this member leads, ends its epoch and begins a new one. A tier calls it when its own part of the leadership
-    /// has failed and it must not continue under the old epoch.
+    /// If this member is the leader, ends its epoch and begins a new one. A tier calls this when its own leader tasks
+    /// have failed and it must not continue under the old epoch.
     pub fn restart_epoch(&self) {
         let member_view = &self.inner.proposer.member_view;
         member_view.timekeeper.end();
         member_view.renewed.notify_one();
     }
 
-    /// The leader, if it is another member; `None` if this member leads, knows no leader, or no longer hears from it.
+    /// The leader, if it is another member; `None` if this member is the leader, knows no leader, or no longer hears
+    /// from it.
     pub fn other_leader(&self) -> Option<Member> {
         self.inner.proposer.member_view.other_leader()
     }
@@ -313,13 +315,13 @@ impl<M: Machine> Group<M> {
         self.inner.proposer.member_view.sees_quorum()
     }
 
-    /// How well this leader reaches each member; empty if this member does not lead.
+    /// The reachability of each member, as the leader sees it; empty if this member is not the leader.
     pub fn reach(&self) -> BTreeMap<NodeId, Reachability> {
         self.inner.proposer.member_view.reach()
     }
 
-    /// Says which members are not to stay. While this member leads, `leaving` ones lose their leadership and their vote to
-    /// others, if there are any. Those that were `retired` leave the group for good.
+    /// Sets the members that should leave. While this member is the leader, it moves leadership and votes from
+    /// `leaving` members to others, if there are any. `retired` members are removed from the group permanently.
     pub fn set_departures(&self, leaving: &BTreeSet<NodeId>, retired: &BTreeSet<NodeId>) {
         let ids = |nodes: &BTreeSet<NodeId>| nodes.iter().map(|node| node.get()).collect::<BTreeSet<u64>>();
         let retired = ids(retired);
@@ -327,18 +329,18 @@ impl<M: Machine> Group<M> {
         *self.inner.proposer.member_view.departures.lock() = departures;
     }
 
-    /// Has the group record what an administrator orders of member `node`, if this member leads. Repeating it changes nothing.
-    /// Returns what it changes about votes and leadership, in a sentence; with `dry_run` it does only that.
+    /// Commits an administrator's order for member `node`. Only the leader can do this. Idempotent. Returns a sentence
+    /// that describes the effect on votes and leadership. With `dry_run`, only returns that sentence.
     ///
     /// # Errors
-    /// [`Error::Order`] if the group cannot do without the member, or the member cannot do what it should; and as
+    /// [`Error::Order`] if the group needs the member, or the member cannot take the requested role. Also the errors of
     /// [`Group::propose`].
     pub async fn order_member(&self, node: NodeId, order: MemberOrder, dry_run: bool) -> Result<String, Error> {
         orders::execute(&self.inner.proposer, self.watch(), node, order, dry_run).await
     }
 
-    /// Why the machine of a member that is to have no vote may not be switched off yet; `None` if it may. Only the leader
-    /// knows.
+    /// For a member that is giving up its vote: the reason why its machine may not be switched off yet, or `None` if it
+    /// may. Only the leader knows this.
     pub fn needed_because(&self, node: NodeId) -> Option<&'static str> {
         orders::needed_because(&self.inner.proposer, node)
     }
@@ -348,7 +350,7 @@ impl<M: Machine> Group<M> {
         self.inner.proposer.member_view.voters()
     }
 
-    /// How many members have a command in their logs, on stable storage, once it is committed: a majority of the voters.
+    /// The number of members that have a committed command on stable storage: a majority of the voters.
     pub fn copies(&self) -> usize {
         self.inner.proposer.member_view.copies()
     }
@@ -365,19 +367,21 @@ impl<M: Machine> Group<M> {
         self.inner.proposer.member_view.timekeeper.now()
     }
 
-    /// The identity with which this process has to call and to serve: the group has committed its key for this member.
-    /// Differs from `settings.identity` if that has a new key.
+    /// The TLS identity that this process must use as client and as server, because the group has committed its key for
+    /// this member. Differs from `settings.identity` if that has a new key.
     pub fn identity(&self) -> Arc<Identity> {
         self.inner.own_key.identity()
     }
 
-    /// With which this process calls others ([`common::tls::ALPN_CONTROL`]): [`Group::identity`], also once that changes.
+    /// The TLS configuration for outgoing calls ([`common::tls::ALPN_CONTROL`]). It follows changes of
+    /// [`Group::identity`].
     pub fn client_tls(&self) -> Reloadable<ClientConfig> {
         self.inner.client_tls.clone()
     }
 
-    /// Has the group commit the key of `identity` for this member as well. Afterwards this process may serve with it, and
-    /// trusts what it trusts. [`Group::identity`] may still have the earlier key, which others know for certain.
+    /// Commits the key of `identity` as an additional key of this member. Afterwards this process may serve with
+    /// `identity`, and trusts the same authorities as `identity`. [`Group::identity`] may still return the earlier key,
+    /// which all other members are sure to know.
     ///
     /// # Errors
     /// [`Error::Retry`] if the group has not committed it in time.
@@ -390,21 +394,21 @@ impl<M: Machine> Group<M> {
         Ok(())
     }
 
-    /// Whether `public_key` ([`common::tls::key_of`]) is a committed key of member `node`. Otherwise the process at
-    /// `from`, which says that it is this member, uses a certificate that is not its own, and an error is logged.
+    /// Whether `public_key` ([`common::tls::key_of`]) is a committed key of member `node`. If not, logs an error: the
+    /// process at `from` claims to be that member but uses another certificate.
     pub fn is_member(&self, node: NodeId, public_key: Option<Digest>, from: &str) -> bool {
         self.inner.gate.is_member(node.get(), public_key, from)
     }
 
     /// Adds the service that the other members call (`raft.proto`) to `routes`. It checks that each caller's
-    /// certificate has `settings.role`, and that the caller has the key of the member that it says it is.
+    /// certificate has `settings.role`, and that the caller has the key of the member that it claims to be.
     #[must_use]
     pub fn routes(&self, routes: Routes) -> Routes {
         mount(routes, &self.inner.service)
     }
 
-    /// Transfers leadership to another voter, if this member leads and there is one, then ends this member. Later
-    /// calls return [`Error::Closed`]. The directory is free once this returns.
+    /// Transfers leadership to another voter, if this member is the leader and there is one, then stops this member.
+    /// Later calls return [`Error::Closed`]. The directory is free once this returns.
     pub async fn shutdown(&self) {
         if !self.inner.ending.swap(true, Ordering::SeqCst) {
             let group = self.clone();
@@ -492,7 +496,7 @@ fn spawn_loops(
     spawn(loops, levels::run(proposer.clone(), settings.record.level));
     spawn(loops, presence.run());
     spawn(loops, maintenance.run());
-    // Not stopped with the other loops: it runs until Raft has ended, to publish that as well.
+    // Not stopped with the other loops: it runs until Raft has stopped, so that it can publish the final status.
     tokio::spawn(publish);
     watched
 }

@@ -9,8 +9,8 @@ use common::time::ClusterTime;
 /// reads no clock, no randomness, no environment, and runs no query whose order is not fixed by `ORDER BY`. It keeps
 /// no state in memory that it cannot rebuild from the tables, because a snapshot may replace them at any time.
 pub trait Machine: Send + 'static {
-    /// A command, as it is proposed. If a member's build does not know a command, or a field of one, the member ends
-    /// (P12): see [`Machine::level_of`].
+    /// A command, as it is proposed. A member fails if its build does not know a command or one of its fields (P12):
+    /// see [`Machine::level_of`].
     type Command: prost::Message + Default + Clone + Send + Sync + 'static;
     /// The reply to the proposer. Refusals are replies too.
     type Reply: prost::Message + Default + Clone + Send + Sync + 'static;
@@ -28,7 +28,7 @@ pub trait Machine: Send + 'static {
         FeatureLevel::FIRST
     }
 
-    /// How `command` affects disk space. With a nearly full disk the group still commits what frees space.
+    /// How `command` affects disk space. On a nearly full disk the group still commits commands that free space.
     fn space_use(command: &Self::Command) -> SpaceUse {
         let _ = command;
         SpaceUse::Adds
@@ -54,7 +54,7 @@ pub trait Machine: Send + 'static {
     /// Migrates the tables from the level below `to` to the level `to`. Every member calls it at the same log index.
     ///
     /// # Errors
-    /// The database is broken; the member ends.
+    /// The database is broken; the member fails.
     fn migrate(&self, tx: &rusqlite::Transaction<'_>, to: FeatureLevel) -> rusqlite::Result<()> {
         let _ = (tx, to);
         Ok(())
@@ -64,7 +64,7 @@ pub trait Machine: Send + 'static {
     /// nothing written: other callers' commands share the transaction.
     ///
     /// # Errors
-    /// An error means a broken database, never a refusal. It rolls the batch back and ends the member
+    /// An error means a broken database, never a refusal. It rolls the batch back and fails the member
     /// ([`crate::Error::Fatal`]).
     fn apply(
         &mut self,
@@ -85,7 +85,7 @@ pub enum SpaceUse {
     Adds,
 }
 
-/// A version of what the group can do. Each level includes the one below. A committed entry raises the level; it
+/// A version of the group's feature set. Each level includes the one below. A committed entry raises the level; it
 /// never falls. HDFS calls this the layout version.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct FeatureLevel(u32);
@@ -127,7 +127,7 @@ pub struct CommandContext {
     pub sequence: u64,
     /// The epoch in force.
     pub epoch: Epoch,
-    /// The feature level in force. What a command does may depend on it.
+    /// The feature level in force. A command's effect may depend on it.
     pub level: FeatureLevel,
     /// The cluster time of the entry. It never goes back from one command to the next.
     pub now: ClusterTime,

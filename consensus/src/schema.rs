@@ -41,7 +41,7 @@ pub(crate) const LOG_FORMAT: u32 = 1;
 pub(crate) const STATE_FORMAT: u32 = 5;
 /// Version of [`Identity`].
 pub(crate) const IDENTITY_FORMAT: u32 = 1;
-/// Version of [`Entry`]. A member that reads a higher one ends: it must be upgraded first.
+/// Version of [`Entry`]. A member that reads a higher version fails, and must be upgraded.
 pub(crate) const ENTRY_FORMAT: u32 = 1;
 
 /// An entry without content, which a new leader appends.
@@ -131,7 +131,7 @@ pub(crate) fn public_keys_out(keys: &[Digest]) -> Vec<Bytes> {
     keys.iter().map(|key| Bytes::copy_from_slice(key.bytes())).collect()
 }
 
-/// The public keys of a member. Skips what is none.
+/// Parses the public keys of a member, skipping invalid ones.
 pub(crate) fn public_keys(keys: &[Bytes]) -> Vec<Digest> {
     keys.iter().filter_map(|key| Digest::try_from(key.as_ref()).ok()).collect()
 }
@@ -185,10 +185,10 @@ pub(crate) fn decode_command<C: Message + Default>(body: Bytes) -> io::Result<C>
 }
 
 fn unknown(what: &str) -> io::Error {
-    newer(format!("{what} holds something that this build does not know: upgrade this member"))
+    newer(format!("{what} contains fields or values that this build does not know: upgrade this member"))
 }
 
-/// An error for what a newer build has written, as far as this one can tell.
+/// An error for data that appears to come from a newer build.
 pub(crate) fn newer(reason: String) -> io::Error {
     io::Error::new(io::ErrorKind::Unsupported, reason)
 }

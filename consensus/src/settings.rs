@@ -27,8 +27,8 @@ pub struct Settings {
     pub label: String,
     /// The role that the certificate of every member must carry.
     pub role: tls::Role,
-    /// The TLS identity of this process. A member whose group knows it by another key presents that one
-    /// ([`crate::Group::identity`]).
+    /// The TLS identity of this process. If the group has committed a different key for the member, the member presents
+    /// that key instead ([`crate::Group::identity`]).
     pub identity: Arc<tls::Identity>,
     /// The addresses and names of this member. If they changed since the last run, the member announces them and the
     /// leader commits the change.
@@ -61,15 +61,15 @@ common::settings! {
     pub struct Timings {
         /// Time between two heartbeats of a leader.
         pub heartbeat: Duration = Duration::from_millis(200),
-        /// Shortest election timeout: a follower that receives no heartbeat stands for election after a random time from
-        /// this...
+        /// The shortest election timeout. A follower that receives no heartbeat stands for election after a random time
+        /// between `election_min` and `election_max`.
         pub election_min: Duration = Duration::from_secs(1),
-        /// ...up to this.
+        /// The longest election timeout.
         pub election_max: Duration = Duration::from_secs(2),
         /// An idle leader commits an entry at this interval, so that cluster time advances.
         pub tick: Duration = Duration::from_secs(2),
-        /// A group is idle after this time without other entries than those. Its leader then sends heartbeats at half of
-        /// `election_min`.
+        /// A group is idle after this time without any entries other than ticks. Its leader then sends a heartbeat
+        /// every `election_min / 2`.
         pub idle_after: Duration = Duration::from_secs(10),
         /// Time after which a proposal fails with [`Error::OutcomeUnknown`].
         pub propose_timeout: Duration = Duration::from_secs(10),
@@ -84,7 +84,8 @@ common::settings! {
         pub voter_replace_after: Duration = Duration::from_secs(300),
         /// How long the group keeps the record of a member that was set aside. The member may still come back later.
         pub member_forget_after: Duration = Duration::from_secs(7 * 24 * 3600),
-        /// Within this time every page of the member's databases is read and verified, whether a query needs it or not.
+        /// Every page of the member's databases is read and verified within this time, including pages that no query
+        /// reads.
         pub scrub_period: Duration = Duration::from_secs(14 * 24 * 3600),
     }
 }
@@ -101,30 +102,30 @@ common::settings! {
         pub commands_per_entry_max: usize = 512,
         /// Bytes of commands in one log entry (one larger command still gets an entry of its own).
         pub entry_bytes_max: usize = 1 << 20,
-        /// Log entries that are appended but not yet applied, at most.
+        /// The maximum number of log entries that are appended but not yet applied.
         pub entries_in_flight_max: usize = 1,
         /// Linearizable reads waiting for a confirmed read index. Beyond this limit callers get [`Error::Busy`].
         pub reads_waiting_max: usize = 16_384,
-        /// Queries of a few rows that run at the same time.
+        /// The maximum number of concurrent short queries.
         pub readers: usize = 4,
-        /// Scans that run at the same time, in addition to those queries.
+        /// The maximum number of concurrent scans, in addition to `readers`.
         pub scanners: usize = 3,
         /// Length of the state machine's SQLite write-ahead log beyond which new queries wait for a moment, so that
         /// SQLite can reset it.
         pub wal_bytes_max: u64 = 64 << 20,
         /// Bytes of recent log entries cached in memory.
         pub log_cache_bytes: usize = 32 << 20,
-        /// The state machine is fsynced, and the log before it becomes purgeable, after this many entries...
+        /// The state machine is fsynced after this many entries, which makes the log up to that point purgeable.
         pub snapshot_entries: u64 = 50_000,
-        /// ...or after this many bytes of log, whichever comes first.
+        /// The state machine is also fsynced after this many bytes of log, if that comes before `snapshot_entries`.
         pub snapshot_bytes: u64 = 64 << 20,
         /// Log entries kept for members that lag. A member that lags further receives a snapshot.
         pub log_keep_entries: u64 = 20_000,
         /// Bytes of log kept for members that lag. Beyond them entries are purged even if `log_keep_entries` would keep
         /// them.
         pub log_keep_bytes: u64 = 256 << 20,
-        /// Members that take part in the group, at most. The group keeps the records of as many again that were set
-        /// aside.
+        /// The maximum number of active members. The group also keeps the records of up to this many members that were
+        /// set aside.
         pub members_max: usize = 64,
         /// Free bytes on this member's disk below which the group refuses commands that add data. Commands that free
         /// space need this reserve.
@@ -133,7 +134,7 @@ common::settings! {
 }
 
 impl Settings {
-    /// What this process answers to connections until [`crate::Group::open`] returns
+    /// The greeting that this process sends on connections until [`crate::Group::open`] returns
     /// ([`common::net::reject_connections_until`]).
     pub fn greeting(&self) -> Greeting {
         crate::member::data_dir::greeting(&self.directory)
@@ -154,7 +155,7 @@ impl Settings {
             || timings.election_max < timings.heartbeat * 6
         {
             return fail(
-                "election_min must be at least twice the heartbeat, election_max above it and six times the heartbeat",
+                "election_min must be at least 2 heartbeats; election_max must exceed it and be at least 6 heartbeats",
             );
         }
         if self.limits.readers == 0

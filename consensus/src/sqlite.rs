@@ -45,7 +45,8 @@ pub(crate) fn open_writer(path: &Path, sync: Sync) -> io::Result<Connection> {
         connection.pragma_update(None, "synchronous", synchronous)?;
         connection.pragma_update(None, "wal_autocheckpoint", CHECKPOINT_PAGES)?;
         connection.pragma_update(None, "cache_size", -WRITER_CACHE_KIB)?;
-        // Before a statement changes a page, SQLite copies it, in pieces of 64 KiB if they may go to a file.
+        // SQLite copies a page before a statement changes it. If these copies may spill to a file, it allocates them in
+        // 64 KiB pieces.
         connection.pragma_update(None, "temp_store", "MEMORY")?;
         connection.pragma_update(None, "foreign_keys", "ON")
     })
@@ -100,7 +101,7 @@ pub(crate) fn failure(error: impl std::fmt::Display) -> io::Error {
     io::Error::other(format!("SQLite: {error}"))
 }
 
-/// Whether SQLite could not read a page, or the page was not what had been written.
+/// Whether SQLite could not read a page, or found it corrupt.
 pub(crate) fn is_damage(error: &rusqlite::Error) -> bool {
     let Some(error) = error.sqlite_error() else {
         return false;

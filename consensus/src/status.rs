@@ -1,4 +1,4 @@
-//! What a member reports about its group: its own role, the leader, and all members.
+//! A member's status report: its own role, the leader, and all members.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub enum Role {
     Candidate,
     /// Replicates the log, but does not vote (yet).
     Learner,
-    /// Has ended, by a shutdown or by [`crate::Error::Fatal`].
+    /// Has stopped, after a shutdown or [`crate::Error::Fatal`].
     Stopped,
 }
 
@@ -50,14 +50,14 @@ pub struct MemberRecord {
 pub struct Member {
     /// Its id in the group.
     pub node_id: NodeId,
-    /// What it says about itself.
+    /// Its addresses, names and keys.
     pub record: MemberRecord,
     /// Whether it votes.
     pub voter: bool,
     /// Whether the leader replicates to it. A member that was unreachable for too long is set aside: it receives no
     /// log until it announces itself again.
     pub active: bool,
-    /// What an administrator wants of its vote.
+    /// The administrator's policy for its vote.
     pub vote_policy: VotePolicy,
 }
 
@@ -85,7 +85,7 @@ pub struct Reachability {
 pub enum Condition {
     /// It answers and lacks few log entries or none.
     UpToDate,
-    /// It answers and still receives log entries or a snapshot.
+    /// It answers but is still receiving log entries or a snapshot.
     CatchingUp,
     /// It has not answered for longer than an election takes.
     Silent,
@@ -117,8 +117,8 @@ pub struct GroupStatus {
     pub term: u64,
     /// The leader; `None` if this member knows none.
     pub leader: Option<Member>,
-    /// The epoch of this member's leadership. `Some` only while this member leads, has applied its `LeaderStarted`
-    /// entry, and a quorum answered recently. Orders carry this epoch, and receivers refuse any other.
+    /// The epoch of this member's leadership. `Some` only if this member is the leader, has applied its `LeaderStarted`
+    /// entry, and has recently heard from a quorum. Orders carry this epoch, and receivers refuse any other.
     pub epoch: Option<Epoch>,
     /// The index of the last log entry applied on this member.
     pub applied: LogIndex,
@@ -132,7 +132,7 @@ pub struct GroupStatus {
     pub now: ClusterTime,
     /// All members in the order of their ids, including those that are set aside.
     pub members: Arc<[Member]>,
-    /// The failure that ended this member, if there was one.
+    /// The failure that stopped this member, if there was one.
     pub fatal: Option<String>,
 }
 

@@ -14,7 +14,8 @@ use crate::schema::{Kind, LeaderStarted, Tick};
 /// Pause before another attempt to start a leadership.
 const BEGIN_AGAIN: Duration = Duration::from_millis(50);
 
-/// Follows elections. This member's leadership is in force once it has applied its own `LeaderStarted` entry.
+/// Watches for changes of leader. This member's leadership is in force once it has applied its own `LeaderStarted`
+/// entry.
 pub(crate) async fn run(proposer: LogProposer) {
     let mut metrics = proposer.raft.server_metrics();
     loop {
@@ -50,12 +51,13 @@ pub(crate) async fn run(proposer: LogProposer) {
 }
 
 async fn begin(proposer: &LogProposer, term: u64) -> Result<(), Error> {
-    // Waits until this member has applied everything committed earlier: the first stamp must be above all of it.
+    // Wait until this member has applied all earlier commits, because its first timestamp must be later than all of
+    // theirs.
     let barrier = proposer.raft.ensure_linearizable(ReadPolicy::ReadIndex);
     match proposer.clock.timeout(proposer.timeout, barrier).await {
         Some(Ok(_)) => {}
         Some(Err(error)) => return Err(Error::retry(error.to_string())),
-        None => return Err(Error::retry("no quorum answers")),
+        None => return Err(Error::retry("no quorum responded")),
     }
     let node = proposer.member_view.identity.node.get();
     let stamp = proposer.member_view.timekeeper.first_cluster_time();
@@ -66,15 +68,15 @@ async fn begin(proposer: &LogProposer, term: u64) -> Result<(), Error> {
         Some(found) if found.term == term && found.node == node => {
             proposer.member_view.timekeeper.begin(term, Epoch::new(found.epoch));
             proposer.member_view.state.events.leaderships.add(1);
-            tracing::info!(term, epoch = found.epoch, "this member leads");
+            tracing::info!(term, epoch = found.epoch, "this member is now the leader");
             Ok(())
         }
         _ => Err(Error::retry("another leadership has begun")),
     }
 }
 
-/// Commits a `Tick` entry if nothing was committed for `tick`. An idle group waits half as long again: its time may run ahead of the log
-/// by two ticks.
+/// Commits a `Tick` entry if nothing was committed for `tick`. An idle group waits 1.5 ticks, which is safe because
+/// cluster time may run ahead of the log by 2 ticks.
 pub(crate) async fn tick(proposer: LogProposer, tick: Duration) {
     loop {
         proposer.clock.tick(tick / 4).await;

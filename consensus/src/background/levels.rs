@@ -1,4 +1,4 @@
-//! Raises the group's feature level once the builds of all members know a higher one.
+//! Raises the group's feature level once all members support a higher one.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ pub(crate) async fn run(proposer: LogProposer, known: FeatureLevel) {
     }
 }
 
-/// The highest level above `current` that all members know.
+/// The highest level above `current` that all members support.
 fn due(proposer: &LogProposer, current: FeatureLevel, known: FeatureLevel) -> Option<FeatureLevel> {
     let members = proposer.member_view.state.members.borrow().clone();
     let nodes: Vec<u64> = {

@@ -1,5 +1,5 @@
-//! Purges the log, checkpoints SQLite files while the member is idle, has their pages read now and then, measures free disk
-//! space and keeps a part of it allocated.
+//! Purges the log, checkpoints the SQLite files while the member is idle, drives the page scrubber, measures free disk
+//! space, and keeps the ballast file allocated.
 //!
 //! Openraft purges log entries that a snapshot covers. Here the fsynced state machine itself is the snapshot, so this
 //! loop decides when to fsync it: by entries and by bytes.
@@ -21,11 +21,11 @@ use crate::state::StateMachine;
 use crate::vfs::ballast;
 
 const PERIOD: Duration = Duration::from_secs(1);
-/// Periods between two checks of how many bytes of log are kept.
+/// Periods between two checks of the log's size.
 const SURPLUS_PERIODS: u32 = 10;
 /// While a snapshot is being sent, at most this many times `log_keep_bytes` of log are kept for its receiver.
 const HOLD_FACTOR: u64 = 4;
-/// Periods between two idle checkpoints, at least.
+/// The minimum number of periods between two idle checkpoints.
 const QUIET_PERIODS: u32 = 30;
 /// A member counts as idle if it appended fewer bytes of log than this in a period.
 const QUIET_BYTES_MAX: u64 = 64 << 10;

@@ -19,19 +19,19 @@ use crate::transport::{Described, NOT_THE_MEMBER, Peers, record_out};
 const PERIOD: Duration = Duration::from_secs(1);
 /// After this time without a message from a leader, this member searches for one.
 const ISOLATED_AFTER: Duration = Duration::from_secs(5);
-/// Periods between two searches of a leader without other members for another group.
+/// Periods between two searches for an older group. Only a leader without other members searches.
 const ELDER_PERIODS: u32 = 3;
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct Presence {
     pub(crate) proposer: LogProposer,
     pub(crate) peers: Arc<Peers>,
-    /// Without its keys, which may change.
+    /// This member's record, without the keys, because they may change.
     pub(crate) record: MemberRecord,
     pub(crate) own_key: Arc<OwnKey>,
     /// Control addresses from the settings.
     pub(crate) join: Vec<String>,
-    /// With which this member joined or founded the group.
+    /// The nonce with which this member joined or founded the group.
     pub(crate) nonce: Bytes,
 }
 
@@ -42,8 +42,8 @@ impl Presence {
         let mut keys = self.own_key.changes();
         loop {
             periods = periods.wrapping_add(1);
-            // A leader without a quorum may have been replaced while it was cut off. The others then neither call it
-            // nor answer it until it announces itself.
+            // A leader without a quorum may have been replaced while it was partitioned. The others then neither call
+            // it nor answer it until it announces itself.
             if self.proposer.member_view.epoch().is_some() {
                 announced = self.commit_own_record().await;
                 if periods.is_multiple_of(ELDER_PERIODS) {
@@ -79,8 +79,8 @@ impl Presence {
         self.proposer.commit(Kind::Announce(announce)).await.is_ok()
     }
 
-    /// Ends this member if it founded a second group beside an existing one. This happens if no member of the
-    /// existing group was reachable when this member founded its own.
+    /// Fails this member if it founded a second group next to an existing one. This happens if no member of the
+    /// existing group was reachable at the time.
     async fn end_if_older_group_exists(&self) {
         if self.proposer.member_view.state.members.borrow().len() > 1 {
             return;
@@ -92,15 +92,15 @@ impl Presence {
             if reply.cluster_id.as_ref() != self.peers.identity.cluster.bytes() && reply.members.len() > 1 {
                 let members = reply.members.len();
                 self.proposer.member_view.health.fail(format!(
-                    "it founded a second group beside the one of {members} members that {address} belongs to: move its \
-                     directory away and start it again without found"
+                    "it founded a second group, but {address} already belongs to a group of {members} members: move this member's directory away and restart it without `found`"
                 ));
                 return;
             }
         }
     }
 
-    /// Announces this member to the leader, and finds it first if it is another one than this member believes.
+    /// Announces this member to the leader. If the last known leader does not accept it, searches for the current
+    /// leader.
     async fn announce_to_leader(&self) -> bool {
         if let Some(known) = self.proposer.member_view.leader()
             && known.node_id != self.peers.identity.node
@@ -141,8 +141,8 @@ impl Presence {
         client.announce(request).await.map(drop)
     }
 
-    /// Asks the processes at all known addresses who they are. Learns the members and their keys, remembers where they
-    /// are, and returns the leader's address.
+    /// Probes all known addresses. Records the members, their keys and their addresses, and returns the leader's
+    /// address.
     async fn probe_addresses(&self) -> Option<String> {
         let members = self.proposer.member_view.state.members.borrow().clone();
         let recorded = members.iter().map(|member| member.record.control.clone());
@@ -154,7 +154,7 @@ impl Presence {
             let said = self.peers.seed().describe(address).await.ok()?;
             let own = &self.peers.identity;
             let is_ours = said.reply.cluster_id.as_ref() == own.cluster.bytes();
-            // One of the addresses may be another name of this process, which has nothing new to say.
+            // Skip this process itself: one of the addresses may be an alias of its own.
             (is_ours && said.reply.node != own.node.get()).then_some((address, said))
         });
         let found: Vec<_> = futures::future::join_all(asked).await.into_iter().flatten().collect();
@@ -175,7 +175,7 @@ impl Presence {
     }
 }
 
-/// Whether `record` is the committed record of `node`, and `node` is not set aside.
+/// Whether `record` is the committed record of `node`, and `node` is active.
 pub(crate) fn is_current(proposer: &LogProposer, node: u64, record: &MemberRecord) -> bool {
     let members = proposer.member_view.state.members.borrow();
     members.iter().any(|member| member.node == node && member.active && member.record == *record)

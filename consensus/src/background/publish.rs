@@ -1,4 +1,4 @@
-//! Publishes the member's status to its watchers, and marks the member as failed if Raft ends by itself.
+//! Publishes the member's status to its watchers, and marks the member as failed if Raft stops unexpectedly.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use crate::membership::member_view::MemberView;
 use crate::status::GroupStatus;
 
-/// For changes that only time brings: a quorum that is silent for too long, which takes seconds.
+/// Polling period for changes that no event signals, such as a quorum that has been silent for several seconds.
 const PERIOD: Duration = Duration::from_millis(500);
 
 pub(crate) async fn run(
@@ -52,10 +52,10 @@ pub(crate) async fn run(
     }
 }
 
-/// The reason why Raft ended. It ends by itself only after a fatal error.
+/// The reason why Raft stopped. Without a shutdown, it stops only after a fatal error.
 fn why_ended(member_view: &MemberView) -> String {
     match &member_view.raft.metrics().borrow_watched().running_state {
-        Err(fatal) => format!("consensus ended: {fatal}"),
-        Ok(()) => "consensus ended without saying why".to_owned(),
+        Err(fatal) => format!("Raft stopped: {fatal}"),
+        Ok(()) => "Raft stopped for an unknown reason".to_owned(),
     }
 }

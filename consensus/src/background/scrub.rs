@@ -1,9 +1,9 @@
-//! Reads every page of the log and of the state machine within [`crate::Timings::scrub_period`], whether a query needs it or
-//! not (P5), a few pages a second.
+//! Verifies every page of the log and the state machine once per [`crate::Timings::scrub_period`], including pages that
+//! no query reads (P5). It reads a few pages per second.
 //!
-//! A page that fails its checksum may be one that is being written, or one that SQLite does not use. So the whole database is
-//! checked before the member ends. Its next start then fetches the data from the others ([decision
-//! 0019](../../../docs/decisions/0019-a-damaged-member-joins-again.md)).
+//! A page may also fail its checksum because it is being written, or because SQLite does not use it. The whole database
+//! is therefore checked before the member fails. At its next start, the member fetches the data from the others
+//! ([decision 0019](../../../docs/decisions/0019-a-damaged-member-joins-again.md)).
 
 use std::fs::File;
 use std::io;
@@ -19,24 +19,24 @@ use crate::member::integrity;
 use crate::state::Shared;
 use crate::vfs::{PAGE_BYTES, is_intact};
 
-/// Pages read in a step, at least.
+/// The minimum number of pages read per step.
 const STEP_PAGES_MIN: u64 = 16;
 
 pub(crate) struct Scrubber {
     state: Arc<Shared>,
     period: Duration,
-    /// Steps in which a pass has to be over.
+    /// The number of steps in one pass.
     steps: u64,
     /// When the pass began.
     begun: Instant,
-    /// Which page comes next; `None` if the pass is over.
+    /// The next page to read; `None` if the pass is complete.
     next: Option<NextPage>,
 }
 
 /// A page of one of the databases.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct NextPage {
-    /// The databases that were read already.
+    /// The number of databases that this pass has completed.
     files_done: usize,
     page: u64,
 }
@@ -44,7 +44,7 @@ struct NextPage {
 impl Scrubber {
     /// `step` is the time between two calls of [`Scrubber::step`].
     pub(crate) fn new(state: Arc<Shared>, period: Duration, step: Duration, now: Instant) -> Self {
-        // A pass takes half of the period, so that a restart in its midst does no harm.
+        // A pass takes half of the period, so that the deadline is met even if a restart interrupts it.
         let steps = (period / 2).as_millis() / step.as_millis().max(1);
         let steps = u64::try_from(steps).unwrap_or(u64::MAX).max(1);
         Self { state, period, steps, begun: now, next: Some(NextPage::default()) }
@@ -63,21 +63,21 @@ impl Scrubber {
         let databases = [files.directory().join("log.db"), current.clone()];
         match blocking(move || read(&databases, next, steps)).await {
             Ok(Read::Sound(next)) => self.next = next,
-            // A snapshot has replaced the file and deleted what was read.
+            // A snapshot has replaced and deleted the file that was read.
             Ok(Read::Damaged(_)) if files.current() != current => {}
             Ok(Read::Damaged(damage)) => self.state.health.fail(format!("damaged data was found: {damage}")),
-            Err(error) => tracing::debug!(%error, "could not read the databases of the group; trying again"),
+            Err(error) => tracing::debug!(%error, "could not read the group's databases; retrying"),
         }
     }
 }
 
 enum Read {
-    /// Which page comes next; `None` at the end.
+    /// The next page to read; `None` if the pass is complete.
     Sound(Option<NextPage>),
     Damaged(String),
 }
 
-/// Reads so many pages from `next` on that all `databases` are read in this number of steps.
+/// Reads one step's share of pages, starting at `next`. The share is sized to cover all `databases` in `steps` steps.
 fn read(databases: &[PathBuf], mut next: NextPage, steps: u64) -> io::Result<Read> {
     let pages_of = |path: &PathBuf| -> io::Result<u64> { Ok(std::fs::metadata(path)?.len() / PAGE_BYTES as u64) };
     let pages: Vec<u64> = databases.iter().map(pages_of).collect::<io::Result<_>>()?;
@@ -106,7 +106,7 @@ fn are_intact(path: &Path, pages: std::ops::Range<u64>) -> io::Result<bool> {
         let offset = number * PAGE_BYTES as u64;
         match file.read_exact_at(&mut page, offset) {
             Ok(()) if is_intact(&page, offset) => {}
-            // The disk does not return it, or it was cut off meanwhile.
+            // The page is damaged or unreadable, or the file was truncated in the meantime.
             Ok(()) | Err(_) => return Ok(false),
         }
     }

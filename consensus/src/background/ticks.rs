@@ -1,8 +1,9 @@
-//! Stops the timer of the Raft library in a member that hears its leader, and in the leader, whose heartbeats this loop triggers. The
-//! timer ticks five times per heartbeat, and is most of what an idle member does.
+//! Disables openraft's timer on a member that hears from its leader, and on the leader, where this loop triggers the
+//! heartbeats instead. The timer ticks five times per heartbeat and would account for most of an idle member's work.
 //!
-//! The leader of an idle group sends its heartbeats at half of `election_min`, and followers look as often whether they hear it. So
-//! their timer runs 1.1 times `election_min` after the last message at the latest, when an election is due at the earliest.
+//! The leader of an idle group sends a heartbeat every `election_min / 2`, and followers check for leader contact at
+//! the same interval. A follower's timer is therefore running again at most 1.1 times `election_min` after the last
+//! message, which is the earliest time at which an election can be due.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use crate::membership::member_view::MemberView;
 use crate::propose::log_proposer::LogProposer;
 use crate::settings::Timings;
 
-/// Follows the state of the member.
+/// Switches the timer on and off as the member's state changes.
 pub(crate) async fn run(proposer: LogProposer, timings: Timings) {
     let (idle_period, silence_max) = (timings.election_min / 2, timings.election_min * 3 / 5);
     let mut metrics = proposer.raft.server_metrics();

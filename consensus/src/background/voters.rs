@@ -47,8 +47,8 @@ pub(crate) async fn run(proposer: LogProposer) {
     }
 }
 
-/// Collects the inputs of the decision, as they would be if `changed` was recorded. A member that never answered under this
-/// leadership counts as silent since it began.
+/// Collects the inputs for a membership decision, assuming that the policy `changed` is already recorded. A member that
+/// has not responded to this leader counts as silent since the leadership began.
 pub(crate) fn look(proposer: &LogProposer, leading_for: Duration, changed: Option<(u64, VotePolicy)>) -> View {
     let metrics = proposer.raft.metrics();
     let metrics = metrics.borrow_watched();
@@ -129,8 +129,8 @@ async fn execute(proposer: &LogProposer, step: Step, view: &View) -> Result<(), 
     changed.map(drop).map_err(|error: RaftError<WriteError>| error.to_string())
 }
 
-/// Removes a member that has lost its log from Raft's configuration, as voter and as learner. Returns once that is
-/// committed: whatever it acknowledged or voted for before, nobody counts on it any more ([decision
+/// Removes a member that has lost its log from the Raft configuration, as voter and as learner. Returns once the
+/// removal is committed. From then on, no member relies on its earlier acknowledgements or votes ([decision
 /// 0019](../../../docs/decisions/0019-a-damaged-member-joins-again.md)). [`run`] adds it again as a learner.
 pub(crate) async fn remove(proposer: &LogProposer, node: u64) -> Result<(), Error> {
     let mut membership = {

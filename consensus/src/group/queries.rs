@@ -1,4 +1,4 @@
-//! The reads of a [`Group`]: how current their tables are, and in which lane they run.
+//! The read methods of a [`Group`]. They differ in freshness and in the lane that runs them.
 
 use futures::TryFutureExt;
 use futures::future::BoxFuture;
@@ -8,14 +8,14 @@ use crate::error::Error;
 use crate::machine::Machine;
 use crate::state::{AnyQuery, AnyResult, QueryKind};
 
-/// What the tables of a query must contain.
+/// The commands that a query is guaranteed to see.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Freshness {
     /// Every command that any member has acknowledged.
     Linearizable,
     /// Every command that this member has applied.
     Applied,
-    /// What SQLite has committed so far.
+    /// Every command that SQLite has committed so far.
     Lagging,
 }
 
@@ -52,8 +52,9 @@ impl<M: Machine> Group<M> {
         self.query(Freshness::Applied, QueryKind::Scan, query)
     }
 
-    /// Returns once this member has applied every command that any member acknowledged before this call. Several
-    /// [`Group::read_local`] after one barrier are as current as one [`Group::read`] each, and cheaper.
+    /// Returns once this member has applied every command that any member acknowledged before this call. Several calls
+    /// of [`Group::read_local`] after one barrier are as fresh as the same number of [`Group::read`] calls, and
+    /// cheaper.
     pub async fn barrier(&self) -> Result<(), Error> {
         self.inner.proposer.member_view.health.check()?;
         let index = self.inner.reads.index().await?;

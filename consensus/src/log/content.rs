@@ -1,5 +1,5 @@
-//! What the log contains, durable or not: the index range, the vote, a cache of the latest entries, and the file behind
-//! it.
+//! The content of the log, including entries that are not durable yet: the index range, the vote, a cache of the latest
+//! entries, and the file that backs the cache.
 
 use std::collections::VecDeque;
 use std::io;
@@ -24,7 +24,7 @@ pub(super) struct Shared {
     pub(super) durable: Arc<AtomicU64>,
     /// Bytes of payload appended since the log was opened.
     pub(super) appended_bytes: AtomicU64,
-    /// Transactions committed since then, and the microseconds that they took.
+    /// Transactions committed since the log was opened, and their total duration in microseconds.
     pub(super) fsyncs: Count,
     pub(super) fsync_micros: Count,
 }

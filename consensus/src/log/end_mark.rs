@@ -1,10 +1,12 @@
-//! Records outside of `log.db` how far the log went, so that a start notices a log that lost its end.
+//! Records the end of the log in a file outside `log.db`, so that startup detects a log that has lost its tail.
 //!
-//! SQLite takes a write-ahead log that was cut, or damaged in its last transaction, for a crash, and continues without it. A member
-//! that voted on such a log could elect a leader without entries that it has acknowledged (P1).
+//! If a write-ahead log is truncated, or its last transaction is damaged, SQLite assumes a crash and silently discards
+//! the tail. A member that voted with such a log could elect a leader that lacks entries which this member has
+//! acknowledged (P1).
 //!
-//! Invariant: the mark is never ahead of the durable log. It is written after the commit and before the acknowledgement, and synced
-//! only with a vote, so that it costs an append no second fsync. After a power cut it may lack what the kernel had not written yet.
+//! Invariant: the mark is never ahead of the durable log. It is written after the commit and before the
+//! acknowledgement. It is synced only with a vote, so that an append needs no second fsync. After a power cut it may
+//! therefore lag behind the log.
 
 use std::fs::File;
 use std::io;
@@ -18,7 +20,7 @@ use common::disk::sync_file;
 use crate::schema;
 use crate::state::with_suffix;
 
-/// How far a log goes.
+/// The end position of a log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct LogEnd {
     pub(crate) vote_term: u64,
@@ -48,12 +50,12 @@ impl LogEnd {
     }
 }
 
-/// The mark of the log at `log`.
+/// The path of the end mark for the log at `log`.
 pub(crate) fn path_of(log: &Path) -> PathBuf {
     with_suffix(log, "-end")
 }
 
-/// Returns how far the log at `log` went at least. A mark that is missing or damaged says nothing.
+/// Returns a lower bound for the end of the log at `log`, or `None` if the mark is missing or damaged.
 pub(crate) fn read(log: &Path) -> Option<LogEnd> {
     LogEnd::decode(&std::fs::read(path_of(log)).ok()?)
 }
@@ -74,7 +76,7 @@ impl EndMark {
         Ok(mark)
     }
 
-    /// Records what a commit has made durable. If that fails, as on a full disk, the mark lags behind.
+    /// Advances the mark after a commit. If the write fails, for example on a full disk, the mark lags behind.
     pub(super) fn raise(&mut self, to: LogEnd) {
         let has_voted = to.vote_term > self.end.vote_term;
         self.end = LogEnd { vote_term: self.end.vote_term.max(to.vote_term), last: self.end.last.max(to.last) };
@@ -87,10 +89,10 @@ impl EndMark {
         self.end.last.1
     }
 
-    /// Durably forgets the last entry. Call it before entries are removed from the end of the log.
+    /// Durably clears the mark's last entry. Call it before removing entries from the end of the log.
     pub(super) fn forget_entries(&mut self) -> io::Result<()> {
         self.end.last = (0, 0);
-        // An empty file needs no space.
+        // If the write fails, truncate the file instead, which needs no space.
         self.write(true).or_else(|_| self.file.set_len(0).and_then(|()| sync_file(&self.file)))
     }
 

@@ -131,7 +131,7 @@ impl LogStore {
         self.shared.appended_bytes.load(Ordering::Relaxed)
     }
 
-    /// The number of transactions committed since the log was opened, and how long they took all together.
+    /// The number of transactions committed since the log was opened, and their total duration.
     pub(crate) fn fsyncs(&self) -> (u64, Duration) {
         (self.shared.fsyncs.get(), Duration::from_micros(self.shared.fsync_micros.get()))
     }
@@ -148,7 +148,7 @@ impl LogStore {
         let _ = self.writes.try_send(Write::Idle);
     }
 
-    /// Ends the writer thread after all queued writes. Returns when the file is closed.
+    /// Stops the writer thread after all queued writes. Returns when the file is closed.
     pub(crate) async fn close(&self) {
         let (done, closed) = oneshot::channel();
         if self.writes.send(Write::Close { done }).await.is_ok() {
@@ -280,7 +280,7 @@ impl RaftLogStorage<Types> for LogStore {
         let durable = self.shared.durable.load(Ordering::SeqCst);
         if upto.index() > durable {
             let reason =
-                format!("the log up to {} may not go: the state machine is durable up to {durable} only", upto.index());
+                format!("cannot purge the log up to {}: the state machine is only durable up to {durable}", upto.index());
             self.shared.health.fail(&reason);
             return Err(io::Error::other(reason));
         }

@@ -53,7 +53,7 @@ impl Rows {
         if !create && !path.exists() {
             return Err(io::Error::new(
                 io::ErrorKind::NotFound,
-                "log.db is missing although this member has taken part",
+                "log.db is missing although this member has already participated in the group",
             ));
         }
         let mut connection = sqlite::open_writer(path, Sync::Full)?;
@@ -61,7 +61,7 @@ impl Rows {
         tx.execute_batch(schema::LOG_TABLES).map_err(failure)?;
         match meta::<schema::Owner>(&tx, meta_key::OWNER)? {
             None if create => put_meta(&tx, meta_key::OWNER, owner)?,
-            None => return Err(schema::invalid("log.db does not say whose it is")),
+            None => return Err(schema::invalid("log.db has no owner record")),
             Some(found) if found.format > schema::LOG_FORMAT => {
                 return Err(schema::invalid(format!(
                     "log.db has format {}, this build reads up to {}",
@@ -89,7 +89,8 @@ impl Rows {
             committed: meta::<schema::LogId>(&tx, meta_key::COMMITTED)?.map(engine::log_id),
         };
         tx.commit().map_err(failure)?;
-        // Otherwise the next power cut may tear another transaction in the same write-ahead log, which then looks damaged.
+        // Without a checkpoint, the next power cut could tear a second transaction in the same write-ahead log, which
+        // would look like damage.
         sqlite::checkpoint(&connection)?;
         common::disk::sync_directory(path.parent().unwrap_or(Path::new(".")))?;
         let rows = Self { path: path.to_owned(), idle: Mutex::new(Vec::new()) };
@@ -170,7 +171,7 @@ impl Rows {
 
 pub(crate) fn checked(index: u64, term: u64, payload: Vec<u8>, checksum: u64) -> io::Result<Entry> {
     if schema::row_checksum(index, term, &payload) != checksum {
-        return Err(schema::invalid(format!("log entry {index} fails its checksum: the disk is not to be trusted")));
+        return Err(schema::invalid(format!("log entry {index} fails its checksum: the disk may be faulty")));
     }
     let payload = engine::payload(Bytes::from(payload))?;
     Ok(Entry::new(LogId::new(engine::leader(term), index), payload))
@@ -202,7 +203,7 @@ fn last_row(connection: &Connection) -> io::Result<Option<schema::LogId>> {
     connection.query_row("SELECT idx, term FROM log ORDER BY idx DESC LIMIT 1", [], read).optional().map_err(failure)
 }
 
-/// Returns how far the log goes.
+/// Returns the end position of the log.
 pub(crate) fn end(connection: &Connection) -> io::Result<LogEnd> {
     let last = last_row(connection)?.or(meta(connection, meta_key::PURGED)?);
     Ok(LogEnd::new(meta(connection, meta_key::VOTE)?, last))

@@ -1,6 +1,6 @@
-//! Finds damage in a write-ahead log. SQLite ends its recovery at the first frame that fails its checksum and ignores what
-//! follows. After a crash that is right: the last transaction may be torn. But if the medium damaged an earlier frame,
-//! transactions that were durable are lost in silence. ([`super::end_mark`] notices a loss at the very end.)
+//! Detects damage in a write-ahead log. SQLite stops its recovery at the first frame that fails its checksum and
+//! ignores the rest. That is correct after a crash, when the last transaction may be torn. But if the medium damaged an
+//! earlier frame, durable transactions are silently lost. ([`super::end_mark`] detects a loss at the very end.)
 //!
 //! The two can be told apart because every commit to `log.db` is fsynced before the next one begins (`synchronous=FULL`):
 //! a crash tears at most one transaction. The format is that of <https://www.sqlite.org/fileformat2.html#walformat>.
@@ -32,13 +32,13 @@ impl Checksum {
     }
 }
 
-/// The big-endian number at `at`; 0 behind the end.
+/// The big-endian number at `at`, or 0 if `at` is out of bounds.
 fn number(bytes: &[u8], at: usize) -> u32 {
     let found = bytes.get(at..).and_then(<[u8]>::first_chunk);
     found.map_or(0, |found| u32::from_be_bytes(*found))
 }
 
-/// Whether the write-ahead log at `path` lost transactions that were durable. A missing one has lost nothing.
+/// Whether the write-ahead log at `path` lost durable transactions. Returns false if the file does not exist.
 pub(crate) fn has_lost_commits(path: &Path) -> io::Result<bool> {
     match std::fs::read(path) {
         Ok(wal) => Ok(lost_commits(&wal)),
@@ -68,7 +68,8 @@ pub(crate) fn lost_commits(wal: &[u8]) -> bool {
     let Some(damaged) = frames.find(|frame| !is_intact(frame)) else {
         return false;
     };
-    // Frames of an earlier use of the file have other salts. The last frame of a transaction names the size of the database.
+    // Frames from an earlier use of the file have other salts. Only the last frame of a transaction has a nonzero
+    // database size.
     let is_commit = |(frame, _): &(&[u8], &[u8])| salts(frame, 8) == current && number(frame, 4) != 0;
     std::iter::once(damaged).chain(frames).filter(is_commit).count() > 1
 }
@@ -78,7 +79,7 @@ mod tests {
     use super::*;
     use crate::sqlite::{Sync, open_writer};
 
-    /// Returns a write-ahead log with some transactions of several pages each, and where each begins.
+    /// Returns a write-ahead log with several multi-page transactions, and the offset of each.
     fn written() -> (Vec<u8>, Vec<usize>) {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("log.db");
@@ -100,7 +101,7 @@ mod tests {
         for end in (0..wal.len()).step_by(777) {
             assert!(!lost_commits(&wal[..end]), "cut at {end} of {}", wal.len());
         }
-        // If the end of the last but one is damaged, it looks like a part of the last one.
+        // Skip the second-to-last transaction: if its end is damaged, it looks like part of the last one.
         let &[.., last_but_one, last] = begins.as_slice() else { panic!("{begins:?}") };
         for at in (HEADER..last_but_one).chain(last..wal.len()).step_by(777) {
             let (mut flipped, mut overwritten) = (wal.clone(), wal.clone());

@@ -16,7 +16,7 @@ use crate::member::health::Health;
 use crate::schema::{self, meta_key};
 use crate::sqlite::{self, failure};
 
-/// Writes in one transaction, at most.
+/// The maximum number of writes in one transaction.
 const BATCH_WRITES_MAX: usize = 1024;
 /// Bytes of entries in one transaction (one larger write still gets one of its own).
 const BATCH_BYTES_MAX: usize = 16 << 20;
@@ -142,7 +142,7 @@ impl Writer {
                     end.last = (0, 0);
                 }
                 Write::Purge { upto, .. } => {
-                    // A snapshot replaces all entries, whose term may be higher than its own.
+                    // A snapshot replaces all entries, even those with a higher term than the snapshot's.
                     if upto.index >= end.last.1.max(self.mark.last_index()) {
                         self.mark.forget_entries()?;
                         end.last = (0, 0);
@@ -211,7 +211,7 @@ impl Batch {
         })
     }
 
-    /// Sends the outcome to all who wait for this batch. Returns the channel of a close request, if there was one.
+    /// Sends the outcome to every waiter of this batch. Returns the channel of a close request, if there was one.
     fn complete(self, outcome: &io::Result<()>) -> Option<oneshot::Sender<()>> {
         let copy = || match outcome {
             Ok(()) => Ok(()),

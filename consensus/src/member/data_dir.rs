@@ -1,5 +1,5 @@
-//! A member's data directory. A lock file admits one process at a time; the `identity` file binds the directory to
-//! one member for good.
+//! A member's data directory. A lock file admits one process at a time; the `identity` file permanently binds the
+//! directory to one member.
 
 use std::fs::{File, TryLockError};
 use std::io;
@@ -14,9 +14,9 @@ use crate::state::remove_if_there;
 
 const LOCK: &str = "lock";
 const IDENTITY: &str = "identity";
-/// Left by a member that failed.
+/// The marker file that a failed member leaves.
 const MARK: &str = "failed";
-/// How the names of the log's and the state machine's files begin.
+/// The file name prefixes of the log and the state machine.
 const STORES: [&str; 4] = ["log.db", "state", "incoming-", "outgoing-"];
 
 /// A locked directory. Unlocked when dropped.
@@ -73,7 +73,7 @@ impl DataDir {
         self.check(identity, label).map(Some)
     }
 
-    /// As [`DataDir::identity`], but `None` too if the file is damaged or missing.
+    /// Like [`DataDir::identity`], but also returns `None` if the file is damaged or missing.
     pub(crate) fn readable_identity(&self, label: &str) -> Result<Option<Identity>, Error> {
         let sealed = std::fs::read(self.path.join(IDENTITY)).ok();
         let identity = sealed.and_then(|sealed| schema::open("its identity", &sealed).ok());
@@ -95,9 +95,9 @@ impl DataDir {
             .map_err(|error| refusal(&self.path, format!("its identity cannot be written: {error}")))
     }
 
-    /// Has the next start read every page of the log and the state machine.
+    /// Leaves a marker that makes the next start verify every page of the log and the state machine.
     pub(crate) fn leave_mark(&self) {
-        // If this fails, the member may fail again and try again.
+        // If this fails, the marker is written when the member fails the next time.
         if let Err(error) = std::fs::write(self.path.join(MARK), "") {
             tracing::warn!(%error, "the next start will not check all data of this member");
         }
@@ -123,7 +123,7 @@ impl DataDir {
         self.clear_mark()
     }
 
-    /// Returns a file that this crate cannot have left there by a crash before it wrote the first identity.
+    /// Returns the name of an unexpected file: one that a crash before the first identity was written cannot explain.
     fn first_file(&self) -> Result<Option<String>, Error> {
         let unreadable = |error: io::Error| refusal(&self.path, format!("cannot be read: {error}"));
         for entry in std::fs::read_dir(&self.path).map_err(unreadable)? {
@@ -137,7 +137,7 @@ impl DataDir {
     }
 }
 
-/// What a process that starts with this directory answers to connections before it serves.
+/// The greeting that a process with this directory sends on connections while it is starting.
 pub(crate) fn greeting(path: &Path) -> Greeting {
     let sealed = match std::fs::read(path.join(IDENTITY)) {
         Ok(sealed) => sealed,

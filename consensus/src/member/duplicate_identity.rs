@@ -1,5 +1,5 @@
 //! Ensures that only one process acts as a given member. A process with a copied data directory is refused while the
-//! original runs. If the copy lacks entries that the original has stored, it is refused for good.
+//! original runs. If the copy lacks entries that the original has stored, it is refused permanently.
 //!
 //! Two processes with one identity could vote twice in a term, and acknowledge entries that only one of them stores.
 //! So every process chooses a random incarnation when it starts. Before a member takes part, it asks every address
@@ -8,10 +8,11 @@
 //! address.
 //!
 //! An old copy lacks entries that the original has acknowledged. As a voter it could help to elect a leader without
-//! them. So the leader tells each starting member how far that member's log went, and all members tell it if its node has
-//! joined again since (P1).
+//! them. The leader therefore tells each starting member the last entry that this member is known to have stored. In
+//! addition, every member tells it whether its node has rejoined in the meantime (P1).
 //!
-//! Nobody else can keep a member from its place: a copy has the key of its original, and only members are believed.
+//! An outsider cannot use this check to lock a member out: a rival must have the member's key, as a copy does, and
+//! other reports count only if they come from members.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -27,15 +28,15 @@ use crate::error::Error;
 use crate::settings::Settings;
 use crate::transport::{Claim, Described, Peers};
 
-/// How long to wait for one address. A process that does not answer does not take part in the group either.
+/// The timeout for one address. A process that does not respond is not participating in the group either.
 const ASK_MAX: Duration = Duration::from_secs(2);
 
 /// The error code of this refusal. It is stable: `background/presence.rs` compares it.
 pub(crate) const CODE: &str = "E_SECOND_INCARNATION";
 
 /// Looks for another process with this member's identity, and for log entries that the member has stored but this
-/// directory lacks. `own` is this member's key, `nonce` what it joined with; `known` are the addresses of the members as of
-/// the last run; `last` is the last entry of the log.
+/// directory lacks. `own` is this member's key and `nonce` its join nonce. `known` are the addresses of the members as
+/// of the last run, and `last` is the last entry of the log.
 /// Errors: [`Error::Refused`] if another process runs (the message says where) or the directory is an old copy.
 pub(crate) async fn look(
     settings: &Settings,
@@ -86,16 +87,14 @@ fn check_for_rival(
     }
 }
 
-/// The refusal of a member that has joined again from another directory.
+/// The error for a process whose member has since rejoined from another directory.
 pub(crate) fn superseded(node: u64) -> Status {
     RpcError::new(Kind::Conflict, CODE, old_copy(node)).into()
 }
 
 fn old_copy(node: u64) -> String {
     format!(
-        "node {node} of this group has stored more than this data directory holds, so this is an old copy of it, or a \
-         backup: start the node from its own directory; if that is lost, delete log.db in this one, and the node \
-         fetches what it lacks from the others"
+        "this data directory is an old copy or a backup: node {node} of this group has stored more than it holds. Start the node from its own directory. If that is lost, delete log.db in this one, and the node fetches the missing data from the other members"
     )
 }
 
@@ -139,7 +138,6 @@ pub(crate) async fn check_move(peers: &Peers, node: u64, incarnation: &[u8], con
 
 fn refusal(node: u64, address: &str) -> String {
     format!(
-        "node {node} of this group runs at {address} already, so this data directory is a copy of that node's; stop one of \
-         the two and keep it stopped; a further node starts with an empty data directory"
+        "node {node} of this group is already running at {address}, so this data directory is a copy of that node's; stop one of the two permanently. To add a node, start it with an empty data directory"
     )
 }

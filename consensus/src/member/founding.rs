@@ -1,10 +1,10 @@
 //! Decides whether a new member may found the group. It asks all addresses in `join` first: a founder that lost its
 //! disk must not found a second group beside the existing one.
 //!
-//! Invariant: a process founds a group only if a process at each of these addresses says that it belongs to none. A
-//! starting process does say so ([`common::net::reject_connections_until`]), so that seeds which all start for the first
-//! time do not wait for each other. If an address that is not in `join` belongs to a group, `background/presence.rs` ends
-//! the member that founded the second group once it hears of it.
+//! Invariant: a process founds a group only if the process at each of these addresses reports that it belongs to none.
+//! A process reports this even while it is starting ([`common::net::reject_connections_until`]), so that seeds which
+//! all start for the first time do not wait for each other. If a group exists that is not reachable through `join`,
+//! `background/presence.rs` fails the founder of the second group as soon as it learns of the first.
 
 use std::time::Duration;
 
@@ -60,8 +60,8 @@ async fn probe_addresses(settings: &Settings, seed: &Seed) -> Option<String> {
         if now.since(told) >= TELL_AGAIN {
             told = now;
             match unclear {
-                Some(_) => tracing::warn!(%address, "waiting to found a group: the process there may belong to one"),
-                None => tracing::warn!(%address, "waiting to found a group: nobody answers there yet"),
+                Some(_) => tracing::warn!(%address, "waiting to found a group: the process at this address may already belong to one"),
+                None => tracing::warn!(%address, "waiting to found a group: this address is not responding yet"),
             }
         }
         clock.sleep(ASK_AGAIN).await;

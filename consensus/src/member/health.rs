@@ -1,4 +1,4 @@
-//! Whether this member has failed. The first failure is final: it ends the member, and later ones are ignored.
+//! Whether this member has failed. The first failure is final and stops the member; later ones are ignored.
 
 use std::sync::Arc;
 

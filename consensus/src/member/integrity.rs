@@ -1,9 +1,9 @@
 //! Checks whether a member can continue with its log and its tables ([decision
 //! 0019](../../../docs/decisions/0019-a-damaged-member-joins-again.md)).
 //!
-//! Every start reads the log's write-ahead log, opens both databases, and looks for their first rows and the log's last one. A member that has
-//! failed leaves a mark in its directory; its next start reads every page. Only what is lost for certain counts as damage:
-//! too few file descriptors or a format of another build do not.
+//! Every start reads the log's write-ahead log, opens both databases, and reads their first rows and the last log
+//! entry. A failed member leaves a marker in its directory, which makes the next start read every page. Only definite
+//! data loss counts as damage. Running out of file descriptors, or finding another build's format, does not.
 
 use std::io;
 use std::path::Path;
@@ -22,7 +22,7 @@ const OF_A_LOG: &str = "SELECT value FROM meta WHERE key = 'owner'";
 /// A row that every state machine has.
 const OF_A_STATE: &str = "SELECT position FROM consensus_state WHERE id = 1";
 
-/// Returns what is damaged or missing in the directory of a member, if anything.
+/// Describes the damaged or missing data in a member's directory, if there is any.
 /// Errors: the files could not be checked.
 pub(crate) fn find_damage(directory: &DataDir) -> io::Result<Option<String>> {
     let is_thorough = directory.is_marked();
@@ -48,10 +48,10 @@ pub(crate) fn find_damage(directory: &DataDir) -> io::Result<Option<String>> {
         state.query_row(OF_A_STATE, [], |_| Ok(()))?;
         if is_thorough { damaged_page(state) } else { Ok(None) }
     };
-    // Before a connection recovers what is left of it.
+    // Check the write-ahead log first: opening a connection would recover its intact part and hide the loss.
     let wal = with_suffix(&directory.log_path(), "-wal");
     if wal::has_lost_commits(&wal)? {
-        return Ok(Some(format!("{}: it is damaged in its middle", wal.display())));
+        return Ok(Some(format!("{}: it is damaged before its last transaction", wal.display())));
     }
     let found = match check(&directory.log_path(), of_the_log)? {
         Some(damage) => Some(damage),
@@ -63,13 +63,13 @@ pub(crate) fn find_damage(directory: &DataDir) -> io::Result<Option<String>> {
     Ok(found)
 }
 
-/// Says what the log at `path` lacks of what it had. A log that cannot be read fails when it is opened.
+/// Describes the loss if the log at `path` ends before its end mark. An unreadable log is ignored here, because opening
+/// it fails later.
 fn lost_end(log: &Connection, path: &Path) -> Option<String> {
     let (had, has) = (end_mark::read(path)?, rows::end(log).ok()?);
     has.is_behind(had).then(|| {
         format!(
-            "it has lost its end: it goes up to entry {} and a vote in term {}, and {} says {} and {} (if no majority of the \
-             members has its log, delete that file to go on with what is left)",
+            "it has lost its end: it has entries up to {} and a vote in term {}, but {} records entry {} and term {} (if no majority of the members has an intact log, delete that file to continue with the remaining entries)",
             has.last.1,
             has.vote_term,
             end_mark::path_of(path).display(),
@@ -79,12 +79,12 @@ fn lost_end(log: &Connection, path: &Path) -> Option<String> {
     })
 }
 
-/// Reads every page in use of the database at `path`, which may be in use, and returns what is damaged.
+/// Reads every used page of the database at `path` and describes any damage. Other connections may be open.
 pub(crate) fn find_damaged_page(path: &Path) -> io::Result<Option<String>> {
     check(path, damaged_page)
 }
 
-/// Runs `find` on the database at `path`, and leaves its files as they are.
+/// Runs `find` on the database at `path` without changing its files.
 fn check(
     path: &Path,
     find: impl FnOnce(&Connection) -> rusqlite::Result<Option<String>>,
@@ -153,7 +153,7 @@ mod tests {
         let state = begin();
         assert_eq!(find_damage(&directory).unwrap(), None);
 
-        // A page that no start needs is found once the member has failed.
+        // Damage in a page that startup does not read is found after the member has failed.
         flip(&state, 25_000);
         assert_eq!(find_damage(&directory).unwrap(), None);
         directory.leave_mark();
@@ -170,7 +170,7 @@ mod tests {
         begin();
         directory.leave_mark();
         assert_eq!(find_damage(&directory).unwrap(), None);
-        assert!(!directory.is_marked(), "it was read, and is sound");
+        assert!(!directory.is_marked(), "a clean check clears the marker");
 
         let losses: [(&str, &dyn Fn()); 5] = [
             ("log.db", &|| std::fs::remove_file(directory.log_path()).unwrap()),

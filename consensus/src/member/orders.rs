@@ -1,5 +1,5 @@
-//! Carries out what an administrator orders of a member, at the leader: judges it, then has the group record it.
-//! `background/voters.rs` acts on what is recorded, under this leader and the next ones.
+//! Executes an administrator's order for a member on the leader: validates it, then commits it. `background/voters.rs`
+//! acts on the committed order, under this leader and later ones.
 
 use std::time::Duration;
 
@@ -23,8 +23,8 @@ const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time after which the leader asks a voter again to take over.
 const HAND_OVER_ASK_AGAIN: Duration = Duration::from_millis(300);
 
-/// Carries out `order` about `node`, unless it is a `dry_run`. Returns what it changes about votes and leadership, in a
-/// sentence.
+/// Executes `order` for `node`, unless `dry_run` is set. Returns a sentence that describes the effect on votes and
+/// leadership.
 pub(crate) fn execute<'a>(
     proposer: &'a LogProposer,
     status: watch::Receiver<GroupStatus>,
@@ -48,7 +48,7 @@ pub(crate) fn execute<'a>(
             let (MemberOrder::Retire { .. }, Some(policy)) = (order, order.policy()) else {
                 return Err(refuse(orders::UNKNOWN));
             };
-            // It was retired already, or the group has forgotten it after a long absence, and may still have its keys.
+            // The member is already retired, or was forgotten after a long absence. The group may still have its keys.
             if !dry_run {
                 record(proposer, node, policy).await?;
             }
@@ -100,11 +100,11 @@ async fn record(proposer: &LogProposer, node: NodeId, policy: VotePolicy) -> Res
     proposer.commit(Kind::SetVotePolicy(set)).await.map(drop)
 }
 
-/// Adds `key` to the committed keys of `member`. Its next join, or its next start, leaves only those that it has.
+/// Adds `key` to the committed keys of `member`. Its next join or start removes the keys that it does not have.
 async fn accept_key(proposer: &LogProposer, member: &Member, key: Digest) -> Result<(), Error> {
     let mut record = member.record.clone();
     record.public_keys.push(key);
-    // Without a key of a sender it counts as the leader's own.
+    // An announcement without a sender key is trusted as coming from the leader.
     let (nonce, public_key) = (Bytes::new(), Bytes::new());
     let announce = Announce { node: member.node_id.get(), record: Some(Record::from(&record)), nonce, public_key };
     match proposer.commit(Kind::Announce(announce)).await? {
@@ -115,10 +115,10 @@ async fn accept_key(proposer: &LogProposer, member: &Member, key: Digest) -> Res
 
 fn describe(step: Step, name: impl Fn(u64) -> String) -> Option<String> {
     Some(match step {
-        Step::HandOver(next) => format!("{} leads", name(next)),
+        Step::HandOver(next) => format!("{} becomes the leader", name(next)),
         Step::Replace { old, new } => format!("{} votes in place of {}", name(new), name(old)),
         Step::Promote(new) => format!("{} gets a vote", name(new)),
-        Step::Demote(old) => format!("{} loses its vote, and no other gets it", name(old)),
+        Step::Demote(old) => format!("{} loses its vote without a replacement", name(old)),
         _ => return None,
     })
 }
@@ -127,14 +127,15 @@ fn leading_for(proposer: &LogProposer) -> Duration {
     proposer.member_view.timekeeper.leading_for().unwrap_or_default()
 }
 
-/// Why the machine of `node`, which is to have no vote, may not be switched off yet; `None` if it may. Only the leader knows.
+/// For a `node` that is giving up its vote: the reason why its machine may not be switched off yet, or `None` if it
+/// may. Only the leader knows this.
 pub(crate) fn needed_because(proposer: &LogProposer, node: NodeId) -> Option<&'static str> {
     let view = voters::look(proposer, leading_for(proposer), None);
     orders::needed_because(&view, &proposer.member_view.targets, node.get())
 }
 
-/// If this member leads, transfers its leadership to the voter `to`, or to the one that suits best. Returns whether that
-/// worked.
+/// If this member is the leader, transfers leadership to the voter `to`, or by default to the best candidate. Returns
+/// whether the transfer succeeded.
 pub(crate) fn hand_over<'a>(
     proposer: &'a LogProposer,
     mut status: watch::Receiver<GroupStatus>,

@@ -1,9 +1,9 @@
-//! The key by which the group knows this member.
+//! The key that identifies this member to its group.
 //!
-//! The group has committed a public key for every member, and takes the messages of a member only from a process that
-//! has that key. So a member keeps the key, with its certificate, in its data directory. If the identity on disk gets
-//! another key, the member calls others with the committed one until the group has committed the new one too
-//! ([`OwnKey::adopt`]), and with the new one from the next start on, or once the identity is read another time.
+//! The group commits a public key for every member, and accepts a member's messages only from a process that has that
+//! key. A member therefore stores the key and its certificate in its data directory. If the identity on disk gets a new
+//! key, the member keeps calling others with the committed key until the group has committed the new one too
+//! ([`OwnKey::adopt`]). It switches to the new key at the next start, or at the next reload of the identity.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -25,21 +25,22 @@ const FILE: &str = "key.pem";
 const ADOPT_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct OwnKey {
-    /// With which this process calls others.
+    /// The identity for outgoing calls.
     in_use: Mutex<Arc<Identity>>,
-    /// The key with which it began to call others. Connections from that time may still be open.
+    /// The key that this process used at startup. Connections made with it may still be open.
     first: Digest,
     path: PathBuf,
-    /// Whether the file had this identity, or another key, when this process started.
+    /// Whether the file needs no update: at startup it held either this identity or a different key.
     is_kept: bool,
-    /// The key in the file, with which the next start begins. The group must not forget it before the file has another.
+    /// The key in the file, which the next start will use. It must stay committed until the file holds another key.
     kept: Mutex<Digest>,
-    /// A further key that the group has to commit.
+    /// An additional key that the group should commit.
     next: watch::Sender<Option<Digest>>,
 }
 
 impl OwnKey {
-    /// Reads the committed key of the member in `directory`. `current` is the identity on disk; a new member has its key.
+    /// Reads the committed key of the member in `directory`. `current` is the identity on disk; a new member uses its
+    /// key.
     pub(crate) fn open(directory: &Path, current: &Arc<Identity>) -> Result<Self, Error> {
         let path = directory.join(FILE);
         let unusable = |error| Error::Directory { path: directory.to_owned(), reason: common::error::chain(&error) };
@@ -49,20 +50,20 @@ impl OwnKey {
         };
         let is_another = |saved: &Identity| saved.public_key() != current.public_key();
         let is_kept = saved.as_ref().is_some_and(|saved| is_another(saved) || saved.has_certificate_of(current));
-        // The certificate may be renewed for the same key.
+        // If the key is unchanged, prefer the identity on disk, because its certificate may have been renewed.
         let identity = saved.filter(is_another).map_or_else(|| Arc::clone(current), Arc::new);
         let first = identity.public_key();
         let (in_use, kept) = (Mutex::new(identity), Mutex::new(first));
         Ok(Self { in_use, first, path, is_kept, kept, next: watch::Sender::new(None) })
     }
 
-    /// With which this process calls others.
+    /// The identity for outgoing calls.
     pub(crate) fn identity(&self) -> Arc<Identity> {
         Arc::clone(&self.in_use.lock())
     }
 
-    /// Keeps the key of a new member, or the renewed certificate of an old one: the earlier one is of no use once its CA
-    /// is replaced.
+    /// Saves the key of a new member, or the renewed certificate of an existing one. The old certificate becomes
+    /// useless once its CA is replaced.
     pub(crate) fn keep(&self) -> Result<(), Error> {
         if self.is_kept {
             return Ok(());
@@ -81,14 +82,14 @@ impl OwnKey {
         MemberRecord { public_keys, ..record.clone() }
     }
 
-    /// Notified when [`OwnKey::sign`] returns something else.
+    /// Notified when the result of [`OwnKey::sign`] changes.
     pub(crate) fn changes(&self) -> watch::Receiver<Option<Digest>> {
         self.next.subscribe()
     }
 
-    /// Waits until the group has committed the key of `identity` for this member, which is `node`, and keeps it for the
-    /// next start. Returns the identity with which this process calls others from now on: this one if others have had time
-    /// to learn its key, and otherwise the one in use, with the trust of this one.
+    /// Waits until the group has committed the key of `identity` for this member (`node`), and saves it for the next
+    /// start. Returns the identity for outgoing calls from now on. That is `identity` if the others have had time to
+    /// learn its key. Otherwise it is the current identity with the trusted CAs of `identity`.
     pub(crate) async fn adopt(
         &self,
         identity: &Identity,
@@ -121,12 +122,12 @@ impl OwnKey {
         };
         match clock.timeout(ADOPT_TIMEOUT, members.wait_for(is_committed)).await {
             Some(Ok(_)) => Ok(()),
-            Some(Err(_)) | None => Err(Error::retry("it has not committed the new key of this node yet")),
+            Some(Err(_)) | None => Err(Error::retry("this node's new key is not committed yet")),
         }
     }
 }
 
-/// The key in `directory`, if one can be read there. `current` is the identity on disk.
+/// The key saved in `directory`, if it is readable. `current` is the identity on disk.
 pub(crate) fn saved(directory: &Path, current: &Identity) -> Option<Digest> {
     current.load_saved(&directory.join(FILE)).ok().map(|saved| saved.public_key())
 }
@@ -139,6 +140,6 @@ pub(crate) fn forget(directory: &Path) -> io::Result<()> {
 fn save(identity: &Identity, path: &Path) -> Result<(), Error> {
     identity.save(path).map_err(|error| Error::Directory {
         path: path.to_owned(),
-        reason: format!("the member's key cannot be kept: {}", common::error::chain(&error)),
+        reason: format!("the member's key cannot be saved: {}", common::error::chain(&error)),
     })
 }

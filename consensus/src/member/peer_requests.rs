@@ -18,7 +18,7 @@ use crate::transport::PeerRequestHandler;
 
 pub(crate) struct MemberRequests {
     pub(crate) proposer: LogProposer,
-    /// Confirms read indexes if this member leads; it asks no other member.
+    /// Confirms read indexes if this member is the leader. It does not forward requests.
     pub(crate) here: ReadIndexBatcher,
     pub(crate) members_max: usize,
 }
@@ -57,7 +57,8 @@ impl PeerRequestHandler for MemberRequests {
         self.proposer.leading()?;
         let view = &self.proposer.member_view;
         if !view.state.members.borrow().iter().any(|row| row.node == view.identity.node.get()) {
-            // Once another member leads, the founder could not announce itself: nobody would know its key.
+            // If leadership moved before that, the founder could never announce itself, because no member would know
+            // its key.
             return Err(Error::retry("the founder's own record is not committed yet"));
         }
         self.warn_of_twin(&record);

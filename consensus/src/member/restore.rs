@@ -1,9 +1,9 @@
-//! Gives a node its place in the group back whose data directory was lost ([decision
+//! Restores the group membership of a node that has lost its data directory ([decision
 //! 0019](../../../docs/decisions/0019-a-damaged-member-joins-again.md)).
 //!
-//! Invariant (P1): nobody knows any more what the member has voted for and acknowledged. So the identity that is
-//! written here has no nonce, and with such a one `start.rs` has the group remove the member from the Raft
-//! configuration before it takes part.
+//! Invariant (P1): the member's votes and acknowledgements are lost. The identity written here therefore has no nonce.
+//! When `start.rs` finds such an identity, it asks the group to remove the member from the Raft configuration before
+//! the member participates again.
 
 use common::ids::{ClusterId, NodeId};
 use futures::future::join_all;
@@ -18,24 +18,24 @@ use crate::schema::{IDENTITY_FORMAT, Identity, Stage, public_keys};
 use crate::settings::Settings;
 use crate::transport::Seed;
 
-/// What a restored member is to its group.
+/// The result of [`restore_member`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Restored {
-    /// The name under which the group knows it; `None` if it was away for so long that the group has forgotten it, or
-    /// if it was retired. Its next start learns which.
+    /// The member's name in the group. `None` if the group has forgotten the member after a long absence, or has
+    /// retired it. The next start finds out which.
     pub name: Option<String>,
-    /// Another member of the group, as which the directory was used. It does not come back.
+    /// The member that used the directory before, if it was a different one. That member does not come back.
     pub replaced: Option<NodeId>,
 }
 
-/// Makes the directory that `settings` name that of member `node` of the group `cluster`, which has lost its own. With
-/// `dry_run` it only checks whether it can. The next start joins again under the old id, and fetches what the group has
-/// stored.
+/// Assigns the directory in `settings` to member `node` of the group `cluster`, which has lost its own directory. With
+/// `dry_run`, only checks that this is possible. The next start rejoins under the old id and fetches the group's data.
 ///
 /// # Errors
-/// [`Error::Retry`] if too few other members answer: without them nothing can be fetched. [`Error::Directory`]
-/// if a process uses the directory, or it belongs to another group. [`Error::Order`] if the group knows the member by
-/// another key. [`Error::Refused`] if the member runs elsewhere, or `join` leads to another group.
+/// [`Error::Retry`] if too few other members respond, because the data cannot be fetched without them.
+/// [`Error::Directory`] if a process uses the directory, or it belongs to another group. [`Error::Order`] if the group
+/// has committed a different key for the member. [`Error::Refused`] if the member runs elsewhere, or `join` points to
+/// another group.
 pub async fn restore_member(
     settings: &Settings,
     cluster: ClusterId,
@@ -56,7 +56,7 @@ pub async fn restore_member(
             return Err(Error::Order {
                 code: "E_NODE_KEY",
                 reason: format!(
-                    "the group knows {} (node {node}) by another key than the one in its identity, {own}",
+                    "the group has not committed the key {own} for {} (node {node})",
                     known.name
                 ),
                 hint: "if the old key is lost, have an administrator accept this one: `dbfs node accept-key NODE KEY`",
@@ -70,7 +70,7 @@ pub async fn restore_member(
     };
     if let Some(directory) = directory.filter(|_| !dry_run) {
         if known.is_some_and(|known| public_keys(&known.public_keys).contains(&own)) {
-            // Otherwise the member would start with the key in the file, which may be another one.
+            // Otherwise the member would start with the saved key, which may be a different one.
             own_key::forget(directory.path()).map_err(|error| refusal(directory.path(), error))?;
         }
         directory.save(&Identity {
@@ -85,7 +85,7 @@ pub async fn restore_member(
     Ok(restored)
 }
 
-/// Asks the other members for the state of the group. Returns the newest of those that know a leader.
+/// Asks the other members for the state of the group. Returns the most recent reply that names a leader.
 async fn ask_group(settings: &Settings, cluster: ClusterId) -> Result<pb::DescribeReply, Error> {
     let addresses: Vec<&String> = others(settings).collect();
     let seed = Seed::new(settings, &settings.identity)?;
@@ -95,7 +95,7 @@ async fn ask_group(settings: &Settings, cluster: ClusterId) -> Result<pb::Descri
     if let Some(stranger) = replies.iter().find(|reply| !is_ours(reply)) {
         let found = ClusterId::try_from(stranger.cluster_id.as_ref()).map(|id| id.to_string()).unwrap_or_default();
         return Err(Error::Refused {
-            reason: format!("the members in `join` belong to group {found}, what this node stores to group {cluster}"),
+            reason: format!("the members in `join` belong to group {found}, but this node's data belongs to group {cluster}"),
         });
     }
     let leading = replies.into_iter().filter(|reply| reply.leader.is_some());
@@ -105,8 +105,7 @@ async fn ask_group(settings: &Settings, cluster: ClusterId) -> Result<pb::Descri
             false => addresses.into_iter().map(String::as_str).collect::<Vec<_>>().join(", "),
         };
         Error::retry(format!(
-            "no other member knows a leader ({asked}); a majority of the group has to run first. If the others are lost for good, \
-             so is the group's database, and this member alone cannot found the group again"
+            "no other member knows a leader ({asked}); start a majority of the group first. If the other members are permanently lost, so is the group's database, and this member cannot rebuild the group alone"
         ))
     })
 }
@@ -116,7 +115,7 @@ async fn check_stopped(settings: &Settings, member: &pb::Member) -> Result<(), E
     let seed = Seed::new(settings, &settings.identity)?;
     match seed.describe(&member.control_address).await {
         Ok(said) if said.reply.node == member.node => Err(Error::Refused {
-            reason: format!("node {} runs at {}: stop it first", member.node, member.control_address),
+            reason: format!("node {} is running at {}: stop it first", member.node, member.control_address),
         }),
         Ok(_) | Err(_) => Ok(()),
     }

@@ -1,8 +1,8 @@
 //! Tracks which members have little disk space left for their log (P11).
 //!
-//! Every member measures its own disk and reports it to the leader with each reply. A voter with a full disk ends,
-//! and a group that loses its voters one by one loses its quorum. So the leader refuses commands that add data while
-//! any voter that it reaches is near its reserve.
+//! Every member measures its own disk and reports it to the leader with each reply. A voter with a full disk fails, and
+//! a group that loses its voters one by one loses its quorum. The leader therefore refuses commands that add data while
+//! any reachable voter is near its reserve.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use crate::machine::SpaceUse;
 
-/// Older reports are ignored: the member no longer answers, and so needs no space for now.
+/// Older reports are ignored: a member that no longer responds needs no space for now.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// A member's report about its disk.
@@ -132,7 +132,7 @@ mod tests {
         // The disk of a learner blocks no command.
         assert_eq!(board.voter_short_of_space(SpaceUse::Adds, now(), || [1, 2]), None);
         time.advance(REPORT_AGE_MAX);
-        assert_eq!(way(SpaceUse::Adds), None, "nothing was heard of it for long");
+        assert_eq!(way(SpaceUse::Adds), None, "its report has expired");
         board.record(3, space(10), now());
         board.record(3, space(200), now());
         assert_eq!(way(SpaceUse::Adds), None);

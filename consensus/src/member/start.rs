@@ -8,8 +8,8 @@
 //! - From [`Stage::Member`] on, the member starts with an empty log only after the group has removed it from the Raft
 //!   configuration: a voter that forgot its vote could elect two leaders in one term ([decision
 //!   0019](../../../docs/decisions/0019-a-damaged-member-joins-again.md)).
-//! - A member stands for no election before its log has the entry with which it joined. Earlier Raft configurations may
-//!   say that a member which came back with an empty log is the only voter: it would elect itself.
+//! - A member does not stand for election until its log contains its own join entry. Otherwise a member that rejoined
+//!   with an empty log could elect itself, because an early Raft configuration may list it as the only voter.
 //! - A member is bound to its key ([`OwnKey`]), which is durable before it joins.
 //! - Only one process acts as a given member ([`duplicate_identity`]): a copied directory does not start while the original runs,
 //!   and an old copy never starts.
@@ -52,7 +52,7 @@ use crate::transport::{
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 const ASK_AGAIN_FIRST: Duration = Duration::from_millis(100);
 const ASK_AGAIN_LONGEST: Duration = Duration::from_millis(500);
-/// Log entries in one message between members, at most.
+/// The maximum number of log entries in one message between members.
 const ENTRIES_PER_MESSAGE_MAX: u64 = 512;
 
 /// A started member: its open stores and its running Raft.
@@ -113,7 +113,7 @@ fn identify(settings: &Settings) -> BoxFuture<'_, Result<Identified, Error>> {
         let identity = match identity.stage() {
             Stage::Joining => join(settings, &seed, &identity, &record).await?,
             Stage::Joined => {
-                // The first start was interrupted before anybody heard from this member, and its files may be damaged.
+                // The first start was interrupted before this member contacted any other, and its files may be damaged.
                 directory.remove_stores().map_err(|error| refusal(directory.path(), error))?;
                 identity
             }
@@ -131,17 +131,17 @@ fn identify(settings: &Settings) -> BoxFuture<'_, Result<Identified, Error>> {
     })
 }
 
-/// Returns what the member has lost, if anything.
+/// Describes the data that the member has lost, if any.
 fn find_loss(directory: &DataDir, identity: &Identity) -> io::Result<Option<String>> {
     if identity.nonce.is_empty() {
-        // Whatever is in the directory may be older, or of another member.
+        // Any data in the directory may be outdated or belong to another member.
         return Ok(Some("its data directory was lost".to_owned()));
     }
     integrity::find_damage(directory)
 }
 
-/// Joins the group again as the same member, and removes its log and its tables once the group does not count on them any
-/// more. If the process ends in between, the next start finds them damaged or missing.
+/// Rejoins the group as the same member, and removes the log and the tables once the group no longer relies on them. If
+/// the process crashes in between, the next start finds them damaged or missing.
 async fn join_again(
     settings: &Settings,
     seed: &Seed,
@@ -154,15 +154,14 @@ async fn join_again(
         return Err(refusal(
             directory.path(),
             format!(
-                "{damage}; the other members have what it lacks: give the address of one, or restore a backup if there are \
-                 none"
+                "{damage}; give the address of another member to fetch the data from, or restore a backup if there are no other members"
             ),
         ));
     }
     tracing::error!(
         node = identity.node,
         damage,
-        "the data of this member is lost: it fetches all of it from the others"
+        "the data of this member is lost; fetching all of it from the other members"
     );
     let nonce = JoinNonce::new(settings.random.bytes());
     let identity = Identity { nonce: Bytes::copy_from_slice(nonce.bytes()), ..identity };
@@ -201,7 +200,7 @@ async fn begin(settings: &Settings, seed: &Seed) -> Result<Identity, Error> {
 async fn join(settings: &Settings, seed: &Seed, identity: &Identity, record: &MemberRecord) -> Result<Identity, Error> {
     if others(settings).next().is_none() {
         return Err(Error::Settings {
-            reason: "there is nobody to join: give the address of a member, or found a group".to_owned(),
+            reason: "there is no address to join: give the address of a member, or found a group".to_owned(),
         });
     }
     let mut pause = ASK_AGAIN_FIRST;
@@ -310,7 +309,8 @@ fn run(
         let (elects_after, last) = (identity.elects_after, log.last().map_or(0, |last| last.index()));
         let config = Config { enable_elect: last >= elects_after, ..config(settings, cluster)? };
         let config = Arc::new(config);
-        // Starting reads entries and tables that opening them did not: after a failure the next start checks all of them.
+        // Starting Raft reads more entries and tables than opening the stores did. If it fails, the next start checks
+        // all of them.
         let raft = Raft::new(identity.node, config, links, log.clone(), state.clone())
             .await
             .inspect_err(|_| directory.leave_mark())
@@ -318,7 +318,7 @@ fn run(
         if last < elects_after {
             tokio::spawn(elect_once_caught_up(raft.clone(), elects_after));
         }
-        // Raft has applied by now what this member knows to be committed.
+        // By now Raft has applied all entries that this member knows to be committed.
         let reading = peers.keys.read_log(log.clone()).await;
         reading.inspect_err(|_| directory.leave_mark()).map_err(|error| refusal(directory.path(), error))?;
         if identity.stage() == Stage::Founding && log.is_pristine() {
@@ -352,7 +352,7 @@ fn run(
 
 /// Lets a member that has joined stand for election once its log has reached `index`.
 async fn elect_once_caught_up(raft: Raft, index: u64) {
-    // Waiting fails only if Raft has ended.
+    // Waiting fails only if Raft has stopped.
     if raft.wait(None).log_index_at_least(Some(index), "the join").await.is_ok() {
         raft.runtime_config().elect(true);
     }

@@ -27,7 +27,7 @@ pub(crate) struct MemberView {
     pub(crate) identity: Identity,
     pub(crate) health: Health,
     pub(crate) timings: Timings,
-    /// Guards which members are not to stay, as the tier says.
+    /// Guards the members that should leave, as set by the tier.
     pub(crate) departures: Mutex<Departures>,
     pub(crate) targets: MembershipTargets,
     /// Notified when this member's leadership must start again with a new epoch.
@@ -69,12 +69,13 @@ impl MemberView {
         members.iter().find(|member| member.node_id.get() == leader).cloned()
     }
 
-    /// The leader, if it is another member and this one still hears from it. Callers wait long for a leader that is named.
+    /// The leader, if it is another member and this one still hears from it. A silent leader is not returned, because
+    /// callers would wait for it for a long time.
     pub(crate) fn other_leader(&self) -> Option<Member> {
         self.leader().filter(|leader| leader.node_id != self.identity.node && !self.lost_quorum())
     }
 
-    /// The error for callers that take this member for the leader.
+    /// The error for callers that assume this member is the leader.
     pub(crate) fn not_leader(&self) -> Error {
         Error::NotLeader { leader: self.other_leader().map(Box::new) }
     }
@@ -99,8 +100,8 @@ impl MemberView {
         (in_force && self.health.check().is_ok() && self.has_quorum()).then_some(leading.epoch)
     }
 
-    /// Whether the group has a quorum, as far as this member knows: it leads with a quorum, or the cluster time sent
-    /// by a leader advances.
+    /// Whether the group has a quorum, as far as this member knows: either it is the leader and has a quorum, or the
+    /// cluster time that it receives from a leader is advancing.
     pub(crate) fn sees_quorum(&self) -> bool {
         let is_recent = |age: Duration| age <= self.silence_max();
         self.health.check().is_ok()
@@ -108,8 +109,9 @@ impl MemberView {
                 || (self.timekeeper.leading().is_none() && self.timekeeper.time_since_advance().is_some_and(is_recent)))
     }
 
-    /// Whether this member knows that the group has no quorum: it leads without one, or the cluster time sent by
-    /// leaders has not advanced for longer than an election takes. A member that has just started does not know.
+    /// Whether this member knows that the group has no quorum: either it is the leader and has none, or the cluster
+    /// time sent by leaders has not advanced for longer than an election takes. Returns false on a member that has just
+    /// started.
     pub(crate) fn lost_quorum(&self) -> bool {
         match self.timekeeper.leading() {
             Some(_) => self.epoch().is_none(),
@@ -128,7 +130,7 @@ impl MemberView {
         self.timings.election_max * 2
     }
 
-    /// How well this leader reaches each member, itself included; empty if it does not lead.
+    /// The reachability of each member, including this one; empty if this member is not the leader.
     pub(crate) fn reach(&self) -> BTreeMap<NodeId, Reachability> {
         let Some(leading_for) = self.timekeeper.leading_for() else {
             return BTreeMap::new();
@@ -165,7 +167,8 @@ impl MemberView {
         self.state.members.borrow().iter().map(of).collect()
     }
 
-    /// The size of the smallest set of voters whose majority the group needs, or may need again if a change is not committed.
+    /// The size of the smallest voter set in the latest and the committed configuration. The committed one counts too,
+    /// because an uncommitted change may be rolled back.
     pub(crate) fn voters(&self) -> usize {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -173,7 +176,7 @@ impl MemberView {
         both.into_iter().flat_map(|membership| membership.get_joint_config()).map(BTreeSet::len).min().unwrap_or(0)
     }
 
-    /// How many members have a committed entry for certain.
+    /// The number of members that are guaranteed to store a committed entry.
     pub(crate) fn copies(&self) -> usize {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -206,7 +209,7 @@ impl MemberView {
         };
         let members = self.members();
         let leader = members.iter().find(|member| Some(member.node_id.get()) == current_leader).cloned();
-        // Borrows the position once only: a second borrow would wait for a writer that waits for the first.
+        // Borrow the position only once: a second borrow could deadlock with a writer that waits for the first.
         let (applied, level) = {
             let position = self.state.position.borrow();
             (position.index(), position.level)

@@ -1,12 +1,13 @@
-//! Decides who votes. [`next_step`] is a pure function from what the leader sees to the next change.
+//! Decides which members vote. [`next_step`] is a pure function from the leader's view to the next change.
 //!
 //! Every member starts as a learner. A learner that has caught up becomes a voter if there are fewer voters than
 //! wanted, or replaces a voter that stays unreachable. A learner that stays unreachable is set aside: it receives no
 //! log until it announces itself again. After a while the group forgets its record.
 //!
-//! A member that is to leave hands over its leadership, and its vote if another member can have it. One that was retired
-//! loses its vote as soon as the others can do without it, and is forgotten for good. A learner that an administrator
-//! prefers as a voter replaces a voter that nobody prefers. `orders.rs` judges such orders.
+//! A leaving member hands over its leadership, and its vote if another member can take it. A retired member loses its
+//! vote as soon as the others have a quorum without it, and is then removed permanently. A learner that an
+//! administrator prefers as a voter replaces a voter that is not preferred. `order_validation.rs` validates such
+//! orders.
 //!
 //! Invariant: if a change of voters is interrupted, the next leader completes it to the configuration that the change
 //! was meant to reach (openraft's `voter_ids()` returns the union of the old and the new one). Surplus voters lose
@@ -33,9 +34,9 @@ pub(crate) struct View {
     /// last.
     pub(crate) configs: Vec<BTreeSet<u64>>,
     pub(crate) learners: BTreeSet<u64>,
-    /// All committed members, and whether each takes part (`false`: set aside).
+    /// All committed members, and whether each is active (`false`: set aside).
     pub(crate) active: BTreeMap<u64, bool>,
-    /// How long each member that is set aside has been so.
+    /// For each member that is set aside, the time since that happened.
     pub(crate) aside: BTreeMap<u64, Duration>,
     /// Time since the last answer of each member.
     pub(crate) silent: BTreeMap<u64, Duration>,
@@ -46,10 +47,10 @@ pub(crate) struct View {
     pub(crate) preferred: BTreeSet<u64>,
 }
 
-/// The members that are not to stay.
+/// The members that should leave.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(crate) struct Departures {
-    /// They should neither lead nor vote, if others can. Includes those that were retired.
+    /// Members that should give up leadership and their vote, if others can take over. Includes the retired members.
     pub(crate) leaving: BTreeSet<u64>,
     pub(crate) retired: BTreeSet<u64>,
 }
@@ -60,7 +61,7 @@ impl View {
         self.configs.last().cloned().unwrap_or_default()
     }
 
-    /// Adds what administrators want of the members' votes to what the tier said.
+    /// Merges the administrators' vote policies into the departures that the tier has set.
     pub(crate) fn apply(&mut self, policies: impl IntoIterator<Item = (u64, VotePolicy)>) {
         for (node, policy) in policies {
             let Departures { leaving, retired } = &mut self.departures;
@@ -93,7 +94,8 @@ impl View {
             && !self.departures.leaving.contains(&node)
     }
 
-    /// Whether this leader is the only voter whose vote a preferred learner can have. It cannot replace itself.
+    /// Whether this leader is the only voter that a preferred learner could replace. The leader must then hand over
+    /// first, because it cannot replace itself.
     fn is_in_the_way(&self, wanted: &MembershipTargets, voters: &BTreeSet<u64>) -> bool {
         let is_preferred = |node: &u64| self.preferred.contains(node);
         let mut waiting = self.learners.iter().filter(|node| is_preferred(node));
@@ -103,7 +105,7 @@ impl View {
     }
 }
 
-/// What [`next_step`] works towards.
+/// The targets that [`next_step`] works towards.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MembershipTargets {
     pub(crate) voters: usize,
@@ -113,7 +115,7 @@ pub(crate) struct MembershipTargets {
     pub(crate) away_after: Duration,
     /// The record of a member that was set aside for longer than this is removed.
     pub(crate) forget_after: Duration,
-    /// If more members than this are set aside, the record of the one set aside longest ago is removed at once.
+    /// If more members than this are set aside, the oldest such record is removed at once.
     pub(crate) aside_max: usize,
 }
 
@@ -149,7 +151,7 @@ pub(crate) enum Step {
     RemoveLearner(u64),
     /// Remove the record of a member that was set aside, by a committed entry.
     Forget(u64),
-    /// Have another voter lead: this one is to lose its vote.
+    /// Transfer leadership to another voter, because this leader must give up its vote.
     HandOver(u64),
     /// Remove the record of a learner that was retired, by a committed entry.
     Retire(u64),
@@ -210,8 +212,8 @@ fn change_of_voters(view: &View, wanted: &MembershipTargets, voters: &BTreeSet<u
     old.map(|old| Step::Replace { old, new })
 }
 
-/// Chooses the next leader: among the voters that have caught up, one that stays if possible, then the one that answered
-/// last.
+/// Chooses the next leader among the voters that have caught up. Prefers voters that are not leaving, then the one that
+/// responded most recently.
 pub(crate) fn next_leader(view: &View) -> Option<u64> {
     let others = view.voters().into_iter().filter(|node| *node != view.us && view.caught_up.contains(node));
     others.min_by_key(|node| {

@@ -1,7 +1,8 @@
-//! Judges what an administrator orders of a member: which changes follow, and whether the group can do without it. Pure.
+//! Validates an administrator's order for a member: which changes follow, and whether the group can spare the member.
+//! Pure logic.
 //!
-//! The steps that [`next_step`] takes are played on a copy of the leader's view. So an order says beforehand what it does, and
-//! is refused exactly if it would have no effect, or leave too few voters that answer.
+//! The steps of [`next_step`] are simulated on a copy of the leader's view. An order can therefore report its effect in
+//! advance. It is refused exactly if it would have no effect, or would leave too few responsive voters.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,36 +12,36 @@ use proto::names::v1::VotePolicy;
 
 use crate::membership::{MembershipTargets, Step, View, next_step};
 
-/// Steps that are looked ahead: more than any order needs.
+/// The maximum number of simulated steps. No order needs this many.
 const STEPS_MAX: usize = 32;
 
-/// What an administrator can order of a member.
+/// An administrator's order for a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MemberOrder {
-    /// It votes, rather than members that are not preferred.
+    /// Prefer the member as a voter over members without this preference.
     AddVoter,
-    /// Another member votes, and leads, in its place.
+    /// Move the member's vote, and its leadership, to another member.
     RemoveVoter,
-    /// As [`MemberOrder::RemoveVoter`], but it keeps its vote until another member can have it, if the group can do without
-    /// it meanwhile: its machine may be switched off.
+    /// Like [`MemberOrder::RemoveVoter`], but if no other member can take the vote yet, the member keeps it until one
+    /// can. The group must have a quorum without the member, so that its machine can be switched off.
     Drain,
-    /// Takes the orders above back.
+    /// Cancel the orders above.
     Undrain,
-    /// It leaves the group for good.
+    /// Remove the member from the group permanently.
     Retire {
-        /// Although no other member can have its vote.
+        /// Retire it even if no other member can take its vote.
         accept_loss: bool,
-        /// Nobody joins the group with its key any more.
+        /// Also revoke its key, so that no member can join with it again.
         revoke: bool,
     },
-    /// It leads the group.
+    /// Make the member the leader.
     Lead,
-    /// The group also knows it by this key from now on ([`common::tls::key_of`]): the old one is lost.
+    /// Also accept this key for the member ([`common::tls::key_of`]), because its old key is lost.
     AcceptKey(Digest),
 }
 
 impl MemberOrder {
-    /// What is recorded of the order; `None` for one that holds at once and not for ever.
+    /// The vote policy that records the order; `None` for a one-time action.
     pub(crate) fn policy(self) -> Option<VotePolicy> {
         Some(match self {
             MemberOrder::AddVoter => VotePolicy::Preferred,
@@ -53,7 +54,7 @@ impl MemberOrder {
     }
 }
 
-/// Why an order is refused: an error code, the reason, and what to do about it.
+/// Why an order is refused: an error code, the reason, and the remedy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Refusal {
     pub(crate) code: &'static str,
@@ -63,17 +64,17 @@ pub(crate) struct Refusal {
 
 pub(crate) const UNKNOWN: Refusal = Refusal {
     code: "E_NODE_NOT_FOUND",
-    reason: "it is no member of the group",
+    reason: "it is not a member of the group",
     hint: "`dbfs node ls` shows all nodes",
 };
 pub(crate) const SHARED_KEY: Refusal =
-    needed("another node has the same key, which would be refused, too", "give that node an identity of its own first");
+    needed("another node has the same key and would be refused too", "give that node an identity of its own first");
 pub(crate) const HAS_ITS_KEY: Refusal = unfit(
-    "it answers, so it has its key",
-    "a running node takes a new key from its identity_dir by itself, after SIGHUP",
+    "it is responding, so it still has its key",
+    "a running node loads a new key from its identity_dir on SIGHUP",
 );
 pub(crate) const NOT_TAKEN: Refusal =
-    unfit("it did not take over the leadership in time", "give the order again in a moment");
+    unfit("it did not take over the leadership in time", "try again in a moment");
 
 const fn needed(reason: &'static str, hint: &'static str) -> Refusal {
     Refusal { code: "E_NODE_NEEDED", reason, hint }
@@ -83,8 +84,8 @@ const fn unfit(reason: &'static str, hint: &'static str) -> Refusal {
     Refusal { code: "E_NODE_UNFIT", reason, hint }
 }
 
-/// Judges an order about `node`. `now` is the view without the order and `then` the one with it. Returns the changes of
-/// voters and leaders that follow.
+/// Validates an order for `node`. `now` is the view without the order and `then` the view with it. Returns the
+/// resulting changes of voters and leaders.
 pub(crate) fn judge(
     now: &View,
     then: &View,
@@ -100,19 +101,19 @@ pub(crate) fn judge(
     let refusal = match order {
         MemberOrder::AddVoter if !votes => Some(why_no_vote(then, wanted, node)),
         MemberOrder::RemoveVoter if votes => Some(needed(
-            "no other member can have its vote",
-            "add a member, or wait until one that has no vote answers",
+            "no other member can take its vote",
+            "add a member, or wait until a non-voting member responds",
         )),
         MemberOrder::Drain => {
             why_needed(&end, wanted, node).map(|reason| needed(reason, "`dbfs status` shows the state of the others"))
         }
         MemberOrder::Retire { .. } if votes => {
-            Some(needed("the others are no quorum without it", "`dbfs status` shows their state"))
+            Some(needed("the group has no quorum without it", "`dbfs status` shows their state"))
         }
         MemberOrder::Retire { accept_loss: false, .. }
             if voted && end.voters().len() < now.voters().len().min(wanted.voters) =>
         {
-            Some(needed("no other member can have its vote", "add a member first; --force does without"))
+            Some(needed("no other member can take its vote", "add a member first; --force skips this check"))
         }
         _ => None,
     };
@@ -134,40 +135,40 @@ fn judge_lead(now: &View, wanted: &MembershipTargets, node: u64) -> Result<Vec<S
 
 fn why_no_vote(view: &View, wanted: &MembershipTargets, node: u64) -> Refusal {
     if view.departures.leaving.contains(&node) {
-        unfit("it is to be without a vote", "take that back first: `dbfs node undrain`")
+        unfit("it is excluded from voting", "undo that first: `dbfs node undrain`")
     } else if !view.active.get(&node).copied().unwrap_or(false) || !view.is_alive(wanted, node) {
-        unfit("it does not answer", "start it first")
+        unfit("it is not responding", "start it first")
     } else if !view.caught_up.contains(&node) && node != view.us {
-        unfit("it still lacks a part of the log", "give the order again in a moment")
+        unfit("it is still catching up with the log", "try again in a moment")
     } else {
         unfit(
-            "no voter can give it its vote: an administrator has chosen them all, or there is only one",
-            "`dbfs cluster remove-voter` takes the vote of one",
+            "it cannot replace any voter: an administrator has chosen them all, or there is only one",
+            "`dbfs cluster remove-voter` frees a vote",
         )
     }
 }
 
-/// Why the machine of a member that is to have no vote may not be switched off yet, if so.
+/// For a member that is giving up its vote: the reason why its machine may not be switched off yet, if there is one.
 pub(crate) fn needed_because(view: &View, wanted: &MembershipTargets, node: u64) -> Option<&'static str> {
     why_needed(view, wanted, node).or_else(|| {
         let keeps_vote = || play(view.clone(), wanted).1.voters().contains(&node);
-        (view.voters().contains(&node) && !keeps_vote()).then_some("another member takes over its vote")
+        (view.voters().contains(&node) && !keeps_vote()).then_some("another member is still taking over its vote")
     })
 }
 
-/// Why the group has no leader or no quorum without `node`, if so.
+/// The reason why the group would lose its leader or its quorum without `node`, if it would.
 fn why_needed(view: &View, wanted: &MembershipTargets, node: u64) -> Option<&'static str> {
     if view.us == node {
-        return Some("it leads the group");
+        return Some("it is the group's leader");
     }
     let is_enough = |voters: &BTreeSet<u64>| {
         let others = voters.iter().filter(|voter| **voter != node && view.is_alive(wanted, **voter));
         !voters.contains(&node) || others.count() * 2 > voters.len()
     };
-    (!view.configs.iter().all(is_enough)).then_some("its vote is needed: the others that answer are no quorum")
+    (!view.configs.iter().all(is_enough)).then_some("its vote is needed: the group has no quorum without it")
 }
 
-/// Plays all steps that follow from `view`. Returns those that concern votes and leadership, and the view after them.
+/// Simulates all steps that follow from `view`. Returns those that affect votes and leadership, and the final view.
 fn play(mut view: View, wanted: &MembershipTargets) -> (Vec<Step>, View) {
     let mut steps = Vec::new();
     for _ in 0..STEPS_MAX {
@@ -182,7 +183,7 @@ fn play(mut view: View, wanted: &MembershipTargets) -> (Vec<Step>, View) {
     (steps, view)
 }
 
-/// Changes `view` as `step` changes the group.
+/// Applies the effect of `step` to `view`.
 fn take(view: &mut View, step: Step) {
     let mut voters = view.voters();
     match step {
@@ -249,7 +250,7 @@ mod tests {
         for order in [MemberOrder::Drain, retire(true)] {
             assert!(judged(&one_is_away, 2, order).unwrap_err().contains("no quorum"), "{order:?}");
         }
-        assert!(judged(&one_is_away, 3, MemberOrder::Lead).unwrap_err().contains("does not answer"));
+        assert!(judged(&one_is_away, 3, MemberOrder::Lead).unwrap_err().contains("is not responding"));
         assert_eq!(judged(&one_is_away, 3, MemberOrder::Drain), Ok(Vec::new()), "it is off already");
 
         let alone = view(&[1], &[2]);
@@ -263,13 +264,13 @@ mod tests {
     fn a_member_is_preferred_until_all_voters_are() {
         let mut now = view(&[1, 2, 3], &[4, 5]);
         now.preferred = BTreeSet::from([2, 3]);
-        // The leader is the only one whose vote it can have.
+        // The leader is the only voter that node 4 can replace.
         let steps = judged(&now, 4, MemberOrder::AddVoter).unwrap();
         assert_eq!(steps, [Step::HandOver(2), Step::Replace { old: 1, new: 4 }]);
         now.preferred.insert(1);
         assert!(judged(&now, 4, MemberOrder::AddVoter).unwrap_err().contains("chosen them all"));
         now.silent.insert(4, Duration::from_secs(60));
-        assert!(judged(&now, 4, MemberOrder::AddVoter).unwrap_err().contains("does not answer"));
+        assert!(judged(&now, 4, MemberOrder::AddVoter).unwrap_err().contains("is not responding"));
     }
 
     #[test]
@@ -280,8 +281,8 @@ mod tests {
             view
         };
         assert_eq!(reason(&drained(view(&[1, 2, 3], &[]), 3), 3), "");
-        assert!(reason(&drained(view(&[1, 2, 3], &[]), 1), 1).contains("leads"));
-        assert!(reason(&drained(view(&[1, 2, 3], &[4]), 3), 3).contains("takes over"));
+        assert!(reason(&drained(view(&[1, 2, 3], &[]), 1), 1).contains("the group's leader"));
+        assert!(reason(&drained(view(&[1, 2, 3], &[4]), 3), 3).contains("taking over"));
         assert_eq!(reason(&drained(view(&[1, 2, 4], &[3]), 3), 3), "");
         let mut away = drained(view(&[1, 2, 3], &[]), 3);
         away.silent.insert(2, Duration::from_secs(60));

@@ -1,7 +1,7 @@
 //! Batches the commands of many callers into few log entries.
 //!
-//! While an entry is in flight, the commands for the next one accumulate. So a lone caller never waits, and the more a group
-//! has to do, the more commands share an entry. Each command gets its own outcome.
+//! While an entry is in flight, the commands for the next one accumulate. A single caller therefore never waits, and
+//! batches grow with the load. Each command gets its own outcome.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -24,16 +24,16 @@ pub(crate) struct Proposal<R> {
     pub(crate) reply: oneshot::Sender<Result<R, Error>>,
 }
 
-/// Delays the next entry while a caller queues several commands, as plugging does in Linux's block layer. Otherwise the first
-/// command would leave alone, and the others wait for its round. Clones share it.
+/// Delays the next entry while a caller queues several commands, like plugging in Linux's block layer. Otherwise the
+/// first command would be sent alone, and the others would wait for its round trip. Clones share one plug.
 #[derive(Clone, Default)]
 pub(crate) struct Plug(Arc<RwLock<()>>);
 
 impl Plug {
-    /// Runs `proposing`, plugged until it first waits.
+    /// Runs `proposing`, and holds the plug until it first yields.
     pub(crate) async fn during<F: Future>(&self, proposing: F) -> F::Output {
         let mut proposing = pin!(proposing);
-        // Fails if an entry waits already, so that callers who follow each other cannot delay it for ever.
+        // Fails if an entry is already waiting for the plug, so that a stream of callers cannot delay it forever.
         let plugged = self.0.try_read();
         let first = futures::poll!(&mut proposing);
         drop(plugged);

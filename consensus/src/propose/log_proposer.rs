@@ -38,14 +38,14 @@ impl LogProposer {
         }
         match self.member_view.leader_id() {
             Some(leader) if leader == self.member_view.identity.node.get() => {
-                Err(Error::retry("this member's leadership is only beginning"))
+                Err(Error::retry("this member has just become the leader and is not ready yet"))
             }
             _ => Err(self.member_view.not_leader()),
         }
     }
 
-    /// Appends `payload` if this member leads in `term`. Entries are appended in the order of the calls. Boxed, as
-    /// [`LogProposer::outcome`] is, so that openraft is compiled in this crate alone.
+    /// Appends `payload` if this member is the leader in `term`. Entries are appended in the order of the calls. Boxed,
+    /// like [`LogProposer::outcome`], so that openraft is compiled only in this crate.
     pub(crate) fn hand_over(&self, term: u64, payload: Bytes) -> BoxFuture<'_, Result<Pending, Error>> {
         Box::pin(async move {
             let (responder, outcome) = ProgressResponder::complete_only();
@@ -66,12 +66,12 @@ impl LogProposer {
                 Some(Ok(Ok(written))) => Ok(written.data),
                 // Refused before it was appended.
                 Some(Ok(Err(WriteError::ForwardToLeader(forward)))) => Err(match forward.leader_id {
-                    Some(leader) if leader == self.member_view.identity.node.get() => Error::retry("no quorum answers"),
+                    Some(leader) if leader == self.member_view.identity.node.get() => Error::retry("no quorum responded"),
                     _ => self.member_view.not_leader(),
                 }),
                 Some(Ok(Err(WriteError::PreconditionFailed(_)))) => Err(self.member_view.not_leader()),
-                // The entry was appended, then truncated or not confirmed in time, or this member has ended: another
-                // leader may still have committed it.
+                // The entry was appended, but then it was truncated, it was not confirmed in time, or this member
+                // stopped. Another leader may still have committed it.
                 Some(Ok(Err(WriteError::LogEntryDiscarded(_))) | Err(_)) | None => Err(Error::OutcomeUnknown),
                 Some(Ok(Err(WriteError::ChangeMembershipError(error)))) => Err(Error::retry(error.to_string())),
             }
@@ -91,7 +91,7 @@ impl LogProposer {
         self.outcome(pending).await
     }
 
-    /// Converts the end of Raft into the error that callers get, and records a failure in `health`.
+    /// Converts a fatal Raft error into the error that callers get, and records a failure in `health`.
     pub(crate) fn fatal(&self, fatal: &Fatal) -> Error {
         if !matches!(fatal, Fatal::Stopped) {
             self.member_view.health.fail(fatal);

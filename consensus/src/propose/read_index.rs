@@ -95,7 +95,7 @@ async fn confirm_leading(proposer: &LogProposer, limit: Duration) -> Result<u64,
             Err(proposer.member_view.not_leader())
         }
         Some(Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)))) | None => {
-            Err(Error::retry("no quorum answers"))
+            Err(Error::retry("no quorum responded"))
         }
         Some(Err(RaftError::Fatal(fatal))) => Err(proposer.fatal(&fatal)),
     }
@@ -124,10 +124,10 @@ impl LeaderReadIndex {
             }
             let waited = clock.now().since(began);
             if waited >= NO_QUORUM_WAIT && self.proposer.member_view.lost_quorum() {
-                return Err(Error::retry("no majority of the group works together"));
+                return Err(Error::retry("the group has lost its quorum"));
             }
             if waited > self.limit {
-                return Err(Error::retry("no leader confirms the position of a read"));
+                return Err(Error::retry("no leader confirmed the read index in time"));
             }
             clock.sleep(ASK_AGAIN).await;
         }
@@ -138,8 +138,8 @@ impl LeaderReadIndex {
         let leader = self.proposer.member_view.leader_id();
         let leader = leader.ok_or_else(|| self.proposer.member_view.not_leader())?;
         if leader == us && self.proposer.member_view.lost_quorum() {
-            // A round would only wait for members that do not answer.
-            return Err(Error::retry("this member leads without a majority"));
+            // A round would only wait for unresponsive members.
+            return Err(Error::retry("this leader has lost its quorum"));
         }
         if leader == us {
             return self.here.index().await;
@@ -187,7 +187,7 @@ mod tests {
         may_end.add_permits(2);
         assert_eq!(first.await.unwrap(), 1);
         for late in late {
-            assert_eq!(late.await.unwrap(), 2, "together, by a round that began after they asked");
+            assert_eq!(late.await.unwrap(), 2, "late requests share the next round");
         }
     }
 }

@@ -1,9 +1,9 @@
-//! The only thread that writes the state machine. It applies the entries of some milliseconds in one transaction.
+//! The only thread that writes the state machine. It applies a few milliseconds' worth of entries in one transaction.
 //!
 //! A proposer gets its reply when its entry is applied, before SQLite commits. That is safe: the entry is in the logs
 //! of a majority, and if a crash loses the transaction, the entry is replayed from there. Queries wait for the commit
-//! ([`Shared::flush_applied`]), so that they see everything that was acknowledged. Any error ends the member: if it
-//! continued, its state would differ from that of the other members.
+//! ([`Shared::flush_applied`]), so that they see everything that was acknowledged. Any error fails the member: if it
+//! continued, its state would diverge from that of the other members.
 
 use std::any::Any;
 use std::io;
@@ -42,7 +42,7 @@ pub(crate) struct Applier<M> {
 /// A transaction that has this many entries is committed. One large batch may exceed it.
 const TRANSACTION_ENTRIES_MAX: usize = 2048;
 
-/// What a batch changed in the tables of this crate.
+/// The changes that a batch made to this crate's tables.
 #[derive(Default)]
 struct Changes {
     membership: bool,
@@ -209,7 +209,7 @@ impl<M: Machine> Applier<M> {
             Ok(true) => self.untidy = false,
             // Tried again when the last query ends, after the next commit, or when the member is idle.
             Ok(false) => {}
-            Err(error) => shared.health.fail(format!("the state machine's checkpoint: {error}")),
+            Err(error) => shared.health.fail(format!("the state machine could not be checkpointed: {error}")),
         }
     }
 
@@ -225,7 +225,7 @@ impl<M: Machine> Applier<M> {
         self.machine.check(&tx).map_err(failure)?;
         tx.commit().map_err(failure)?;
         sqlite::checkpoint(&connection)?;
-        // Keeps others from opening or syncing the old file until it is removed.
+        // Keeps other threads from opening or syncing the old file until it is removed.
         let _held = shared.files.hold();
         shared.files.switch(generation)?;
         self.connection = connection;
@@ -273,7 +273,7 @@ fn finish(outcome: io::Result<()>, verb: &str, done: Done, shared: &Shared) {
     if let Err(error) = &outcome {
         shared.health.fail(format!("the state machine could not be {verb}: {error}"));
     }
-    // Raft may have ended in the meantime.
+    // Raft may have stopped in the meantime.
     let _ = done.send(outcome);
 }
 
@@ -284,7 +284,7 @@ fn check_level<M: Machine>(machine: &M, level: u32) -> io::Result<()> {
         return Ok(());
     }
     Err(schema::invalid(format!(
-        "the group works at feature level {level}, this build knows up to {known}: upgrade this member"
+        "the group is at feature level {level}, but this build supports only up to {known}: upgrade this member"
     )))
 }
 
@@ -296,7 +296,7 @@ fn check_snapshot(path: &Path, cluster: ClusterId, meta: &SnapshotMeta) -> io::R
         return Err(schema::invalid("the snapshot belongs to another group"));
     }
     if position.applied.map(engine::log_id) != meta.last_log_id {
-        return Err(schema::invalid("the snapshot stands elsewhere than its description says"));
+        return Err(schema::invalid("the snapshot's position does not match its metadata"));
     }
     Ok(())
 }
@@ -432,11 +432,11 @@ impl<M: Machine> Batch<'_, M> {
         if known >= level {
             return Ok(());
         }
-        Err(format!("it works at feature level {level}, and this build knows only {known}: upgrade it first"))
+        Err(format!("it is at feature level {level}, but this build supports only up to {known}: upgrade it first"))
     }
 
-    /// Migrates the tables to the level `to`, if all members know it. Checked again here, because a member may have
-    /// joined since the entry was proposed.
+    /// Migrates the tables to the level `to`, if all members support it. That is checked again here, because a member
+    /// may have joined since the entry was proposed.
     fn raise_level(&mut self, to: FeatureLevel) -> io::Result<()> {
         let members = tables::members(self.tx)?;
         let nodes = self.membership.nodes.iter().copied();

@@ -37,7 +37,7 @@ impl Files {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Err(io::Error::new(
                     io::ErrorKind::NotFound,
-                    "state.current is missing although this member has taken part",
+                    "state.current is missing although this member has already participated in the group",
                 ));
             }
             Err(error) => return Err(error),

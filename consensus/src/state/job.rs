@@ -22,7 +22,7 @@ pub(crate) enum Job {
         snapshot: Box<SnapshotFile>,
         done: Done,
     },
-    /// A query waits until the applied entries are committed, or the open transaction is old enough.
+    /// Commit the open transaction, because a query is waiting for it or it has been open long enough.
     FlushApplied,
     /// The member is idle.
     Idle,

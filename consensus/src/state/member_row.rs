@@ -9,17 +9,17 @@ use crate::machine::FeatureLevel;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct MemberRow {
     pub(crate) node: u64,
-    /// With which it joined last.
+    /// The nonce of its last join.
     pub(crate) nonce: Bytes,
     pub(crate) active: bool,
     pub(crate) record: crate::status::MemberRecord,
-    /// Cluster time at which it was set aside; 0 while it takes part.
+    /// Cluster time at which it was set aside; 0 while it is active.
     pub(crate) aside_since: ClusterTime,
     pub(crate) vote_policy: VotePolicy,
 }
 
-/// Whether the builds of all members know `level`. Checks the members that take part and requires a record of every
-/// node that receives the log. A member that was set aside must be upgraded before it comes back.
+/// Whether all active members support `level`. Also requires a record of every node that receives the log. A member
+/// that was set aside must be upgraded before it comes back.
 pub(crate) fn all_know(level: FeatureLevel, nodes: impl IntoIterator<Item = u64>, members: &[MemberRow]) -> bool {
     let knows = |member: &MemberRow| !member.active || member.record.level >= level;
     let is_known = |node: u64| members.iter().any(|member| member.node == node);

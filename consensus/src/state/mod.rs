@@ -3,8 +3,8 @@
 //!
 //! Invariants:
 //! - The effects of entries, the position and the membership change in one transaction.
-//! - A proposer gets its reply as soon as its entry is applied. Queries see the entry after the SQLite commit, which
-//!   covers some milliseconds of entries, and follows at once if a query waits ([`Shared::flush_applied`]).
+//! - A proposer gets its reply as soon as its entry is applied. Queries see the entry after the SQLite commit. A commit
+//!   covers a few milliseconds of entries, and happens at once if a query is waiting ([`Shared::flush_applied`]).
 //! - `durable` is an index up to which the file would survive a power cut. The log is never purged beyond it.
 //! - A snapshot replaces the whole file: the new generation is complete and durable before `state.current` names it.
 //!
@@ -129,7 +129,7 @@ impl StateMachine {
         let _ = self.jobs.try_send(Job::Idle);
     }
 
-    /// Ends the applying thread after all queued work. Returns when the file is closed.
+    /// Stops the applying thread after all queued work. Returns when the file is closed.
     pub(crate) async fn close(&self) {
         let (done, closed) = oneshot::channel();
         if self.jobs.send(Job::Close { done }).await.is_ok() {
@@ -243,7 +243,7 @@ impl RaftSnapshotBuilder<Types> for StateMachine {
     }
 }
 
-/// Converts the description of a snapshot to its stored form.
+/// Converts the metadata of a snapshot to its stored form.
 pub(crate) fn meta_out(meta: &SnapshotMeta) -> schema::SnapshotMeta {
     schema::SnapshotMeta {
         format: schema::STATE_FORMAT,

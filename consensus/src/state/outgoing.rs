@@ -1,4 +1,4 @@
-//! Snapshots that are being sent to members which lag behind the start of the log.
+//! Snapshots that are being sent to members which need log entries that were already purged.
 //!
 //! Invariants:
 //! - Members that need a snapshot at the same time receive the same copy. A member whose transfer broke off is
@@ -42,7 +42,7 @@ impl Outgoing {
     /// Takes the read transaction, for a caller that makes its own copy. Afterwards [`Outgoing::copy`] fails.
     pub(crate) fn take_pinned(&self) -> io::Result<Pinned> {
         let pinned = self.pinned.lock().take();
-        pinned.ok_or_else(|| failure("this snapshot was copied, or could not be"))
+        pinned.ok_or_else(|| failure("this snapshot was already copied, or copying it failed"))
     }
 
     /// Returns the copy. The first call makes it.

@@ -1,7 +1,7 @@
-//! Runs queries beside the asynchronous threads, a limited number at a time, in the order in which they came.
+//! Runs queries on blocking threads, in FIFO order and with limited concurrency.
 //!
-//! A thread that has ended one query begins the next one itself. If the queries took permits instead, each permit would lie
-//! idle until the runtime polls the task that waits for it. On a busy member that takes far longer than a look-up of one row.
+//! A thread that finishes a query starts the next one itself. With a semaphore instead, each permit would sit idle
+//! until the runtime polls the waiting task. On a busy member that takes far longer than a single-row lookup.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -27,7 +27,7 @@ impl QueryLane {
         Self(Arc::new(Mutex::new(State { running_max, running: 0, waiting: VecDeque::new(), closed: false })))
     }
 
-    /// Runs `query` once there is a thread for it. Drops it if the lane is closed before.
+    /// Runs `query` once a thread is free. Drops it if the lane is closed first.
     pub(super) fn submit(&self, query: impl FnOnce() + Send + 'static) {
         {
             let mut state = self.0.lock();
@@ -43,13 +43,13 @@ impl QueryLane {
         let lane = self.clone();
         tokio::task::spawn_blocking(move || {
             while let Some(query) = lane.next() {
-                // Whoever waits for the query learns of a panic: its answer never comes.
+                // After a panic the reply channel closes, which tells the caller.
                 let _ = catch_unwind(AssertUnwindSafe(query));
             }
         });
     }
 
-    /// The next query for a thread. Without one the thread ends.
+    /// Takes the next query. If there is none, the calling thread must exit.
     fn next(&self) -> Option<Query> {
         let mut state = self.0.lock();
         let next = state.waiting.pop_front();
@@ -57,7 +57,7 @@ impl QueryLane {
         next
     }
 
-    /// Drops what waits and refuses what comes. Running queries go on.
+    /// Drops queued queries and rejects new ones. Running queries continue.
     pub(super) fn close(&self) {
         let waiting = {
             let mut state = self.0.lock();
@@ -115,6 +115,6 @@ mod tests {
         while lane.0.lock().running > 0 {
             tokio::task::yield_now().await;
         }
-        assert!(!third.load(Ordering::SeqCst), "the lane was closed before");
+        assert!(!third.load(Ordering::SeqCst), "the lane was closed before the query started");
     }
 }

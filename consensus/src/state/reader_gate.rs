@@ -17,7 +17,7 @@ use tokio::sync::watch;
 
 /// The longest time for which new queries wait.
 const HOLD_MAX: Duration = Duration::from_secs(1);
-/// Pause before the next hold after one that did not lead to a complete checkpoint.
+/// The pause before the next hold, if the previous one did not allow a complete checkpoint.
 const REST: Duration = Duration::from_secs(4);
 
 pub(super) struct ReaderGate {
@@ -41,7 +41,7 @@ struct HoldState {
     rest_until: Option<Instant>,
 }
 
-/// A running query. Dropping it ends the query for the gate.
+/// A running query. The gate counts it until it is dropped.
 pub(super) struct RunningQuery(Arc<ReaderGate>);
 
 impl ReaderGate {
@@ -82,7 +82,7 @@ impl ReaderGate {
         free
     }
 
-    /// Makes new queries wait, unless a recent hold was in vain. Returns whether they wait.
+    /// Makes new queries wait, unless a recent hold failed to allow a checkpoint. Returns whether they wait.
     pub(super) fn hold(&self) -> bool {
         self.end_long_hold();
         let now = self.clock.now();
@@ -189,13 +189,13 @@ mod tests {
         });
         drop(one);
         tokio::task::yield_now().await;
-        assert_eq!(asked.load(Ordering::SeqCst), 0, "one is at work");
+        assert_eq!(asked.load(Ordering::SeqCst), 0, "one query is still running");
         drop(other);
         assert_eq!(asked.load(Ordering::SeqCst), 1);
         assert!(gate.is_clear() && !waiting.is_finished());
         gate.release();
         drop(waiting.await.unwrap());
-        assert!(gate.hold(), "what led to something is done again at once");
+        assert!(gate.hold(), "no pause after a successful hold");
     }
 
     #[tokio::test]
@@ -212,7 +212,7 @@ mod tests {
         }
         time.advance(HOLD_MAX);
         drop(waiting.await.unwrap());
-        assert!(!gate.hold(), "it led to nothing");
+        assert!(!gate.hold(), "the gate pauses after an unsuccessful hold");
         time.advance(REST);
         assert!(gate.hold());
         drop(endless);
@@ -225,6 +225,6 @@ mod tests {
         assert!(gate.is_clear());
         gate.give_up();
         drop(gate.pass().await);
-        assert!(!gate.hold(), "it led to nothing");
+        assert!(!gate.hold(), "the gate pauses after an unsuccessful hold");
     }
 }

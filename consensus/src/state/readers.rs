@@ -84,7 +84,7 @@ impl Readers {
         self.pool.lock().idle.clear();
     }
 
-    /// Makes new queries wait for a moment, unless a recent hold was in vain. Returns whether they wait.
+    /// Makes new queries wait briefly, unless a recent hold failed to allow a checkpoint. Returns whether they wait.
     pub(crate) fn hold(&self) -> bool {
         self.gate.hold()
     }
@@ -116,17 +116,17 @@ impl Readers {
         self.gate.holds()
     }
 
-    /// Runs `query` when its turn has come.
+    /// Queues `query` in its lane and returns its result.
     ///
     /// # Errors
-    /// [`Error::Busy`] if that takes too long, [`Error::Closed`], [`Error::Query`].
+    /// [`Error::Busy`] if it stays queued for too long, [`Error::Closed`], [`Error::Query`].
     pub(crate) async fn run(&self, kind: QueryKind, query: AnyQuery) -> Result<AnyResult, Error> {
         let lane = match kind {
             QueryKind::Rows => &self.rows,
             QueryKind::Scan => &self.scans,
         };
         let (reply, mut answer) = oneshot::channel();
-        // Whoever sets it first decides: the query begins, or its caller has given up.
+        // Set by whichever happens first: the query starts, or its caller times out.
         let decided = Arc::new(AtomicBool::new(false));
         let (pool, clock, limit) = (Arc::clone(&self.pool), self.clock.clone(), self.timings.query_timeout);
         let (gate, health, begins) = (Arc::clone(&self.gate), self.health.clone(), Arc::clone(&decided));

@@ -1,4 +1,4 @@
-//! What the applying thread shares with those who query, snapshot and watch the state machine.
+//! The state that the applying thread shares with queries, snapshots and watchers.
 
 use std::io;
 use std::sync::Arc;
@@ -24,9 +24,9 @@ use crate::state::readers::Readers;
 pub(crate) struct Shared {
     pub(crate) files: Files,
     pub(crate) readers: Readers,
-    /// The position of the state machine: all that is applied, committed by SQLite or not.
+    /// The position of the last applied entry, even if SQLite has not committed it yet.
     pub(crate) position: watch::Sender<Applied>,
-    /// The index up to which SQLite has committed it, and thus what queries see; `None` before the first entry.
+    /// The index up to which SQLite has committed, and up to which queries see entries; `None` before the first entry.
     pub(super) visible: watch::Sender<Option<u64>>,
     /// Whether a commit was requested that has not begun.
     pub(super) asked: AtomicBool,
@@ -66,7 +66,7 @@ impl Applied {
 }
 
 impl Shared {
-    /// Returns when queries see everything that was applied before this call. Returns the index up to which they do.
+    /// Waits until queries see everything that was applied before this call. Returns the last visible index.
     pub(crate) async fn flush_applied(&self) -> io::Result<Option<u64>> {
         let wanted = self.position.borrow().log_id.map(|id| id.index());
         let mut visible = self.visible.subscribe();
@@ -77,7 +77,7 @@ impl Shared {
         if !self.asked.swap(true, Ordering::SeqCst)
             && let Some(jobs) = self.jobs.upgrade()
         {
-            // If sending fails, the member is ending, which is checked below.
+            // If sending fails, the member is stopping, which is checked below.
             let _ = jobs.send(Job::FlushApplied).await;
         }
         let shown = tokio::select! {

@@ -109,11 +109,11 @@ impl Pinned {
     }
 }
 
-/// Fails if `directory` has no room for `bytes` beside the reserve.
+/// Fails if `directory` has no room for `bytes` in addition to the reserve.
 pub(crate) fn check_space(directory: &Path, bytes: u64, reserve_bytes: u64) -> io::Result<()> {
     let free = common::disk::space_at(directory)?.available.get();
     if free < bytes.saturating_add(reserve_bytes) {
-        let text = format!("a snapshot needs {bytes} bytes beside the reserve of {reserve_bytes}, {free} are free");
+        let text = format!("a snapshot needs {bytes} bytes plus the reserve of {reserve_bytes}, but {free} are free");
         return Err(io::Error::new(io::ErrorKind::StorageFull, text));
     }
     Ok(())

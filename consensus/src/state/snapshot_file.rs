@@ -1,4 +1,4 @@
-//! The data of a snapshot as Raft hands it over: to be sent, or received.
+//! The snapshot data that is exchanged with openraft, outgoing or received.
 
 use std::io;
 use std::path::Path;

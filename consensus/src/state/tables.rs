@@ -14,8 +14,8 @@ use crate::schema::{self, Join, Position, Record};
 use crate::sqlite::failure;
 use crate::state::member_row::MemberRow;
 
-/// Members with the same public key, at most: nodes may share an identity, and one whose disk was emptied is a new
-/// member. But nobody takes all places of the group with one certificate.
+/// The maximum number of members with the same public key. It is above 1 because nodes may share an identity, and a
+/// node with an emptied disk joins as a new member. The limit keeps one certificate from filling the whole group.
 const MEMBERS_PER_KEY_MAX: usize = 8;
 /// The `active` column of a member that was retired.
 const RETIRED: i64 = 3;
@@ -42,8 +42,7 @@ pub(crate) fn load(connection: &Connection) -> io::Result<Option<(Position, sche
     }
     if found < known {
         return Err(schema::invalid(format!(
-            "the state machine has format {found} of a build that was never released, this build knows {known}: begin \
-             with an empty directory"
+            "the state machine has the pre-release format {found}, but this build needs {known}: start with an empty directory"
         )));
     }
     Ok(Some((position, schema::open("the state machine's membership", &membership)?)))
@@ -136,7 +135,7 @@ pub(crate) fn join(tx: &Transaction<'_>, index: u64, join: Join) -> rusqlite::Re
         .optional()?;
     if let Some((node, known, active)) = known {
         if active == RETIRED {
-            return Ok(Err(format!("node {node} was retired from the group for good")));
+            return Ok(Err(format!("node {node} was retired from the group permanently")));
         }
         if !has_key(&known, &join.public_key)? {
             return Ok(Err("a process with another key has joined as this member".to_owned()));
@@ -156,7 +155,7 @@ pub(crate) fn join(tx: &Transaction<'_>, index: u64, join: Join) -> rusqlite::Re
     }
     let (count, of_its_key) = count_members(tx, "active", 1, &join.public_key)?;
     if count as u64 >= join.members_max {
-        return Ok(Err(format!("{count} members take part already, the most that may")));
+        return Ok(Err(format!("the group already has the maximum of {count} active members")));
     }
     if of_its_key >= MEMBERS_PER_KEY_MAX {
         return Ok(Err(format!("{MEMBERS_PER_KEY_MAX} members have its key already: issue an identity for each node")));
@@ -168,8 +167,8 @@ pub(crate) fn join(tx: &Transaction<'_>, index: u64, join: Join) -> rusqlite::Re
     Ok(if added == 1 { Ok(index) } else { Err(format!("{index} is the id of another member: join again")) })
 }
 
-/// Replaces a member's record and makes it take part again. Creates the row of the founder. Changes nothing if the record
-/// was sent with a key that the member does not have, or if the member was retired.
+/// Replaces a member's record and reactivates the member. For the founder, creates the row. Changes nothing if the
+/// record was sent with a key that the member does not have, or if the member was retired.
 pub(crate) fn announce(tx: &Transaction<'_>, announce: schema::Announce) -> rusqlite::Result<Announced> {
     let record = announce.record.unwrap_or_default().encode_to_vec();
     let (node, public_key) = (announce.node.cast_signed(), announce.public_key);
@@ -211,7 +210,8 @@ pub(crate) fn set_aside(tx: &Transaction<'_>, node: u64, now_millis: u64) -> rus
     .map(drop)
 }
 
-/// Forgets a member that was set aside. Its row stays for a long time, so that nobody else comes back in its name.
+/// Forgets a member that was set aside. Its row is kept for a long time, so that no other process can rejoin under its
+/// id.
 pub(crate) fn forget(tx: &Transaction<'_>, node: u64) -> rusqlite::Result<()> {
     tx.execute("UPDATE consensus_members SET active = 2 WHERE node = ?1 AND active = 0", [node.cast_signed()])?;
     tx.execute(
@@ -222,7 +222,7 @@ pub(crate) fn forget(tx: &Transaction<'_>, node: u64) -> rusqlite::Result<()> {
     .map(drop)
 }
 
-/// Records what an administrator wants of a member's vote.
+/// Records the administrator's vote policy for a member.
 pub(crate) fn set_vote_policy(tx: &Transaction<'_>, node: u64, policy: i32) -> rusqlite::Result<()> {
     tx.execute(
         "UPDATE consensus_members SET vote_policy = ?2 WHERE node = ?1 AND active < 3",
@@ -231,7 +231,8 @@ pub(crate) fn set_vote_policy(tx: &Transaction<'_>, node: u64, policy: i32) -> r
     .map(drop)
 }
 
-/// Forgets a member for good. Its row stays, so that it is told if it comes back. So do its keys if they were revoked.
+/// Retires a member permanently. Its row stays, so that the member gets a clear refusal if it comes back. Its keys stay
+/// if they were revoked.
 pub(crate) fn retire(tx: &Transaction<'_>, node: u64) -> rusqlite::Result<()> {
     tx.execute(
         "UPDATE consensus_members SET active = ?2, record = iif(vote_policy = ?3, record, x'') WHERE node = ?1",
@@ -246,7 +247,7 @@ mod tests {
 
     use super::*;
 
-    /// Members would differ in silence if one of them took a damaged record for one without keys.
+    /// Members would silently diverge if one of them treated a damaged record as a record without keys.
     #[test]
     fn damaged_records_of_members_fail_their_readers() {
         let mut connection = Connection::open_in_memory().unwrap();

@@ -37,7 +37,7 @@ use crate::transport::wire;
 
 /// Snapshot parts read ahead of the network.
 const SNAPSHOT_PARTS_AHEAD: usize = 2;
-/// How long a new commit index waits for entries to travel with.
+/// How long a new commit index is delayed so that it can be sent together with entries.
 const COMMIT_DELAY: Duration = Duration::from_millis(3);
 /// The shortest time limit of a call: a new connection needs a TLS handshake.
 const CALL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
@@ -60,7 +60,7 @@ pub(crate) struct PeerNetwork {
 pub(crate) struct PeerConnection {
     links: PeerNetwork,
     target: u64,
-    /// Set if openraft sends nothing but heartbeats through this value, each as a stream of one request.
+    /// Set if openraft uses this connection only for heartbeats. It sends each as a stream of one request.
     heartbeats: Option<Heartbeats>,
 }
 
@@ -77,7 +77,7 @@ impl RaftNetworkFactory<Types> for PeerNetwork {
 }
 
 impl PeerNetwork {
-    /// Checks the vote in a reply of member `target`: Raft takes over a higher one.
+    /// Checks the vote in a reply of member `target`, because Raft adopts any higher vote.
     fn check_reply(&self, target: u64, vote: &Vote) -> RpcResult<()> {
         self.horizon.check_vote(vote).map_err(|reason| {
             tracing::error!(target_node = target, reason, "ignored the reply of a member");
@@ -109,7 +109,7 @@ impl PeerConnection {
                 Err(failed(&status))
             }
             None => {
-                peers.record_contact(self.target, Some("it does not answer in time"));
+                peers.record_contact(self.target, Some("the call timed out"));
                 Err(RPCError::Timeout(RpcTimeout {
                     action,
                     id: peers.identity.node.get(),
@@ -189,7 +189,7 @@ impl PeerConnection {
         snapshot: SnapshotOf<Types, SnapshotFile>,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let SnapshotFile::Outgoing(outgoing) = snapshot.snapshot else {
-            return Err(broken(&io::Error::other("this snapshot is not to be sent")));
+            return Err(broken(&io::Error::other("this is not an outgoing snapshot")));
         };
         let copy = outgoing.copy().await.map_err(|error| broken(&error))?;
         // Keeps the copy for other members, and for this one if the transfer breaks off.
@@ -366,7 +366,7 @@ impl RaftNetworkV2<Types> for PeerConnection {
         let reply = self.limited(RPCTypes::TransferLeader, &option, client.transfer_lead(message)).await?;
         match reply.accepted {
             true => Ok(Ok(())),
-            false => Err(unreachable("the member does not take the lead")),
+            false => Err(unreachable("the member declined the leadership transfer")),
         }
     }
 }

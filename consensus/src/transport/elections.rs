@@ -1,12 +1,12 @@
-//! Finds out whether a member that says it leads was elected (P7).
+//! Verifies that a member which claims to be the leader was elected (P7).
 //!
-//! openraft believes every leader of a higher term. But a leader has the votes of a majority, and the vote of a member only
-//! ever rises: a voter whose last vote is below the leader's term has not voted for it. So a member that has voted for
-//! somebody else asks the other voters. If so many have not voted for the leader that the rest is no majority, it was not
-//! elected.
+//! openraft accepts any leader with a higher term. But a real leader has the votes of a majority, and the term of a
+//! member's vote never decreases: a voter whose last vote has a lower term has not voted for that leader. A member that
+//! did not vote for the leader therefore asks the other voters. If those that may have voted for the leader are not a
+//! majority, it was not elected.
 //!
-//! Voters that do not answer count as votes for the leader: a bare majority must be able to go on. A member that has heard no
-//! leader for a while may know the voters of long ago, and believes everybody.
+//! Voters that do not respond count as votes for the leader, so that a bare majority can still make progress. A member
+//! that has not heard from a leader for a while skips the check, because its list of voters may be outdated.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,11 +22,11 @@ use crate::engine::{self, Vote};
 use crate::log::LogStore;
 use crate::transport::peers::Peers;
 
-/// How long the other voters have to answer. Meanwhile the leader waits.
+/// How long the other voters have to respond. The leader's message waits for that long.
 const ANSWERED_WITHIN: Duration = Duration::from_millis(300);
 /// The others are asked again about the same leader after this time.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
-/// By how much the news of a transfer of leadership may be later than the election that it allows.
+/// How long a vote request waits for the announcement of the leadership transfer that permits it.
 const ANNOUNCED_WITHIN: Duration = Duration::from_millis(500);
 
 pub(crate) struct Elections {
@@ -35,7 +35,7 @@ pub(crate) struct Elections {
     clock: Clock,
     /// The last leader that was found to be elected.
     elected: Mutex<Option<Vote>>,
-    /// The last one that was not, and when that was found out.
+    /// The last leader that was found not to be elected, and the time of that check.
     refused: Mutex<Option<(Vote, Instant)>>,
 }
 
@@ -44,7 +44,8 @@ impl Elections {
         Self { peers, log, clock, elected: Mutex::default(), refused: Mutex::default() }
     }
 
-    /// Whether this member has voted for the leader of `vote`, or follows it already. Raft refuses one of a lower term.
+    /// Whether the leader of `vote` needs no check: this member voted for it, already follows it, or has a higher term,
+    /// in which case Raft rejects it.
     pub(crate) fn knows(&self, vote: &Vote) -> bool {
         let is_it = |known: &Vote| known.leader_id == vote.leader_id;
         let own = self.log.vote();
@@ -52,7 +53,7 @@ impl Elections {
             || self.elected.lock().as_ref().is_some_and(is_it)
     }
 
-    /// Whether the leader of `vote` can have been elected by `configs`, the sets of voters in force.
+    /// Whether the voter sets `configs` may have elected the leader of `vote`.
     pub(crate) async fn may_lead(&self, vote: &Vote, configs: &[BTreeSet<u64>]) -> bool {
         let is_it = |known: &Vote| known.leader_id == vote.leader_id;
         let now = self.clock.now();
@@ -99,8 +100,8 @@ fn is_majority(configs: &[BTreeSet<u64>], nodes: &BTreeSet<u64>) -> bool {
     configs.iter().all(|voters| voters.intersection(nodes).count() * 2 > voters.len())
 }
 
-/// The last transfer of leadership that the leader has announced, or this member as the leader. Only the election that it
-/// allows may interrupt a leader that is heard.
+/// The last leadership transfer that a leader (possibly this member) announced. Only the election that this transfer
+/// permits may interrupt a live leader.
 pub(crate) struct AnnouncedTransfer {
     clock: Clock,
     /// The term and the candidate of that election.
@@ -112,12 +113,12 @@ impl AnnouncedTransfer {
         Self { clock, election: watch::Sender::new(None) }
     }
 
-    /// Records that `leader` wants member `to` to lead.
+    /// Records that `leader` is transferring leadership to member `to`.
     pub(crate) fn record(&self, leader: &Vote, to: u64) {
         self.election.send_replace(Some((leader.leader_id.term.saturating_add(1), to)));
     }
 
-    /// Whether the candidate of `vote` was announced, or is at once.
+    /// Whether the candidate of `vote` was announced. Waits up to [`ANNOUNCED_WITHIN`] for the announcement.
     pub(crate) async fn allows(&self, vote: &Vote) -> bool {
         let election = Some((vote.leader_id.term, vote.leader_id.voted_for));
         let mut elections = self.election.subscribe();

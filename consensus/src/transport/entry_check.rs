@@ -1,8 +1,8 @@
 //! Checks the entries that a leader sends before they go into the log (P7).
 //!
-//! What a majority has in its log is applied by every member, at every start again. An entry that ends whoever applies it
-//! would end the group for good. So nothing gets into the log that this build cannot read, that has a time which no leader can
-//! have stamped yet, or that changes the voters in a way in which no leader changes them.
+//! Every member applies the entries that a majority has stored, and replays them after a restart. An entry that makes
+//! members fail would therefore stop the group permanently. This check rejects entries that this build cannot decode,
+//! that have an implausibly late timestamp, or that change the voters in a way that no correct leader would.
 
 use std::io;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::engine::{Entry, LogId, Membership, Payload, StoredMembership};
 use crate::machine::FeatureLevel;
 use crate::schema::{self, Kind, invalid, newer};
 
-/// What this build can apply.
+/// The commands and feature levels that this build can apply.
 #[derive(Clone, Copy)]
 pub(crate) struct KnownFormats {
     /// Fails for a command that the tier's machine cannot read.
@@ -32,7 +32,7 @@ pub(crate) struct EntryCheck {
     passed: Mutex<Passed>,
 }
 
-/// What has passed the check. openraft may not have stored it yet.
+/// The entries that have passed the check. openraft may not have stored them yet.
 #[derive(Default)]
 struct Passed {
     /// The last Raft configuration.
@@ -46,15 +46,16 @@ impl EntryCheck {
         Self { known, timekeeper, passed: Mutex::default() }
     }
 
-    /// Whether entries after `previous` may follow on a log that ends at `last`. If there is a gap, nothing says which Raft
-    /// configuration comes before them.
+    /// Whether entries after `previous` can be appended to a log that ends at `last` without a gap. After a gap, the
+    /// preceding Raft configuration would be unknown.
     pub(crate) fn may_follow(&self, previous: Option<LogId>, last: Option<LogId>) -> bool {
         let end = self.passed.lock().end.max(last.map_or(0, |last| last.index()));
         previous.is_none_or(|previous| previous.index() <= end)
     }
 
     /// Checks `entries`. `committed` and `last` are the Raft configurations in the log before them.
-    /// Errors: `Unsupported` for what a newer build may have written, `InvalidData` for what no leader sends.
+    /// Errors: `Unsupported` for entries that a newer build may have written, `InvalidData` for entries that no correct
+    /// leader sends.
     pub(crate) fn check(
         &self,
         entries: &[Entry],
@@ -66,7 +67,7 @@ impl EntryCheck {
         match (&checked, entries.last()) {
             (Ok(()), Some(entry)) => passed.end = entry.index(),
             (Ok(()), None) => {}
-            // What passed before may never have been stored. The leader goes back to what is.
+            // Entries that passed earlier may never have been stored. The leader restarts from the last stored entry.
             (Err(_), _) => *passed = Passed::default(),
         }
         checked
@@ -80,13 +81,13 @@ impl EntryCheck {
             match &entry.payload {
                 EntryPayload::Blank => {}
                 EntryPayload::Normal(Payload(payload)) => self.check_content(payload).map_err(within)?,
-                // Sent once more, and ignored.
+                // A resent entry, which Raft ignores.
                 EntryPayload::Membership(_) if index <= committed_index => {}
                 EntryPayload::Membership(next) => {
                     let mut passed = self.passed.lock();
                     let known = [committed, last].map(StoredMembership::membership);
                     if !known.into_iter().chain(passed.configuration.as_ref()).any(|last| follows(last, next)) {
-                        return Err(within(invalid("no leader changes the voters like that")));
+                        return Err(within(invalid("invalid change of voters")));
                     }
                     passed.configuration = Some(next.clone());
                 }
@@ -116,8 +117,8 @@ impl EntryCheck {
     }
 }
 
-/// Whether a leader may change the Raft configuration `last` to `next`. Two that follow each other have a set of voters in
-/// common (joint consensus), and each change takes the vote of one member at most.
+/// Whether a leader may change the Raft configuration `last` to `next`. Consecutive configurations share a voter set
+/// (joint consensus), and each change removes at most one voter.
 fn follows(last: &Membership, next: &Membership) -> bool {
     let (old, new) = (last.get_joint_config(), next.get_joint_config());
     match (old.last(), new.last()) {
@@ -181,11 +182,11 @@ mod tests {
         assert_eq!(passes(members(5, &[&[3]])), refused, "a rogue alone");
         assert_eq!(passes(members(5, &[&[1, 2, 3], &[3]])), refused, "the same in joint consensus");
         assert_eq!(passes(members(4, &[&[3]])), Ok(()), "ignored by Raft");
-        // A change of voters, its second entry sent before Raft has taken over the first.
+        // A change of voters whose second entry arrives before Raft has processed the first.
         assert_eq!(passes(members(5, &[&[1, 2, 3], &[1, 2, 4]])), Ok(()));
         assert_eq!(passes(members(6, &[&[1, 2, 4]])), Ok(()));
 
-        // Behind a gap nobody knows what came before. What has passed closes it, until an entry is refused.
+        // Entries after a gap are not accepted. Entries that passed the check fill the gap, until one is refused.
         let may_follow = |index| check.may_follow(Some(id(1, index)), Some(id(1, 4)));
         assert!(check.may_follow(None, None) && may_follow(4) && may_follow(6) && !may_follow(7));
         assert_eq!(passes(members(7, &[&[3]])), refused);

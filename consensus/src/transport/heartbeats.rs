@@ -57,7 +57,7 @@ impl Heartbeats {
 
     async fn receive(&mut self, mut stream: OpenStream) -> RpcResult<Option<StreamAppendResult<Types>>> {
         let reply = stream.replies.next().await.transpose()?;
-        // A member ends the stream with every other reply.
+        // The member closes the stream after any reply other than success.
         if matches!(reply, Some(Ok(_))) {
             *self.idle.get_mut() = Some(stream);
         }
@@ -74,7 +74,7 @@ mod tests {
     use super::*;
     use crate::engine::{LogId, Vote, leader};
 
-    /// A member that answers each heartbeat with its number, not at once, and ends a stream after three.
+    /// A fake member that answers each heartbeat with its number after a delay, and closes a stream after three.
     #[derive(Default)]
     struct Member {
         streams: Cell<u32>,

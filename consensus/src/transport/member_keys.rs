@@ -1,11 +1,12 @@
-//! Which public keys each member has.
+//! The public keys of each member.
 //!
-//! The committed records say it. A member that lags behind them, or has none yet, may not know the leader of today. It
-//! then also believes what others say ([`MemberKeys::learn_members`]): voters that it knows, or, if too few of these
-//! answer, the processes at all addresses that it asks. It forgets that as soon as it has caught up.
+//! The committed member records are authoritative. A member that lags behind, or has no records yet, may not know the
+//! current leader. It then also trusts the reports of others ([`MemberKeys::learn_members`]): those of known voters or,
+//! if too few of them respond, those of all processes that it asks. It ignores the reports once it has caught up.
 //!
-//! After a power cut the records may be older than the log. A member therefore also believes its own log
-//! ([`MemberKeys::read_log`]): if the voters did not know each other, none of them could be elected to commit it.
+//! After a power cut the records may be older than the log. A member therefore also trusts the keys in its own log
+//! ([`MemberKeys::read_log`]). Otherwise the voters might not recognize each other, and none could be elected to commit
+//! those entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -24,7 +25,7 @@ use crate::schema::{self, Kind};
 use crate::state::{Applied, MemberRow};
 use crate::status::MemberRecord;
 
-/// What a process said about its group, and the public key that it proved to own.
+/// A process's description of its group, and the public key that it proved to own.
 pub(crate) struct Described {
     pub(crate) reply: pb::DescribeReply,
     pub(crate) public_key: Digest,
@@ -33,16 +34,16 @@ pub(crate) struct Described {
 pub(crate) struct MemberKeys {
     members: watch::Receiver<Arc<[MemberRow]>>,
     position: watch::Receiver<Applied>,
-    /// What others said last.
+    /// The latest report from other members.
     reported: Mutex<ReportedMembers>,
-    /// What the log says that was not applied when this member started.
+    /// The members in the part of the log that was not yet applied at startup.
     logged: Mutex<ReportedMembers>,
 }
 
 /// Members that the committed records may lack.
 #[derive(Default)]
 struct ReportedMembers {
-    /// The log index as of which it is true. Once this member has applied that much, it knows better.
+    /// The log index of this information. It is ignored once this member has applied that index.
     as_of: u64,
     members: BTreeMap<u64, ReportedMember>,
 }
@@ -54,12 +55,12 @@ struct ReportedMember {
 }
 
 impl ReportedMembers {
-    /// Adds the member that `entry` is about, if any. Whether it votes is known to Raft.
+    /// Adds the member that `entry` refers to, if any. Leaves `votes` unset, because Raft tracks the voters in the log.
     fn add(&mut self, entry: &Entry) {
         let EntryPayload::Normal(Payload(payload)) = &entry.payload else {
             return;
         };
-        // An entry that this build cannot read ends the member when it is applied.
+        // Skip an entry that this build cannot read. The member fails later, when it applies the entry.
         let (node, record) = match schema::decode_entry(payload).ok().and_then(|entry| entry.kind) {
             Some(Kind::Join(join)) if join.node != 0 => (join.node, join.record),
             Some(Kind::Join(join)) => (entry.index(), join.record),
@@ -99,12 +100,12 @@ impl MemberKeys {
         self.is_committed(node, public_key) || self.reported(node, |member| member.public_keys.contains(&public_key))
     }
 
-    /// Whether `node` votes, by the membership that this member has applied or by what others said.
+    /// Whether `node` is a voter, according to the applied membership or the reports of others.
     pub(crate) fn votes(&self, node: u64) -> bool {
         self.votes_as_applied(node) || self.reported(node, |member| member.votes)
     }
 
-    /// Whether the committed record of member `node` has other keys.
+    /// Whether member `node` has a committed record that lacks `public_key`.
     pub(crate) fn contradicts_committed_keys(&self, node: u64, public_key: Digest) -> bool {
         let is_known = self.members.borrow().iter().any(|row| row.node == node);
         is_known && !self.is_committed(node, public_key)
@@ -128,9 +129,9 @@ impl MemberKeys {
         })
     }
 
-    /// Returns those of `found` that can be believed: voters that this member knows, if it and they are a majority.
-    /// Fewer may all have missed that a member got another key, and could neither elect a leader without it nor let it
-    /// lead: then all are believed.
+    /// Returns the replies in `found` that can be trusted: those of known voters, if they form a majority together with
+    /// this member. Otherwise all replies are trusted. A minority may have missed a member's key change, and could then
+    /// neither elect a leader without that member nor accept it as the leader.
     fn trusted_replies<'a>(&self, found: &[&'a Described]) -> Vec<&'a Described> {
         let is_known = |said: &Described| {
             self.is_committed(said.reply.node, said.public_key) && self.votes_as_applied(said.reply.node)
@@ -142,7 +143,7 @@ impl MemberKeys {
         if answered.is_empty() || !is_majority { found.to_vec() } else { known }
     }
 
-    /// Learns the members from what processes of this group said.
+    /// Learns the members from the replies of processes in this group.
     pub(crate) fn learn_members(&self, found: &[&Described]) {
         let trusted_replies = self.trusted_replies(found);
         let Some(latest) = trusted_replies.into_iter().max_by_key(|said| said.reply.applied) else {
@@ -209,10 +210,10 @@ mod tests {
         keys.learn_members(&[&of_a_learner, &of_a_voter, &of_a_stranger]);
         assert!(keys.has(3, key(3)) && keys.votes(3));
         assert!(!keys.has(4, key(4)) && !keys.has(1, key(4)) && !keys.votes(4));
-        // Its own tables know better from there on.
+        // From this index on, the member's own tables take precedence.
         position.send_modify(|applied| applied.log_id = Some(id(1, 20)));
         assert!(!keys.has(3, key(3)) && !keys.votes(3));
-        // Nobody whom it knows answers.
+        // No known voter responds.
         keys.learn_members(&[&said(5, key(5), 30, &[(5, 5, true)])]);
         assert!(keys.has(5, key(5)) && keys.votes(5) && keys.has(1, key(1)));
     }
@@ -230,7 +231,7 @@ mod tests {
         let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes);
         let membership = Arc::new(StoredMembership::new(None, membership.unwrap()));
         position.send_modify(|applied| applied.membership = membership);
-        // Node 1 has another key. Node 2 was away as long as this member, node 3 was not.
+        // Node 1 has a new key. Node 2 was down for as long as this member; node 3 was not.
         let all = [(1, 9, true), (2, 2, true), (3, 3, true)];
         let (changed, lagging, current) =
             (said(1, key(9), 30, &all), said(2, key(2), 10, &[(1, 1, true)]), said(3, key(3), 20, &all[1..]));

@@ -1,15 +1,15 @@
 //! Decides which messages of other members reach Raft (P7).
 //!
-//! openraft believes every message, and stores what it makes of it. So the gate checks first that
-//! - the sender has the key that the group has committed for the member that the message names ([`MemberKeys`]);
-//! - whoever leads or stands for election votes, and speaks for itself;
-//! - whoever leads can have been elected ([`Elections`]), and who wants to interrupt a leader was asked to by it
-//!   ([`AnnouncedTransfer`]);
-//! - terms and log positions are some that the group can have reached ([`PlausibleProgress`]);
-//! - entries are such that the members can apply them ([`EntryCheck`]).
+//! openraft trusts every message and persists its effects. This filter therefore first checks that:
+//! - the sender has the committed key of the member that the message names ([`MemberKeys`]);
+//! - a leader or candidate is a voter, and the vote in its message is its own;
+//! - a leader may have been elected ([`Elections`]), and a candidate that interrupts a live leader was designated by
+//!   that leader ([`AnnouncedTransfer`]);
+//! - terms and log positions are plausible ([`PlausibleProgress`]);
+//! - the members can apply the entries ([`EntryCheck`]).
 //!
-//! A refusal is an error in the log: somebody uses a certificate of the group for what no member does. It is a warning
-//! if this member, or the other one, may only lag behind.
+//! A refusal is logged as an error, because it means that a certificate of the group is being misused. It is logged as
+//! a warning if a lagging member, on either side, could explain it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -38,11 +38,11 @@ use crate::transport::plausible_progress::PlausibleProgress;
 use crate::transport::probation::Probation;
 use crate::transport::wire;
 
-/// The error code for a process that does not have the key of the member that it says it is.
+/// The error code for a process that does not have the key of the member that it claims to be.
 pub(crate) const CODE: &str = "E_MEMBER_KEY";
-/// A refusal is logged again after this time.
+/// The same refusal is logged at most once in this interval.
 const TELL_AGAIN: Duration = Duration::from_secs(1);
-/// Refusals that are logged in this time, at most.
+/// The maximum number of refusals logged per [`TELL_AGAIN`] interval.
 const REFUSALS_LOGGED_MAX: usize = 32;
 
 /// The process that sent a message, with a certificate of the group's role.
@@ -84,7 +84,7 @@ impl MessageFilter {
         }
     }
 
-    /// Whether `public_key` is a key of member `node`. Otherwise raises the alarm about the process at `from`.
+    /// Whether `public_key` is a key of member `node`. If not, logs a refusal of the process at `from`.
     pub(crate) fn is_member(&self, node: u64, public_key: Option<Digest>, from: &str) -> bool {
         let is_member = public_key.is_some_and(|key| self.peers.keys.has(node, key));
         if !is_member {
@@ -103,14 +103,14 @@ impl MessageFilter {
         vote: Option<&pb::Vote>,
     ) -> Result<Vote, Status> {
         let vote = self.voter(caller, envelope, vote, true)?;
-        // While no leader is heard, this member may know the voters of long ago.
+        // Without a live leader the check is skipped, because this member's list of voters may be outdated.
         if !self.elections.knows(&vote) && self.horizon.is_current() {
             self.check_elected(&vote, caller).await?;
         }
         Ok(vote)
     }
 
-    /// Asks the other voters whether the leader of `vote` can have been elected.
+    /// Asks the other voters whether the leader of `vote` may have been elected.
     async fn check_elected(&self, vote: &Vote, caller: &Caller) -> Result<(), Status> {
         let voters = {
             let metrics = self.raft.server_metrics();
@@ -119,12 +119,12 @@ impl MessageFilter {
         };
         match self.elections.may_lead(vote, &voters).await {
             true => Ok(()),
-            false => self.refuse(vote.leader_id.voted_for, caller, "it leads, and the voters have not elected it"),
+            false => self.refuse(vote.leader_id.voted_for, caller, "it claims to lead, but the voters have not elected it"),
         }
     }
 
-    /// Whether this member knows a higher term than that of `vote`. Any voter can claim to have led in such a term, so that nothing in
-    /// its message is believed: Raft only answers with the higher vote.
+    /// Whether this member knows a higher term than that of `vote`. Any voter can claim to have been the leader in an
+    /// old term, so nothing in such a message is trusted. Raft only answers it with the higher vote.
     pub(crate) fn is_stale(&self, vote: &Vote) -> bool {
         vote.leader_id.term < self.horizon.log.term()
     }
@@ -146,7 +146,7 @@ impl MessageFilter {
         if !self.votes(node) {
             self.peers.record_unknown_caller();
             let reason = "it has no vote";
-            // A voter that was replaced while it was away stands for election until it hears of it.
+            // A voter that was replaced while it was down stands for election until it learns of the change.
             self.alarm.raise(node, &caller.address, reason, leads && self.horizon.is_current());
             return Err(implausible(node, reason));
         }
@@ -175,7 +175,8 @@ impl MessageFilter {
         if self.entries.may_follow(request.prev_log_id, horizon.log.last()) {
             self.check_entries(&vote, caller, &request.entries).await?;
         } else {
-            // The leader looks for the last entry that both have. It is told that this one is missing here.
+            // The leader is searching for the last common entry. Raft will reply that the previous entry is missing
+            // here.
             request.entries.clear();
         }
         horizon.timekeeper.record_leader_time(cluster_time);
@@ -192,9 +193,9 @@ impl MessageFilter {
             (Arc::clone(&metrics.committed_membership_config), Arc::clone(&metrics.membership_config))
         };
         match self.entries.check(entries, &committed, &last) {
-            // The group has gone on without this build.
+            // The group uses a format that this build does not support.
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {
-                // Also if this member hears no leader: it does not end on the word of one voter.
+                // Check even without a live leader, so that a single voter cannot make this member fail.
                 self.check_elected(vote, caller).await?;
                 self.health.fail(&error);
                 Err(Status::failed_precondition(error.to_string()))
@@ -203,7 +204,7 @@ impl MessageFilter {
         }
     }
 
-    /// Refuses a message with `vote` whose log positions were checked, if there was something wrong with them.
+    /// Refuses the message with `vote` if `checked`, the result of checking its log positions, is an error.
     pub(crate) fn pass(&self, vote: &Vote, caller: &Caller, checked: Result<(), String>) -> Result<(), Status> {
         checked.or_else(|reason| self.refuse(vote.leader_id.voted_for, caller, &reason))
     }
@@ -213,7 +214,7 @@ impl MessageFilter {
         Err(implausible(node, reason))
     }
 
-    /// Whether `node` votes: by the log of this member, committed or not, or by what others said.
+    /// Whether `node` is a voter, according to this member's log (committed or not) or the reports of others.
     pub(crate) fn votes(&self, node: u64) -> bool {
         let by_log = {
             let metrics = self.raft.server_metrics();
@@ -233,10 +234,10 @@ pub(crate) fn not_the_member(node: u64) -> Status {
         .into()
 }
 
-/// The refusal of a member that was retired. It ends the member, as [`not_the_member`] does.
+/// The error for a retired member. Like [`not_the_member`], it makes the receiving member fail.
 pub(crate) fn retired(node: u64) -> Status {
     let message = format!(
-        "node {node} was retired from the group for good: to use its machine again, start a new node with empty directories"
+        "node {node} was retired from the group permanently: to use its machine again, start a new node with empty directories"
     );
     RpcError::new(Kind::Denied, CODE, message).into()
 }
@@ -249,7 +250,7 @@ fn implausible(node: u64, reason: &str) -> Status {
 pub(crate) struct RefusalLog {
     clock: Clock,
     group: String,
-    /// What was logged lately, by sender and reason.
+    /// Recently logged refusals, by sender and reason.
     told: Mutex<BTreeMap<(u64, String), Instant>>,
 }
 
@@ -258,8 +259,8 @@ impl RefusalLog {
         Self { clock, group, told: Mutex::default() }
     }
 
-    /// Reports that a message of the process at `from`, which says that it is member `node`, was refused. Unless that
-    /// `is_certain`, a member that lags behind may explain it.
+    /// Logs that a message was refused from the process at `from`, which claims to be member `node`. `is_certain` is
+    /// false if a lagging member could explain the refusal.
     pub(crate) fn raise(&self, node: u64, from: &str, reason: &str, is_certain: bool) {
         let now = self.clock.now();
         let mut told = self.told.lock();
@@ -272,7 +273,7 @@ impl RefusalLog {
         let group = &self.group;
         if is_certain {
             tracing::error!(%group, node, from, reason,
-                "refused a message in the name of a member: find out who uses a certificate of the group");
+                "refused a message in the name of a member: a certificate of the group may be misused");
         } else {
             tracing::warn!(%group, node, from, reason, "refused a message of a member");
         }

@@ -1,7 +1,7 @@
 //! The addresses of members: from the committed member records, and from hints that peers gave.
 //!
-//! Invariant: a member is called only over connections to a process that has its key, so that nobody answers in its
-//! place.
+//! Invariant: a member is called only over connections to a process that has its key, so that no other process can
+//! impersonate it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ use crate::transport::wire::Identity;
 
 /// How long to wait for a peer's reply to `describe`.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Members to which connections are kept. Beyond it, another connection is closed.
+/// The maximum number of cached member connections. Beyond it, one is evicted.
 const CLIENTS_MAX: usize = 256;
 
 pub(crate) type Client = RaftClient<Channel>;
@@ -38,7 +38,7 @@ pub(crate) type Client = RaftClient<Channel>;
 #[derive(Clone)]
 pub(crate) struct Seed {
     network: Network,
-    /// What this process shows and trusts when it calls others.
+    /// The TLS configuration for outgoing calls.
     pub(crate) tls: Reloadable<ClientConfig>,
     role: Role,
     label: String,
@@ -51,7 +51,7 @@ pub(crate) struct Peers {
     pub(crate) keys: Arc<MemberKeys>,
     members: watch::Receiver<Arc<[MemberRow]>>,
     known: Mutex<Known>,
-    /// Whether a process called that this member does not know: it may lag behind the group.
+    /// Whether an unknown process has called. This member may then be lagging behind the group.
     strangers: AtomicBool,
 }
 
@@ -75,13 +75,13 @@ struct AddressHint {
 #[derive(Clone, Copy)]
 pub(crate) struct Claim<'a> {
     pub(crate) identity: &'a Identity,
-    /// With which it joined; empty if that is not to be checked.
+    /// The join nonce; empty to skip its check.
     pub(crate) nonce: &'a [u8],
     pub(crate) control: &'a str,
 }
 
 impl Seed {
-    /// Calls with `identity`.
+    /// Creates a seed that authenticates with `identity`.
     pub(crate) fn new(settings: &Settings, identity: &TlsIdentity) -> Result<Self, Error> {
         let tls = identity.client_config(ALPN_CONTROL).map_err(settings_error)?;
         Ok(Self {
@@ -92,7 +92,8 @@ impl Seed {
         })
     }
 
-    /// Calls the process at `address`, if its key passes `check`, over a connection that ends with the client.
+    /// Returns a client for the process at `address`, whose key must pass `check`. The connection closes when the
+    /// client is dropped.
     fn client_if(&self, address: &str, check: ServerCheck) -> Result<Client, Error> {
         let tls = self.tls.clone();
         let channel = connect_to_key(&self.network, address, &self.role, tls, check).map_err(settings_error)?;
@@ -101,7 +102,7 @@ impl Seed {
             .max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 
-    /// As [`Seed::client_if`], whatever the key is.
+    /// Like [`Seed::client_if`], but accepts any key.
     pub(crate) fn client(&self, address: &str) -> Result<Client, Error> {
         self.client_if(address, Arc::new(|_| true))
     }
@@ -178,7 +179,7 @@ impl Peers {
         &self.seed
     }
 
-    /// What member `node` says of itself; `None` if it does not answer.
+    /// Asks member `node` to describe itself; `None` if it does not respond.
     pub(crate) async fn describe(&self, node: u64) -> Option<pb::DescribeReply> {
         let request = pb::DescribeRequest { envelope: self.seed.envelope(), ..pb::DescribeRequest::default() };
         let said = self.client(node).ok()?.describe(request).await.ok()?.into_inner();
@@ -202,7 +203,7 @@ impl Peers {
         Ok(client)
     }
 
-    /// Passes the keys of member `node`.
+    /// A check that accepts only the keys of member `node`.
     fn check(&self, node: u64) -> ServerCheck {
         let keys = Arc::clone(&self.keys);
         Arc::new(move |public_key| keys.has(node, public_key))
@@ -213,23 +214,23 @@ impl Peers {
         self.seed.client_if(&self.address(node)?, self.check(node))
     }
 
-    /// Records that a process called that this member does not know.
+    /// Records that an unknown process has called.
     pub(crate) fn record_unknown_caller(&self) {
         self.strangers.store(true, Ordering::Relaxed);
     }
 
-    /// Whether such a process called since the last time.
+    /// Returns and clears the flag that [`Peers::record_unknown_caller`] sets.
     pub(crate) fn take_unknown_callers(&self) -> bool {
         self.strangers.swap(false, Ordering::Relaxed)
     }
 
-    /// Where member `node` answers: at its recorded address, unless a hint names another one.
+    /// The address of member `node`: its recorded address, unless a hint overrides it.
     fn address(&self, node: u64) -> Result<String, Error> {
         let recorded = self.recorded(node);
         let known = self.known.lock();
         let hint = known.hints.get(&node).filter(|hint| hint.instead_of == recorded);
         let address = hint.map(|hint| hint.address.clone()).or(recorded);
-        address.ok_or_else(|| Error::retry(format!("nobody knows where node {node} is")))
+        address.ok_or_else(|| Error::retry(format!("the address of node {node} is unknown")))
     }
 
     /// Records that member `node` answered a call, or why it did not. Logs changes only.

@@ -1,8 +1,8 @@
-//! How far the group can have come since this member last heard of it.
+//! Bounds how far the group can have advanced since this member last heard from it.
 //!
-//! openraft stores any term that is higher than its own. After the highest term there is none, so that a group which has
-//! stored it never elects a leader again. Terms rise by elections, and an election takes time: a term that is too far
-//! ahead was invented, whoever sends it. The same holds for log indexes.
+//! openraft stores any term that is higher than its own. A group that has stored the maximum term can never elect a
+//! leader again. Terms rise only through elections, and an election takes time, so a term that is too far ahead must be
+//! forged, whichever member sends it. The same holds for log indexes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,12 +11,12 @@ use crate::cluster_time::Timekeeper;
 use crate::engine::{LogId, Vote};
 use crate::log::LogStore;
 
-/// Terms by which the group may be ahead of a member that hears its leader. For every second of silence there may be one
-/// more.
+/// The number of terms by which the group may be ahead of a member with a live leader. Each second of silence allows
+/// one more.
 const TERMS_AHEAD_MAX: u64 = 1000;
-/// The same for a member that has just started: nobody knows for how long it was away.
+/// The same limit for a member that has just started, because its downtime is unknown.
 const TERMS_AHEAD_AT_START_MAX: u64 = 1 << 20;
-/// The highest term that a new member believes.
+/// The highest term that a new member accepts.
 const FIRST_TERM_MAX: u64 = 1 << 48;
 /// More entries than any group appends in a second.
 const ENTRIES_PER_SECOND_MAX: u64 = 100_000;
@@ -31,14 +31,14 @@ pub(crate) struct PlausibleProgress {
 }
 
 impl PlausibleProgress {
-    /// Whether this member leads, or hears a leader.
+    /// Whether this member is the leader or has recently heard from one.
     pub(crate) fn is_current(&self) -> bool {
         let heard = self.timekeeper.since_leader_contact();
         self.timekeeper.leading().is_some() || heard.is_some_and(|silence| silence < SILENCE_MAX)
     }
 
-    /// Time since this member last heard a leader, or has led itself: while it is cut off, the others may have elected
-    /// leaders ever since.
+    /// Time since this member last heard from a leader. On a leader, the time since it was elected, because it may have
+    /// been partitioned ever since while the others held elections.
     fn silence(&self) -> Option<Duration> {
         self.timekeeper.leading_for().or_else(|| self.timekeeper.since_leader_contact())
     }
@@ -61,19 +61,21 @@ impl PlausibleProgress {
         self.log.last().map_or(0, |last| last.index())
     }
 
-    /// How many entries the group can have appended since this member applied one. If the machine was suspended, its clock
-    /// has not counted that time; then the true leader is refused until the limit has grown, which takes minutes at most.
+    /// The maximum number of entries that the group can have appended since this member last applied one. The clock
+    /// does not count time for which the machine was suspended. After a suspend, the real leader is therefore refused
+    /// until the limit has grown, which takes minutes at most.
     fn ahead_max(&self) -> u64 {
         let missed = self.timekeeper.missed_time_max().as_secs();
         missed.saturating_add(1).saturating_mul(ENTRIES_PER_SECOND_MAX).min(ENTRIES_AHEAD_MAX)
     }
 
-    /// Fails if the group cannot have reached the log position `at` yet, or not in the term of `vote`.
+    /// Fails if the log position `at` is implausibly far ahead, or has a higher term than `vote`.
     pub(crate) fn check_position(&self, vote: &Vote, at: Option<LogId>) -> Result<(), String> {
         at.map_or(Ok(()), |at| check_position(vote, self.last_index(), self.ahead_max(), at))
     }
 
-    /// As [`PlausibleProgress::check_position`], for entries in the log of a leader: it has all that is committed.
+    /// Like [`PlausibleProgress::check_position`], for entries in a leader's log, which must also agree with the
+    /// committed entries.
     pub(crate) fn check_entries(&self, vote: &Vote, mut entries: impl Iterator<Item = LogId>) -> Result<(), String> {
         let (last, ahead_max) = (self.last_index(), self.ahead_max());
         let committed = self.log.committed();

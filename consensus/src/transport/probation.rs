@@ -1,12 +1,14 @@
 //! Keeps a member that may run on an old copy of its data directory from electing a leader that lacks entries (P1).
 //!
-//! Raft's election is safe because a voter remembers what it has acknowledged. A restored backup does not, and nothing in its
-//! directory shows that. A leader refuses it (`member/duplicate_identity.rs`). Without a leader nobody can tell, so every member is
-//! on probation after its start: it stands, and votes, only for a log that is as up to date as that of every voter that answers.
-//! An acknowledged entry is then lost only if all its other holders are away as well.
+//! Raft elections are safe because a voter remembers the entries that it has acknowledged. A member restored from a
+//! backup does not, and nothing in its directory reveals that. A leader detects and refuses it
+//! (`member/duplicate_identity.rs`), but without a leader it goes undetected. Every member is therefore on probation
+//! after it starts: it stands for election or grants a vote only if the candidate's log is as up to date as that of
+//! every voter that responds. An acknowledged entry is then lost only if all other members that store it are down as
+//! well.
 //!
-//! Probation ends when the member hears a leader, or after some election timeouts: a voter with the longest log that cannot win, or
-//! lies about it, must not stop the group (P7).
+//! Probation ends when the member hears from a leader, or after a few election timeouts. The timeout keeps a voter from
+//! blocking the group if it has the longest log but cannot win, or lies about its log (P7).
 
 use std::sync::Arc;
 use std::time::Duration;
