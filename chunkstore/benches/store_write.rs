@@ -34,7 +34,7 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 #[tokio::main]
 async fn main() -> Result<(), Failure> {
     let directory: PathBuf =
-        std::env::args_os().skip(1).find(|argument| argument != "--bench").ok_or("name a directory to make")?.into();
+        std::env::args_os().skip(1).find(|argument| argument != "--bench").ok_or("pass the path of a directory to create")?.into();
     std::fs::create_dir(&directory)?;
     let outcome = measure(&directory).await;
     std::fs::remove_dir_all(&directory)?;
@@ -134,7 +134,7 @@ impl Bench {
 
     async fn write_chunk(self: Arc<Self>, attempt: AttemptId) -> Result<(), Failure> {
         let Begun::Writing(mut writer) = self.store.begin(meta(attempt), CHUNK_BYTES as u64, None).await? else {
-            return Err("the attempt is new".into());
+            return Err("the attempt is already stored".into());
         };
         let mut block = 0;
         for _ in 0..CHUNK_BYTES / PIECE_BYTES {
@@ -158,7 +158,7 @@ impl Bench {
 
     async fn write_small(self: Arc<Self>, attempt: AttemptId) -> Result<(), Failure> {
         let Begun::Writing(mut writer) = self.store.begin(meta(attempt), 1024, None).await? else {
-            return Err("the attempt is new".into());
+            return Err("the attempt is already stored".into());
         };
         let bytes = Bytes::from_static(&[7; 1024]);
         let sums = [block_checksum(attempt, 0, &bytes)];
@@ -167,7 +167,7 @@ impl Bench {
         Ok(())
     }
 
-    /// Replaces a buffer that a socket would have filled.
+    /// Stands in for a buffer that a socket would have filled.
     async fn piece(&self, length: usize) -> Bytes {
         let mut buffer = self.buffers.take(BufferSize::Bulk).await;
         buffer.advance(length);
@@ -201,6 +201,6 @@ fn cpu_time() -> Duration {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let behind_name = stat.rsplit(')').next().unwrap_or_default();
     let ticks = behind_name.split_whitespace().skip(11).take(2);
-    // Linux counts in hundredths of a second.
+    // Linux counts in ticks of 10 ms.
     Duration::from_millis(ticks.filter_map(|ticks| ticks.parse::<u64>().ok()).sum::<u64>() * 10)
 }

@@ -62,7 +62,7 @@ fn elections(installation: &Installation, member: &str) -> usize {
     let all = &installation.processes;
     let member = all.iter().find(|process| process.name == member).unwrap();
     let others = all.iter().filter(|one| one.cluster == member.cluster && one.name != member.name);
-    others.map(|one| lines(installation, &one.name, "this member leads")).sum()
+    others.map(|one| lines(installation, &one.name, "this member is now the leader")).sum()
 }
 
 #[test]

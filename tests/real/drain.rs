@@ -71,7 +71,7 @@ fn a_node_is_drained_under_load_switched_off_and_retired() {
         (!process.is_running()).then_some(())
     });
     let log = std::fs::read_to_string(&installation.process(&victim).log).unwrap();
-    assert!(log.contains("was retired from the group for good"), "{log}");
+    assert!(log.contains("was retired from the group permanently"), "{log}");
     installation.wait_until_whole();
 }
 

@@ -140,7 +140,7 @@ fn no_node_founds_its_cluster_again() {
     lose_metadata(&installation, nodes[0]);
     let refused = reset(&installation, nodes[0], &[]);
     assert!(
-        refused.err.contains("E_NO_LEADER") && refused.err.contains("cannot found the group again"),
+        refused.err.contains("E_NO_LEADER") && refused.err.contains("cannot rebuild the group alone"),
         "{}",
         refused.err
     );

@@ -66,7 +66,7 @@ fn leaders_move_and_a_supernode_is_replaced_by_order() {
         until("the first leader again", || (installation.leader_of(shown) == before).then_some(()));
     }
     let refused = installation.run(["cluster", "remove-voter", "supernodes", "supernode-1"]);
-    assert!(refused.code != 0 && refused.err.contains("no other member can have its vote"), "{refused:?}");
+    assert!(refused.code != 0 && refused.err.contains("no other member can take its vote"), "{refused:?}");
 
     let _added = add_supernode(&mut installation);
     until("the new supernode to catch up", || {
@@ -112,6 +112,6 @@ fn leaders_move_and_a_supernode_is_replaced_by_order() {
         (!process.is_running()).then_some(())
     });
     let log = std::fs::read_to_string(&installation.process(&victim).log).unwrap();
-    assert!(log.contains("was retired from the group for good"), "{log}");
+    assert!(log.contains("was retired from the group permanently"), "{log}");
     installation.wait_until_whole();
 }

@@ -1,5 +1,5 @@
-//! What periodic work costs on a disk with many records: nothing holds the index, or a thread, for as long as it takes to
-//! look at all of them.
+//! The cost of periodic work on a disk with many records: no task holds the index lock or a thread for a whole pass
+//! over them.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -62,7 +62,7 @@ async fn an_inventory_lets_writers_in() {
     let (is_written, seen) = (AtomicBool::new(false), AtomicUsize::new(0));
     let (index, written) = (&store.0.index, &is_written);
     std::thread::scope(|scope| {
-        // As for a disk that has none of the records.
+        // The filter rejects everything, as it would for a disk that has none of the records.
         let found = store.0.list(None, None, 1, |_| {
             match seen.fetch_add(1, Ordering::SeqCst) as u64 {
                 0 => drop(scope.spawn(move || index.write(|_| written.store(true, Ordering::SeqCst)))),

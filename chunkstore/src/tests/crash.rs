@@ -1,7 +1,7 @@
 //! Crashes at every step. The model is a few maps. After a crash:
 //!
-//! - a replica that was acknowledged and not dropped is present, whole and readable, whatever became of other generations
-//!   of its attempt;
+//! - a replica that was acknowledged and not dropped is present, whole and readable, regardless of the other
+//!   generations of its attempt;
 //! - a replica that was neither acknowledged nor refused is present and whole, or absent;
 //! - a replica whose drop was acknowledged is absent, now and later;
 //! - the epoch is at least the highest acknowledged one;
@@ -22,11 +22,11 @@ use super::lab::{Lab, append_all, attempt, begin, copy, payload, read, replica, 
 pub(super) enum Step {
     /// Writes records of these lengths concurrently.
     Write(Vec<usize>),
-    /// Writes the next generation of one in this many of all attempts, concurrently.
+    /// Concurrently writes the next generation of every nth attempt.
     Copy(u64),
     /// Begins a record, writes part of it and abandons it.
     Abandon(usize),
-    /// Drops one in this many of all replicas.
+    /// Drops every nth replica.
     Drop(u64),
     Raise,
     Checkpoint,
@@ -41,7 +41,7 @@ struct Script {
     seed: u64,
     disks: usize,
     steps: Vec<Step>,
-    /// For each process life, the disk operation at which the power fails.
+    /// For each run of the process, the disk operation at which the power fails.
     cuts: Vec<u64>,
 }
 
@@ -169,7 +169,7 @@ impl Model {
     }
 }
 
-/// Runs the script. In each life the power fails at the step that `cuts` names, if it is reached.
+/// Runs the script. In each run of the process, the power fails at the step that `cuts` names, if it is reached.
 async fn run(script: &Script) {
     let lab = Lab::simulated(script.seed, script.disks);
     let mut model = Model::default();
@@ -282,7 +282,7 @@ fn a_crash_of_the_first_start_leaves_a_directory_that_can_be_used() {
 }
 
 /// A process that is killed between a write and its fsync leaves records and journal entries, which the next start
-/// finds. Everything that this start shows is permanent.
+/// finds. Everything that this start makes visible must be durable.
 #[test]
 fn what_a_start_has_shown_survives_a_power_cut() {
     for seed in 0..20 {
@@ -297,7 +297,7 @@ fn what_a_start_has_shown_survives_a_power_cut() {
             }
             store.raise_epoch(Epoch::new(4)).await.unwrap();
             lab.disk().end_process();
-            // There is no space for a checkpoint, which would hide what is missing.
+            // Leave no space for a checkpoint, which would mask a missing sync.
             let next = lab.disk().steps() + 1;
             lab.disk().set_faults(Faults { full_at: (next..next + 100).collect(), ..Faults::default() });
             for is_cut in [false, true] {
@@ -406,7 +406,7 @@ fn records_entered_while_a_checkpoint_is_copied_are_kept() {
     }
 }
 
-/// One busy life, with the power cut at every step, and three ways of losing unsynced data.
+/// Runs one busy workload with a power cut at every step, and three ways of losing unsynced data.
 #[test]
 fn a_crash_at_every_step_keeps_the_promises() {
     let life = vec![

@@ -43,7 +43,7 @@ async fn directories_are_added_and_released_while_the_store_runs() {
     assert_eq!((store.usage().len(), store.offline().len()), (1, 0));
     assert_stored(&store, 0, 100_000).await;
     let elsewhere = open(&["b"]).await;
-    assert_eq!(elsewhere.offline(), [], "nobody uses it any more");
+    assert_eq!(elsewhere.offline(), [], "the directory is no longer in use");
     elsewhere.close().await.unwrap();
 
     store.follow(&config(&["b", "a"])).await.unwrap();

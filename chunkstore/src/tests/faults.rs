@@ -50,7 +50,7 @@ async fn crashed(seed: u64) -> Lab {
     lab
 }
 
-/// Damages one payload byte of `sequence`, wherever the record lies.
+/// Damages one payload byte of the record `sequence`, in whichever file it is.
 fn rot(lab: &Lab, sequence: u64) {
     let content = payload(sequence, 4096);
     let wanted = &content[..64];
@@ -224,8 +224,8 @@ async fn records_that_cannot_be_read_for_a_while_come_back() {
     }
 }
 
-/// One life in which `count` operations fail, starting with the operation `from`, and which ends with a kill or a
-/// power cut. Returns false once the life ends before that operation.
+/// Runs a workload in which `count` operations fail, starting with the operation `from`, and ends it with a kill or a
+/// power cut. Returns false if the workload ends before that operation.
 async fn fail_one_life(lab: Lab, is_killed: bool, from: u64, count: u64, code: i32, met: &mut BTreeSet<Call>) -> bool {
     let context = format!("{count} calls from {from} fail with {code}");
     let store = lab.open().await.0;
@@ -270,7 +270,7 @@ async fn fail_one_life(lab: Lab, is_killed: bool, from: u64, count: u64, code: i
     let restarted = if is_killed { lab.after_kill().await.0 } else { lab.after_power_cut().await.0 };
     model.check(&restarted, &context).await;
     drop(restarted);
-    // Everything that a process has shown is permanent.
+    // Everything that a process has made visible must be durable.
     model.check(&lab.after_power_cut().await.0, &context).await;
     reached
 }

@@ -1,8 +1,8 @@
 //! Data directories written by earlier builds, which this build must read or refuse (P12).
 //!
-//! A fixture is one file. For each file of the directory it contains the name, a line end, the length in decimal, a
-//! line end, and the bytes. To freeze a new format version, run `freeze` with `DBFS_FIXTURE` set to the file to
-//! write, and add a test.
+//! A fixture is one file. For each file of the directory it contains the name, a newline, the length in decimal, a
+//! newline, and the bytes. To freeze a new format version, run `freeze` with `DBFS_FIXTURE` set to the file to write,
+//! and add a test.
 
 use common::error::Kind;
 use common::ids::Epoch;
@@ -12,7 +12,7 @@ use super::lab::{
     IDENTITY, Lab, append_all, assert_stored, attempt, begin, copy, digest, payload, read, replica, write, write_copy,
 };
 
-/// From before the first release: without generations.
+/// A pre-release format without generations.
 const FORMAT_1: &[u8] = include_bytes!("format_1.bin");
 const FORMAT_2: &[u8] = include_bytes!("format_2.bin");
 
@@ -81,7 +81,7 @@ async fn format_1_is_refused_and_not_touched() {
     store.0.look_after_disks().await;
     assert!(reports.is_empty() && store.usage().is_empty());
     let refused = &store.offline()[0].reason;
-    assert!(refused.contains("format 1") && refused.contains("name an empty directory"), "{refused}");
+    assert!(refused.contains("format 1") && refused.contains("configure an empty directory"), "{refused}");
     assert_eq!(write(&store, 9, 100).await.unwrap_err().kind(), Kind::Retry);
     let before = unpack(FORMAT_1);
     let after = lab.disk().names().into_iter().map(|name| (lab.disk().content(&name).unwrap(), name));

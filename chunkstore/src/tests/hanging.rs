@@ -1,5 +1,5 @@
-//! Disks that hang, as a network mount does whose server is gone: the other disks go on, and the disk joins when it
-//! answers. The clock of the tests runs ahead whenever every task waits.
+//! Disks that hang, like a network mount whose server is down. The other disks keep working, and the hanging disk joins
+//! when it responds. The test clock advances automatically whenever all tasks are waiting.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use super::super::Store;
 use super::lab::{IDENTITY, assert_stored, read, write};
 use super::offline::{RECORDS, two_disks};
 
-/// Every call of the disk hangs from the call `from` on.
+/// Makes every call to the disk hang, starting with call number `from`.
 fn hang(disk: &SimulatedDisk, from: u64) {
     disk.set_faults(Faults { calls_hanging: from..u64::MAX, ..Faults::default() });
 }
@@ -53,13 +53,13 @@ async fn a_disk_that_hangs_in_a_start_joins_when_it_answers() {
         assert!(clock.now().since(begun) < Duration::from_secs(90), "call {from}");
         let is_reached = lab.disk().calls() >= from;
         let (shutdown, maintaining) = maintain(&store);
-        // Until then the disk may have looked healthy.
+        // The disk may look healthy until the hang is detected.
         clock.sleep(Duration::from_secs(30)).await;
         assert!(!all_work(&store), "call {from}");
         write(&store, 20, 100_000).await.unwrap();
         assert_stored(&store, 20, 100_000).await;
         for sequence in 0..RECORDS {
-            // A record of a disk that began to hang after its recovery is known, and its bytes do not arrive.
+            // If the disk began to hang after its recovery, its records are known but reading them times out.
             match clock.timeout(Duration::from_secs(1), read(&store, sequence)).await {
                 Some(Err(error)) => assert_eq!(error.kind(), Kind::Retry, "call {from}: {error}"),
                 Some(Ok(content)) => assert_eq!(content.len(), 100_000),
@@ -111,11 +111,11 @@ async fn a_disk_that_hangs_stops_neither_probes_nor_checkpoints_of_another() {
     until("the other one is checkpointed", || checkpoints() != before).await;
     shutdown.trigger();
     maintaining.await.unwrap();
-    // It may report the disk, and has to end.
+    // Closing may return an error for the hanging disk, but it must return.
     let _ = store.close().await;
 }
 
-/// A record goes to a disk that answers, and waits for no other.
+/// A record goes to a responsive disk without waiting for the hanging one.
 #[tokio::test(start_paused = true)]
 async fn a_disk_that_hangs_delays_no_record_on_another() {
     let lab = two_disks(83).await;
@@ -135,7 +135,7 @@ async fn a_disk_that_hangs_delays_no_record_on_another() {
     maintaining.await.unwrap();
 }
 
-/// Everything else on the disk works. It takes no writes until the operation returns.
+/// All other operations on the disk succeed, but it accepts no writes until the hanging one returns.
 #[tokio::test(start_paused = true)]
 async fn one_operation_that_does_not_return_takes_its_disk_out() {
     let mut lab = two_disks(84).await;
@@ -160,7 +160,8 @@ async fn one_operation_that_does_not_return_takes_its_disk_out() {
     maintaining.await.unwrap();
 }
 
-/// One disk refuses and the other hangs: the epoch is refused in limited time, and durable once the first one works.
+/// One disk fails and the other hangs. Raising the epoch fails within a bounded time, and succeeds once the first disk
+/// works again.
 #[tokio::test(start_paused = true)]
 async fn an_epoch_waits_for_no_disk_that_hangs() {
     let lab = two_disks(82).await;

@@ -21,7 +21,7 @@ use super::super::writer::{Begun, Writer};
 use super::super::{OfflineDisk, Store};
 
 impl StoreState {
-    /// Looks after every disk once, as maintenance does regularly.
+    /// Retries every disk once, as maintenance does periodically.
     pub(super) async fn look_after_disks(&self) {
         for slot in self.slots.iter() {
             self.retry_disk(slot).await;

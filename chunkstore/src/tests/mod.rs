@@ -1,7 +1,14 @@
-//! Tests of the whole store: [`conformance`] on both drivers; [`damage`] on the simulated one; [`crash`] with a power
-//! cut at every step; [`faults`] with an error at every disk operation; [`standing`] of a disk that refuses operations;
-//! [`directories`] that are added and released; [`offline`] directories that cannot be used at all; [`hanging`] disks
-//! that do not answer; [`unindexed`] records; [`fixtures`] that must stay readable.
+//! Tests of the whole store:
+//! - [`conformance`]: behaviour on both drivers;
+//! - [`damage`]: bit rot and lost files, on the simulated driver;
+//! - [`crash`]: a power cut at every step;
+//! - [`faults`]: an error at every disk operation;
+//! - [`disk_state`]: disks that refuse operations;
+//! - [`directories`]: directories that are added and released;
+//! - [`offline`]: directories that cannot be used at all;
+//! - [`hanging`]: disks that do not respond;
+//! - [`unindexed`]: records that are missing from the index;
+//! - [`fixtures`]: old formats that must stay readable.
 
 mod conformance;
 mod cost;

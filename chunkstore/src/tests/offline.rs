@@ -156,7 +156,8 @@ async fn strangers_and_copies_take_out_nobody_else() {
     }
 }
 
-/// A node without disks is a full member: it follows its leader, and a disk that is attached later is fenced.
+/// A node without disks is a full member: it follows its leader, and a disk that is attached later gets the current
+/// epoch.
 #[tokio::test]
 async fn without_any_disk_a_node_follows_its_leader() {
     let lab = two_disks(73).await;
@@ -203,7 +204,7 @@ async fn a_directory_whose_file_system_is_missing_is_left_alone() {
     store.close().await.unwrap();
     drop(store);
 
-    // Pretends that both lay on file systems of their own until now.
+    // Pretend that both directories were on a separate file system until now.
     for file in std::fs::read_dir(&mounts).unwrap() {
         std::fs::write(file.unwrap().path(), "/disks/1").unwrap();
     }
@@ -221,7 +222,7 @@ async fn a_directory_whose_file_system_is_missing_is_left_alone() {
     assert!(disk.join("identity").exists() && blocked.join("identity").exists());
 }
 
-/// Whatever fails in the very first start, the next process gets a disk that lasts.
+/// Whichever operation fails in the very first start, the next process gets a usable, durable disk.
 #[tokio::test]
 async fn a_first_start_that_failed_leaves_a_directory_that_can_be_used() {
     for call in 1..40 {
@@ -237,7 +238,7 @@ async fn a_first_start_that_failed_leaves_a_directory_that_can_be_used() {
     }
 }
 
-/// While a disk is away, only attempts that may lie on it keep their tombstones beyond the limit.
+/// While a disk is offline, only attempts that may be on it keep their tombstones beyond the limit.
 #[test]
 fn a_disk_that_is_away_keeps_no_tombstones_of_others() {
     let (here, away) = (DiskNumber(0), DiskNumber(1));
@@ -270,7 +271,7 @@ fn a_disk_that_is_away_keeps_no_tombstones_of_others() {
     assert!(!content.has_tombstone(replica(0)));
 }
 
-/// Makes the structure at the beginning of a file one of the next format. Its checksum stays right.
+/// Changes the version of the structure at the beginning of a file to the next format, and keeps its checksum valid.
 fn upgrade(disk: &SimulatedDisk, name: &str, length: usize) {
     let mut content = disk.content(name).unwrap();
     let (body, sum) = content[..length].split_at_mut(length - 8);

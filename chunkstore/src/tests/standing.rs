@@ -155,8 +155,8 @@ async fn a_disk_that_is_drained_takes_nothing_new() {
     assert_eq!(store.inventory(Some(ids[0]), None, 9).len(), 1);
 }
 
-/// A disk that could not be recovered at the start does not count as empty: a record that may lie there is not "not
-/// found".
+/// A disk that could not be recovered at startup does not count as empty: a record that may be on it is not reported as
+/// "not found".
 #[tokio::test]
 async fn what_may_lie_on_an_unrecovered_disk_is_not_called_absent() {
     let lab = Lab::simulated(45, 2);
@@ -214,7 +214,8 @@ async fn an_epoch_that_is_only_read_is_written_down_again() {
     assert_eq!(store.epoch(), Epoch::new(4), "the other disk has it");
 }
 
-/// One bad sector costs a record. A disk that returns nothing fails as a whole, until its content can be read again.
+/// One bad sector loses one record. If nothing on a disk can be read, the whole disk is failed until it is readable
+/// again.
 #[tokio::test(start_paused = true)]
 async fn a_disk_that_returns_nothing_fails_and_its_records_are_not_judged() {
     let lab = Lab::simulated(47, 1);
@@ -233,7 +234,7 @@ async fn a_disk_that_returns_nothing_fails_and_its_records_are_not_judged() {
     let clock = Clock::real();
     for _ in 0..10 {
         store.0.look_after_disks().await;
-        assert!(is_failing(), "a test file can be written and read, and nothing else");
+        assert!(is_failing(), "only the probe file is readable");
         clock.sleep(Duration::from_secs(60)).await;
     }
     let damaged = segments().next().unwrap();

@@ -1,4 +1,4 @@
-//! Records that no entry of the index names.
+//! Records that are missing from the index.
 
 use common::ids::{Epoch, ReplicaId};
 

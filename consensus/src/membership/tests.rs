@@ -33,9 +33,9 @@ fn a_member_that_leaves_hands_over_what_others_can_do() {
     now.silent.insert(2, Duration::from_secs(1));
     assert_eq!(next_step(&now, &WANTED), Some(Step::HandOver(3)));
     now.departures.leaving = BTreeSet::from([1, 2, 3]);
-    assert_eq!(next_step(&now, &WANTED), None, "nobody stays");
+    assert_eq!(next_step(&now, &WANTED), None, "all voters are leaving");
     now.departures.leaving = BTreeSet::from([3]);
-    assert_eq!(next_step(&now, &WANTED), None, "nobody can have its vote");
+    assert_eq!(next_step(&now, &WANTED), None, "no member can take its vote");
     let mut now = view(&[1, 2, 3], &[7]);
     now.departures.leaving.insert(3);
     assert_eq!(next_step(&now, &WANTED), Some(Step::Replace { old: 3, new: 7 }));
@@ -148,7 +148,7 @@ struct Group {
     configs: Vec<BTreeSet<u64>>,
     nodes: BTreeSet<u64>,
     active: BTreeMap<u64, bool>,
-    /// The same in all states, like the next.
+    /// This field and the next are the same in all states.
     departures: Departures,
     preferred: BTreeSet<u64>,
 }
@@ -186,7 +186,7 @@ impl Group {
         let target = self.configs.last().cloned().unwrap();
         let mut next = self.clone();
         match step {
-            // As `background/voters.rs` does it: to the voters that the view names.
+            // Like `background/voters.rs`, settle on the voters that the view names.
             Step::Settle => return self.towards(self.view(0, &BTreeSet::new()).voters()),
             Step::AddLearner(node) => drop(next.nodes.insert(node)),
             Step::RemoveLearner(node) => drop(next.nodes.remove(&node)),
@@ -199,7 +199,7 @@ impl Group {
             }
             Step::Forget(_) => unreachable!("nobody is set aside for long here"),
             Step::Retire(node) => drop(next.active.remove(&node)),
-            // The next leader goes on; `walk` tries all.
+            // The next leader continues, and `walk` tries every leader.
             Step::HandOver(_) => return Vec::new(),
         }
         vec![next]

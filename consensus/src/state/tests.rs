@@ -173,7 +173,7 @@ async fn a_level_is_judged_again_where_it_is_raised() {
     assert_eq!(bench.level(), 2);
 }
 
-/// The leader that proposed it may not have known the key of today.
+/// The leader that proposed the announcement may not have known the member's current key.
 #[tokio::test]
 async fn an_announcement_needs_a_key_of_its_member() {
     let mut bench = Bench::new(OURS);
@@ -213,7 +213,7 @@ async fn a_snapshot_that_is_not_what_it_says_replaces_nothing() {
     cases.push(("another group", foreign.copy().await));
     let (mut elsewhere, file) = source.copy().await;
     elsewhere.last_log_id = Some(id(1, 7));
-    cases.push(("stands elsewhere", (elsewhere, file)));
+    cases.push(("position does not match", (elsewhere, file)));
     let (meta, file) = source.copy().await;
     forge(file.path(), |position| position.level = 3);
     cases.push(("feature level 3", (meta, file)));
@@ -249,7 +249,7 @@ async fn a_snapshot_that_is_not_what_it_says_replaces_nothing() {
     assert_eq!((bench.applied(), bench.durable.load(Ordering::SeqCst)), (5, 5));
 }
 
-/// The names of the copies in the directory of `bench`.
+/// The number of snapshot copies in the directory of `bench`.
 fn copies(bench: &Bench) -> usize {
     let names = std::fs::read_dir(bench.directory.path()).unwrap().map(|entry| entry.unwrap().file_name());
     names.filter(|name| name.to_string_lossy().starts_with("outgoing")).count()

@@ -64,7 +64,7 @@ pub(crate) async fn receive(
     .await
 }
 
-/// Opens the file for appending at the sender's offset, after a check of the disk space for the rest.
+/// Checks that there is disk space for the remaining bytes, then opens the file for appending at the sender's offset.
 async fn begin(
     path: &Path,
     directory: &Path,
@@ -80,7 +80,7 @@ async fn begin(
         check_space(&directory, length.saturating_sub(offset), reserve_bytes)?;
         let file = std::fs::File::options().create(true).append(true).open(path)?;
         if file.metadata()?.len() != offset {
-            return Err(schema::invalid("another part of the snapshot is held than the sender believes"));
+            return Err(schema::invalid("the partial snapshot's length differs from the sender's offset"));
         }
         Ok(file)
     });

@@ -43,11 +43,11 @@ pub(crate) trait PeerRequestHandler: Send + Sync + 'static {
         record: MemberRecord,
         public_key: Digest,
     ) -> Result<u64, Error>;
-    /// Fails on a member that does not lead.
+    /// Fails if this member is not the leader.
     fn leading(&self) -> Result<(), Error>;
     /// Commits a member's own record if it has changed; leader only.
     async fn announce(&self, node: u64, record: MemberRecord, public_key: Digest) -> Result<Announced, Error>;
-    /// The last log entry that `node` is known to have stored; `None` if this member does not lead.
+    /// The last log entry that `node` is known to have stored; `None` if this member is not the leader.
     fn stored_by(&self, node: u64) -> Option<LogId>;
     /// The leader, if known, and all members.
     fn describe(&self) -> (Option<Member>, Arc<[Member]>);
@@ -72,7 +72,7 @@ impl RaftService {
         (is_ours && !request.incarnation.is_empty()).then_some(envelope.from_node)
     }
 
-    /// Whether member `node` has joined with another nonce than `nonce` since.
+    /// Whether member `node` has since rejoined with a different nonce.
     fn is_superseded(&self, node: u64, nonce: &[u8]) -> bool {
         let members = self.state.members.borrow();
         members.iter().any(|row| row.node == node && !nonce.is_empty() && row.nonce != nonce)
@@ -101,7 +101,7 @@ fn own_record(caller: &Caller, member: Option<pb::Member>) -> Result<MemberRecor
     let record = wire::record(member)?;
     match record.public_keys.contains(&caller.public_key) {
         true => Ok(record),
-        false => Err(Status::permission_denied("a member's record needs the key with which it is sent")),
+        false => Err(Status::permission_denied("a member's record must contain the sender's key")),
     }
 }
 
@@ -244,7 +244,7 @@ impl RaftRpc for RaftService {
         let (leader, members) = self.peer_requests.describe();
         let claimed = self.claimed(&request);
         let stored = claimed.and_then(|node| self.peer_requests.stored_by(node));
-        // Those who lag behind have to know who may lead, also during a change of voters.
+        // A lagging member must learn every possible leader, so report both voter sets during a change of voters.
         let shown =
             |member: &Member| pb::Member { voter: self.gate.votes(member.node_id.get()), ..wire::member_out(member) };
         Ok(Response::new(pb::DescribeReply {
@@ -278,7 +278,8 @@ impl RaftRpc for RaftService {
         if let Some(node) = returning {
             self.peer_requests.leading().map_err(status)?;
             let keys = &self.gate.peers.keys;
-            // If the group has forgotten the member, only its tables still have the key.
+            // If the group has forgotten the member, its key is only in the tables, and is checked when the entry is
+            // applied.
             if keys.contradicts_committed_keys(node, caller.public_key) && !keys.has(node, caller.public_key) {
                 return Err(not_the_member(node));
             }
@@ -302,10 +303,12 @@ impl RaftRpc for RaftService {
         let node = request.envelope.as_ref().map_or(0, |envelope| envelope.from_node);
         let record = own_record(&caller, request.member)?;
         self.peer_requests.leading().map_err(status)?;
-        // If the group has forgotten the member, only its tables still have the key.
+        // If the group has forgotten the member, its key is only in the tables, and is checked when the entry is
+        // applied.
         let mut is_another = self.gate.peers.keys.contradicts_committed_keys(node, caller.public_key);
         if is_another {
-            // The refusal ends the member. A leader that was replaced without noticing may lack the member's new key.
+            // A refusal makes the member fail, so confirm leadership first: a deposed leader may lack the member's new
+            // key.
             self.peer_requests.read_index().await.map_err(status)?;
             is_another = self.gate.peers.keys.contradicts_committed_keys(node, caller.public_key);
         }

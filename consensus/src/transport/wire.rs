@@ -60,7 +60,7 @@ pub(crate) fn check_kind<'a>(label: &str, envelope: Option<&'a pb::Envelope>) ->
     let envelope = envelope.ok_or_else(|| Status::invalid_argument("the message has no envelope"))?;
     if envelope.protocol_version < proto::PROTOCOL_VERSION_MIN {
         return Err(Status::failed_precondition(format!(
-            "protocol version {} is too old: {} or later is spoken here",
+            "protocol version {} is too old: {} or later is required",
             envelope.protocol_version,
             proto::PROTOCOL_VERSION_MIN
         )));
@@ -164,7 +164,7 @@ pub(crate) fn append(request: pb::AppendRequest) -> Result<AppendEntriesRequest<
         let id = id.ok_or_else(|| Status::invalid_argument("an entry has no id"))?;
         let next = last.map_or(Some(0), |last| last.index().checked_add(1));
         if Some(id.index()) != next || Some(id) <= last {
-            return Err(Status::invalid_argument("the entries have a hole, or their terms fall"));
+            return Err(Status::invalid_argument("the entries have a gap or decreasing terms"));
         }
         last = Some(id);
         let payload = engine::payload(entry.payload)
@@ -229,7 +229,7 @@ pub(crate) fn record_out(node: u64, record: &MemberRecord) -> pb::Member {
 
 /// Longest text in a member's record, in bytes.
 const RECORD_TEXT_BYTES_MAX: usize = 1024;
-/// Public keys of one member: the one in use, the one for the next start, and one that shall replace that.
+/// The maximum number of public keys per member: the one in use, the one for the next start, and its replacement.
 const PUBLIC_KEYS_MAX: usize = 3;
 
 pub(crate) fn record(member: Option<pb::Member>) -> Result<MemberRecord, Status> {

@@ -8,11 +8,11 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-/// Its name in a member's data directory.
+/// The ballast's file name in a member's data directory.
 const NAME: &str = "ballast";
-/// Its length is this part of the disk reserve.
+/// The ballast's length is the disk reserve divided by this number.
 const PART_OF_RESERVE: u64 = 16;
-/// Bytes freed for one write. They are few, because other programs that write to the full disk take what is left.
+/// Bytes freed for one write. The amount is small, because other programs that write to the full disk take any surplus.
 const RELEASED_BYTES: u64 = 1 << 20;
 
 /// Frees a part of the ballast beside the file `database`. Returns whether there was anything to free.
@@ -32,8 +32,7 @@ pub(super) fn release(database: &Path) -> bool {
     length > 0
 }
 
-/// Restores the ballast in `directory` to its full length, if `free_bytes` of disk space exceed the reserve by what
-/// is missing.
+/// Restores the ballast in `directory` to its full length, if that leaves at least the reserve free.
 pub(crate) fn restore(directory: &Path, free_bytes: u64, reserve_bytes: u64) -> io::Result<()> {
     let wanted = reserve_bytes / PART_OF_RESERVE;
     let path = directory.join(NAME);

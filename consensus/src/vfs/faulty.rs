@@ -28,7 +28,7 @@ thread_local! {
     pub(super) static SYNCS: Cell<u32> = const { Cell::new(0) };
     /// Whether its syncs fail.
     pub(super) static FAILS: Cell<bool> = const { Cell::new(false) };
-    /// How many of its next writes find the disk full.
+    /// How many of its next writes fail with a full disk.
     pub(super) static FULL: Cell<u32> = const { Cell::new(0) };
 }
 

@@ -7,9 +7,9 @@
 //! default VFS and ours live for ever. Buffers that SQLite passes are valid for the stated number of bytes.
 //!
 //! SQLite writes each frame of the write-ahead log in two calls. We buffer the frames of a transaction and write them
-//! in one call (`BufferedFrames`). Buffering never delays data that SQLite relies on: the buffer is written before the call
-//! returns when SQLite writes the page of a commit frame, or anything but the next piece of the log, and on every
-//! other operation on the file but locking.
+//! in one call (`BufferedFrames`). Buffering never delays data that SQLite relies on. The buffer is flushed before the
+//! call returns in three cases: SQLite writes the page of a commit frame, it writes at a non-sequential offset, or it
+//! runs any other operation on the file except locking.
 
 use std::ffi::{CStr, OsStr, c_int, c_void};
 use std::os::unix::ffi::OsStrExt;
@@ -45,13 +45,13 @@ struct ShimFile {
     gathered: Option<BufferedFrames>,
 }
 
-/// Where a file gets space from when the disk is full.
+/// The source of space for a file when the disk is full.
 #[derive(Clone, Copy)]
 struct SpaceSource {
     /// The file's name. SQLite keeps it valid until it closes the file.
     name: ffi::sqlite3_filename,
-    /// Whether the file may take from the ballast: only a database with a write-ahead log may, and that log. A copy
-    /// that is being made has none.
+    /// Whether the file may take space from the ballast. Only write-ahead logs and their databases may. A snapshot copy
+    /// has no write-ahead log, so it may not.
     may_take: bool,
 }
 
@@ -176,7 +176,7 @@ unsafe extern "C" fn open(
     flags: c_int,
     out_flags: *mut c_int,
 ) -> c_int {
-    // SAFETY: `file` points to `szOsFile` bytes of ours to initialise; the default VFS gets the part behind our own.
+    // SAFETY: `file` points to `szOsFile` bytes of ours to initialise; the default VFS gets the part after our own.
     unsafe {
         let shim = file.cast::<ShimFile>();
         let is_main = flags & ffi::SQLITE_OPEN_MAIN_DB != 0;
@@ -202,7 +202,7 @@ unsafe extern "C" fn open(
 }
 
 static METHODS: ffi::sqlite3_io_methods = ffi::sqlite3_io_methods {
-    // Version 2: shared memory for the write-ahead log, but no xFetch, which would map pages past our checks.
+    // Version 2: shared memory for the write-ahead log, but no xFetch, which would map pages and bypass our checks.
     iVersion: 2,
     xClose: Some(close),
     xRead: Some(read),
@@ -425,7 +425,7 @@ unsafe extern "C" fn shm_map(
     };
     loop {
         let code = pass!(file, xShmMap, page, size, extend, out);
-        // The code of a file that cannot grow.
+        // This code means that the shared-memory file cannot grow.
         if code != ffi::SQLITE_IOERR_SHMSIZE || !space.make_room() {
             return code;
         }

@@ -84,7 +84,7 @@ async fn a_member_with_damaged_data_fetches_it_from_the_others() {
         assert_eq!(times(nodes[lost].group(), "k").await, number as u64 + 1, "{what}");
         eventually("it votes again", || is_voter(&nodes, at, id)).await;
 
-        // The directory from before belongs to the member no more, even if the leader does not know what the member stored.
+        // The old copy of the directory is refused, even if the leader does not know how much the member had stored.
         nodes[lost].stop().await;
         nodes[at].cut_off().await;
         nodes[at].start().await;
@@ -97,7 +97,8 @@ async fn a_member_with_damaged_data_fetches_it_from_the_others() {
     }
 }
 
-/// Damages pages that no start reads, and waits until the member has ended and healed. `reads`: a query finds them.
+/// Damages pages that startup does not read, and waits until the member has failed and recovered. If `reads` is set, a
+/// query finds the damage; otherwise the scrubber does.
 async fn damage_pages_and_heal(scrub_period: Duration, reads: bool) {
     let (_installation, mut nodes) = cluster(3, |settings| settings.timings.scrub_period = scrub_period).await;
     introduce(&mut nodes);
@@ -125,7 +126,7 @@ async fn damage_pages_and_heal(scrub_period: Duration, reads: bool) {
     assert_eq!(read, "31".repeat(20_000));
 }
 
-/// Its next start checks every page.
+/// After the failure, the member's next start checks every page.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_reads_damaged_pages_ends_and_heals() {
     damage_pages_and_heal(Duration::from_secs(3600), true).await;
@@ -136,7 +137,7 @@ async fn damaged_pages_that_nobody_reads_are_found_and_heal() {
     damage_pages_and_heal(Duration::from_secs(2), false).await;
 }
 
-/// Its tables are behind its log, as after a crash, so Raft reads the damaged entry while it starts.
+/// The member's tables are behind its log, as after a crash, so Raft reads the damaged entry while it starts.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_meets_damage_while_raft_starts_heals_at_its_next_start() {
     let (_installation, mut nodes) = cluster(3, |_| {}).await;
@@ -206,7 +207,8 @@ async fn a_founder_that_fetches_its_log_does_not_elect_itself() {
     eventually("all vote", || nodes.iter().any(|node| node.group().voters() == 3)).await;
 }
 
-/// Two members have acknowledged a command. One is away, and the log of the other has lost its end, as if a crash had torn it.
+/// Two members have acknowledged a command. One is down, and the other's log has lost its tail, as if a crash had torn
+/// it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_whose_log_lost_its_end_elects_nobody() {
     let (_installation, mut nodes) = cluster(3, |_| {}).await;
@@ -258,7 +260,7 @@ async fn a_backup_that_starts_while_nobody_leads_elects_no_leader_that_lacks_ent
     assert!(times(nodes[restored].group(), "k").await > 0);
 }
 
-/// Without a quorum nobody can say that the old votes of the member do not count.
+/// Without a quorum the group cannot remove the member, which is what invalidates its old votes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_member_waits_for_a_quorum_and_keeps_what_it_has() {
     let (_installation, mut nodes) = cluster(3, |settings: &mut Settings| {
@@ -283,7 +285,7 @@ async fn a_damaged_member_waits_for_a_quorum_and_keeps_what_it_has() {
     assert_eq!(running(&nodes).len(), 3);
 }
 
-/// Its directory is gone. Something else that it stores says which member it is.
+/// The member's directory is lost. Its id is known from other data that the node stores.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_without_its_directory_comes_back_under_its_id() {
     let (installation, mut nodes) = cluster(3, |_| {}).await;
@@ -303,7 +305,7 @@ async fn a_member_without_its_directory_comes_back_under_its_id() {
     let planned = restore_member(&nodes[lost].settings, cluster_id, id, true).await.unwrap();
     assert_eq!(planned, Restored { name: name.clone(), replaced: None });
     assert!(!nodes[lost].directory().exists(), "a dry run writes nothing");
-    // Somebody has started it, and it is a new member.
+    // The node is started by mistake and joins as a new member.
     nodes[lost].start().await;
     let mistake = nodes[lost].group().status().node_id;
     assert_ne!(mistake, id);
@@ -318,7 +320,7 @@ async fn a_member_without_its_directory_comes_back_under_its_id() {
     assert_eq!(times(nodes[lost].group(), "k").await, 1);
     eventually("it votes again", || is_voter(&nodes, at, id)).await;
 
-    // The directory turns up again.
+    // The lost directory reappears.
     nodes[lost].stop().await;
     let own = std::mem::replace(&mut nodes[lost].settings.directory, kept);
     let refused = nodes[lost].try_start().await.unwrap_err();
@@ -350,6 +352,6 @@ async fn no_member_is_restored_without_its_group() {
     }
     std::fs::remove_dir_all(nodes[0].directory()).unwrap();
     let refused = restore_member(&nodes[0].settings, cluster_id, node_id, false).await.unwrap_err();
-    assert!(matches!(&refused, Error::Retry { reason } if reason.contains("cannot found")), "{refused}");
+    assert!(matches!(&refused, Error::Retry { reason } if reason.contains("cannot rebuild")), "{refused}");
     assert!(!nodes[0].directory().join("identity").exists());
 }

@@ -221,7 +221,7 @@ async fn a_founder_waits_for_who_may_have_a_group_and_not_for_who_has_none() {
     seed.abort();
     let _ = seed.await;
     let silent = Network::tcp(None).bind(&address).await.unwrap();
-    // Longer than the time limit for asking it.
+    // Longer than the timeout of a probe.
     let waiting = tokio::time::timeout(Duration::from_secs(4), founder.try_start());
     assert!(waiting.await.is_err(), "it founded beside a process that says nothing");
     // All processes start for the first time, at the same moment.
@@ -333,7 +333,7 @@ async fn a_broken_state_machine_ends_the_member() {
     let group = nodes[0].group();
     group.propose(set("k")).await.unwrap();
     let broken = group.propose(set("break")).await;
-    // The command was in the log when the member ended.
+    // The command was in the log when the member failed.
     assert!(matches!(broken, Err(Error::OutcomeUnknown)), "{broken:?}");
     eventually("the status says so", || {
         let status = group.status();
@@ -384,7 +384,7 @@ async fn a_leadership_begins_again_under_another_epoch() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_with_a_full_disk_stops_what_adds_and_nothing_else() {
     let (_installation, mut nodes) = cluster(3, |settings| {
-        // More than any disk has, and so is half of it.
+        // Even half of this reserve is more than any disk has.
         settings.limits.disk_reserve_bytes = if settings.found { 0 } else { u64::MAX };
     })
     .await;
@@ -453,7 +453,7 @@ async fn commands_that_are_proposed_together_share_an_entry() {
     let (_installation, nodes) = cluster(1, |_| {}).await;
     let group = nodes[leader(&nodes).await].group();
     let propose = async |number: u32| {
-        // Long enough for another thread to take what is queued.
+        // Long enough for another thread to dequeue the commands, if it were not plugged.
         std::thread::sleep(Duration::from_millis(5));
         group.propose(set(format!("key-{number}"))).await.unwrap().index
     };

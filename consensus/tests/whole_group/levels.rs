@@ -1,5 +1,5 @@
 //! Tests members of two builds in one group: no new command is proposed before all members know it, every member
-//! migrates its tables at the same log index, and a member that reads an unknown command ends.
+//! migrates its tables at the same log index, and a member that reads an unknown command fails.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,4 @@
-//! Tests what administrators order of members: votes and leadership move, and members are replaced one after the other for
-//! years.
+//! Tests administrators' orders: moving votes and leadership, and replacing all members many times over.
 
 use std::time::Duration;
 
@@ -7,7 +6,7 @@ use crate::support::{Node, cluster, eventually, leader, propose_somewhere, runni
 use common::ids::NodeId;
 use dbfs_consensus::{GroupStatus, MemberOrder, VotePolicy};
 
-/// Gives an order to whoever leads, until it is taken: a new member first has to catch up.
+/// Sends an order to the current leader and retries until it is accepted, because a new member must catch up first.
 pub(crate) async fn order(nodes: &[Node], node: NodeId, order: MemberOrder) -> String {
     until_taken(nodes, node, order, false).await
 }
@@ -68,7 +67,7 @@ async fn votes_and_leadership_move_by_order() {
         })
     })
     .await;
-    // Every member knows, and so does the next leader.
+    // The policy survives a restart of all members.
     for node in &mut nodes {
         node.cut_off().await;
     }
@@ -81,7 +80,7 @@ async fn votes_and_leadership_move_by_order() {
     assert!(!now.member(learner).unwrap().voter);
 }
 
-/// What an installation sees in decades: none of its first members, nor of the thirty after them, is left.
+/// Simulates decades of operation: the original members and the next 30 are all replaced.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_outlives_all_of_its_members_many_times() {
     const REPLACEMENTS: u64 = 34;

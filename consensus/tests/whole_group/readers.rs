@@ -30,12 +30,12 @@ async fn scans_keep_no_look_at_a_row_waiting() {
             let _ = scan.await;
         }));
     }
-    eventually("scans have taken their places", || running.load(Ordering::SeqCst) >= 2).await;
+    eventually("scans have filled their slots", || running.load(Ordering::SeqCst) >= 2).await;
     for _ in 0..20 {
         let looked = group.read_local(|tables| count(tables, "x")).await;
         assert_eq!(looked.unwrap(), 0);
     }
-    assert_eq!(running.load(Ordering::SeqCst), 2, "scans have places of their own");
+    assert_eq!(running.load(Ordering::SeqCst), 2, "scans have their own slots");
     drop(release);
     for scan in scans {
         scan.await.unwrap();

@@ -1,4 +1,4 @@
-//! Tests what a group survives: purged logs, power cuts, partitions, lost replies, copied directories and foreign
+//! Tests that a group survives purged logs, power cuts, partitions, lost replies, copied directories and foreign
 //! messages.
 
 use std::path::{Path, PathBuf};
@@ -167,7 +167,7 @@ async fn a_power_cut_of_all_after_a_purge_loses_nothing_acknowledged() {
         })
         .collect();
     eventually("each log was purged twice", || nodes.iter().all(|node| first_entry(&node.directory()) > 150)).await;
-    // The logs are purged until the members have ended, and all at about the same time.
+    // Members purge their logs until they stop, so stop all of them at about the same time.
     futures::future::join_all(nodes.iter_mut().map(Node::cut_off)).await;
     stop.store(true, Ordering::SeqCst);
     let mut purged = Vec::new();
@@ -209,7 +209,8 @@ async fn a_power_cut_of_all_after_a_purge_loses_nothing_acknowledged() {
     assert!(must.iter().sum::<u64>() > 100, "{must:?}");
 }
 
-/// The voters know each other by committed keys. Here the logs alone still have them, and no log says what is committed.
+/// The voters recognize each other by committed keys. After this power cut the keys are only in the logs, and no log
+/// has a commit index.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_power_cut_of_all_in_a_young_group_leaves_voters_that_know_each_other() {
     let installation = Installation::new();
@@ -269,7 +270,7 @@ async fn a_leader_cut_off_does_no_harm() {
     eventually("another leads", || others.iter().any(|node| node.group().status().epoch.is_some())).await;
     let groups: Vec<_> = others.iter().map(|node| node.group()).collect();
     let stamped = propose_somewhere(&groups, set("k")).await.now;
-    assert!(nodes[at].group().now().as_millis() <= stamped, "its clock runs ahead of nobody");
+    assert!(nodes[at].group().now().as_millis() <= stamped, "its cluster time is not ahead of the new leader's");
     cuts.heal();
     assert_eq!(times(nodes[at].group(), "k").await, 2);
     let lost = times(nodes[at].group(), "doubtful").await;
@@ -281,7 +282,8 @@ async fn a_leader_cut_off_does_no_harm() {
     assert!(nodes[again].group().status().epoch.unwrap() > old);
 }
 
-/// The others have set the old leader aside: they do not call it, and it has no vote with which it could call them.
+/// The others have set the old leader aside. They do not call it, and they refuse its messages because it is no longer
+/// a voter.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_was_replaced_while_it_was_cut_off_follows_again() {
     let cuts = Cuts::default();
@@ -300,7 +302,7 @@ async fn a_leader_that_was_replaced_while_it_was_cut_off_follows_again() {
         status.member(old).is_some_and(|member| !member.active)
     })
     .await;
-    // Until no log is sent to it any more.
+    // Wait until replication to it has stopped.
     tokio::time::sleep(Duration::from_secs(1)).await;
     let groups: Vec<_> = others.iter().map(|node| node.group()).collect();
     propose_somewhere(&groups, set("k")).await;
@@ -325,7 +327,7 @@ async fn a_follower_cut_off_and_back_disturbs_nobody() {
     tokio::time::sleep(Duration::from_secs(5)).await;
     nodes[at].group().propose(set("k")).await.unwrap();
     let refused = cuts.refused();
-    assert!(refused < 500, "{refused} attempts to reach who is away");
+    assert!(refused < 500, "{refused} attempts to reach the isolated member");
     eventually("it names no leader that it does not hear", || nodes[away].group().other_leader().is_none()).await;
     cuts.heal();
     assert_eq!(times(nodes[away].group(), "k").await, 1);
@@ -406,7 +408,7 @@ async fn one_identity_lives_once() {
     };
     assert_eq!(known(&nodes, at), nodes[original].address);
 
-    // The original has ended: the copy can start as the member, at its own address.
+    // The original has stopped: the copy can start as the member, at its own address.
     nodes[original].stop().await;
     copy.start().await;
     eventually("the member has moved", || known(&nodes, at) == copy.address).await;
@@ -581,6 +583,6 @@ async fn a_snapshot_that_arrives_damaged_is_not_installed() {
     assert!(refused.message().contains("arrived damaged"), "{refused}");
     let asked = pb::SnapshotHeldRequest { envelope: Some(envelope_to(&nodes[0])), length: 5000, digest: digest.into() };
     let held = client.snapshot_held(asked).await.unwrap().into_inner();
-    assert_eq!(held.bytes, 0, "nobody goes on behind what is damaged");
+    assert_eq!(held.bytes, 0, "a damaged transfer is not resumed");
     assert_eq!(times(nodes[0].group(), "k").await, 1);
 }

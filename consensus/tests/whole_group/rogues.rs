@@ -1,5 +1,5 @@
-//! Messages with a certificate of the group from processes that may not send them, or that say what cannot be (P7): no
-//! member believes them, and the group goes on. And the keys of members, which may change.
+//! Tests messages that carry a certificate of the group but are unauthorized or implausible (P7): no member accepts
+//! them, and the group keeps working. Also tests changes of member keys.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use proto::raft::v1 as pb;
 use proto::raft_log::v1::{Membership, SnapshotMeta};
 use tonic::{Code, Status};
 
-/// What a rogue says about itself and about the group.
+/// A rogue process's claims about itself and the group.
 #[derive(Clone, Copy, Debug)]
 struct Claim {
     from: u64,
@@ -38,7 +38,7 @@ async fn send_append(to: &Node, identity: &Identity, append: pb::AppendRequest) 
     replies.into_inner().message().await.map(drop)
 }
 
-/// Sends each message that changes something at its receiver. Returns the refusals, or `None` for those that were taken.
+/// Sends each kind of state-changing message. Returns the refusal of each, or `None` if it was accepted.
 async fn say(to: &Node, identity: &Identity, claim: Claim) -> Vec<Option<Status>> {
     let mut client = to.caller(identity);
     let status = to.group().status();
@@ -146,7 +146,7 @@ async fn no_certificate_of_a_group_ends_it() {
             }
         }
     }
-    // With the key of the leader, so that nothing but the index speaks against it.
+    // Use the leader's key, so that only the index is wrong.
     let follower = nodes.iter().find(|node| id(node) == voter).unwrap();
     for ahead in [1 << 32, u64::MAX - near.index] {
         let last = pb::LogId { index: near.index + ahead, ..near };
@@ -158,7 +158,7 @@ async fn no_certificate_of_a_group_ends_it() {
         let refused = announce(&nodes[leader(&nodes).await], identity, from).await.unwrap_err();
         assert_eq!(RpcError::from(refused).code, "E_MEMBER_KEY");
     }
-    // Restarts of all members: nothing of it was stored.
+    // Restart all members to verify that none of the messages was persisted.
     for node in &mut nodes {
         node.cut_off().await;
     }
@@ -172,7 +172,8 @@ async fn no_certificate_of_a_group_ends_it() {
     assert!(after.members.iter().all(|member| member.control != "127.0.0.1:1"));
 }
 
-/// A voter says that it leads the next term, and that its election may interrupt the leader. Nobody has voted for it.
+/// A voter claims to be the leader of the next term, and that its election may interrupt the current leader. No member
+/// has voted for it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_voter_leads_without_an_election() {
     let (_installation, nodes) = cluster(3, |_| {}).await;
@@ -195,7 +196,8 @@ async fn no_voter_leads_without_an_election() {
     assert_eq!((after.term, after.epoch), (before.term, before.epoch));
 }
 
-/// A voter says that it led an earlier term, or leads the next one, with an entry of a newer build and a time far ahead.
+/// A voter claims to be the leader of an earlier term or of the next one. It sends an entry of a newer build and a time
+/// far in the future.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_voter_ends_a_member_or_moves_its_time() {
     let (_installation, nodes) = cluster(3, |_| {}).await;
@@ -217,7 +219,7 @@ async fn no_voter_ends_a_member_or_moves_its_time() {
     assert!(follower.group().now() <= nodes[leader(&nodes).await].group().now());
 }
 
-/// Nobody takes all places of a group with one certificate, or the place of another joiner.
+/// One certificate cannot fill the whole group or take over another joiner's id.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificate_joins_a_few_times() {
     let (installation, nodes) = cluster(1, |_| {}).await;
@@ -250,7 +252,7 @@ async fn a_certificate_joins_a_few_times() {
     join(&honest, 10).await.unwrap();
 }
 
-/// A member that was away knows none of those who lead now.
+/// A member that was down knows none of the current voters.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_was_away_follows_leaders_that_it_does_not_know() {
     let (installation, mut nodes) = cluster(3, |settings| {
@@ -290,7 +292,7 @@ async fn a_member_changes_its_key() {
     let (installation, mut nodes) = cluster(3, |_| {}).await;
     let at = (leader(&nodes).await + 1) % 3;
     let old = Arc::clone(&nodes[at].settings.identity);
-    // While it is stopped, and has never had another one.
+    // The first key change happens while the member is stopped.
     let new = installation.identity("new");
     nodes[at].cut_off().await;
     nodes[at].settings.identity = Arc::clone(&new);
@@ -308,7 +310,7 @@ async fn a_member_changes_its_key() {
         status.member(node).unwrap().public_keys.clone()
     };
     eventually("the old key is gone", || keys(&nodes) == [new.public_key()]).await;
-    // While it is stopped: it goes on with the key that the group knows.
+    // Another change while it is stopped: it keeps using the committed key.
     let newest = installation.identity("newest");
     nodes[at].cut_off().await;
     nodes[at].settings.identity = Arc::clone(&newest);
@@ -316,7 +318,7 @@ async fn a_member_changes_its_key() {
     assert_eq!(nodes[at].group().identity().public_key(), new.public_key());
     nodes[at].group().adopt_key(&newest).await.unwrap();
     eventually("both keys count", || keys(&nodes) == [new.public_key(), newest.public_key()]).await;
-    // Once more without a restart, and its end comes before the group has answered.
+    // Another change without a restart. This time the call is cancelled before the group has answered.
     let last = installation.identity("last");
     let adopting = nodes[at].group().adopt_key(&last);
     assert!(tokio::time::timeout(Duration::ZERO, adopting).await.is_err());
@@ -328,7 +330,7 @@ async fn a_member_changes_its_key() {
     nodes[at].start().await;
     assert_eq!(nodes[at].group().identity().public_key(), newest.public_key());
     eventually("the group knows it", || keys(&nodes) == [newest.public_key()]).await;
-    // Without the key that the group knows, it is nobody.
+    // Without a committed key, the member is refused.
     nodes[at].cut_off().await;
     std::fs::remove_file(nodes[at].directory().join("key.pem")).unwrap();
     nodes[at].settings.identity = installation.identity("a stranger");
