@@ -66,10 +66,10 @@ impl StoreState {
         let mut refusal = self.refusal_of_offline(disk);
         let mut candidates = pin!(self.by_preference(disk));
         while let Some(handle) = candidates.next().await {
-            match self.promise(&handle, bytes, false) {
-                Ok(promise) => {
-                    self.reserve(&meta, &handle)?;
-                    let open = self.open(&handle, meta, length_max, promise);
+            match self.reserve(&handle, bytes, false) {
+                Ok(reservation) => {
+                    self.mark_writing(&meta, &handle)?;
+                    let open = self.open(&handle, meta, length_max, reservation);
                     return Ok(Begun::Writing(Writer::new(open)));
                 }
                 Err(error) => refusal.add(error),
@@ -88,15 +88,15 @@ impl StoreState {
         let mut refusal = self.refusal_of_offline(disk);
         let mut candidates = pin!(self.by_preference(disk));
         while let Some(handle) = candidates.next().await {
-            let promise = match self.promise(&handle, bytes, true) {
-                Ok(promise) => promise,
+            let reservation = match self.reserve(&handle, bytes, true) {
+                Ok(reservation) => reservation,
                 Err(error) => {
                     refusal.add(error);
                     continue;
                 }
             };
-            self.reserve(&meta, &handle)?;
-            let mut open = self.open(&handle, meta.clone(), length_max, promise);
+            self.mark_writing(&meta, &handle)?;
+            let mut open = self.open(&handle, meta.clone(), length_max, reservation);
             match handle.disk.acquire().await {
                 Ok(segment) => {
                     let segment = open.segment.insert(segment);
@@ -112,14 +112,14 @@ impl StoreState {
         Err(refusal.into_error(bytes))
     }
 
-    fn open(self: &Arc<Self>, handle: &DiskHandle, meta: RecordMeta, length_max: u64, promise: Reservation) -> Open {
+    fn open(self: &Arc<Self>, handle: &DiskHandle, meta: RecordMeta, length_max: u64, reservation: Reservation) -> Open {
         Open {
             inner: Arc::clone(self),
             disk: Arc::clone(&handle.disk),
             meta,
             length_max,
             segment: None,
-            promise,
+            reservation,
             progress: Progress::default(),
         }
     }
@@ -150,7 +150,7 @@ impl StoreState {
         for (at, handle) in self.disks().filter(is_allowed).enumerate() {
             let room = handle.disk.space.room();
             let score = room.free / (1 + u64::from(room.writers));
-            disks.push(((handle.disk.is_in_trouble(), std::cmp::Reverse(score), at), handle.clone()));
+            disks.push(((handle.disk.is_degraded(), std::cmp::Reverse(score), at), handle.clone()));
         }
         disks.sort_by_key(|(score, _)| *score);
         let disks: Vec<DiskHandle> = disks.into_iter().map(|(_, handle)| handle).collect();
@@ -163,21 +163,21 @@ impl StoreState {
         stream::iter(disks).chain(measured.buffer_unordered(usize::MAX))
     }
 
-    fn promise(&self, handle: &DiskHandle, bytes: u64, bulk: bool) -> Result<Reservation, Error> {
+    fn reserve(&self, handle: &DiskHandle, bytes: u64, bulk: bool) -> Result<Reservation, Error> {
         let disk = &handle.disk;
         if let Some(reason) = disk.refusal() {
             let reason = format!("{}: {reason}", disk.disk.describe());
             return Err(Error::Unwritable { reason });
         }
         let limit = if bulk { self.config.writers_per_disk_max } else { SMALL_WRITERS_PER_DISK_MAX };
-        disk.space.promise(bytes, bulk, limit).map_err(|refused| match refused {
+        disk.space.reserve(bytes, bulk, limit).map_err(|refused| match refused {
             super::space::Refused::Full => Error::Full { bytes },
             super::space::Refused::Busy => Error::Busy { what: "chunks written" },
         })
     }
 
     /// Marks the replica as being written, unless a concurrent call was faster.
-    fn reserve(&self, meta: &RecordMeta, handle: &DiskHandle) -> Result<(), Error> {
+    fn mark_writing(&self, meta: &RecordMeta, handle: &DiskHandle) -> Result<(), Error> {
         self.index.write(|content| {
             let replica = meta.replica;
             let attempt = replica.attempt();

@@ -106,23 +106,23 @@ impl StoreDisk {
             let own = content.disks.get(&self.number)?;
             own.held.as_ref().map(|reason| format!("it is not recovered yet: {reason}"))
         });
-        held.or_else(|| self.disk.stopped()).or_else(|| self.silence())
+        held.or_else(|| self.disk.stopped()).or_else(|| self.hang_reason())
     }
 
     /// Returns the reason for refusing writes if the disk hangs.
-    fn silence(&self) -> Option<String> {
+    fn hang_reason(&self) -> Option<String> {
         let waited = self.disk.longest_operation();
         (waited >= self.hang_after).then(|| format!("it has not responded for {} s", waited.as_secs()))
     }
 
     /// Whether another disk should be preferred, because this one is failing or an operation is unusually slow.
-    pub(super) fn is_in_trouble(&self) -> bool {
+    pub(super) fn is_degraded(&self) -> bool {
         self.operator_warning().is_some() || self.disk.longest_operation() >= SLOW_AFTER
     }
 
     /// Whether the medium rejects writes or the disk hangs.
     pub(super) fn is_failing(&self) -> bool {
-        self.disk.stopped().is_some() || self.silence().is_some()
+        self.disk.stopped().is_some() || self.hang_reason().is_some()
     }
 
     /// Describes the disk's problem for an operator, if it has one.
@@ -296,8 +296,8 @@ impl StoreDisk {
     /// resources for other readers.
     async fn in_time<T>(&self, operation: impl Future<Output = Result<T, common::disk::Error>>) -> Result<T, Error> {
         let answer = self.space.clock.timeout(self.hang_after, operation).await;
-        let silent = || Error::Silent { disk: self.disk.describe().to_owned() };
-        Ok(answer.ok_or_else(silent)??)
+        let unresponsive = || Error::Unresponsive { disk: self.disk.describe().to_owned() };
+        Ok(answer.ok_or_else(unresponsive)??)
     }
 
     /// Reads a sample of segments from the medium until one read succeeds. Fails if none does.

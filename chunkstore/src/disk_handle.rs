@@ -92,7 +92,7 @@ impl DiskHandle {
             path: self.disk.disk.describe().to_owned(),
             capacity: ByteCount::new(room.capacity),
             used: ByteCount::new(room.used),
-            in_flight: ByteCount::new(room.promised),
+            in_flight: ByteCount::new(room.reserved),
             records: self
                 .disk
                 .index

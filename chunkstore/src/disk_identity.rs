@@ -32,19 +32,19 @@ pub struct Identity {
 /// Reads the identity of `disk`, or creates one if the directory is empty. Returns whether it was created.
 pub(super) async fn claim(disk: &Disk, who: Identity, random: &Random) -> Result<(Owner, bool), Error> {
     let names = disk.list().await?;
-    let stranger = stranger(&names);
+    let foreign_file = foreign_file(&names);
     if names.iter().any(|name| name == NAME) {
         let owner = parse(&read(disk).await?).map_err(|reason| refuse(disk, reason))?;
         check(owner, who).map_err(|reason| refuse(disk, reason))?;
-        if stranger.is_none() {
+        if foreign_file.is_none() {
             // Only the identity exists, so the first start did not complete. If the sync of this entry failed then,
             // no later sync persists it: write it again.
             replace(disk, NAME, print(owner)).await?;
         }
         return Ok((owner, false));
     }
-    if let Some(stranger) = stranger {
-        return Err(refuse(disk, unknown(stranger)));
+    if let Some(foreign_file) = foreign_file {
+        return Err(refuse(disk, unknown(foreign_file)));
     }
     let owner = Owner { cluster: who.cluster, node: who.node, disk: DiskId::new(random.bytes()) };
     replace(disk, NAME, print(owner)).await?;
@@ -59,10 +59,10 @@ pub async fn owner_at(path: &Path) -> Result<Option<Identity>, Error> {
     let disk = directory::open(path, settings);
     let disk = disk.map_err(|error| Error::Directory { path: path.to_owned(), reason: error.to_string() })?;
     let names = disk.list().await?;
-    let found = match stranger(&names) {
+    let found = match foreign_file(&names) {
         _ if names.iter().any(|name| name == NAME) => parse(&read(&disk).await?).map(Some),
         None => Ok(None),
-        Some(stranger) => Err(unknown(stranger)),
+        Some(foreign_file) => Err(unknown(foreign_file)),
     };
     disk.close();
     let owner = found.map_err(|reason| refuse(&disk, reason))?;
@@ -70,14 +70,14 @@ pub async fn owner_at(path: &Path) -> Result<Option<Identity>, Error> {
 }
 
 /// Returns a file that a new data directory should not contain, if there is one.
-fn stranger(names: &[String]) -> Option<&String> {
+fn foreign_file(names: &[String]) -> Option<&String> {
     let own = [aside(NAME), aside("probe")];
     names.iter().find(|name| *name != NAME && !own.contains(name))
 }
 
-fn unknown(stranger: &str) -> String {
+fn unknown(foreign_file: &str) -> String {
     format!(
-        "it contains files (for example '{stranger}') but no DBFS '{NAME}' file; configure an empty directory, or restore the '{NAME}' file"
+        "it contains files (for example '{foreign_file}') but no DBFS '{NAME}' file; configure an empty directory, or restore the '{NAME}' file"
     )
 }
 

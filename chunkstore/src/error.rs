@@ -29,7 +29,7 @@ pub enum Error {
     Busy { what: &'static str },
     /// A disk hangs.
     #[error("{disk} is not responding")]
-    Silent { disk: String },
+    Unresponsive { disk: String },
     /// The attempt is unknown, but may be on a disk that is not recovered yet.
     #[error("a disk of this node is not recovered yet: {reason}")]
     Unrecovered { reason: String },
@@ -93,7 +93,7 @@ impl Error {
         match self {
             Error::Directory { .. } => Kind::Fatal,
             Error::Full { .. } => Kind::Full,
-            Error::Unwritable { .. } | Error::Silent { .. } | Error::Unrecovered { .. } | Error::Closed => Kind::Retry,
+            Error::Unwritable { .. } | Error::Unresponsive { .. } | Error::Unrecovered { .. } | Error::Closed => Kind::Retry,
             Error::Busy { .. } => Kind::Busy,
             Error::NotFound { .. } => Kind::NotFound,
             Error::Dropped { .. } | Error::Conflict { .. } => Kind::Conflict,

@@ -34,8 +34,8 @@
 
 pub mod config;
 pub mod disk_identity;
+pub mod drops;
 pub mod error;
-pub mod orders;
 pub mod record;
 pub mod recovery;
 pub mod segment;
@@ -93,7 +93,7 @@ use disk_handle::DiskHandle;
 use disk_identity::Identity;
 use error::Error;
 use index::{DiskNumber, State};
-use orders::Dropped;
+use drops::Dropped;
 use reader::Reader;
 use record::{InventoryItem, RecordMeta, Stored};
 use recovery::Recovered;
@@ -198,7 +198,7 @@ impl Store {
         self.0.raise_epoch(epoch).await
     }
 
-    /// Drops replicas by order of the leader of `epoch`: at most [`orders::DROPS_PER_ORDER_MAX`]. A replica that is
+    /// Drops replicas by order of the leader of `epoch`: at most [`drops::DROPS_PER_ORDER_MAX`]. A replica that is
     /// reported as dropped can no longer be read or written and never reappears, even if it was unknown here.
     /// Replicas on a disk that refuses writes stay. Idempotent.
     /// Errors: [`Error::Stale`] if a higher epoch has been seen: nothing is dropped. [`Error::Unwritable`], [`Error::Disk`]
@@ -208,7 +208,7 @@ impl Store {
     }
 
     /// Groups the replicas of a drop order by the disk that carries it out. Does no I/O.
-    pub fn split_drops(&self, replicas: &[ReplicaId]) -> orders::Drops {
+    pub fn split_drops(&self, replicas: &[ReplicaId]) -> drops::Drops {
         self.0.split_drops(replicas)
     }
 

@@ -30,7 +30,7 @@ use super::mounts::Mounts;
 use super::reclaim;
 use super::recovery::{Loaded, Recovered, load};
 use super::segment::Owner;
-use super::slot::{DataDirectory, DiskOrigin, SILENT};
+use super::slot::{DataDirectory, DiskOrigin, NOT_RESPONDING};
 use super::small_record_batcher::SmallRecordBatcher;
 use super::space::Space;
 use super::store_state::StoreState;
@@ -105,7 +105,7 @@ pub(super) async fn open(
     });
     inner.index.write(|content| {
         for slot in inner.slots.iter() {
-            content.disk(slot.number).held = Some(SILENT.to_owned());
+            content.disk(slot.number).held = Some(NOT_RESPONDING.to_owned());
         }
     });
     let opened = inner.open_disks().await;

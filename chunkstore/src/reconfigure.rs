@@ -10,7 +10,7 @@ use super::error::Error;
 use super::index::State;
 use super::mounts::Mounts;
 use super::open::slot_of;
-use super::slot::{DataDirectory, SILENT};
+use super::slot::{DataDirectory, NOT_RESPONDING};
 use super::store_state::StoreState;
 
 impl StoreState {
@@ -46,7 +46,7 @@ impl StoreState {
         let number = self.slots.next_number().ok_or_else(|| Error::Invalid {
             reason: format!("restart the node to use {path}: too many data directories were added since it started"),
         })?;
-        self.index.write(|content| content.disk(number).held = Some(SILENT.to_owned()));
+        self.index.write(|content| content.disk(number).held = Some(NOT_RESPONDING.to_owned()));
         self.slots.add(slot_of(&self.config, number, entry));
         tracing::info!(%path, "a data directory was added");
         self.added.notify_one();

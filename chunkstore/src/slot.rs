@@ -59,7 +59,7 @@ pub(super) enum DiskOrigin {
 }
 
 /// The offline reason of a directory that has not been opened yet.
-pub(super) const SILENT: &str = "it is not responding; check the disk and that its file system is reachable";
+pub(super) const NOT_RESPONDING: &str = "it is not responding; check the disk and that its file system is reachable";
 
 struct Offline {
     reason: String,
@@ -69,7 +69,7 @@ struct Offline {
 
 impl DataDirectory {
     pub(super) fn new(number: DiskNumber, place: DiskOrigin, capacity: Option<ByteCount>) -> Arc<Self> {
-        let offline = Offline { reason: SILENT.to_owned(), retry: Retry::default(), poisoned: false };
+        let offline = Offline { reason: NOT_RESPONDING.to_owned(), retry: Retry::default(), poisoned: false };
         Arc::new(Self {
             number,
             capacity,

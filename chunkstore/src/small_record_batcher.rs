@@ -37,7 +37,7 @@ pub(super) struct SmallRecord {
     pub(super) length: u64,
     pub(super) checksums: Vec<u64>,
     pub(super) digest: Digest,
-    pub(super) promise: Reservation,
+    pub(super) reservation: Reservation,
 }
 
 impl SmallRecord {
@@ -174,8 +174,8 @@ impl Task {
         fail::point("replica.stored:after");
         let dropped = outcomes.iter().any(Result::is_err);
         for (request, outcome) in batch.into_iter().zip(outcomes) {
-            let SmallRecord { meta, length, digest, promise, .. } = request.record;
-            promise.keep(Layout::Packed.record_bytes(length));
+            let SmallRecord { meta, length, digest, reservation, .. } = request.record;
+            reservation.keep(Layout::Packed.record_bytes(length));
             let stored = meta.stored(self.disk.owner.disk, length, digest);
             // The caller may have stopped waiting. It can still look the replica up.
             let _ = request.answer.send(outcome.map(|()| stored));

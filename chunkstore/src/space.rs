@@ -27,14 +27,14 @@ pub(super) struct Space {
 #[derive(Default)]
 struct Counts {
     used: u64,
-    promised: u64,
+    reserved: u64,
     /// Writers that hold a segment.
     writers: u32,
     /// Writers that hold only memory.
     small_writers: u32,
     file_system: FileSystem,
     /// Bytes reserved since the file system was measured.
-    promised_since: u64,
+    reserved_since: u64,
     measured: Option<Instant>,
 }
 
@@ -63,7 +63,7 @@ impl Counts {
 pub(super) struct SpaceUsage {
     pub(super) capacity: u64,
     pub(super) used: u64,
-    pub(super) promised: u64,
+    pub(super) reserved: u64,
     /// Bytes that can still be reserved.
     pub(super) free: u64,
     pub(super) writers: u32,
@@ -90,7 +90,7 @@ impl Space {
     pub(super) fn measured(&self, file_system: FileSystem) {
         let mut counts = self.counts.lock();
         counts.file_system = file_system;
-        counts.promised_since = 0;
+        counts.reserved_since = 0;
         counts.measured = Some(self.clock.now());
     }
 
@@ -100,15 +100,15 @@ impl Space {
     }
 
     fn room_of(&self, counts: &Counts) -> SpaceUsage {
-        let taken = counts.used + counts.promised + self.reserve;
+        let taken = counts.used + counts.reserved + self.reserve;
         let available = counts.file_system.available.get();
-        let physical = available.saturating_sub(counts.promised_since + self.reserve + self.beside);
+        let physical = available.saturating_sub(counts.reserved_since + self.reserve + self.beside);
         let total = counts.file_system.total.get();
         let capacity = self.capacity.map_or(total, |limit| limit.min(total));
         SpaceUsage {
             capacity,
             used: counts.used,
-            promised: counts.promised,
+            reserved: counts.reserved,
             free: capacity.saturating_sub(taken).min(physical),
             writers: counts.writers,
         }
@@ -116,7 +116,7 @@ impl Space {
 
     /// Reserves `bytes`, unless `writers_max` writers of the same kind (with or without a segment) are active
     /// already.
-    pub(super) fn promise(
+    pub(super) fn reserve(
         self: &Arc<Self>,
         bytes: u64,
         holds_segment: bool,
@@ -131,8 +131,8 @@ impl Space {
             return Err(Refused::Busy);
         }
         *writers += 1;
-        counts.promised += bytes;
-        counts.promised_since += bytes;
+        counts.reserved += bytes;
+        counts.reserved_since += bytes;
         Ok(Reservation { space: Arc::clone(self), bytes, holds_segment })
     }
 
@@ -165,7 +165,7 @@ impl Reservation {
 impl Drop for Reservation {
     fn drop(&mut self) {
         let mut counts = self.space.counts.lock();
-        counts.promised = counts.promised.saturating_sub(self.bytes);
+        counts.reserved = counts.reserved.saturating_sub(self.bytes);
         let writers = counts.writers_of(self.holds_segment);
         *writers = writers.saturating_sub(1);
     }
@@ -185,15 +185,15 @@ mod tests {
     #[test]
     fn promises_never_exceed_the_limit() {
         let space = space(Some(1000), 10_000);
-        let first = space.promise(600, true, 9).ok().unwrap();
-        assert_eq!(space.promise(301, true, 9).err(), Some(Refused::Full));
-        assert_eq!(space.promise(1, true, 1).err(), Some(Refused::Busy));
-        let second = space.promise(300, false, 1).ok().unwrap();
+        let first = space.reserve(600, true, 9).ok().unwrap();
+        assert_eq!(space.reserve(301, true, 9).err(), Some(Refused::Full));
+        assert_eq!(space.reserve(1, true, 1).err(), Some(Refused::Busy));
+        let second = space.reserve(300, false, 1).ok().unwrap();
         assert_eq!(space.room().free, 0);
         assert_eq!(space.room().writers, 1);
         first.keep(500);
         drop(second);
-        assert_eq!((space.room().used, space.room().promised), (500, 0));
+        assert_eq!((space.room().used, space.room().reserved), (500, 0));
         assert_eq!(space.room().free, 400);
         assert_eq!(space.room().writers, 0);
     }
@@ -202,9 +202,9 @@ mod tests {
     fn the_file_system_limits_too() {
         let space = space(None, 1000);
         assert_eq!(space.room().free, 900);
-        let promise = space.promise(900, true, 9).ok().unwrap();
-        promise.keep(900);
-        assert!(space.promise(1, true, 9).is_err(), "reservations since the last measurement count");
+        let reservation = space.reserve(900, true, 9).ok().unwrap();
+        reservation.keep(900);
+        assert!(space.reserve(1, true, 9).is_err(), "reservations since the last measurement count");
         space.remove(900);
         assert!(space.is_stale());
     }

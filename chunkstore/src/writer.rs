@@ -56,7 +56,7 @@ pub(super) struct Open {
     pub(super) meta: RecordMeta,
     pub(super) length_max: u64,
     pub(super) segment: Option<OpenSegment>,
-    pub(super) promise: Reservation,
+    pub(super) reservation: Reservation,
     pub(super) progress: Progress,
 }
 
@@ -99,7 +99,7 @@ impl Writer {
     /// Errors: [`Error::Disk`], after which the writer can only be dropped.
     pub async fn flush(&mut self) -> Result<(), Error> {
         let open = self.open.as_mut().ok_or(Error::Closed)?;
-        let outcome = open.let_writes_end(1).await;
+        let outcome = open.wait_for_writes(1).await;
         open.progress.failed |= outcome.is_err();
         outcome
     }
@@ -155,7 +155,7 @@ impl Open {
         let whole = progress.length.is_multiple_of(BLOCK);
         if streams && whole && progress.waiting_bytes >= PIECE_BYTES {
             self.write(None)?;
-            self.let_writes_end(WRITES_IN_FLIGHT_MAX).await?;
+            self.wait_for_writes(WRITES_IN_FLIGHT_MAX).await?;
         }
         Ok(())
     }
@@ -224,7 +224,7 @@ impl Open {
     }
 
     /// Waits until fewer than `count` writes are in flight.
-    async fn let_writes_end(&mut self, count: usize) -> Result<(), Error> {
+    async fn wait_for_writes(&mut self, count: usize) -> Result<(), Error> {
         while self.progress.in_flight.len() >= count.max(1) {
             if let Some(write) = self.progress.in_flight.front_mut() {
                 let outcome = write.await;
@@ -244,7 +244,7 @@ impl Open {
         }
         let length = self.progress.length;
         let outcome = match self.write(Some(digest)) {
-            Ok(()) => self.let_writes_end(1).await,
+            Ok(()) => self.wait_for_writes(1).await,
             Err(error) => Err(error),
         };
         fail::point("replica.stored:before");
@@ -274,7 +274,7 @@ impl Open {
             length: self.progress.length,
             checksums: self.progress.checksums,
             digest,
-            promise: self.promise,
+            reservation: self.reservation,
         };
         Ok(batcher.store(record))
     }
@@ -289,7 +289,7 @@ impl Open {
         let entry = Entry::stored(&self.meta, (Layout::Bulk, length), place);
         let outcome = self.disk.index.write(|content| content.enter(self.meta.replica, entry));
         fail::point("replica.stored:after");
-        self.promise.keep(bytes);
+        self.reservation.keep(bytes);
         segment.position = end;
         self.disk.release(segment).await;
         if outcome.is_err() {
@@ -305,7 +305,7 @@ impl Open {
             broken |= write.await.is_err();
         }
         self.disk.index.write(|content| content.writing.remove(&self.meta.replica));
-        drop(self.promise);
+        drop(self.reservation);
         if let Some(segment) = self.segment {
             if broken {
                 self.disk.seal(segment).await;

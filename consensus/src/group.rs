@@ -28,13 +28,13 @@ use crate::figures::GroupFigures;
 use crate::log::LogStore;
 use crate::machine::{FeatureLevel, Machine, SpaceUse};
 use crate::member::data_dir::DataDir;
-use crate::member::orders;
+use crate::member::order_execution;
 use crate::member::own_key::OwnKey;
 use crate::member::peer_requests::MemberRequests;
 use crate::member::space::MemberSpace;
 use crate::member::start::{self, Started};
 use crate::membership::member_view::MemberView;
-use crate::membership::orders::MemberOrder;
+use crate::membership::order_validation::MemberOrder;
 use crate::membership::{Departures, MembershipTargets};
 use crate::propose::batching::{self, Plug, Proposal};
 use crate::propose::log_proposer::LogProposer;
@@ -336,13 +336,13 @@ impl<M: Machine> Group<M> {
     /// [`Error::Order`] if the group needs the member, or the member cannot take the requested role. Also the errors of
     /// [`Group::propose`].
     pub async fn order_member(&self, node: NodeId, order: MemberOrder, dry_run: bool) -> Result<String, Error> {
-        orders::execute(&self.inner.proposer, self.watch(), node, order, dry_run).await
+        order_execution::execute(&self.inner.proposer, self.watch(), node, order, dry_run).await
     }
 
     /// For a member that is giving up its vote: the reason why its machine may not be switched off yet, or `None` if it
     /// may. Only the leader knows this.
     pub fn needed_because(&self, node: NodeId) -> Option<&'static str> {
-        orders::needed_because(&self.inner.proposer, node)
+        order_execution::needed_because(&self.inner.proposer, node)
     }
 
     /// The number of voters. Until a change of voters is committed, the lower of the numbers before and after it.
@@ -415,7 +415,7 @@ impl<M: Machine> Group<M> {
             // Runs in its own task, so that a caller that drops the future does not leave the shutdown half done.
             self.inner.runtime.spawn(async move {
                 let inner = &group.inner;
-                orders::hand_over(&inner.proposer, group.watch(), None).await;
+                order_execution::hand_over(&inner.proposer, group.watch(), None).await;
                 inner.loops.trigger();
                 close(&inner.proposer, &inner.log, &inner.state).await;
                 drop(inner.directory.lock().take());

@@ -53,7 +53,7 @@ pub use figures::GroupFigures;
 pub use group::Group;
 pub use machine::{CommandContext, FeatureLevel, Machine, SpaceUse};
 pub use member::restore::{Restored, restore_member};
-pub use membership::orders::MemberOrder;
+pub use membership::order_validation::MemberOrder;
 pub use proto::names::v1::VotePolicy;
 pub use settings::{Limits, Settings, Timings};
 pub use status::{Condition, GroupStatus, Member, MemberRecord, Reachability, Role};

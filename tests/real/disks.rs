@@ -107,7 +107,7 @@ fn commands_exchange_the_disk_of_a_running_node() {
     let node = stored.two_holders("").remove(0);
     let (old, new) = (stored.first_disk(&node), stored.installation.scratch().join("second disk"));
     assert!(stored.change_disk(&node, "remove", &old).err.contains("the only disk"));
-    assert!(stored.change_disk(&node, "add", stored.installation.scratch()).err.contains("holds files"));
+    assert!(stored.change_disk(&node, "add", stored.installation.scratch()).err.contains("contains files"));
     stored.change_disk(&node, "add", &new).ok();
     // A drain is refused while another node is silent.
     until("the disk to be removed", || (stored.change_disk(&node, "remove", &old).code == 0).then_some(()));

@@ -20,7 +20,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// After this time without a message from a leader, this member searches for one.
 const ISOLATED_AFTER: Duration = Duration::from_secs(5);
 /// Periods between two searches for an older group. Only a leader without other members searches.
-const ELDER_PERIODS: u32 = 3;
+const OLDER_GROUP_CHECK_PERIODS: u32 = 3;
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct Presence {
@@ -46,7 +46,7 @@ impl Presence {
             // it nor answer it until it announces itself.
             if self.proposer.member_view.epoch().is_some() {
                 announced = self.commit_own_record().await;
-                if periods.is_multiple_of(ELDER_PERIODS) {
+                if periods.is_multiple_of(OLDER_GROUP_CHECK_PERIODS) {
                     self.end_if_older_group_exists().await;
                 }
             } else {

@@ -33,7 +33,7 @@ pub(crate) async fn run(proposer: LogProposer) {
             _ => now,
         };
         leading_since = Some((leading.term, since));
-        let view = look(&proposer, now.since(since), None);
+        let view = collect_view(&proposer, now.since(since), None);
         let Some(step) = membership::next_step(&view, &wanted) else {
             continue;
         };
@@ -49,7 +49,7 @@ pub(crate) async fn run(proposer: LogProposer) {
 
 /// Collects the inputs for a membership decision, assuming that the policy `changed` is already recorded. A member that
 /// has not responded to this leader counts as silent since the leadership began.
-pub(crate) fn look(proposer: &LogProposer, leading_for: Duration, changed: Option<(u64, VotePolicy)>) -> View {
+pub(crate) fn collect_view(proposer: &LogProposer, leading_for: Duration, changed: Option<(u64, VotePolicy)>) -> View {
     let metrics = proposer.raft.metrics();
     let metrics = metrics.borrow_watched();
     let membership = metrics.membership_config.membership();
@@ -159,5 +159,5 @@ async fn commit(proposer: &LogProposer, kind: Kind) -> Result<(), String> {
 
 /// Chooses the next leader before this one shuts down.
 pub(crate) fn next_leader(proposer: &LogProposer) -> Option<u64> {
-    membership::next_leader(&look(proposer, Duration::MAX, None))
+    membership::next_leader(&collect_view(proposer, Duration::MAX, None))
 }

@@ -64,7 +64,7 @@ pub(super) fn spawn(
     clock: Clock,
 ) -> io::Result<()> {
     let writer =
-        Writer { connection, mark, shared, health, clock, committed: None, committed_written: 0, untidy: false };
+        Writer { connection, mark, shared, health, clock, committed: None, committed_written: 0, needs_checkpoint: false };
     std::thread::Builder::new().name("raft-log".to_owned()).spawn(move || writer.run(waiting)).map(drop)
 }
 
@@ -79,7 +79,7 @@ struct Writer {
     /// The last commit index that this process wrote to the file.
     committed_written: u64,
     /// Whether the WAL has grown since the last checkpoint.
-    untidy: bool,
+    needs_checkpoint: bool,
 }
 
 impl Writer {
@@ -118,9 +118,9 @@ impl Writer {
         }
         let flush_committed = batch.is_idle || batch.closing.is_some();
         if batch.writes.is_empty() && !(flush_committed && self.committed.is_some()) {
-            if batch.is_idle && self.untidy {
+            if batch.is_idle && self.needs_checkpoint {
                 // If a reader blocks it, the next idle notification tries again.
-                self.untidy = !sqlite::checkpoint(&self.connection)?;
+                self.needs_checkpoint = !sqlite::checkpoint(&self.connection)?;
             }
             return Ok(());
         }
@@ -169,7 +169,7 @@ impl Writer {
             self.committed = None;
             self.committed_written = committed.index;
         }
-        self.untidy = true;
+        self.needs_checkpoint = true;
         Ok(())
     }
 }

@@ -38,7 +38,7 @@ pub(crate) const CODE: &str = "E_SECOND_INCARNATION";
 /// directory lacks. `own` is this member's key and `nonce` its join nonce. `known` are the addresses of the members as
 /// of the last run, and `last` is the last entry of the log.
 /// Errors: [`Error::Refused`] if another process runs (the message says where) or the directory is an old copy.
-pub(crate) async fn look(
+pub(crate) async fn check_startup(
     settings: &Settings,
     peers: &Peers,
     own: Digest,

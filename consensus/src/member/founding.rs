@@ -19,7 +19,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(100);
 /// How long to wait for the greeting of a starting process.
 const GREETING_TIMEOUT: Duration = Duration::from_millis(500);
 /// Interval at which a waiting founder logs the address that it waits for.
-const TELL_AGAIN: Duration = Duration::from_secs(5);
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The result of probing an address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,7 +48,7 @@ async fn probe_addresses(settings: &Settings, seed: &Seed) -> Option<String> {
     let clock = &settings.clock;
     let mut told = clock.now();
     loop {
-        let asked = others(settings).map(|address| async move { (address, look(settings, seed, address).await) });
+        let asked = others(settings).map(|address| async move { (address, probe(settings, seed, address).await) });
         let seen = futures::future::join_all(asked).await;
         let first = |wanted: ProbeResult| seen.iter().find(|(_, seen)| *seen == wanted).map(|(address, _)| *address);
         if let Some(address) = first(ProbeResult::Group) {
@@ -57,7 +57,7 @@ async fn probe_addresses(settings: &Settings, seed: &Seed) -> Option<String> {
         let (unclear, absent) = (first(ProbeResult::Unclear), first(ProbeResult::Nobody));
         let address = unclear.or(absent)?;
         let now = clock.now();
-        if now.since(told) >= TELL_AGAIN {
+        if now.since(told) >= LOG_INTERVAL {
             told = now;
             match unclear {
                 Some(_) => tracing::warn!(%address, "waiting to found a group: the process at this address may already belong to one"),
@@ -68,7 +68,7 @@ async fn probe_addresses(settings: &Settings, seed: &Seed) -> Option<String> {
     }
 }
 
-async fn look(settings: &Settings, seed: &Seed, address: &str) -> ProbeResult {
+async fn probe(settings: &Settings, seed: &Seed, address: &str) -> ProbeResult {
     if seed.describe(address).await.is_ok() {
         return ProbeResult::Group;
     }

@@ -10,6 +10,6 @@ pub(crate) mod start;
 
 pub(crate) mod duplicate_identity;
 pub(crate) mod health;
-pub(crate) mod orders;
+pub(crate) mod order_execution;
 pub(crate) mod peer_requests;
 pub(crate) mod space;

@@ -282,14 +282,14 @@ fn run(
         };
         let keys = MemberKeys::new(state.shared.members.subscribe(), state.shared.position.subscribe());
         let peers = Arc::new(Peers::new(seed, member, keys, state.shared.members.subscribe()));
-        let horizon = Arc::new(PlausibleProgress { log: log.clone(), timekeeper: Arc::clone(&timekeeper) });
+        let progress = Arc::new(PlausibleProgress { log: log.clone(), timekeeper: Arc::clone(&timekeeper) });
         if identity.stage() == Stage::Member {
             let members = state.shared.members.borrow().clone();
             let known: Vec<String> = members.iter().map(|member| member.record.control.clone()).collect();
             // After a snapshot was installed, the log may still end before the snapshot's position.
             let last = log.last().max(state.shared.position.borrow().log_id);
             let (own, nonce) = (own_key.identity().public_key(), &identity.nonce);
-            duplicate_identity::look(settings, &peers, own, nonce, &known, last).await?;
+            duplicate_identity::check_startup(settings, &peers, own, nonce, &known, last).await?;
         }
         let space = Arc::new(MemberSpace::default());
         let transfer = Arc::new(AnnouncedTransfer::new(settings.clock.clone()));
@@ -301,7 +301,7 @@ fn run(
             space: Arc::clone(&space),
             state: Arc::clone(&state.shared),
             peers: Arc::clone(&peers),
-            horizon: Arc::clone(&horizon),
+            progress: Arc::clone(&progress),
             timekeeper: Arc::clone(&timekeeper),
             clock: settings.clock.clone(),
             snapshot_timeout: settings.timings.snapshot_timeout,
@@ -333,13 +333,13 @@ fn run(
             directory.save(&member)?;
         }
         let (nonce, own_key) = (identity.nonce, Arc::new(own_key));
-        let alarm = Arc::new(RefusalLog::new(settings.clock.clone(), settings.label.clone()));
+        let refusal_log = Arc::new(RefusalLog::new(settings.clock.clone(), settings.label.clone()));
         let elections = Elections::new(Arc::clone(&peers), log.clone(), settings.clock.clone());
         let gate = MessageFilter {
             raft: raft.clone(),
             peers: Arc::clone(&peers),
-            horizon,
-            alarm,
+            progress,
+            refusal_log,
             elections: Arc::new(elections),
             transfer,
             probation,

@@ -14,7 +14,7 @@
 //! their vote, unreachable ones first.
 
 pub(crate) mod member_view;
-pub(crate) mod orders;
+pub(crate) mod order_validation;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -96,7 +96,7 @@ impl View {
 
     /// Whether this leader is the only voter that a preferred learner could replace. The leader must then hand over
     /// first, because it cannot replace itself.
-    fn is_in_the_way(&self, wanted: &MembershipTargets, voters: &BTreeSet<u64>) -> bool {
+    fn blocks_preferred_learner(&self, wanted: &MembershipTargets, voters: &BTreeSet<u64>) -> bool {
         let is_preferred = |node: &u64| self.preferred.contains(node);
         let mut waiting = self.learners.iter().filter(|node| is_preferred(node));
         voters.len() >= wanted.voters
@@ -163,7 +163,7 @@ pub(crate) fn next_step(view: &View, wanted: &MembershipTargets) -> Option<Step>
         return Some(Step::Settle);
     }
     let voters = view.voters();
-    if (view.departures.leaving.contains(&view.us) || view.is_in_the_way(wanted, &voters))
+    if (view.departures.leaving.contains(&view.us) || view.blocks_preferred_learner(wanted, &voters))
         && let Some(next) = next_leader(view).filter(|next| !view.departures.leaving.contains(next))
         && view.is_alive(wanted, next)
     {

@@ -36,7 +36,7 @@ pub(crate) struct Applier<M> {
     position: Position,
     membership: schema::Membership,
     /// Whether the WAL has grown since the last checkpoint.
-    untidy: bool,
+    needs_checkpoint: bool,
 }
 
 /// A transaction that has this many entries is committed. One large batch may exceed it.
@@ -77,11 +77,11 @@ impl<M: Machine> Applier<M> {
         check_level(&machine, position.level)?;
         machine.check(&tx).map_err(failure)?;
         tx.commit().map_err(failure)?;
-        Ok(Self { machine, connection, cluster, position, membership, untidy: true })
+        Ok(Self { machine, connection, cluster, position, membership, needs_checkpoint: true })
     }
 
     /// The position of the state machine, and the members.
-    pub(crate) fn standing(&self) -> io::Result<(Applied, Arc<[MemberRow]>)> {
+    pub(crate) fn position_and_members(&self) -> io::Result<(Applied, Arc<[MemberRow]>)> {
         Ok((self.applied()?, tables::members(&self.connection)?))
     }
 
@@ -111,13 +111,13 @@ impl<M: Machine> Applier<M> {
                 }
                 // No transaction is open here: this job ended it, if there was one.
                 Job::FlushApplied => shared.asked.store(false, Ordering::SeqCst),
-                Job::Idle if self.untidy && shared.health.reason().is_none() => {
+                Job::Idle if self.needs_checkpoint && shared.health.reason().is_none() => {
                     self.empty_wal(shared);
                 }
-                Job::Unread if shared.readers.are_held() && shared.health.reason().is_none() => {
+                Job::ReadersDrained if shared.readers.are_held() && shared.health.reason().is_none() => {
                     self.empty_wal(shared);
                 }
-                Job::Idle | Job::Unread => {}
+                Job::Idle | Job::ReadersDrained => {}
                 Job::Close { done } => {
                     drop(self.connection);
                     let _ = done.send(());
@@ -136,7 +136,7 @@ impl<M: Machine> Applier<M> {
         jobs: &mut mpsc::Receiver<Job>,
         shared: &Shared,
     ) -> Option<Job> {
-        self.untidy = true;
+        self.needs_checkpoint = true;
         let tx = match begin(&mut self.connection, shared) {
             Ok(tx) => tx,
             Err(error) => {
@@ -206,7 +206,7 @@ impl<M: Machine> Applier<M> {
             io::Result::Ok(complete)
         };
         match shared.readers.during(checkpoint) {
-            Ok(true) => self.untidy = false,
+            Ok(true) => self.needs_checkpoint = false,
             // Tried again when the last query ends, after the next commit, or when the member is idle.
             Ok(false) => {}
             Err(error) => shared.health.fail(format!("the state machine could not be checkpointed: {error}")),
@@ -231,7 +231,7 @@ impl<M: Machine> Applier<M> {
         self.connection = connection;
         self.position = position;
         self.membership = membership;
-        let (applied, members) = self.standing()?;
+        let (applied, members) = self.position_and_members()?;
         shared.readers.move_to(path);
         shared.readers.release();
         shared.visible.send_replace(applied.log_id.map(|id| id.index()));

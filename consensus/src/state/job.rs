@@ -27,7 +27,7 @@ pub(crate) enum Job {
     /// The member is idle.
     Idle,
     /// The last running query has ended, and new ones wait for a checkpoint.
-    Unread,
+    ReadersDrained,
     Close {
         done: oneshot::Sender<()>,
     },

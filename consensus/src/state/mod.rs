@@ -91,14 +91,14 @@ impl StateMachine {
         let files = Files::open(directory, create)?;
         let applier = Applier::open(machine, &files.current(), cluster, create)?;
         files.sync_current()?;
-        let (applied, members) = applier.standing()?;
+        let (applied, members) = applier.position_and_members()?;
         durable.store(applied.index().get(), Ordering::SeqCst);
         let (jobs, waiting) = mpsc::channel(JOBS_WAITING_MAX);
         let to_ask = jobs.downgrade();
         let readers = Readers::new(files.current(), settings, health.clone(), move || {
             if let Some(jobs) = to_ask.upgrade() {
                 // If the queue is full, a commit follows soon, which tries a checkpoint as well.
-                let _ = jobs.try_send(Job::Unread);
+                let _ = jobs.try_send(Job::ReadersDrained);
             }
         });
         let shared = Arc::new(Shared {
@@ -218,7 +218,7 @@ impl RaftStateMachine<Types> for StateMachine {
     /// Openraft calls this to send a snapshot to a member. A snapshot that is being sent already is reused.
     async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf>> {
         let transfers = &self.shared.transfers;
-        let outgoing = match transfers.under_way() {
+        let outgoing = match transfers.in_progress() {
             Some(outgoing) => Some(outgoing),
             None => self.pin().await?.inspect(|pinned| transfers.begin(pinned)),
         };

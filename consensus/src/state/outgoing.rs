@@ -64,7 +64,7 @@ pub(crate) struct Transfers {
 
 impl Transfers {
     /// The snapshot that is being sent, if there is one.
-    pub(crate) fn under_way(&self) -> Option<Arc<Outgoing>> {
+    pub(crate) fn in_progress(&self) -> Option<Arc<Outgoing>> {
         self.latest.lock().upgrade()
     }
 
@@ -90,7 +90,7 @@ impl Transfers {
 
     /// The position of the snapshot that is being sent. Its receiver needs the log entries after it.
     pub(crate) fn held(&self) -> Option<u64> {
-        self.under_way().map(|outgoing| outgoing.index())
+        self.in_progress().map(|outgoing| outgoing.index())
     }
 
     /// Drops the snapshot, because the log after it cannot be kept any longer. The next transfer sends the current

@@ -22,7 +22,7 @@ const REST: Duration = Duration::from_secs(4);
 
 pub(super) struct ReaderGate {
     clock: Clock,
-    standing: Mutex<HoldState>,
+    state: Mutex<HoldState>,
     /// Whether new queries wait.
     held: watch::Sender<bool>,
     /// How often the gate was held.
@@ -49,7 +49,7 @@ impl ReaderGate {
     pub(super) fn new(clock: Clock, ask: impl Fn() + Send + Sync + 'static) -> Self {
         Self {
             clock,
-            standing: Mutex::default(),
+            state: Mutex::default(),
             held: watch::Sender::new(false),
             holds: AtomicU64::new(0),
             ask: Box::new(ask),
@@ -70,15 +70,15 @@ impl ReaderGate {
         };
         if self.clock.timeout(HOLD_MAX, opened).await.is_none() {
             self.end_long_hold();
-            self.standing.lock().running += 1;
+            self.state.lock().running += 1;
         }
         RunningQuery(Arc::clone(self))
     }
 
     fn try_begin(&self) -> bool {
-        let mut standing = self.standing.lock();
-        let free = standing.since.is_none();
-        standing.running += usize::from(free);
+        let mut state = self.state.lock();
+        let free = state.since.is_none();
+        state.running += usize::from(free);
         free
     }
 
@@ -86,14 +86,14 @@ impl ReaderGate {
     pub(super) fn hold(&self) -> bool {
         self.end_long_hold();
         let now = self.clock.now();
-        let mut standing = self.standing.lock();
-        if standing.since.is_some() {
+        let mut state = self.state.lock();
+        if state.since.is_some() {
             return true;
         }
-        if standing.rest_until.is_some_and(|until| now < until) {
+        if state.rest_until.is_some_and(|until| now < until) {
             return false;
         }
-        standing.since = Some(now);
+        state.since = Some(now);
         self.holds.fetch_add(1, Ordering::Relaxed);
         self.held.send_replace(true);
         true
@@ -101,41 +101,41 @@ impl ReaderGate {
 
     /// Whether new queries wait.
     pub(super) fn is_held(&self) -> bool {
-        self.standing.lock().since.is_some()
+        self.state.lock().since.is_some()
     }
 
     /// Whether new queries wait and none is running. If a checkpoint is incomplete now, a reader that the gate does
     /// not count blocks it.
     pub(super) fn is_clear(&self) -> bool {
-        let standing = self.standing.lock();
-        standing.since.is_some() && standing.running == 0
+        let state = self.state.lock();
+        state.since.is_some() && state.running == 0
     }
 
     /// Ends the hold. The gate may be held again at any time.
     pub(super) fn release(&self) {
-        let mut standing = self.standing.lock();
-        standing.rest_until = None;
-        if standing.since.take().is_some() {
+        let mut state = self.state.lock();
+        state.rest_until = None;
+        if state.since.take().is_some() {
             self.held.send_replace(false);
         }
     }
 
     /// Ends the hold. The gate is not held again for [`REST`].
     pub(super) fn give_up(&self) {
-        self.rest(&mut self.standing.lock());
+        self.rest(&mut self.state.lock());
     }
 
     fn end_long_hold(&self) {
         let now = self.clock.now();
-        let mut standing = self.standing.lock();
-        if standing.since.is_some_and(|since| now.since(since) >= HOLD_MAX) {
-            self.rest(&mut standing);
+        let mut state = self.state.lock();
+        if state.since.is_some_and(|since| now.since(since) >= HOLD_MAX) {
+            self.rest(&mut state);
         }
     }
 
-    fn rest(&self, standing: &mut HoldState) {
-        if standing.since.take().is_some() {
-            standing.rest_until = Some(self.clock.now() + REST);
+    fn rest(&self, state: &mut HoldState) {
+        if state.since.take().is_some() {
+            state.rest_until = Some(self.clock.now() + REST);
             self.held.send_replace(false);
         }
     }
@@ -148,10 +148,10 @@ impl ReaderGate {
 
 impl Drop for RunningQuery {
     fn drop(&mut self) {
-        let mut standing = self.0.standing.lock();
-        standing.running = standing.running.saturating_sub(1);
-        let last = standing.running == 0 && standing.since.is_some();
-        drop(standing);
+        let mut state = self.0.state.lock();
+        state.running = state.running.saturating_sub(1);
+        let last = state.running == 0 && state.since.is_some();
+        drop(state);
         if last {
             (self.0.ask)();
         }

@@ -23,7 +23,7 @@ use crate::state::query_lane::QueryLane;
 use crate::state::reader_gate::ReaderGate;
 
 /// SQLite instructions between two checks of a query's time limit.
-const STEPS_PER_LOOK: i32 = 10_000;
+const STEPS_PER_TIMEOUT_CHECK: i32 = 10_000;
 
 /// How much a query reads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -171,7 +171,7 @@ fn run_query<T>(
     };
     let until = clock.now() + limit;
     let watcher = clock.clone();
-    let outcome = connection.progress_handler(STEPS_PER_LOOK, Some(move || watcher.now() > until)).and_then(|()| {
+    let outcome = connection.progress_handler(STEPS_PER_TIMEOUT_CHECK, Some(move || watcher.now() > until)).and_then(|()| {
         let tx = connection.transaction()?;
         let value = query(&tx)?;
         tx.commit()?;

@@ -46,7 +46,7 @@ const CALL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub(crate) struct PeerNetwork {
     pub(crate) peers: Arc<Peers>,
-    pub(crate) horizon: Arc<PlausibleProgress>,
+    pub(crate) progress: Arc<PlausibleProgress>,
     pub(crate) timekeeper: Arc<Timekeeper>,
     pub(crate) transfer: Arc<AnnouncedTransfer>,
     pub(crate) probation: Arc<Probation>,
@@ -79,7 +79,7 @@ impl RaftNetworkFactory<Types> for PeerNetwork {
 impl PeerNetwork {
     /// Checks the vote in a reply of member `target`, because Raft adopts any higher vote.
     fn check_reply(&self, target: u64, vote: &Vote) -> RpcResult<()> {
-        self.horizon.check_vote(vote).map_err(|reason| {
+        self.progress.check_vote(vote).map_err(|reason| {
             tracing::error!(target_node = target, reason, "ignored the reply of a member");
             unreachable(reason)
         })

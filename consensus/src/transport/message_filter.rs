@@ -41,8 +41,8 @@ use crate::transport::wire;
 /// The error code for a process that does not have the key of the member that it claims to be.
 pub(crate) const CODE: &str = "E_MEMBER_KEY";
 /// The same refusal is logged at most once in this interval.
-const TELL_AGAIN: Duration = Duration::from_secs(1);
-/// The maximum number of refusals logged per [`TELL_AGAIN`] interval.
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
+/// The maximum number of refusals logged per [`LOG_INTERVAL`].
 const REFUSALS_LOGGED_MAX: usize = 32;
 
 /// The process that sent a message, with a certificate of the group's role.
@@ -64,8 +64,8 @@ impl Caller {
 pub(crate) struct MessageFilter {
     pub(crate) raft: Raft,
     pub(crate) peers: Arc<Peers>,
-    pub(crate) horizon: Arc<PlausibleProgress>,
-    pub(crate) alarm: Arc<RefusalLog>,
+    pub(crate) progress: Arc<PlausibleProgress>,
+    pub(crate) refusal_log: Arc<RefusalLog>,
     pub(crate) elections: Arc<Elections>,
     pub(crate) transfer: Arc<AnnouncedTransfer>,
     pub(crate) probation: Arc<Probation>,
@@ -90,7 +90,7 @@ impl MessageFilter {
         if !is_member {
             self.peers.record_unknown_caller();
             let reason = "it does not have the key of that member";
-            self.alarm.raise(node, from, reason, self.horizon.is_current());
+            self.refusal_log.raise(node, from, reason, self.progress.is_current());
         }
         is_member
     }
@@ -104,7 +104,7 @@ impl MessageFilter {
     ) -> Result<Vote, Status> {
         let vote = self.voter(caller, envelope, vote, true)?;
         // Without a live leader the check is skipped, because this member's list of voters may be outdated.
-        if !self.elections.knows(&vote) && self.horizon.is_current() {
+        if !self.elections.knows(&vote) && self.progress.is_current() {
             self.check_elected(&vote, caller).await?;
         }
         Ok(vote)
@@ -126,7 +126,7 @@ impl MessageFilter {
     /// Whether this member knows a higher term than that of `vote`. Any voter can claim to have been the leader in an
     /// old term, so nothing in such a message is trusted. Raft only answers it with the higher vote.
     pub(crate) fn is_stale(&self, vote: &Vote) -> bool {
-        vote.leader_id.term < self.horizon.log.term()
+        vote.leader_id.term < self.progress.log.term()
     }
 
     /// Checks a message of a candidate, or of a leader if `leads`, and returns its vote.
@@ -147,10 +147,10 @@ impl MessageFilter {
             self.peers.record_unknown_caller();
             let reason = "it has no vote";
             // A voter that was replaced while it was down stands for election until it learns of the change.
-            self.alarm.raise(node, &caller.address, reason, leads && self.horizon.is_current());
+            self.refusal_log.raise(node, &caller.address, reason, leads && self.progress.is_current());
             return Err(implausible(node, reason));
         }
-        match self.horizon.check_vote(&vote) {
+        match self.progress.check_vote(&vote) {
             Ok(()) => Ok(vote),
             Err(reason) => refuse(&reason),
         }
@@ -169,17 +169,17 @@ impl MessageFilter {
             return Ok(AppendEntriesRequest { entries: Vec::new(), ..request });
         }
         let entries = request.entries.iter().map(RaftEntry::log_id);
-        let horizon = &self.horizon;
-        let checked = horizon.check_entries(&vote, request.prev_log_id.into_iter().chain(entries));
-        self.pass(&vote, caller, checked.and_then(|()| horizon.check_position(&vote, request.leader_commit)))?;
-        if self.entries.may_follow(request.prev_log_id, horizon.log.last()) {
+        let progress = &self.progress;
+        let checked = progress.check_entries(&vote, request.prev_log_id.into_iter().chain(entries));
+        self.pass(&vote, caller, checked.and_then(|()| progress.check_position(&vote, request.leader_commit)))?;
+        if self.entries.may_follow(request.prev_log_id, progress.log.last()) {
             self.check_entries(&vote, caller, &request.entries).await?;
         } else {
             // The leader is searching for the last common entry. Raft will reply that the previous entry is missing
             // here.
             request.entries.clear();
         }
-        horizon.timekeeper.record_leader_time(cluster_time);
+        progress.timekeeper.record_leader_time(cluster_time);
         Ok(request)
     }
 
@@ -210,7 +210,7 @@ impl MessageFilter {
     }
 
     fn refuse<T>(&self, node: u64, caller: &Caller, reason: &str) -> Result<T, Status> {
-        self.alarm.raise(node, &caller.address, reason, true);
+        self.refusal_log.raise(node, &caller.address, reason, true);
         Err(implausible(node, reason))
     }
 
@@ -264,7 +264,7 @@ impl RefusalLog {
     pub(crate) fn raise(&self, node: u64, from: &str, reason: &str, is_certain: bool) {
         let now = self.clock.now();
         let mut told = self.told.lock();
-        told.retain(|_, at| now.since(*at) < TELL_AGAIN);
+        told.retain(|_, at| now.since(*at) < LOG_INTERVAL);
         let refusal = (node, reason.to_owned());
         if told.len() >= REFUSALS_LOGGED_MAX || told.contains_key(&refusal) {
             return;

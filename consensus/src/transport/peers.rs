@@ -52,7 +52,7 @@ pub(crate) struct Peers {
     members: watch::Receiver<Arc<[MemberRow]>>,
     known: Mutex<Known>,
     /// Whether an unknown process has called. This member may then be lagging behind the group.
-    strangers: AtomicBool,
+    has_unknown_callers: AtomicBool,
 }
 
 #[derive(Default)]
@@ -172,7 +172,7 @@ impl Peers {
         members: watch::Receiver<Arc<[MemberRow]>>,
     ) -> Self {
         let (keys, known) = (Arc::new(keys), Mutex::new(Known::default()));
-        Self { seed, identity, keys, members, known, strangers: AtomicBool::new(false) }
+        Self { seed, identity, keys, members, known, has_unknown_callers: AtomicBool::new(false) }
     }
 
     pub(crate) fn seed(&self) -> &Seed {
@@ -216,12 +216,12 @@ impl Peers {
 
     /// Records that an unknown process has called.
     pub(crate) fn record_unknown_caller(&self) {
-        self.strangers.store(true, Ordering::Relaxed);
+        self.has_unknown_callers.store(true, Ordering::Relaxed);
     }
 
     /// Returns and clears the flag that [`Peers::record_unknown_caller`] sets.
     pub(crate) fn take_unknown_callers(&self) -> bool {
-        self.strangers.swap(false, Ordering::Relaxed)
+        self.has_unknown_callers.swap(false, Ordering::Relaxed)
     }
 
     /// The address of member `node`: its recorded address, unless a hint overrides it.

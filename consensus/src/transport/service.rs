@@ -124,7 +124,7 @@ impl RaftRpc for RaftService {
         let vote = self.gate.voter(&caller, request.envelope.as_ref(), request.vote.as_ref(), false)?;
         let mut asked = wire::vote_request(&request)?;
         asked.leadership_transfer = asked.leadership_transfer && self.gate.transfer.allows(&vote).await;
-        let checked = self.gate.horizon.check_position(&vote, asked.last_log_id);
+        let checked = self.gate.progress.check_position(&vote, asked.last_log_id);
         self.gate.pass(&vote, &caller, checked)?;
         if !self.gate.probation.may_elect(vote.leader_id.voted_for, asked.last_log_id).await {
             return Err(Status::unavailable("another voter has a longer log"));
@@ -140,9 +140,9 @@ impl RaftRpc for RaftService {
         let (envelope, vote) = (request.envelope.as_ref(), request.from_leader.as_ref());
         let vote = self.gate.leader(&caller, envelope, vote).await?;
         let asked = wire::transfer(&request)?;
-        let checked = self.gate.horizon.check_position(&vote, asked.last_log_id().copied());
+        let checked = self.gate.progress.check_position(&vote, asked.last_log_id().copied());
         self.gate.pass(&vote, &caller, checked)?;
-        if self.gate.horizon.log.vote().is_some_and(|own| own.leader_id == vote.leader_id) {
+        if self.gate.progress.log.vote().is_some_and(|own| own.leader_id == vote.leader_id) {
             self.gate.transfer.record(&vote, request.to_node);
         }
         let outcome = self.gate.raft.handle_transfer_leader(asked).await.map_err(fatal)?;
@@ -202,13 +202,13 @@ impl RaftRpc for RaftService {
         };
         let vote = self.gate.leader(&caller, header.envelope.as_ref(), header.vote.as_ref()).await?;
         if self.gate.is_stale(&vote) {
-            let own = self.gate.horizon.log.vote();
+            let own = self.gate.progress.log.vote();
             return Ok(Response::new(pb::SnapshotReply { vote: own.as_ref().map(engine::vote_out) }));
         }
         let stored = schema::SnapshotMeta::decode(header.meta.clone());
         let stored = stored.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let meta = state::meta(&stored).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let checked = self.gate.horizon.check_entries(&vote, meta.last_log_id.into_iter());
+        let checked = self.gate.progress.check_entries(&vote, meta.last_log_id.into_iter());
         self.gate.pass(&vote, &caller, checked)?;
         let Ok(_receiving) = self.receiving.try_acquire() else {
             return Err(Status::unavailable("another snapshot is being received"));
@@ -258,8 +258,8 @@ impl RaftRpc for RaftService {
             stored: stored.as_ref().map(engine::log_id_out),
             applied: self.state.position.borrow().index().get(),
             superseded: claimed.is_some_and(|node| self.is_superseded(node, &request.nonce)),
-            vote: self.gate.horizon.log.vote().as_ref().map(engine::vote_out),
-            last_log: self.gate.horizon.log.last().as_ref().map(engine::log_id_out),
+            vote: self.gate.progress.log.vote().as_ref().map(engine::vote_out),
+            last_log: self.gate.progress.log.last().as_ref().map(engine::log_id_out),
         }))
     }
 
@@ -327,7 +327,7 @@ impl RaftRpc for RaftService {
             Announced::Retired => Err(retired(node)),
             Announced::NotTheMember => {
                 let reason = "it announces itself without the key of that member";
-                self.gate.alarm.raise(node, &caller.address, reason, true);
+                self.gate.refusal_log.raise(node, &caller.address, reason, true);
                 Err(not_the_member(node))
             }
         }

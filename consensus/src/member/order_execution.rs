@@ -12,8 +12,8 @@ use tokio::sync::watch;
 use crate::background::voters;
 use crate::engine::{Announced, Answer};
 use crate::error::Error;
-use crate::membership::orders::{MemberOrder, Refusal, judge};
-use crate::membership::{Step, orders};
+use crate::membership::order_validation::{MemberOrder, Refusal, validate};
+use crate::membership::{Step, order_validation};
 use crate::propose::log_proposer::LogProposer;
 use crate::schema::{Announce, Kind, Record, SetVotePolicy};
 use crate::status::{Condition, GroupStatus, Member, Role};
@@ -46,7 +46,7 @@ pub(crate) fn execute<'a>(
         };
         let Some(member) = members.iter().find(|member| member.node_id == node) else {
             let (MemberOrder::Retire { .. }, Some(policy)) = (order, order.policy()) else {
-                return Err(refuse(orders::UNKNOWN));
+                return Err(refuse(order_validation::UNKNOWN));
             };
             // The member is already retired, or was forgotten after a long absence. The group may still have its keys.
             if !dry_run {
@@ -59,23 +59,23 @@ pub(crate) fn execute<'a>(
                 other.node_id != node && other.public_keys.iter().any(|key| member.public_keys.contains(key))
             };
             if members.iter().any(|other| shares_key(&other)) {
-                return Err(refuse(orders::SHARED_KEY));
+                return Err(refuse(order_validation::SHARED_KEY));
             }
         }
         if let MemberOrder::AcceptKey(key) = order {
             let condition = proposer.member_view.reach().get(&node).map(|reach| reach.condition);
             if matches!(condition, Some(Condition::UpToDate | Condition::CatchingUp)) {
-                return Err(refuse(orders::HAS_ITS_KEY));
+                return Err(refuse(order_validation::HAS_ITS_KEY));
             }
             if !dry_run && !member.public_keys.contains(&key) {
                 accept_key(proposer, member, key).await?;
             }
             return Ok(String::new());
         }
-        let view = |changed| voters::look(proposer, leading_for(proposer), changed);
+        let view = |changed| voters::collect_view(proposer, leading_for(proposer), changed);
         let policy = order.policy();
         let (now, then) = (view(None), view(policy.map(|policy| (node.get(), policy))));
-        let steps = judge(&now, &then, &proposer.member_view.targets, node.get(), order).map_err(refuse)?;
+        let steps = validate(&now, &then, &proposer.member_view.targets, node.get(), order).map_err(refuse)?;
         let plan: Vec<String> = steps.iter().filter_map(|step| describe(*step, name)).collect();
         let plan = plan.join(", then ");
         if dry_run {
@@ -87,7 +87,7 @@ pub(crate) fn execute<'a>(
             None if steps.is_empty() => {}
             None => {
                 if !hand_over(proposer, status, Some(node.get())).await {
-                    return Err(refuse(orders::NOT_TAKEN));
+                    return Err(refuse(order_validation::NOT_TAKEN));
                 }
             }
         }
@@ -130,8 +130,8 @@ fn leading_for(proposer: &LogProposer) -> Duration {
 /// For a `node` that is giving up its vote: the reason why its machine may not be switched off yet, or `None` if it
 /// may. Only the leader knows this.
 pub(crate) fn needed_because(proposer: &LogProposer, node: NodeId) -> Option<&'static str> {
-    let view = voters::look(proposer, leading_for(proposer), None);
-    orders::needed_because(&view, &proposer.member_view.targets, node.get())
+    let view = voters::collect_view(proposer, leading_for(proposer), None);
+    order_validation::needed_because(&view, &proposer.member_view.targets, node.get())
 }
 
 /// If this member is the leader, transfers leadership to the voter `to`, or by default to the best candidate. Returns

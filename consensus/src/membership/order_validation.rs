@@ -86,7 +86,7 @@ const fn unfit(reason: &'static str, hint: &'static str) -> Refusal {
 
 /// Validates an order for `node`. `now` is the view without the order and `then` the view with it. Returns the
 /// resulting changes of voters and leaders.
-pub(crate) fn judge(
+pub(crate) fn validate(
     now: &View,
     then: &View,
     wanted: &MembershipTargets,
@@ -94,9 +94,9 @@ pub(crate) fn judge(
     order: MemberOrder,
 ) -> Result<Vec<Step>, Refusal> {
     if order == MemberOrder::Lead {
-        return judge_lead(now, wanted, node);
+        return validate_lead(now, wanted, node);
     }
-    let (steps, end) = play(then.clone(), wanted);
+    let (steps, end) = simulate(then.clone(), wanted);
     let (votes, voted) = (end.voters().contains(&node), now.voters().contains(&node));
     let refusal = match order {
         MemberOrder::AddVoter if !votes => Some(why_no_vote(then, wanted, node)),
@@ -120,7 +120,7 @@ pub(crate) fn judge(
     refusal.map_or(Ok(steps), Err)
 }
 
-fn judge_lead(now: &View, wanted: &MembershipTargets, node: u64) -> Result<Vec<Step>, Refusal> {
+fn validate_lead(now: &View, wanted: &MembershipTargets, node: u64) -> Result<Vec<Step>, Refusal> {
     if node == now.us {
         return Ok(Vec::new());
     }
@@ -151,7 +151,7 @@ fn why_no_vote(view: &View, wanted: &MembershipTargets, node: u64) -> Refusal {
 /// For a member that is giving up its vote: the reason why its machine may not be switched off yet, if there is one.
 pub(crate) fn needed_because(view: &View, wanted: &MembershipTargets, node: u64) -> Option<&'static str> {
     why_needed(view, wanted, node).or_else(|| {
-        let keeps_vote = || play(view.clone(), wanted).1.voters().contains(&node);
+        let keeps_vote = || simulate(view.clone(), wanted).1.voters().contains(&node);
         (view.voters().contains(&node) && !keeps_vote()).then_some("another member is still taking over its vote")
     })
 }
@@ -169,13 +169,13 @@ fn why_needed(view: &View, wanted: &MembershipTargets, node: u64) -> Option<&'st
 }
 
 /// Simulates all steps that follow from `view`. Returns those that affect votes and leadership, and the final view.
-fn play(mut view: View, wanted: &MembershipTargets) -> (Vec<Step>, View) {
+fn simulate(mut view: View, wanted: &MembershipTargets) -> (Vec<Step>, View) {
     let mut steps = Vec::new();
     for _ in 0..STEPS_MAX {
         let Some(step) = next_step(&view, wanted) else {
             break;
         };
-        take(&mut view, step);
+        apply_step(&mut view, step);
         if matches!(step, Step::Promote(_) | Step::Replace { .. } | Step::Demote(_) | Step::HandOver(_)) {
             steps.push(step);
         }
@@ -184,7 +184,7 @@ fn play(mut view: View, wanted: &MembershipTargets) -> (Vec<Step>, View) {
 }
 
 /// Applies the effect of `step` to `view`.
-fn take(view: &mut View, step: Step) {
+fn apply_step(view: &mut View, step: Step) {
     let mut voters = view.voters();
     match step {
         Step::Settle => {}
@@ -217,10 +217,10 @@ mod tests {
     use super::*;
     use crate::membership::tests::{WANTED, view};
 
-    fn judged(now: &View, node: u64, order: MemberOrder) -> Result<Vec<Step>, &'static str> {
+    fn validated(now: &View, node: u64, order: MemberOrder) -> Result<Vec<Step>, &'static str> {
         let mut then = now.clone();
         then.apply(order.policy().map(|policy| (node, policy)));
-        judge(now, &then, &WANTED, node, order).map_err(|refusal| refusal.reason)
+        validate(now, &then, &WANTED, node, order).map_err(|refusal| refusal.reason)
     }
 
     #[test]
@@ -229,35 +229,35 @@ mod tests {
         let three = view(&[1, 2, 3], &[]);
         let retire = |accept_loss| MemberOrder::Retire { accept_loss, revoke: false };
         let replace = |old, new| Step::Replace { old, new };
-        assert_eq!(judged(&four, 4, MemberOrder::AddVoter), Ok(vec![replace(3, 4)]));
-        assert_eq!(judged(&four, 2, MemberOrder::RemoveVoter), Ok(vec![replace(2, 4)]));
-        assert_eq!(judged(&four, 4, MemberOrder::RemoveVoter), Ok(Vec::new()));
-        let leader = judged(&four, 1, MemberOrder::RemoveVoter).unwrap();
+        assert_eq!(validated(&four, 4, MemberOrder::AddVoter), Ok(vec![replace(3, 4)]));
+        assert_eq!(validated(&four, 2, MemberOrder::RemoveVoter), Ok(vec![replace(2, 4)]));
+        assert_eq!(validated(&four, 4, MemberOrder::RemoveVoter), Ok(Vec::new()));
+        let leader = validated(&four, 1, MemberOrder::RemoveVoter).unwrap();
         assert_eq!(leader, [Step::HandOver(2), replace(1, 4)]);
-        assert_eq!(judged(&four, 2, retire(false)), Ok(vec![replace(2, 4)]));
-        assert_eq!(judged(&four, 3, MemberOrder::Lead), Ok(vec![Step::HandOver(3)]));
-        assert_eq!(judged(&four, 1, MemberOrder::Lead), Ok(Vec::new()));
-        assert!(judged(&four, 4, MemberOrder::Lead).unwrap_err().contains("no vote"));
+        assert_eq!(validated(&four, 2, retire(false)), Ok(vec![replace(2, 4)]));
+        assert_eq!(validated(&four, 3, MemberOrder::Lead), Ok(vec![Step::HandOver(3)]));
+        assert_eq!(validated(&four, 1, MemberOrder::Lead), Ok(Vec::new()));
+        assert!(validated(&four, 4, MemberOrder::Lead).unwrap_err().contains("no vote"));
 
-        assert!(judged(&three, 2, MemberOrder::RemoveVoter).unwrap_err().contains("no other member"));
-        assert!(judged(&three, 2, retire(false)).unwrap_err().contains("no other member"));
-        assert_eq!(judged(&three, 2, retire(true)), Ok(vec![Step::Demote(2)]));
-        assert_eq!(judged(&three, 2, MemberOrder::Drain), Ok(Vec::new()), "two of three are a quorum");
-        assert_eq!(judged(&three, 1, MemberOrder::Drain), Ok(vec![Step::HandOver(2)]));
+        assert!(validated(&three, 2, MemberOrder::RemoveVoter).unwrap_err().contains("no other member"));
+        assert!(validated(&three, 2, retire(false)).unwrap_err().contains("no other member"));
+        assert_eq!(validated(&three, 2, retire(true)), Ok(vec![Step::Demote(2)]));
+        assert_eq!(validated(&three, 2, MemberOrder::Drain), Ok(Vec::new()), "two of three are a quorum");
+        assert_eq!(validated(&three, 1, MemberOrder::Drain), Ok(vec![Step::HandOver(2)]));
 
         let mut one_is_away = three;
         one_is_away.silent.insert(3, Duration::from_secs(60));
         for order in [MemberOrder::Drain, retire(true)] {
-            assert!(judged(&one_is_away, 2, order).unwrap_err().contains("no quorum"), "{order:?}");
+            assert!(validated(&one_is_away, 2, order).unwrap_err().contains("no quorum"), "{order:?}");
         }
-        assert!(judged(&one_is_away, 3, MemberOrder::Lead).unwrap_err().contains("is not responding"));
-        assert_eq!(judged(&one_is_away, 3, MemberOrder::Drain), Ok(Vec::new()), "it is off already");
+        assert!(validated(&one_is_away, 3, MemberOrder::Lead).unwrap_err().contains("is not responding"));
+        assert_eq!(validated(&one_is_away, 3, MemberOrder::Drain), Ok(Vec::new()), "it is off already");
 
         let alone = view(&[1], &[2]);
         let single = MembershipTargets { voters: 1, ..WANTED };
         let mut then = alone.clone();
         then.apply(Some((2, VotePolicy::Preferred)));
-        assert!(judge(&alone, &then, &single, 2, MemberOrder::AddVoter).is_err());
+        assert!(validate(&alone, &then, &single, 2, MemberOrder::AddVoter).is_err());
     }
 
     #[test]
@@ -265,12 +265,12 @@ mod tests {
         let mut now = view(&[1, 2, 3], &[4, 5]);
         now.preferred = BTreeSet::from([2, 3]);
         // The leader is the only voter that node 4 can replace.
-        let steps = judged(&now, 4, MemberOrder::AddVoter).unwrap();
+        let steps = validated(&now, 4, MemberOrder::AddVoter).unwrap();
         assert_eq!(steps, [Step::HandOver(2), Step::Replace { old: 1, new: 4 }]);
         now.preferred.insert(1);
-        assert!(judged(&now, 4, MemberOrder::AddVoter).unwrap_err().contains("chosen them all"));
+        assert!(validated(&now, 4, MemberOrder::AddVoter).unwrap_err().contains("chosen them all"));
         now.silent.insert(4, Duration::from_secs(60));
-        assert!(judged(&now, 4, MemberOrder::AddVoter).unwrap_err().contains("is not responding"));
+        assert!(validated(&now, 4, MemberOrder::AddVoter).unwrap_err().contains("is not responding"));
     }
 
     #[test]
