@@ -20,7 +20,7 @@ use super::space::Reservation;
 use super::store_state::StoreState;
 use super::writer::{Begun, Open, Progress, Writer, is_length, layout_for};
 
-/// Whether a record of the replica exists that does not conflict with the new one.
+/// Whether the store already has a matching record of the replica.
 enum Presence {
     Absent,
     Same(ReplicaId),
@@ -66,10 +66,10 @@ impl StoreState {
         let mut refusal = self.refusal_of_offline(disk);
         let mut candidates = pin!(self.by_preference(disk));
         while let Some(handle) = candidates.next().await {
-            match self.promise(&handle, bytes, false) {
-                Ok(promise) => {
-                    self.reserve(&meta, &handle)?;
-                    let open = self.open(&handle, meta, length_max, promise);
+            match self.reserve(&handle, bytes, false) {
+                Ok(reservation) => {
+                    self.mark_writing(&meta, &handle)?;
+                    let open = self.open(&handle, meta, length_max, reservation);
                     return Ok(Begun::Writing(Writer::new(open)));
                 }
                 Err(error) => refusal.add(error),
@@ -88,15 +88,15 @@ impl StoreState {
         let mut refusal = self.refusal_of_offline(disk);
         let mut candidates = pin!(self.by_preference(disk));
         while let Some(handle) = candidates.next().await {
-            let promise = match self.promise(&handle, bytes, true) {
-                Ok(promise) => promise,
+            let reservation = match self.reserve(&handle, bytes, true) {
+                Ok(reservation) => reservation,
                 Err(error) => {
                     refusal.add(error);
                     continue;
                 }
             };
-            self.reserve(&meta, &handle)?;
-            let mut open = self.open(&handle, meta.clone(), length_max, promise);
+            self.mark_writing(&meta, &handle)?;
+            let mut open = self.open(&handle, meta.clone(), length_max, reservation);
             match handle.disk.acquire().await {
                 Ok(segment) => {
                     let segment = open.segment.insert(segment);
@@ -112,19 +112,19 @@ impl StoreState {
         Err(refusal.into_error(bytes))
     }
 
-    fn open(self: &Arc<Self>, handle: &DiskHandle, meta: RecordMeta, length_max: u64, promise: Reservation) -> Open {
+    fn open(self: &Arc<Self>, handle: &DiskHandle, meta: RecordMeta, length_max: u64, reservation: Reservation) -> Open {
         Open {
             inner: Arc::clone(self),
             disk: Arc::clone(&handle.disk),
             meta,
             length_max,
             segment: None,
-            promise,
+            reservation,
             progress: Progress::default(),
         }
     }
 
-    /// The error if no disk is attached that may take the record.
+    /// The error to return if no attached disk is eligible for the record.
     fn refusal_of_offline(&self, disk: Option<DiskId>) -> Refusal {
         if let Some(disk) = disk {
             let missing = || Error::Unwritable { reason: format!("disk {disk} is not in use here") };
@@ -137,9 +137,10 @@ impl StoreState {
         Refusal(offline.or(draining).map(|reason| Error::Unwritable { reason }))
     }
 
-    /// The disks in order of preference: healthy ones first, then by free space per active writer. Only `disk`, if
-    /// given; otherwise none that is to become empty. If none of them has room by what is known, each is measured and
-    /// returned again: a disk that hangs delays no record that another one takes.
+    /// The disks in order of preference: healthy ones first, then by free space per active writer. Returns only `disk`
+    /// if it is given, and otherwise skips draining disks. The first pass uses the cached free space, so that a hanging
+    /// disk does not delay a record that another disk can take. The second pass measures each disk and returns it
+    /// again.
     fn by_preference(&self, disk: Option<DiskId>) -> impl Stream<Item = DiskHandle> + Send + use<> {
         let is_allowed = |handle: &&DiskHandle| match disk {
             Some(disk) => disk == handle.disk.owner.disk,
@@ -149,7 +150,7 @@ impl StoreState {
         for (at, handle) in self.disks().filter(is_allowed).enumerate() {
             let room = handle.disk.space.room();
             let score = room.free / (1 + u64::from(room.writers));
-            disks.push(((handle.disk.is_in_trouble(), std::cmp::Reverse(score), at), handle.clone()));
+            disks.push(((handle.disk.is_degraded(), std::cmp::Reverse(score), at), handle.clone()));
         }
         disks.sort_by_key(|(score, _)| *score);
         let disks: Vec<DiskHandle> = disks.into_iter().map(|(_, handle)| handle).collect();
@@ -162,21 +163,21 @@ impl StoreState {
         stream::iter(disks).chain(measured.buffer_unordered(usize::MAX))
     }
 
-    fn promise(&self, handle: &DiskHandle, bytes: u64, bulk: bool) -> Result<Reservation, Error> {
+    fn reserve(&self, handle: &DiskHandle, bytes: u64, bulk: bool) -> Result<Reservation, Error> {
         let disk = &handle.disk;
         if let Some(reason) = disk.refusal() {
             let reason = format!("{}: {reason}", disk.disk.describe());
             return Err(Error::Unwritable { reason });
         }
         let limit = if bulk { self.config.writers_per_disk_max } else { SMALL_WRITERS_PER_DISK_MAX };
-        disk.space.promise(bytes, bulk, limit).map_err(|refused| match refused {
+        disk.space.reserve(bytes, bulk, limit).map_err(|refused| match refused {
             super::space::Refused::Full => Error::Full { bytes },
             super::space::Refused::Busy => Error::Busy { what: "chunks written" },
         })
     }
 
     /// Marks the replica as being written, unless a concurrent call was faster.
-    fn reserve(&self, meta: &RecordMeta, handle: &DiskHandle) -> Result<(), Error> {
+    fn mark_writing(&self, meta: &RecordMeta, handle: &DiskHandle) -> Result<(), Error> {
         self.index.write(|content| {
             let replica = meta.replica;
             let attempt = replica.attempt();

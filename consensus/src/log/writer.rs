@@ -16,7 +16,7 @@ use crate::member::health::Health;
 use crate::schema::{self, meta_key};
 use crate::sqlite::{self, failure};
 
-/// Writes in one transaction, at most.
+/// The maximum number of writes in one transaction.
 const BATCH_WRITES_MAX: usize = 1024;
 /// Bytes of entries in one transaction (one larger write still gets one of its own).
 const BATCH_BYTES_MAX: usize = 16 << 20;
@@ -64,7 +64,7 @@ pub(super) fn spawn(
     clock: Clock,
 ) -> io::Result<()> {
     let writer =
-        Writer { connection, mark, shared, health, clock, committed: None, committed_written: 0, untidy: false };
+        Writer { connection, mark, shared, health, clock, committed: None, committed_written: 0, needs_checkpoint: false };
     std::thread::Builder::new().name("raft-log".to_owned()).spawn(move || writer.run(waiting)).map(drop)
 }
 
@@ -79,7 +79,7 @@ struct Writer {
     /// The last commit index that this process wrote to the file.
     committed_written: u64,
     /// Whether the WAL has grown since the last checkpoint.
-    untidy: bool,
+    needs_checkpoint: bool,
 }
 
 impl Writer {
@@ -118,9 +118,9 @@ impl Writer {
         }
         let flush_committed = batch.is_idle || batch.closing.is_some();
         if batch.writes.is_empty() && !(flush_committed && self.committed.is_some()) {
-            if batch.is_idle && self.untidy {
+            if batch.is_idle && self.needs_checkpoint {
                 // If a reader blocks it, the next idle notification tries again.
-                self.untidy = !sqlite::checkpoint(&self.connection)?;
+                self.needs_checkpoint = !sqlite::checkpoint(&self.connection)?;
             }
             return Ok(());
         }
@@ -142,7 +142,7 @@ impl Writer {
                     end.last = (0, 0);
                 }
                 Write::Purge { upto, .. } => {
-                    // A snapshot replaces all entries, whose term may be higher than its own.
+                    // A snapshot replaces all entries, even those with a higher term than the snapshot's.
                     if upto.index >= end.last.1.max(self.mark.last_index()) {
                         self.mark.forget_entries()?;
                         end.last = (0, 0);
@@ -169,7 +169,7 @@ impl Writer {
             self.committed = None;
             self.committed_written = committed.index;
         }
-        self.untidy = true;
+        self.needs_checkpoint = true;
         Ok(())
     }
 }
@@ -211,7 +211,7 @@ impl Batch {
         })
     }
 
-    /// Sends the outcome to all who wait for this batch. Returns the channel of a close request, if there was one.
+    /// Sends the outcome to every waiter of this batch. Returns the channel of a close request, if there was one.
     fn complete(self, outcome: &io::Result<()>) -> Option<oneshot::Sender<()>> {
         let copy = || match outcome {
             Ok(()) => Ok(()),

@@ -1,10 +1,10 @@
 //! Decides whether a new member may found the group. It asks all addresses in `join` first: a founder that lost its
 //! disk must not found a second group beside the existing one.
 //!
-//! Invariant: a process founds a group only if a process at each of these addresses says that it belongs to none. A
-//! starting process does say so ([`common::net::reject_connections_until`]), so that seeds which all start for the first
-//! time do not wait for each other. If an address that is not in `join` belongs to a group, `background/presence.rs` ends
-//! the member that founded the second group once it hears of it.
+//! Invariant: a process founds a group only if the process at each of these addresses reports that it belongs to none.
+//! A process reports this even while it is starting ([`common::net::reject_connections_until`]), so that seeds which
+//! all start for the first time do not wait for each other. If a group exists that is not reachable through `join`,
+//! `background/presence.rs` fails the founder of the second group as soon as it learns of the first.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(100);
 /// How long to wait for the greeting of a starting process.
 const GREETING_TIMEOUT: Duration = Duration::from_millis(500);
 /// Interval at which a waiting founder logs the address that it waits for.
-const TELL_AGAIN: Duration = Duration::from_secs(5);
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The result of probing an address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,7 +48,7 @@ async fn probe_addresses(settings: &Settings, seed: &Seed) -> Option<String> {
     let clock = &settings.clock;
     let mut told = clock.now();
     loop {
-        let asked = others(settings).map(|address| async move { (address, look(settings, seed, address).await) });
+        let asked = others(settings).map(|address| async move { (address, probe(settings, seed, address).await) });
         let seen = futures::future::join_all(asked).await;
         let first = |wanted: ProbeResult| seen.iter().find(|(_, seen)| *seen == wanted).map(|(address, _)| *address);
         if let Some(address) = first(ProbeResult::Group) {
@@ -57,18 +57,18 @@ async fn probe_addresses(settings: &Settings, seed: &Seed) -> Option<String> {
         let (unclear, absent) = (first(ProbeResult::Unclear), first(ProbeResult::Nobody));
         let address = unclear.or(absent)?;
         let now = clock.now();
-        if now.since(told) >= TELL_AGAIN {
+        if now.since(told) >= LOG_INTERVAL {
             told = now;
             match unclear {
-                Some(_) => tracing::warn!(%address, "waiting to found a group: the process there may belong to one"),
-                None => tracing::warn!(%address, "waiting to found a group: nobody answers there yet"),
+                Some(_) => tracing::warn!(%address, "waiting to found a group: the process at this address may already belong to one"),
+                None => tracing::warn!(%address, "waiting to found a group: this address is not responding yet"),
             }
         }
         clock.sleep(ASK_AGAIN).await;
     }
 }
 
-async fn look(settings: &Settings, seed: &Seed, address: &str) -> ProbeResult {
+async fn probe(settings: &Settings, seed: &Seed, address: &str) -> ProbeResult {
     if seed.describe(address).await.is_ok() {
         return ProbeResult::Group;
     }

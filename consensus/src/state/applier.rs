@@ -1,9 +1,9 @@
-//! The only thread that writes the state machine. It applies the entries of some milliseconds in one transaction.
+//! The only thread that writes the state machine. It applies a few milliseconds' worth of entries in one transaction.
 //!
 //! A proposer gets its reply when its entry is applied, before SQLite commits. That is safe: the entry is in the logs
 //! of a majority, and if a crash loses the transaction, the entry is replayed from there. Queries wait for the commit
-//! ([`Shared::flush_applied`]), so that they see everything that was acknowledged. Any error ends the member: if it
-//! continued, its state would differ from that of the other members.
+//! ([`Shared::flush_applied`]), so that they see everything that was acknowledged. Any error fails the member: if it
+//! continued, its state would diverge from that of the other members.
 
 use std::any::Any;
 use std::io;
@@ -36,13 +36,13 @@ pub(crate) struct Applier<M> {
     position: Position,
     membership: schema::Membership,
     /// Whether the WAL has grown since the last checkpoint.
-    untidy: bool,
+    needs_checkpoint: bool,
 }
 
 /// A transaction that has this many entries is committed. One large batch may exceed it.
 const TRANSACTION_ENTRIES_MAX: usize = 2048;
 
-/// What a batch changed in the tables of this crate.
+/// The changes that a batch made to this crate's tables.
 #[derive(Default)]
 struct Changes {
     membership: bool,
@@ -77,11 +77,11 @@ impl<M: Machine> Applier<M> {
         check_level(&machine, position.level)?;
         machine.check(&tx).map_err(failure)?;
         tx.commit().map_err(failure)?;
-        Ok(Self { machine, connection, cluster, position, membership, untidy: true })
+        Ok(Self { machine, connection, cluster, position, membership, needs_checkpoint: true })
     }
 
     /// The position of the state machine, and the members.
-    pub(crate) fn standing(&self) -> io::Result<(Applied, Arc<[MemberRow]>)> {
+    pub(crate) fn position_and_members(&self) -> io::Result<(Applied, Arc<[MemberRow]>)> {
         Ok((self.applied()?, tables::members(&self.connection)?))
     }
 
@@ -111,13 +111,13 @@ impl<M: Machine> Applier<M> {
                 }
                 // No transaction is open here: this job ended it, if there was one.
                 Job::FlushApplied => shared.asked.store(false, Ordering::SeqCst),
-                Job::Idle if self.untidy && shared.health.reason().is_none() => {
+                Job::Idle if self.needs_checkpoint && shared.health.reason().is_none() => {
                     self.empty_wal(shared);
                 }
-                Job::Unread if shared.readers.are_held() && shared.health.reason().is_none() => {
+                Job::ReadersDrained if shared.readers.are_held() && shared.health.reason().is_none() => {
                     self.empty_wal(shared);
                 }
-                Job::Idle | Job::Unread => {}
+                Job::Idle | Job::ReadersDrained => {}
                 Job::Close { done } => {
                     drop(self.connection);
                     let _ = done.send(());
@@ -136,7 +136,7 @@ impl<M: Machine> Applier<M> {
         jobs: &mut mpsc::Receiver<Job>,
         shared: &Shared,
     ) -> Option<Job> {
-        self.untidy = true;
+        self.needs_checkpoint = true;
         let tx = match begin(&mut self.connection, shared) {
             Ok(tx) => tx,
             Err(error) => {
@@ -206,10 +206,10 @@ impl<M: Machine> Applier<M> {
             io::Result::Ok(complete)
         };
         match shared.readers.during(checkpoint) {
-            Ok(true) => self.untidy = false,
+            Ok(true) => self.needs_checkpoint = false,
             // Tried again when the last query ends, after the next commit, or when the member is idle.
             Ok(false) => {}
-            Err(error) => shared.health.fail(format!("the state machine's checkpoint: {error}")),
+            Err(error) => shared.health.fail(format!("the state machine could not be checkpointed: {error}")),
         }
     }
 
@@ -225,13 +225,13 @@ impl<M: Machine> Applier<M> {
         self.machine.check(&tx).map_err(failure)?;
         tx.commit().map_err(failure)?;
         sqlite::checkpoint(&connection)?;
-        // Keeps others from opening or syncing the old file until it is removed.
+        // Keeps other threads from opening or syncing the old file until it is removed.
         let _held = shared.files.hold();
         shared.files.switch(generation)?;
         self.connection = connection;
         self.position = position;
         self.membership = membership;
-        let (applied, members) = self.standing()?;
+        let (applied, members) = self.position_and_members()?;
         shared.readers.move_to(path);
         shared.readers.release();
         shared.visible.send_replace(applied.log_id.map(|id| id.index()));
@@ -273,7 +273,7 @@ fn finish(outcome: io::Result<()>, verb: &str, done: Done, shared: &Shared) {
     if let Err(error) = &outcome {
         shared.health.fail(format!("the state machine could not be {verb}: {error}"));
     }
-    // Raft may have ended in the meantime.
+    // Raft may have stopped in the meantime.
     let _ = done.send(outcome);
 }
 
@@ -284,7 +284,7 @@ fn check_level<M: Machine>(machine: &M, level: u32) -> io::Result<()> {
         return Ok(());
     }
     Err(schema::invalid(format!(
-        "the group works at feature level {level}, this build knows up to {known}: upgrade this member"
+        "the group is at feature level {level}, but this build supports only up to {known}: upgrade this member"
     )))
 }
 
@@ -296,7 +296,7 @@ fn check_snapshot(path: &Path, cluster: ClusterId, meta: &SnapshotMeta) -> io::R
         return Err(schema::invalid("the snapshot belongs to another group"));
     }
     if position.applied.map(engine::log_id) != meta.last_log_id {
-        return Err(schema::invalid("the snapshot stands elsewhere than its description says"));
+        return Err(schema::invalid("the snapshot's position does not match its metadata"));
     }
     Ok(())
 }
@@ -432,11 +432,11 @@ impl<M: Machine> Batch<'_, M> {
         if known >= level {
             return Ok(());
         }
-        Err(format!("it works at feature level {level}, and this build knows only {known}: upgrade it first"))
+        Err(format!("it is at feature level {level}, but this build supports only up to {known}: upgrade it first"))
     }
 
-    /// Migrates the tables to the level `to`, if all members know it. Checked again here, because a member may have
-    /// joined since the entry was proposed.
+    /// Migrates the tables to the level `to`, if all members support it. That is checked again here, because a member
+    /// may have joined since the entry was proposed.
     fn raise_level(&mut self, to: FeatureLevel) -> io::Result<()> {
         let members = tables::members(self.tx)?;
         let nodes = self.membership.nodes.iter().copied();

@@ -22,12 +22,12 @@ pub(crate) enum Job {
         snapshot: Box<SnapshotFile>,
         done: Done,
     },
-    /// A query waits until the applied entries are committed, or the open transaction is old enough.
+    /// Commit the open transaction, because a query is waiting for it or it has been open long enough.
     FlushApplied,
     /// The member is idle.
     Idle,
     /// The last running query has ended, and new ones wait for a checkpoint.
-    Unread,
+    ReadersDrained,
     Close {
         done: oneshot::Sender<()>,
     },

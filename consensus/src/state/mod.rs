@@ -3,8 +3,8 @@
 //!
 //! Invariants:
 //! - The effects of entries, the position and the membership change in one transaction.
-//! - A proposer gets its reply as soon as its entry is applied. Queries see the entry after the SQLite commit, which
-//!   covers some milliseconds of entries, and follows at once if a query waits ([`Shared::flush_applied`]).
+//! - A proposer gets its reply as soon as its entry is applied. Queries see the entry after the SQLite commit. A commit
+//!   covers a few milliseconds of entries, and happens at once if a query is waiting ([`Shared::flush_applied`]).
 //! - `durable` is an index up to which the file would survive a power cut. The log is never purged beyond it.
 //! - A snapshot replaces the whole file: the new generation is complete and durable before `state.current` names it.
 //!
@@ -92,14 +92,14 @@ impl StateMachine {
         let files = Files::open(directory, create)?;
         let applier = Applier::open(machine, &files.current(), cluster, create)?;
         files.sync_current()?;
-        let (applied, members) = applier.standing()?;
+        let (applied, members) = applier.position_and_members()?;
         durable.store(applied.index().get(), Ordering::SeqCst);
         let (jobs, waiting) = mpsc::channel(JOBS_WAITING_MAX);
         let to_ask = jobs.downgrade();
         let readers = Readers::new(files.current(), settings, health.clone(), move || {
             if let Some(jobs) = to_ask.upgrade() {
                 // If the queue is full, a commit follows soon, which tries a checkpoint as well.
-                let _ = jobs.try_send(Job::Unread);
+                let _ = jobs.try_send(Job::ReadersDrained);
             }
         });
         let shared = Arc::new(Shared {
@@ -130,7 +130,7 @@ impl StateMachine {
         let _ = self.jobs.try_send(Job::Idle);
     }
 
-    /// Ends the applying thread after all queued work. Returns when the file is closed.
+    /// Stops the applying thread after all queued work. Returns when the file is closed.
     pub(crate) async fn close(&self) {
         let (done, closed) = oneshot::channel();
         if self.jobs.send(Job::Close { done }).await.is_ok() {
@@ -219,7 +219,7 @@ impl RaftStateMachine<Types> for StateMachine {
     /// Openraft calls this to send a snapshot to a member. A snapshot that is being sent already is reused.
     async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf>> {
         let transfers = &self.shared.transfers;
-        let outgoing = match transfers.under_way() {
+        let outgoing = match transfers.in_progress() {
             Some(outgoing) => Some(outgoing),
             None => self.pin().await?.inspect(|pinned| transfers.begin(pinned)),
         };
@@ -244,7 +244,7 @@ impl RaftSnapshotBuilder<Types> for StateMachine {
     }
 }
 
-/// Converts the description of a snapshot to its stored form.
+/// Converts the metadata of a snapshot to its stored form.
 pub(crate) fn meta_out(meta: &SnapshotMeta) -> schema::SnapshotMeta {
     schema::SnapshotMeta {
         format: schema::STATE_FORMAT,

@@ -1,4 +1,4 @@
-//! Snapshots that are being sent to members which lag behind the start of the log.
+//! Snapshots that are being sent to members which need log entries that were already purged.
 //!
 //! Invariants:
 //! - Members that need a snapshot at the same time receive the same copy. A member whose transfer broke off is
@@ -42,7 +42,7 @@ impl Outgoing {
     /// Takes the read transaction, for a caller that makes its own copy. Afterwards [`Outgoing::copy`] fails.
     pub(crate) fn take_pinned(&self) -> io::Result<Pinned> {
         let pinned = self.pinned.lock().take();
-        pinned.ok_or_else(|| failure("this snapshot was copied, or could not be"))
+        pinned.ok_or_else(|| failure("this snapshot was already copied, or copying it failed"))
     }
 
     /// Returns the copy. The first call makes it.
@@ -64,7 +64,7 @@ pub(crate) struct Transfers {
 
 impl Transfers {
     /// The snapshot that is being sent, if there is one.
-    pub(crate) fn under_way(&self) -> Option<Arc<Outgoing>> {
+    pub(crate) fn in_progress(&self) -> Option<Arc<Outgoing>> {
         self.latest.lock().upgrade()
     }
 
@@ -90,7 +90,7 @@ impl Transfers {
 
     /// The position of the snapshot that is being sent. Its receiver needs the log entries after it.
     pub(crate) fn held(&self) -> Option<u64> {
-        self.under_way().map(|outgoing| outgoing.index())
+        self.in_progress().map(|outgoing| outgoing.index())
     }
 
     /// Drops the snapshot, because the log after it cannot be kept any longer. The next transfer sends the current

@@ -43,11 +43,11 @@ pub(crate) trait PeerRequestHandler: Send + Sync + 'static {
         record: MemberRecord,
         public_key: Digest,
     ) -> Result<u64, Error>;
-    /// Fails on a member that does not lead.
+    /// Fails if this member is not the leader.
     fn leading(&self) -> Result<(), Error>;
     /// Commits a member's own record if it has changed; leader only.
     async fn announce(&self, node: u64, record: MemberRecord, public_key: Digest) -> Result<Announced, Error>;
-    /// The last log entry that `node` is known to have stored; `None` if this member does not lead.
+    /// The last log entry that `node` is known to have stored; `None` if this member is not the leader.
     fn stored_by(&self, node: u64) -> Option<LogId>;
     /// The leader, if known, and all members.
     fn describe(&self) -> (Option<Member>, Arc<[Member]>);
@@ -72,7 +72,7 @@ impl RaftService {
         (is_ours && !request.incarnation.is_empty()).then_some(envelope.from_node)
     }
 
-    /// Whether member `node` has joined with another nonce than `nonce` since.
+    /// Whether member `node` has since rejoined with a different nonce.
     fn is_superseded(&self, node: u64, nonce: &[u8]) -> bool {
         let members = self.state.members.borrow();
         members.iter().any(|row| row.node == node && !nonce.is_empty() && row.nonce != nonce)
@@ -101,7 +101,7 @@ fn own_record(caller: &Caller, member: Option<pb::Member>) -> Result<MemberRecor
     let record = wire::record(member)?;
     match record.public_keys.contains(&caller.public_key) {
         true => Ok(record),
-        false => Err(Status::permission_denied("a member's record needs the key with which it is sent")),
+        false => Err(Status::permission_denied("a member's record must contain the sender's key")),
     }
 }
 
@@ -124,7 +124,7 @@ impl RaftRpc for RaftService {
         let vote = self.gate.voter(&caller, request.envelope.as_ref(), request.vote.as_ref(), false)?;
         let mut asked = wire::vote_request(&request)?;
         asked.leadership_transfer = asked.leadership_transfer && self.gate.transfer.allows(&vote).await;
-        let checked = self.gate.horizon.check_position(&vote, asked.last_log_id);
+        let checked = self.gate.progress.check_position(&vote, asked.last_log_id);
         self.gate.pass(&vote, &caller, checked)?;
         if !self.gate.probation.may_elect(vote.leader_id.voted_for, asked.last_log_id).await {
             return Err(Status::unavailable("another voter has a longer log"));
@@ -140,9 +140,9 @@ impl RaftRpc for RaftService {
         let (envelope, vote) = (request.envelope.as_ref(), request.from_leader.as_ref());
         let vote = self.gate.leader(&caller, envelope, vote).await?;
         let asked = wire::transfer(&request)?;
-        let checked = self.gate.horizon.check_position(&vote, asked.last_log_id().copied());
+        let checked = self.gate.progress.check_position(&vote, asked.last_log_id().copied());
         self.gate.pass(&vote, &caller, checked)?;
-        if self.gate.horizon.log.vote().is_some_and(|own| own.leader_id == vote.leader_id) {
+        if self.gate.progress.log.vote().is_some_and(|own| own.leader_id == vote.leader_id) {
             self.gate.transfer.record(&vote, request.to_node);
         }
         let outcome = self.gate.raft.handle_transfer_leader(asked).await.map_err(fatal)?;
@@ -202,13 +202,13 @@ impl RaftRpc for RaftService {
         };
         let vote = self.gate.leader(&caller, header.envelope.as_ref(), header.vote.as_ref()).await?;
         if self.gate.is_stale(&vote) {
-            let own = self.gate.horizon.log.vote();
+            let own = self.gate.progress.log.vote();
             return Ok(Response::new(pb::SnapshotReply { vote: own.as_ref().map(engine::vote_out) }));
         }
         let stored = schema::SnapshotMeta::decode(header.meta.clone());
         let stored = stored.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let meta = state::meta(&stored).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let checked = self.gate.horizon.check_entries(&vote, meta.last_log_id.into_iter());
+        let checked = self.gate.progress.check_entries(&vote, meta.last_log_id.into_iter());
         self.gate.pass(&vote, &caller, checked)?;
         let Ok(_receiving) = self.receiving.try_acquire() else {
             return Err(Status::unavailable("another snapshot is being received"));
@@ -244,7 +244,7 @@ impl RaftRpc for RaftService {
         let (leader, members) = self.peer_requests.describe();
         let claimed = self.claimed(&request);
         let stored = claimed.and_then(|node| self.peer_requests.stored_by(node));
-        // Those who lag behind have to know who may lead, also during a change of voters.
+        // A lagging member must learn every possible leader, so report both voter sets during a change of voters.
         let shown =
             |member: &Member| pb::Member { voter: self.gate.votes(member.node_id.get()), ..wire::member_out(member) };
         Ok(Response::new(pb::DescribeReply {
@@ -258,8 +258,8 @@ impl RaftRpc for RaftService {
             stored: stored.as_ref().map(engine::log_id_out),
             applied: self.state.position.borrow().index().get(),
             superseded: claimed.is_some_and(|node| self.is_superseded(node, &request.nonce)),
-            vote: self.gate.horizon.log.vote().as_ref().map(engine::vote_out),
-            last_log: self.gate.horizon.log.last().as_ref().map(engine::log_id_out),
+            vote: self.gate.progress.log.vote().as_ref().map(engine::vote_out),
+            last_log: self.gate.progress.log.last().as_ref().map(engine::log_id_out),
         }))
     }
 
@@ -278,7 +278,8 @@ impl RaftRpc for RaftService {
         if let Some(node) = returning {
             self.peer_requests.leading().map_err(status)?;
             let keys = &self.gate.peers.keys;
-            // If the group has forgotten the member, only its tables still have the key.
+            // If the group has forgotten the member, its key is only in the tables, and is checked when the entry is
+            // applied.
             if keys.contradicts_committed_keys(node, caller.public_key) && !keys.has(node, caller.public_key) {
                 return Err(not_the_member(node));
             }
@@ -302,10 +303,12 @@ impl RaftRpc for RaftService {
         let node = request.envelope.as_ref().map_or(0, |envelope| envelope.from_node);
         let record = own_record(&caller, request.member)?;
         self.peer_requests.leading().map_err(status)?;
-        // If the group has forgotten the member, only its tables still have the key.
+        // If the group has forgotten the member, its key is only in the tables, and is checked when the entry is
+        // applied.
         let mut is_another = self.gate.peers.keys.contradicts_committed_keys(node, caller.public_key);
         if is_another {
-            // The refusal ends the member. A leader that was replaced without noticing may lack the member's new key.
+            // A refusal makes the member fail, so confirm leadership first: a deposed leader may lack the member's new
+            // key.
             self.peer_requests.read_index().await.map_err(status)?;
             is_another = self.gate.peers.keys.contradicts_committed_keys(node, caller.public_key);
         }
@@ -324,7 +327,7 @@ impl RaftRpc for RaftService {
             Announced::Retired => Err(retired(node)),
             Announced::NotTheMember => {
                 let reason = "it announces itself without the key of that member";
-                self.gate.alarm.raise(node, &caller.address, reason, true);
+                self.gate.refusal_log.raise(node, &caller.address, reason, true);
                 Err(not_the_member(node))
             }
         }

@@ -73,7 +73,7 @@ impl AdmittedGet {
                 answers.get_end(request, end).await;
             }
             Err(failure) => {
-                let (attempt, code) = (self.attempt(), &failure.code);
+                let (attempt, code) = (self.attempt(), failure.code.as_str());
                 tracing::debug!(%attempt, code, "a get failed: {}", failure.message);
                 plane.counters().count_failure(failure.kind);
                 answers.failed(request, failure).await;

@@ -1,5 +1,5 @@
-//! Carries out what an administrator orders of a member, at the leader: judges it, then has the group record it.
-//! `background/voters.rs` acts on what is recorded, under this leader and the next ones.
+//! Executes an administrator's order for a member on the leader: validates it, then commits it. `background/voters.rs`
+//! acts on the committed order, under this leader and later ones.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use tokio::sync::watch;
 use crate::background::voters;
 use crate::engine::{Announced, Answer};
 use crate::error::Error;
-use crate::membership::orders::{MemberOrder, Refusal, judge};
-use crate::membership::{Step, orders};
+use crate::membership::order_validation::{MemberOrder, Refusal, validate};
+use crate::membership::{Step, order_validation};
 use crate::propose::log_proposer::LogProposer;
 use crate::schema::{Announce, Kind, Record, SetVotePolicy};
 use crate::status::{Condition, GroupStatus, Member, Role};
@@ -23,8 +23,8 @@ const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time after which the leader asks a voter again to take over.
 const HAND_OVER_ASK_AGAIN: Duration = Duration::from_millis(300);
 
-/// Carries out `order` about `node`, unless it is a `dry_run`. Returns what it changes about votes and leadership, in a
-/// sentence.
+/// Executes `order` for `node`, unless `dry_run` is set. Returns a sentence that describes the effect on votes and
+/// leadership.
 pub(crate) fn execute<'a>(
     proposer: &'a LogProposer,
     status: watch::Receiver<GroupStatus>,
@@ -46,9 +46,9 @@ pub(crate) fn execute<'a>(
         };
         let Some(member) = members.iter().find(|member| member.node_id == node) else {
             let (MemberOrder::Retire { .. }, Some(policy)) = (order, order.policy()) else {
-                return Err(refuse(orders::UNKNOWN));
+                return Err(refuse(order_validation::UNKNOWN));
             };
-            // It was retired already, or the group has forgotten it after a long absence, and may still have its keys.
+            // The member is already retired, or was forgotten after a long absence. The group may still have its keys.
             if !dry_run {
                 record(proposer, node, policy).await?;
             }
@@ -59,23 +59,23 @@ pub(crate) fn execute<'a>(
                 other.node_id != node && other.public_keys.iter().any(|key| member.public_keys.contains(key))
             };
             if members.iter().any(|other| shares_key(&other)) {
-                return Err(refuse(orders::SHARED_KEY));
+                return Err(refuse(order_validation::SHARED_KEY));
             }
         }
         if let MemberOrder::AcceptKey(key) = order {
             let condition = proposer.member_view.reach().get(&node).map(|reach| reach.condition);
             if matches!(condition, Some(Condition::UpToDate | Condition::CatchingUp)) {
-                return Err(refuse(orders::HAS_ITS_KEY));
+                return Err(refuse(order_validation::HAS_ITS_KEY));
             }
             if !dry_run && !member.public_keys.contains(&key) {
                 accept_key(proposer, member, key).await?;
             }
             return Ok(String::new());
         }
-        let view = |changed| voters::look(proposer, leading_for(proposer), changed);
+        let view = |changed| voters::collect_view(proposer, leading_for(proposer), changed);
         let policy = order.policy();
         let (now, then) = (view(None), view(policy.map(|policy| (node.get(), policy))));
-        let steps = judge(&now, &then, &proposer.member_view.targets, node.get(), order).map_err(refuse)?;
+        let steps = validate(&now, &then, &proposer.member_view.targets, node.get(), order).map_err(refuse)?;
         let plan: Vec<String> = steps.iter().filter_map(|step| describe(*step, name)).collect();
         let plan = plan.join(", then ");
         if dry_run {
@@ -87,7 +87,7 @@ pub(crate) fn execute<'a>(
             None if steps.is_empty() => {}
             None => {
                 if !hand_over(proposer, status, Some(node.get())).await {
-                    return Err(refuse(orders::NOT_TAKEN));
+                    return Err(refuse(order_validation::NOT_TAKEN));
                 }
             }
         }
@@ -100,11 +100,11 @@ async fn record(proposer: &LogProposer, node: NodeId, policy: VotePolicy) -> Res
     proposer.commit(Kind::SetVotePolicy(set)).await.map(drop)
 }
 
-/// Adds `key` to the committed keys of `member`. Its next join, or its next start, leaves only those that it has.
+/// Adds `key` to the committed keys of `member`. Its next join or start removes the keys that it does not have.
 async fn accept_key(proposer: &LogProposer, member: &Member, key: Digest) -> Result<(), Error> {
     let mut record = member.record.clone();
     record.public_keys.push(key);
-    // Without a key of a sender it counts as the leader's own.
+    // An announcement without a sender key is trusted as coming from the leader.
     let (nonce, public_key) = (Bytes::new(), Bytes::new());
     let announce = Announce { node: member.node_id.get(), record: Some(Record::from(&record)), nonce, public_key };
     match proposer.commit(Kind::Announce(announce)).await? {
@@ -115,10 +115,10 @@ async fn accept_key(proposer: &LogProposer, member: &Member, key: Digest) -> Res
 
 fn describe(step: Step, name: impl Fn(u64) -> String) -> Option<String> {
     Some(match step {
-        Step::HandOver(next) => format!("{} leads", name(next)),
+        Step::HandOver(next) => format!("{} becomes the leader", name(next)),
         Step::Replace { old, new } => format!("{} votes in place of {}", name(new), name(old)),
         Step::Promote(new) => format!("{} gets a vote", name(new)),
-        Step::Demote(old) => format!("{} loses its vote, and no other gets it", name(old)),
+        Step::Demote(old) => format!("{} loses its vote without a replacement", name(old)),
         _ => return None,
     })
 }
@@ -127,14 +127,15 @@ fn leading_for(proposer: &LogProposer) -> Duration {
     proposer.member_view.timekeeper.leading_for().unwrap_or_default()
 }
 
-/// Why the machine of `node`, which is to have no vote, may not be switched off yet; `None` if it may. Only the leader knows.
+/// For a `node` that is giving up its vote: the reason why its machine may not be switched off yet, or `None` if it
+/// may. Only the leader knows this.
 pub(crate) fn needed_because(proposer: &LogProposer, node: NodeId) -> Option<&'static str> {
-    let view = voters::look(proposer, leading_for(proposer), None);
-    orders::needed_because(&view, &proposer.member_view.targets, node.get())
+    let view = voters::collect_view(proposer, leading_for(proposer), None);
+    order_validation::needed_because(&view, &proposer.member_view.targets, node.get())
 }
 
-/// If this member leads, transfers its leadership to the voter `to`, or to the one that suits best. Returns whether that
-/// worked.
+/// If this member is the leader, transfers leadership to the voter `to`, or by default to the best candidate. Returns
+/// whether the transfer succeeded.
 pub(crate) fn hand_over<'a>(
     proposer: &'a LogProposer,
     mut status: watch::Receiver<GroupStatus>,

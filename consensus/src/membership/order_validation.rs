@@ -1,7 +1,8 @@
-//! Judges what an administrator orders of a member: which changes follow, and whether the group can do without it. Pure.
+//! Validates an administrator's order for a member: which changes follow, and whether the group can spare the member.
+//! Pure logic.
 //!
-//! The steps that [`next_step`] takes are played on a copy of the leader's view. So an order says beforehand what it does, and
-//! is refused exactly if it would have no effect, or leave too few voters that answer.
+//! The steps of [`next_step`] are simulated on a copy of the leader's view. An order can therefore report its effect in
+//! advance. It is refused exactly if it would have no effect, or would leave too few responsive voters.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,36 +13,36 @@ use proto::names::v1::VotePolicy;
 
 use crate::membership::{MembershipTargets, Step, View, next_step};
 
-/// Steps that are looked ahead: more than any order needs.
+/// The maximum number of simulated steps. No order needs this many.
 const STEPS_MAX: usize = 32;
 
-/// What an administrator can order of a member.
+/// An administrator's order for a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MemberOrder {
-    /// It votes, rather than members that are not preferred.
+    /// Prefer the member as a voter over members without this preference.
     AddVoter,
-    /// Another member votes, and leads, in its place.
+    /// Move the member's vote, and its leadership, to another member.
     RemoveVoter,
-    /// As [`MemberOrder::RemoveVoter`], but it keeps its vote until another member can have it, if the group can do without
-    /// it meanwhile: its machine may be switched off.
+    /// Like [`MemberOrder::RemoveVoter`], but if no other member can take the vote yet, the member keeps it until one
+    /// can. The group must have a quorum without the member, so that its machine can be switched off.
     Drain,
-    /// Takes the orders above back.
+    /// Cancel the orders above.
     Undrain,
-    /// It leaves the group for good.
+    /// Remove the member from the group permanently.
     Retire {
-        /// Although no other member can have its vote.
+        /// Retire it even if no other member can take its vote.
         accept_loss: bool,
-        /// Nobody joins the group with its key any more.
+        /// Also revoke its key, so that no member can join with it again.
         revoke: bool,
     },
-    /// It leads the group.
+    /// Make the member the leader.
     Lead,
-    /// The group also knows it by this key from now on ([`common::tls::key_of`]): the old one is lost.
+    /// Also accept this key for the member ([`common::tls::key_of`]), because its old key is lost.
     AcceptKey(Digest),
 }
 
 impl MemberOrder {
-    /// What is recorded of the order; `None` for one that holds at once and not for ever.
+    /// The vote policy that records the order; `None` for a one-time action.
     pub(crate) fn policy(self) -> Option<VotePolicy> {
         Some(match self {
             MemberOrder::AddVoter => VotePolicy::Preferred,
@@ -54,7 +55,7 @@ impl MemberOrder {
     }
 }
 
-/// Why an order is refused: an error code, the reason, and what to do about it.
+/// Why an order is refused: an error code, the reason, and the remedy.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Refusal {
     pub(crate) code: ErrorCode,
@@ -64,17 +65,17 @@ pub(crate) struct Refusal {
 
 pub(crate) const UNKNOWN: Refusal = Refusal {
     code: ErrorCode::NodeNotFound,
-    reason: "it is no member of the group",
+    reason: "it is not a member of the group",
     hint: "`dbfs node ls` shows all nodes",
 };
 pub(crate) const SHARED_KEY: Refusal =
-    needed("another node has the same key, which would be refused, too", "give that node an identity of its own first");
+    needed("another node has the same key and would be refused too", "give that node an identity of its own first");
 pub(crate) const HAS_ITS_KEY: Refusal = unfit(
-    "it answers, so it has its key",
-    "a running node takes a new key from its identity_dir by itself, after SIGHUP",
+    "it is responding, so it still has its key",
+    "a running node loads a new key from its identity_dir on SIGHUP",
 );
 pub(crate) const NOT_TAKEN: Refusal =
-    unfit("it did not take over the leadership in time", "give the order again in a moment");
+    unfit("it did not take over the leadership in time", "try again in a moment");
 
 const fn needed(reason: &'static str, hint: &'static str) -> Refusal {
     Refusal { code: ErrorCode::NodeNeeded, reason, hint }
@@ -84,9 +85,9 @@ const fn unfit(reason: &'static str, hint: &'static str) -> Refusal {
     Refusal { code: ErrorCode::NodeUnfit, reason, hint }
 }
 
-/// Judges an order about `node`. `now` is the view without the order and `then` the one with it. Returns the changes of
-/// voters and leaders that follow.
-pub(crate) fn judge(
+/// Validates an order for `node`. `now` is the view without the order and `then` the view with it. Returns the
+/// resulting changes of voters and leaders.
+pub(crate) fn validate(
     now: &View,
     then: &View,
     wanted: &MembershipTargets,
@@ -94,33 +95,33 @@ pub(crate) fn judge(
     order: MemberOrder,
 ) -> Result<Vec<Step>, Refusal> {
     if order == MemberOrder::Lead {
-        return judge_lead(now, wanted, node);
+        return validate_lead(now, wanted, node);
     }
-    let (steps, end) = play(then.clone(), wanted);
+    let (steps, end) = simulate(then.clone(), wanted);
     let (votes, voted) = (end.voters().contains(&node), now.voters().contains(&node));
     let refusal = match order {
         MemberOrder::AddVoter if !votes => Some(why_no_vote(then, wanted, node)),
         MemberOrder::RemoveVoter if votes => Some(needed(
-            "no other member can have its vote",
-            "add a member, or wait until one that has no vote answers",
+            "no other member can take its vote",
+            "add a member, or wait until a non-voting member responds",
         )),
         MemberOrder::Drain => {
             why_needed(&end, wanted, node).map(|reason| needed(reason, "`dbfs status` shows the state of the others"))
         }
         MemberOrder::Retire { .. } if votes => {
-            Some(needed("the others are no quorum without it", "`dbfs status` shows their state"))
+            Some(needed("the group has no quorum without it", "`dbfs status` shows their state"))
         }
         MemberOrder::Retire { accept_loss: false, .. }
             if voted && end.voters().len() < now.voters().len().min(wanted.voters) =>
         {
-            Some(needed("no other member can have its vote", "add a member first; --force does without"))
+            Some(needed("no other member can take its vote", "add a member first; --force skips this check"))
         }
         _ => None,
     };
     refusal.map_or(Ok(steps), Err)
 }
 
-fn judge_lead(now: &View, wanted: &MembershipTargets, node: u64) -> Result<Vec<Step>, Refusal> {
+fn validate_lead(now: &View, wanted: &MembershipTargets, node: u64) -> Result<Vec<Step>, Refusal> {
     if node == now.us {
         return Ok(Vec::new());
     }
@@ -135,47 +136,47 @@ fn judge_lead(now: &View, wanted: &MembershipTargets, node: u64) -> Result<Vec<S
 
 fn why_no_vote(view: &View, wanted: &MembershipTargets, node: u64) -> Refusal {
     if view.departures.leaving.contains(&node) {
-        unfit("it is to be without a vote", "take that back first: `dbfs node undrain`")
+        unfit("it is excluded from voting", "undo that first: `dbfs node undrain`")
     } else if !view.active.get(&node).copied().unwrap_or(false) || !view.is_alive(wanted, node) {
-        unfit("it does not answer", "start it first")
+        unfit("it is not responding", "start it first")
     } else if !view.caught_up.contains(&node) && node != view.us {
-        unfit("it still lacks a part of the log", "give the order again in a moment")
+        unfit("it is still catching up with the log", "try again in a moment")
     } else {
         unfit(
-            "no voter can give it its vote: an administrator has chosen them all, or there is only one",
-            "`dbfs cluster remove-voter` takes the vote of one",
+            "it cannot replace any voter: an administrator has chosen them all, or there is only one",
+            "`dbfs cluster remove-voter` frees a vote",
         )
     }
 }
 
-/// Why the machine of a member that is to have no vote may not be switched off yet, if so.
+/// For a member that is giving up its vote: the reason why its machine may not be switched off yet, if there is one.
 pub(crate) fn needed_because(view: &View, wanted: &MembershipTargets, node: u64) -> Option<&'static str> {
     why_needed(view, wanted, node).or_else(|| {
-        let keeps_vote = || play(view.clone(), wanted).1.voters().contains(&node);
-        (view.voters().contains(&node) && !keeps_vote()).then_some("another member takes over its vote")
+        let keeps_vote = || simulate(view.clone(), wanted).1.voters().contains(&node);
+        (view.voters().contains(&node) && !keeps_vote()).then_some("another member is still taking over its vote")
     })
 }
 
-/// Why the group has no leader or no quorum without `node`, if so.
+/// The reason why the group would lose its leader or its quorum without `node`, if it would.
 fn why_needed(view: &View, wanted: &MembershipTargets, node: u64) -> Option<&'static str> {
     if view.us == node {
-        return Some("it leads the group");
+        return Some("it is the group's leader");
     }
     let is_enough = |voters: &BTreeSet<u64>| {
         let others = voters.iter().filter(|voter| **voter != node && view.is_alive(wanted, **voter));
         !voters.contains(&node) || others.count() * 2 > voters.len()
     };
-    (!view.configs.iter().all(is_enough)).then_some("its vote is needed: the others that answer are no quorum")
+    (!view.configs.iter().all(is_enough)).then_some("its vote is needed: the group has no quorum without it")
 }
 
-/// Plays all steps that follow from `view`. Returns those that concern votes and leadership, and the view after them.
-fn play(mut view: View, wanted: &MembershipTargets) -> (Vec<Step>, View) {
+/// Simulates all steps that follow from `view`. Returns those that affect votes and leadership, and the final view.
+fn simulate(mut view: View, wanted: &MembershipTargets) -> (Vec<Step>, View) {
     let mut steps = Vec::new();
     for _ in 0..STEPS_MAX {
         let Some(step) = next_step(&view, wanted) else {
             break;
         };
-        take(&mut view, step);
+        apply_step(&mut view, step);
         if matches!(step, Step::Promote(_) | Step::Replace { .. } | Step::Demote(_) | Step::HandOver(_)) {
             steps.push(step);
         }
@@ -183,8 +184,8 @@ fn play(mut view: View, wanted: &MembershipTargets) -> (Vec<Step>, View) {
     (steps, view)
 }
 
-/// Changes `view` as `step` changes the group.
-fn take(view: &mut View, step: Step) {
+/// Applies the effect of `step` to `view`.
+fn apply_step(view: &mut View, step: Step) {
     let mut voters = view.voters();
     match step {
         Step::Settle => {}
@@ -217,10 +218,10 @@ mod tests {
     use super::*;
     use crate::membership::tests::{WANTED, view};
 
-    fn judged(now: &View, node: u64, order: MemberOrder) -> Result<Vec<Step>, &'static str> {
+    fn validated(now: &View, node: u64, order: MemberOrder) -> Result<Vec<Step>, &'static str> {
         let mut then = now.clone();
         then.apply(order.policy().map(|policy| (node, policy)));
-        judge(now, &then, &WANTED, node, order).map_err(|refusal| refusal.reason)
+        validate(now, &then, &WANTED, node, order).map_err(|refusal| refusal.reason)
     }
 
     #[test]
@@ -229,48 +230,48 @@ mod tests {
         let three = view(&[1, 2, 3], &[]);
         let retire = |accept_loss| MemberOrder::Retire { accept_loss, revoke: false };
         let replace = |old, new| Step::Replace { old, new };
-        assert_eq!(judged(&four, 4, MemberOrder::AddVoter), Ok(vec![replace(3, 4)]));
-        assert_eq!(judged(&four, 2, MemberOrder::RemoveVoter), Ok(vec![replace(2, 4)]));
-        assert_eq!(judged(&four, 4, MemberOrder::RemoveVoter), Ok(Vec::new()));
-        let leader = judged(&four, 1, MemberOrder::RemoveVoter).unwrap();
+        assert_eq!(validated(&four, 4, MemberOrder::AddVoter), Ok(vec![replace(3, 4)]));
+        assert_eq!(validated(&four, 2, MemberOrder::RemoveVoter), Ok(vec![replace(2, 4)]));
+        assert_eq!(validated(&four, 4, MemberOrder::RemoveVoter), Ok(Vec::new()));
+        let leader = validated(&four, 1, MemberOrder::RemoveVoter).unwrap();
         assert_eq!(leader, [Step::HandOver(2), replace(1, 4)]);
-        assert_eq!(judged(&four, 2, retire(false)), Ok(vec![replace(2, 4)]));
-        assert_eq!(judged(&four, 3, MemberOrder::Lead), Ok(vec![Step::HandOver(3)]));
-        assert_eq!(judged(&four, 1, MemberOrder::Lead), Ok(Vec::new()));
-        assert!(judged(&four, 4, MemberOrder::Lead).unwrap_err().contains("no vote"));
+        assert_eq!(validated(&four, 2, retire(false)), Ok(vec![replace(2, 4)]));
+        assert_eq!(validated(&four, 3, MemberOrder::Lead), Ok(vec![Step::HandOver(3)]));
+        assert_eq!(validated(&four, 1, MemberOrder::Lead), Ok(Vec::new()));
+        assert!(validated(&four, 4, MemberOrder::Lead).unwrap_err().contains("no vote"));
 
-        assert!(judged(&three, 2, MemberOrder::RemoveVoter).unwrap_err().contains("no other member"));
-        assert!(judged(&three, 2, retire(false)).unwrap_err().contains("no other member"));
-        assert_eq!(judged(&three, 2, retire(true)), Ok(vec![Step::Demote(2)]));
-        assert_eq!(judged(&three, 2, MemberOrder::Drain), Ok(Vec::new()), "two of three are a quorum");
-        assert_eq!(judged(&three, 1, MemberOrder::Drain), Ok(vec![Step::HandOver(2)]));
+        assert!(validated(&three, 2, MemberOrder::RemoveVoter).unwrap_err().contains("no other member"));
+        assert!(validated(&three, 2, retire(false)).unwrap_err().contains("no other member"));
+        assert_eq!(validated(&three, 2, retire(true)), Ok(vec![Step::Demote(2)]));
+        assert_eq!(validated(&three, 2, MemberOrder::Drain), Ok(Vec::new()), "two of three are a quorum");
+        assert_eq!(validated(&three, 1, MemberOrder::Drain), Ok(vec![Step::HandOver(2)]));
 
         let mut one_is_away = three;
         one_is_away.silent.insert(3, Duration::from_secs(60));
         for order in [MemberOrder::Drain, retire(true)] {
-            assert!(judged(&one_is_away, 2, order).unwrap_err().contains("no quorum"), "{order:?}");
+            assert!(validated(&one_is_away, 2, order).unwrap_err().contains("no quorum"), "{order:?}");
         }
-        assert!(judged(&one_is_away, 3, MemberOrder::Lead).unwrap_err().contains("does not answer"));
-        assert_eq!(judged(&one_is_away, 3, MemberOrder::Drain), Ok(Vec::new()), "it is off already");
+        assert!(validated(&one_is_away, 3, MemberOrder::Lead).unwrap_err().contains("is not responding"));
+        assert_eq!(validated(&one_is_away, 3, MemberOrder::Drain), Ok(Vec::new()), "it is off already");
 
         let alone = view(&[1], &[2]);
         let single = MembershipTargets { voters: 1, ..WANTED };
         let mut then = alone.clone();
         then.apply(Some((2, VotePolicy::Preferred)));
-        assert!(judge(&alone, &then, &single, 2, MemberOrder::AddVoter).is_err());
+        assert!(validate(&alone, &then, &single, 2, MemberOrder::AddVoter).is_err());
     }
 
     #[test]
     fn a_member_is_preferred_until_all_voters_are() {
         let mut now = view(&[1, 2, 3], &[4, 5]);
         now.preferred = BTreeSet::from([2, 3]);
-        // The leader is the only one whose vote it can have.
-        let steps = judged(&now, 4, MemberOrder::AddVoter).unwrap();
+        // The leader is the only voter that node 4 can replace.
+        let steps = validated(&now, 4, MemberOrder::AddVoter).unwrap();
         assert_eq!(steps, [Step::HandOver(2), Step::Replace { old: 1, new: 4 }]);
         now.preferred.insert(1);
-        assert!(judged(&now, 4, MemberOrder::AddVoter).unwrap_err().contains("chosen them all"));
+        assert!(validated(&now, 4, MemberOrder::AddVoter).unwrap_err().contains("chosen them all"));
         now.silent.insert(4, Duration::from_secs(60));
-        assert!(judged(&now, 4, MemberOrder::AddVoter).unwrap_err().contains("does not answer"));
+        assert!(validated(&now, 4, MemberOrder::AddVoter).unwrap_err().contains("is not responding"));
     }
 
     #[test]
@@ -281,8 +282,8 @@ mod tests {
             view
         };
         assert_eq!(reason(&drained(view(&[1, 2, 3], &[]), 3), 3), "");
-        assert!(reason(&drained(view(&[1, 2, 3], &[]), 1), 1).contains("leads"));
-        assert!(reason(&drained(view(&[1, 2, 3], &[4]), 3), 3).contains("takes over"));
+        assert!(reason(&drained(view(&[1, 2, 3], &[]), 1), 1).contains("the group's leader"));
+        assert!(reason(&drained(view(&[1, 2, 3], &[4]), 3), 3).contains("taking over"));
         assert_eq!(reason(&drained(view(&[1, 2, 4], &[3]), 3), 3), "");
         let mut away = drained(view(&[1, 2, 3], &[]), 3);
         away.silent.insert(2, Duration::from_secs(60));
