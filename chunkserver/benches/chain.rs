@@ -9,7 +9,7 @@
 //!   hash=no                  BLAKE3 at the client      congestion=cubic
 //! ```
 
-// A test that meets something else than it expects has nothing better to do than to fail.
+// A benchmark should panic on any unexpected result.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
 #[path = "../tests/data_plane/harness.rs"]

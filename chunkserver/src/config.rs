@@ -1,7 +1,7 @@
 //! The `chunkserver` section of the configuration: every key with its default, checked once at start.
 //!
-//! Invariant: a [`Config`] that passes [`Config::validate`] needs no further checks. If values do not fit together,
-//! the error names the key and what to write instead (P11).
+//! Invariant: a [`Config`] that passes [`Config::validate`] needs no further checks. If values conflict, the error
+//! names the key and says how to fix it (P11).
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -71,13 +71,13 @@ pub struct Addresses {
     pub data: String,
 }
 
-/// The copies behind an acknowledged upload (P1).
+/// How many copies an upload needs before it is acknowledged (P1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Durability {
     /// Two copies of every chunk on two nodes. Needs three nodes to accept uploads after the loss of one.
     Full,
-    /// One copy is accepted if there is no second node. Receipts and `status` say so.
+    /// One copy is accepted if there is no second node. Receipts and `status` report the reduced durability.
     Reduced,
 }
 
@@ -105,33 +105,35 @@ common::settings! {
         pub registry_period: Span = Span::seconds(1),
         /// Silence after which a node gets no new data.
         pub suspect_after: Span = Span::seconds(2),
-        /// Silence after which a node is dead: its chunks count as lacking a copy.
+        /// Silence after which a node is dead and its chunks count as under-replicated.
         pub dead_after: Span = Span::seconds(30),
-        /// A chunk that has not been hot for this time loses its further copies.
+        /// A chunk that has not been hot for this time loses its extra copies.
         pub cold_after: Span = Span::seconds(60),
-        /// Silence of its client after which an upload is abandoned (cluster time).
+        /// Client inactivity after which an upload is abandoned (cluster time).
         pub upload_silence_max: Span = Span::seconds(600),
         /// Lifetime of a grant to write or read one chunk (cluster time).
         pub grant_lifetime: Span = Span::seconds(120),
-        /// Time from the mark of an unreferenced chunk to its doom, in which a mistake can be undone (cluster time).
+        /// Time between marking an unreferenced chunk and dooming it, during which a mistake can be undone (cluster
+        /// time).
         pub mark_undo_window: Span = Span::seconds(600),
         /// Time from doom to the first drop order. At least the lifetime of a grant, so that long reads can end (cluster
         /// time).
         pub drop_delay: Span = Span::seconds(150),
-        /// How long an upload that owns nothing any more is remembered, so that late requests find its outcome (cluster
+        /// How long an upload that no longer owns data is remembered, so that late requests find its outcome (cluster
         /// time).
         pub upload_memory: Span = Span::seconds(7 * 86_400),
         /// How often the leader scans for chunks to reclaim.
         pub reclaim_period: Span = Span::seconds(5),
-        /// How often a node reports what its disks hold and its leader has not settled yet. Every 24th time it reports
-        /// everything.
+        /// How often a node reports the replicas that its leader has not settled yet. Every 24th report covers all
+        /// replicas.
         pub inventory_period: Span = Span::seconds(600),
-        /// Delay from the start of a node, or of a leadership, to the inventory. Until then no surplus copy goes.
+        /// Delay from the start of a node, or of a leadership, to the inventory. No surplus copy is dropped before
+        /// then.
         pub inventory_delay: Span = Span::seconds(2),
-        /// Within this time every stored record is read and verified, whether anybody asks for it or not (cluster time).
+        /// Every stored record is read and verified once in this period, even if no client reads it (cluster time).
         pub scrub_period: Span = Span::seconds(14 * 86_400),
-        /// What was on a disk that has been away for this long is forgotten, once its chunks have their copies elsewhere (cluster
-        /// time).
+        /// The replicas on a disk that has been absent for this long are forgotten, once their chunks have enough
+        /// copies elsewhere (cluster time).
         pub forget_disk_after: Span = Span::seconds(7 * 86_400),
         /// How often the data-plane key is replaced (cluster time).
         pub key_period: Span = Span::seconds(86_400),
@@ -149,12 +151,13 @@ common::settings! {
         pub seals_waiting_max: u32 = 1024,
         /// Uploads open in this cluster at the same time.
         pub uploads_open_max: u64 = 100_000,
-        /// Bytes that a user with a quota may have in unfinished uploads, beyond twice the quota. Without a quota: bytes that
-        /// may be sent again, beyond a quarter of the free space.
+        /// Bytes that a user with a quota may have in unfinished uploads, beyond twice the quota. For a user without a
+        /// quota: bytes of retried chunks, beyond a quarter of the free space.
         pub quota_spare_bytes: ByteCount = ByteCount::mib(8),
-        /// Memory for cached manifests, which are immutable and therefore always right.
+        /// Memory for cached manifests. Manifests are immutable, so the cache is never stale.
         pub manifest_cache_bytes_max: ByteCount = ByteCount::mib(64),
-        /// Threads for Raft and the requests of other nodes. The control requests of clients have as many of their own.
+        /// Threads for Raft and for requests from other nodes. Control requests from clients get a separate pool of the
+        /// same size.
         pub control_threads: u32 = 2,
         /// Threads for the data plane.
         pub data_threads: u32 = 2,
@@ -171,14 +174,14 @@ impl Config {
         self.data_dir.join("mounts")
     }
 
-    /// Checks what the types cannot.
+    /// Checks the constraints that the types cannot express.
     /// Errors: the first unusable key, and the reason.
     pub fn validate(&self) -> Result<(), Invalid> {
         let require = |holds, key, reason| SECTION.require(holds, key, reason);
         require(
             is_cluster_name(&self.cluster) && self.cluster != proto::SUPERNODES,
             "cluster",
-            "use 1 to 63 lower-case letters, digits and hyphens, and another name than `supernodes`",
+            "use 1 to 63 lower-case letters, digits and hyphens, but not the name `supernodes`",
         )?;
         require(!self.node.is_empty(), "node", "give the node a name")?;
         require(!self.data_dir.as_os_str().is_empty(), "data_dir", "name a directory for metadata")?;
@@ -192,7 +195,7 @@ impl Config {
         require(
             self.voters > 1 || self.durability == Durability::Reduced,
             "voters",
-            "one voter is no majority of anything: use 3, or say `durability: reduced`",
+            "a single voter tolerates no failure: use 3, or set `durability: reduced`",
         )?;
         self.store.validate().map_err(|error| SECTION.invalid("store", error.to_string()))?;
         let data_plane = self.data_plane.validate();
@@ -224,7 +227,7 @@ impl Config {
 }
 
 impl Timings {
-    /// The time between two heartbeats of a node in an idle cluster: twice the usual one, if that is at most half of `suspect_after`.
+    /// The heartbeat period in an idle cluster: twice the normal period, if that is at most half of `suspect_after`.
     pub(crate) fn idle_heartbeat_period(&self) -> std::time::Duration {
         let usual = self.heartbeat_period.get();
         if usual.saturating_mul(4) <= self.suspect_after.get() { usual * 2 } else { usual }
@@ -255,13 +258,13 @@ impl Timings {
                 "timings.grant_lifetime",
                 self.grant_lifetime,
                 Span::seconds(2),
-                "must be at least 2s: clients do not begin with a second left",
+                "must be at least 2s: clients do not use a grant that expires within a second",
             ),
             (
                 "timings.drop_delay",
                 self.drop_delay,
                 self.grant_lifetime,
-                "must be at least grant_lifetime, so that reads under way can end",
+                "must be at least grant_lifetime, so that reads in progress can finish",
             ),
             (
                 "timings.upload_silence_max",
@@ -277,7 +280,7 @@ impl Timings {
     }
 }
 
-/// Threads beyond this only cost memory, or cannot be started.
+/// More threads would only waste memory, or fail to start.
 const THREADS_MAX: u32 = 1024;
 
 impl Limits {

@@ -1,10 +1,10 @@
-//! TLS configurations made from the identity on disk, and made again when it is replaced.
+//! TLS configurations built from the identity on disk, and rebuilt when the identity is replaced.
 
 use common::tls::{self, ALPN_BULK, ALPN_CONTROL, Identity, Reloadable};
 use rustls::ClientConfig;
 
-/// TLS configurations for both planes as server, and for the data plane as client. The group has the fourth
-/// ([`consensus::Group::client_tls`]).
+/// Server TLS configurations for both planes, and the client configuration for the data plane. The Raft group owns the
+/// client configuration for the control plane ([`consensus::Group::client_tls`]).
 #[derive(Clone)]
 pub(crate) struct Credentials {
     pub(crate) control_server: Reloadable,
@@ -23,7 +23,8 @@ impl Credentials {
         })
     }
 
-    /// Serves new connections with `identity`, and opens them with `calling`, whose key others know for certain.
+    /// Uses `identity` for new incoming connections and `calling` for outgoing ones. `calling` must have a key that the
+    /// other nodes already know.
     /// Errors: an identity cannot be used; nothing has changed.
     pub(crate) fn replace(&self, identity: &Identity, calling: &Identity) -> Result<(), tls::Error> {
         let (control, data) = (identity.server_config(ALPN_CONTROL)?, identity.server_config(ALPN_BULK)?);

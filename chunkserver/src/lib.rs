@@ -3,10 +3,11 @@
 //! **Owns**: the file layer of one cluster (manifests, replicas, nodes, clean-up), the chunk store on this machine's
 //! disks, the bulk data plane between clients and disks, and the process around them ([`run`]).
 //!
-//! **Never knows**: paths, names of users, who may do what. It sees version numbers, and tickets which the names layer
-//! signed: whose an upload is, and how many bytes the quota leaves it.
+//! **Never knows**: paths, user names, permissions. It sees version numbers, and tickets signed by the names layer,
+//! which state an upload's owner and remaining quota.
 //!
-//! Read [`cluster`] first (what a cluster decides), then the crate `chunkstore` (how bytes are kept), then [`data_plane`].
+//! Read [`cluster`] first (the cluster's decisions), then the crate `chunkstore` (storage on disk), then
+//! [`data_plane`].
 
 mod cluster;
 

@@ -1,4 +1,5 @@
-//! Sets the metrics that are read when somebody asks for them: of the cluster, if this process leads it, and of this node.
+//! Computes the metrics that are read at scrape time: those of this node and, if this process is the leader, those of
+//! the cluster.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use crate::control::scrub::ScrubProgress;
 use crate::data_plane::server::DataPlane;
 use crate::metrics::{ClusterMetrics, NodeMetrics};
 
-/// Shows what this process knows of its cluster.
+/// Registers the cluster's metrics.
 pub(crate) fn register_cluster(registry: &Registry, cluster: &Arc<Cluster>) -> Result<(), PrometheusError> {
     let lanes = [
         ("client_requests", &cluster.requests),
@@ -36,7 +37,7 @@ pub(crate) fn register_cluster(registry: &Registry, cluster: &Arc<Cluster>) -> R
 
 fn show_cluster(metrics: &ClusterMetrics, status: &ClusterStatus) {
     let (Some(repair), Some(balance)) = (&status.repair, &status.balance) else {
-        // The leadership has begun a moment ago.
+        // The leadership has only just begun.
         return;
     };
     metrics.chunks.set([], status.chunks as f64);
@@ -57,7 +58,7 @@ fn show_cluster(metrics: &ClusterMetrics, status: &ClusterStatus) {
     }
 }
 
-/// What a node shows of itself.
+/// The sources of a node's own metrics.
 pub(crate) struct NodeSources {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) store: Store,

@@ -1,24 +1,25 @@
 //! The metrics of the file layer, and of a node and its disks. The data plane has its own (`data_plane::server::counters`).
-//! `metric_sources.rs` sets those that are read.
+//! `metric_sources.rs` sets those that are computed at scrape time.
 
 use prometheus::{Histogram, IntCounter, IntCounterVec};
 use service::metrics::{LoopMetrics, ReadCounter, ReadGauge, RequestMetrics, Section, section};
 
 use crate::data_plane::server::counters::DataPlaneCounters;
 
-/// The tables of this crate.
+/// The metric tables of this crate.
 pub fn sections() -> Vec<Section> {
     vec![section::<Metrics>(), section::<ClusterMetrics>(), section::<NodeMetrics>(), section::<DataPlaneCounters>()]
 }
 
 service::metrics! {
-    /// Chunkservers: what they do for their cluster
+    /// Chunkservers: work for their cluster
     pub(crate) struct Metrics {
         requests: RequestMetrics;
         loops: LoopMetrics;
         /// Chunk attempts planned.
         planned: IntCounter = "dbfs_chunks_planned_total",
-        /// Chunks for which a user with a quota got an earlier attempt again, or none.
+        /// Chunk requests that got an earlier attempt again, or were refused, because the user's write limit was
+        /// reached.
         over_quota: IntCounter = "dbfs_plans_over_quota_total",
         /// Versions sealed.
         sealed: IntCounter = "dbfs_versions_sealed_total",
@@ -30,7 +31,7 @@ service::metrics! {
         publish_batch: Histogram = "dbfs_publish_batch_versions",
         /// Uploads abandoned.
         abandoned: IntCounter = "dbfs_uploads_abandoned_total",
-        /// Chunks moved by reclaim, by step.
+        /// Chunks processed by reclamation, by step.
         reclaimed: IntCounterVec = "dbfs_chunks_reclaimed_total" ["step"],
         /// Stored attempts that inventories found dead.
         orphans: IntCounter = "dbfs_orphans_found_total",
@@ -38,7 +39,7 @@ service::metrics! {
         scrubbed_bytes: IntCounter = "dbfs_scrubbed_bytes_total",
         /// Copies that the node found damaged or missing, and reports to its leader.
         damaged: IntCounter = "dbfs_damaged_copies_total",
-        /// Changes of the state of nodes, by change.
+        /// Node state changes, by transition.
         moves: IntCounterVec = "dbfs_node_moves_total" ["move"],
     }
 }
@@ -48,21 +49,21 @@ service::metrics! {
     pub(crate) struct ClusterMetrics {
         /// Chunks stored.
         chunks: ReadGauge = "dbfs_chunks",
-        /// Chunks that have fewer copies than they should.
+        /// Under-replicated chunks.
         short: ReadGauge = "dbfs_chunks_short",
-        /// Chunks that lack copies and have one left, or none.
+        /// Under-replicated chunks with at most one copy left.
         at_risk: ReadGauge = "dbfs_chunks_at_risk",
-        /// Chunks without a copy that can be read at present.
+        /// Chunks that currently have no readable copy.
         unreadable: ReadGauge = "dbfs_chunks_unreadable",
-        /// Chunks that are read so much that they have further copies, or get them.
+        /// Hot chunks, which have or will get extra copies.
         hot: ReadGauge = "dbfs_chunks_hot",
-        /// Bytes of the chunks that are to be copied.
+        /// Bytes of the chunks waiting for repair.
         left_bytes: ReadGauge = "dbfs_repair_left_bytes",
-        /// Copies that are being made.
+        /// Copies in progress.
         copying: ReadGauge = "dbfs_repair_copying",
-        /// 1 while something keeps the cluster from making copies, such as an administrator's order.
+        /// 1 while repair is suspended, for example by an administrator.
         held: ReadGauge = "dbfs_repair_held",
-        /// Bytes that have to move until all disks are equally full.
+        /// Bytes that must move to make all disks equally full.
         uneven_bytes: ReadGauge = "dbfs_rebalance_uneven_bytes",
         /// Rows of the cluster's tables that contradict each other.
         contradictions: ReadGauge = "dbfs_table_contradictions",
@@ -82,11 +83,11 @@ service::metrics! {
         capacity: ReadGauge = "dbfs_disk_capacity_bytes" ["disk"],
         /// Bytes stored on a disk.
         used: ReadGauge = "dbfs_disk_used_bytes" ["disk"],
-        /// Bytes that new chunks can take.
+        /// Bytes available for new chunks.
         free: ReadGauge = "dbfs_disk_free_bytes" ["disk"],
         /// 0 if the disk fails, hangs or cannot be opened, otherwise 1. A full disk is in service.
         in_service: ReadGauge = "dbfs_disk_in_service" ["disk"],
-        /// How long reads, writes and syncs take: moving averages.
+        /// Moving average of the latency of reads, writes and syncs.
         latency: ReadGauge = "dbfs_disk_latency_seconds" ["disk", "operation"],
         /// Chunks on a disk, damaged ones included.
         records: ReadGauge = "dbfs_disk_chunks" ["disk"],
@@ -94,13 +95,13 @@ service::metrics! {
         segments: ReadGauge = "dbfs_disk_segments" ["disk"],
         /// Bytes of the segment files that hold no chunk any more. Most of them take no space.
         slack: ReadGauge = "dbfs_disk_slack_bytes" ["disk"],
-        /// How long the chunk was not verified that waits longest.
+        /// Time since the least recently verified chunk was verified.
         unverified: ReadGauge = "dbfs_disk_unverified_seconds" ["disk"],
-        /// Memory of a cache.
+        /// Memory used by a cache.
         cache_bytes: ReadGauge = "dbfs_cache_bytes" ["cache"],
-        /// Searches in a cache.
+        /// Cache lookups.
         cache_lookups: ReadCounter = "dbfs_cache_lookups_total" ["cache"],
-        /// Searches that found what they looked for.
+        /// Cache lookups that were hits.
         cache_hits: ReadCounter = "dbfs_cache_hits_total" ["cache"],
     }
 }

@@ -1,14 +1,14 @@
-//! Sums over the replicas that a disk has in a range of attempts. A node computes them from its disk, its cluster's log
-//! keeps them in a table, and a range for which both are equal needs no comparison replica by replica.
+//! Checksums over a disk's replicas in a range of attempts. A node computes them from its disk, and the cluster's log
+//! keeps them in a table. If both sums are equal, the range need not be compared replica by replica.
 //!
-//! The order of the replicas does not matter, so a sum is kept up to date as they come and go.
+//! A sum does not depend on the order of the replicas, so it can be updated incrementally.
 
 use std::ops::{Add, Sub};
 
 use common::ids::{AttemptId, ReplicaId};
 
-/// Number of consecutive attempts of one epoch that share a range. A range is listed whole, so one request has room for
-/// several generations of each.
+/// Number of consecutive attempts of one epoch that share a range. A range is always listed in one request, which has
+/// room for several generations of each attempt.
 const ATTEMPTS_PER_RANGE: u64 = 1024;
 
 /// Returns the first attempt of the range to which `attempt` belongs.
@@ -73,7 +73,7 @@ mod tests {
         assert_eq!(sum(&[(1, 1), (2, 1), (3, 1)]) - sum(&[(2, 1)]), sum(&[(1, 1), (3, 1)]));
         assert_ne!(sum(&[(1, 1), (4, 1)]), sum(&[(2, 1), (3, 1)]));
         assert_ne!(sum(&[(1, 1)]), sum(&[(1, 2)]));
-        // Part of the tables.
+        // The hash is stored in the tables, so it must never change.
         assert_eq!(sum(&[(1, 1)]).hashes, 2_886_085_091_150_678_363);
     }
 

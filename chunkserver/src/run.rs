@@ -1,8 +1,7 @@
-//! The chunkserver process: what it is made of, in the order in which that starts. `service::process` runs and stops it.
+//! Assembles the chunkserver process, in start-up order. `service::process` runs and stops it.
 //!
-//! Two things are special here. The data plane and the control plane each have their own threads. And a node is
-//! a member of its cluster before its disks are open, which may take long; it receives no data until then
-//! (`run/disks.rs`).
+//! The data plane and the control plane have separate threads. A node joins its cluster before its disks are open,
+//! because opening them may take long. It receives no data until then (`run/disks.rs`).
 
 mod disks;
 mod restore;
@@ -128,7 +127,7 @@ fn settings(
         clock: seams.clock.clone(),
         random: seams.random.clone(),
         network: seams.network.clone(),
-        // `Process` shuts the member down, before the rest.
+        // `Process` shuts the member down itself, before the other parts.
         shutdown: Shutdown::new(),
     })
 }

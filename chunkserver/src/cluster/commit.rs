@@ -1,5 +1,5 @@
-//! Commits commands under the leader's epoch, with a fail point before and after every arrow of the state table that
-//! they move.
+//! Commits commands under the leader's epoch, with a fail point before and after every state transition that they
+//! cause.
 
 use common::ids::Epoch;
 use common::lifecycle::NodeEvent;
@@ -13,8 +13,8 @@ use super::store::apply::event_of;
 
 impl Cluster {
     /// Commits `command` under `epoch` and returns its result. The commit continues if the caller is cancelled.
-    /// Errors: the epoch is over, there is no quorum, or too many proposals wait. The outcome may also be unknown, which is a
-    /// `Retry` too: every command recognises its repetition.
+    /// Errors: the epoch is over, there is no quorum, or too many proposals are waiting. An unknown outcome is also
+    /// reported as `Retry`, because every command is idempotent.
     pub(crate) async fn commit(&self, epoch: Epoch, command: C) -> Result<Reply, RpcError> {
         let (transitions, changes_topology) = (transitions(&command), changes_topology(&command));
         transitions.iter().copied().for_each(transition::before);
@@ -37,7 +37,7 @@ const fn changes_topology(command: &C) -> bool {
     )
 }
 
-/// The transitions of the state table that `command` moves if it succeeds.
+/// The state transitions that `command` causes if it succeeds.
 fn transitions(command: &C) -> Vec<&'static str> {
     match command {
         C::OpenUpload(_) => vec!["upload.opened"],

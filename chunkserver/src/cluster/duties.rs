@@ -1,4 +1,4 @@
-//! What a node does for its cluster now, as the leader sees it.
+//! The cluster's current dependencies on a node, as the leader sees them.
 
 use common::ids::NodeId;
 use consensus::{Condition, Member};

@@ -1,5 +1,5 @@
-//! What each command does to the disk space of the Raft group (P11). On a nearly full disk, only commands that free
-//! space are accepted.
+//! Classifies commands by their effect on the Raft group's disk space (P11). On a nearly full disk, only commands that
+//! free space are accepted.
 
 use consensus::SpaceUse;
 use proto::cluster_log::v1::Command;

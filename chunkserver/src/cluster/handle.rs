@@ -28,19 +28,18 @@ use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::node::{NamesView, NodeContext};
 
-/// Plans, manifests and locations that are made at the same time, for each thread of the control plane. More would only wait for
-/// each other.
+/// Concurrent lookups (plans, manifests, locations) per control-plane thread. More would only compete for the CPU.
 const LOOKUPS_PER_THREAD: u32 = 2;
-/// How long one waits for its turn.
+/// How long a lookup waits for admission.
 const LOOKUP_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// What a [`Cluster`] is built from.
+/// The components of a [`Cluster`].
 pub(crate) struct Parts {
     pub(crate) group: Group<ClusterMachine>,
     pub(crate) config: Arc<Config>,
-    /// What this node knows of its cluster.
+    /// This node's view of its cluster.
     pub(crate) context: NodeContext,
-    /// What this node knows of the names layer.
+    /// This node's view of the names layer.
     pub(crate) names: NamesView,
     /// Client of the names layer.
     pub(crate) supernodes: Supernodes,
@@ -59,18 +58,18 @@ pub(crate) struct Cluster {
     pub(crate) metrics: Metrics,
     pub(crate) clock: Clock,
     pub(crate) random: Random,
-    /// Tells this process from others with the same identity, earlier ones included.
+    /// Distinguishes this process from others with the same identity, including earlier runs.
     pub(crate) incarnation: [u8; 16],
     pub(crate) topology: QueryCache<ClusterTopology>,
     pub(crate) overview: QueryCache<Overview>,
     pub(crate) outcomes: OutcomeWaiters,
     pub(crate) manifests: ManifestCache,
     pub(crate) dispatcher: Dispatcher,
-    /// Bounds the calls of clients in progress (P10).
+    /// Bounds concurrent client calls (P10).
     pub(crate) requests: Admission,
-    /// Bounds those that compute and wait for nothing. Users take turns, so that a crowd of one delays the others little.
+    /// Bounds CPU-bound calls. Users take turns, so that a flood from one user barely delays the others.
     pub(crate) lookups: Admission,
-    /// Bounds those of nodes, so that clients cannot keep heartbeats out.
+    /// Bounds calls from nodes separately, so that clients cannot starve heartbeats.
     pub(crate) node_requests: Admission,
     /// Bounds the calls that wait for an outcome (P10).
     pub(crate) waiting: Admission,
@@ -82,7 +81,7 @@ impl Cluster {
     /// Assembles the parts. Starts nothing.
     pub(crate) fn new(parts: Parts) -> Arc<Self> {
         let limits = &parts.config.limits;
-        // Nobody queues: a caller beyond the limit is refused at once.
+        // No queue: a call beyond the limit is refused immediately.
         let lane = |places_max| Admission::shared(places_max, 0, Duration::ZERO, parts.clock.clone());
         Arc::new(Self {
             topology: QueryCache::new(parts.group.clone(), parts.clock.clone(), ClusterTopology::read),
@@ -150,8 +149,9 @@ impl Cluster {
         }
     }
 
-    /// Returns the member `node`, which says that it belongs to the cluster `cluster_id`.
-    /// Errors: `Denied`: it does not, or this leader does not know it. `NotLeader`: this leader is not ready yet.
+    /// Returns the member `node`, which claims to belong to the cluster `cluster_id`.
+    /// Errors: `Denied` if it belongs to another cluster or is not a member; `NotLeader` if this leader is not ready
+    /// yet.
     pub(crate) fn member(&self, cluster_id: &[u8], node: NodeId) -> Result<Member, RpcError> {
         let denied = |message| RpcError::new(Kind::Denied, "E_NOT_A_NODE", message);
         if cluster_id != self.cluster_id().bytes() {

@@ -32,7 +32,7 @@ use super::store::disk::DiskRow;
 use super::store::node::NodeRow;
 use super::store::topology::{ClusterTopology, domain};
 
-/// The range of attempt numbers of one user: 2^40, of which there are 2^24.
+/// Each user gets a range of 2^40 attempt numbers. There are 2^24 such ranges.
 const ATTEMPTS_PER_USER_BITS: u32 = 40;
 
 /// One epoch in which this process leads.
@@ -42,7 +42,7 @@ pub(crate) struct Leadership {
     pub(crate) unpublished: Unpublished,
     /// Notified when there is something to reclaim.
     pub(crate) reclaimable: Arc<Notify>,
-    /// Whether the supernodes have small files for this cluster, by their last reply.
+    /// Whether the supernodes' last reply said that they have small files to move to this cluster.
     pub(crate) moves_wait: AtomicBool,
     /// Guards the number of the last attempt of each user.
     attempts: Mutex<BTreeMap<UserId, u64>>,
@@ -52,13 +52,13 @@ pub(crate) struct Leadership {
     rivals: Mutex<BTreeSet<NodeId>>,
     pub(crate) uploads: KnownUploads,
     pub(crate) repairs: Repairs,
-    /// Guards how the last order of an administrator ended.
+    /// Guards the outcome of the last administrator order.
     pub(crate) last_order: Mutex<OrderOutcome>,
     /// Guards the state of the cluster, as last reported to the supernodes.
     pub(crate) last_status: Mutex<ClusterStatus>,
     /// Guards the copies that readers could not read.
     pub(crate) reported: Mutex<ReportedCopies>,
-    /// Guards what users with a quota have on the disks.
+    /// Guards the disk space charged to each user.
     pub(crate) write_quota: Mutex<WriteQuota>,
     /// Upload numbers that are reserved but not assigned yet.
     pub(crate) numbers: ReservedNumbers,
@@ -75,24 +75,25 @@ pub(crate) struct NodeReport {
     planned_bytes: u64,
     /// Whether this leadership has compared the node's disks with the log since the process started.
     pub(crate) is_compared: bool,
-    /// Disks that the same process did not report before, and that were not compared since. Each may be an older copy of itself.
+    /// Disks that the running process has newly reported and that have not been compared yet. Each may hold outdated
+    /// data.
     returned: BTreeSet<DiskId>,
-    /// Disks that have written lately. The others count as fast, so that one that was avoided is tried again.
+    /// Disks with recent writes. The others count as fast, so that a disk that was avoided is tried again.
     pub(crate) fresh_latencies: BTreeSet<DiskId>,
 }
 
 impl NodeReport {
-    /// Returns what the node reported of one of its disks.
+    /// Returns the node's report on one of its disks.
     pub(crate) fn disk(&self, id: DiskId) -> Option<&DiskStatus> {
         self.disks.iter().find(|disk| disk.disk_id == id.bytes()[..])
     }
 
-    /// The disks that the node can tell apart.
+    /// The reported disks that have a valid id.
     fn disk_ids(&self) -> BTreeSet<DiskId> {
         self.disks.iter().filter_map(|disk| DiskId::try_from(disk.disk_id.as_ref()).ok()).collect()
     }
 
-    /// How long a write and its fsync take on `disk`; zero if that was not measured lately.
+    /// Latency of a write plus its fsync on `disk`; zero if there is no recent measurement.
     fn write_latency(&self, disk: &DiskStatus) -> Duration {
         let is_fresh = DiskId::try_from(disk.disk_id.as_ref()).is_ok_and(|id| self.fresh_latencies.contains(&id));
         Duration::from_micros(if is_fresh { disk.write_micros.saturating_add(disk.sync_micros) } else { 0 })
@@ -106,7 +107,8 @@ pub(crate) enum Heartbeat {
     Usual,
     /// Another process, after the previous one fell silent.
     Restarted,
-    /// Another process while the previous one is still alive: a copy. Its report was ignored.
+    /// Another process while the previous one is still alive, so one of them runs on a copied data directory. Its
+    /// report was ignored.
     Rival,
 }
 
@@ -154,8 +156,8 @@ impl Leadership {
         }
     }
 
-    /// Returns an unused attempt id. Each user has a range of numbers at a random place, so that nobody learns from their own
-    /// attempts how much others upload (P9).
+    /// Returns an unused attempt id. Each user has a separate, randomly placed range of numbers, so that attempt ids do
+    /// not reveal how much other users upload (P9).
     pub(crate) fn next_attempt(&self, user: UserId, random: &Random) -> AttemptId {
         let mut attempts = self.attempts.lock();
         let last = attempts.get(&user).copied().unwrap_or_else(|| {
@@ -167,7 +169,8 @@ impl Leadership {
         AttemptId::new(self.epoch, last + 1)
     }
 
-    /// Records that an upload has ended. The log must say so already: what the upload stored may be dropped.
+    /// Records that an upload has ended. The end must already be committed, because the upload's data may now be
+    /// dropped.
     pub(crate) fn ended(&self, upload: UploadId, now: Instant) {
         self.uploads.ended(upload);
         self.write_quota.lock().ended(upload, now);
@@ -193,7 +196,7 @@ impl Leadership {
             return Heartbeat::Rival;
         }
         if restarted {
-            // The rival that was heard was this process, before its predecessor counted as silent.
+            // The refused rival was this restarted process, seen before its predecessor had timed out.
             self.rivals.lock().remove(&node);
         }
         let before = nodes.remove(&node);
@@ -223,7 +226,8 @@ impl Leadership {
         self.nodes.lock().get(&node).cloned()
     }
 
-    /// Returns `topology` with the disks that fail or have just returned, by the last reports of their nodes.
+    /// Returns `topology` with failing and newly returned disks marked as doubtful, according to the nodes' last
+    /// reports.
     pub(crate) fn judged(&self, topology: Arc<ClusterTopology>) -> Arc<ClusterTopology> {
         let nodes = self.nodes.lock();
         let is_doubtful = |disk: &&DiskRow| {
@@ -254,7 +258,7 @@ impl Leadership {
                 let writable = said.disks.iter().filter(|disk| disk.refuses_because.is_empty());
                 // A chunk goes to one disk, so the disk with the most free space counts, not the sum.
                 let disk = writable.max_by_key(|disk| disk.free_bytes)?;
-                // A client that plans and sends nothing must not make a node look full to the others.
+                // Cap planned bytes, so that a client that plans chunks but sends nothing cannot make a node look full.
                 let planned = said.planned_bytes.min(disk.free_bytes / 2);
                 Some(Candidate {
                     domain: domain(row),
@@ -268,7 +272,7 @@ impl Leadership {
             .collect()
     }
 
-    /// Returns how full the disks are that can give and take copies.
+    /// Returns the usage of the disks that can take part in rebalancing.
     pub(crate) fn disk_uses(&self, topology: &ClusterTopology) -> BTreeMap<i64, DiskUse> {
         let nodes = self.nodes.lock();
         let sound = topology.disks.values().filter(|disk| topology.standing(disk) == Standing::Sound);
@@ -277,7 +281,7 @@ impl Leadership {
             Some(DiskUse {
                 disk: row.disk,
                 node: row.node,
-                // What was ordered to go may take space for some time yet.
+                // Use the log's count: copies ordered to be dropped may occupy space for a while yet.
                 bytes: row.bytes,
                 room: said.used_bytes.saturating_add(said.free_bytes),
                 takes_writes: said.refuses_because.is_empty(),
@@ -286,15 +290,16 @@ impl Leadership {
         uses.map(|one| (one.disk, one)).collect()
     }
 
-    /// Whether this leadership has compared the disks of all live nodes with the log, so that no copy is counted that has
-    /// vanished.
+    /// Whether this leadership has compared the disks of all live nodes with the log, so that no vanished copy is
+    /// counted.
     pub(crate) fn is_all_compared(&self, topology: &ClusterTopology) -> bool {
         let nodes = self.nodes.lock();
         let mut live = topology.nodes.values().filter(|node| node.state.may_be_chosen());
         live.all(|node| nodes.get(&node.node).is_some_and(|said| said.is_compared))
     }
 
-    /// Whether a node says that state was lost, and not all others were compared, which would confirm it.
+    /// Whether one node has reported evidence of lost state while other nodes, which could confirm it, have not been
+    /// compared yet.
     pub(crate) fn awaits_witness(&self, topology: &ClusterTopology) -> bool {
         let mut others = topology.nodes.values().filter(|row| row.state.may_be_chosen() && !row.holds_reclaim());
         let nodes = self.nodes.lock();
@@ -302,7 +307,7 @@ impl Leadership {
             && !others.all(|row| nodes.get(&row.node).is_some_and(|said| said.is_compared))
     }
 
-    /// Records that these disks of `node` were compared with the log. Returns whether they are all that it has.
+    /// Records that these disks of `node` were compared with the log. Returns whether they are all of its disks.
     pub(crate) fn compared(&self, node: NodeId, disks: &BTreeSet<DiskId>) -> bool {
         let mut nodes = self.nodes.lock();
         let Some(said) = nodes.get_mut(&node).filter(|said| said.disk_ids() == *disks) else {
@@ -385,10 +390,10 @@ mod tests {
         leadership.record_heartbeat(node, report(1_000, false), Duration::ZERO);
         assert_eq!(free(&leadership), 800);
         leadership.planned(node, 1_000_000);
-        assert_eq!(free(&leadership), 500, "plans alone fill no node");
+        assert_eq!(free(&leadership), 500, "plans alone must not fill a node");
     }
 
-    /// A disk that comes back may be an older copy of itself, or lack what was on it.
+    /// A disk that returns may hold outdated data, or may have lost replicas.
     #[test]
     fn a_disk_that_returns_counts_once_it_was_compared() {
         let (leadership, node, id) = (leadership(), NodeId::new(1), DiskId::new([1; 16]));
@@ -401,7 +406,7 @@ mod tests {
             leadership.record_heartbeat(node, said, Duration::ZERO);
         };
         beat(&[id]);
-        assert_eq!(standing(), Standing::Sound, "a new leader cannot know better");
+        assert_eq!(standing(), Standing::Sound, "a new leader has no earlier report to compare with");
         assert!(leadership.compared(node, &BTreeSet::from([id])));
         beat(&[]);
         beat(&[id]);
@@ -430,7 +435,7 @@ mod tests {
         assert_eq!(beat(1_400, 2), Heartbeat::Rival, "the first one is alive");
         assert_eq!(beat(1_500, 1), Heartbeat::Usual);
         assert!(leadership.rival_heard(node) && !leadership.rival_heard(node));
-        assert_eq!(beat(2_900, 2), Heartbeat::Rival, "a copy does not wear the fence down");
+        assert_eq!(beat(2_900, 2), Heartbeat::Rival, "repeated heartbeats of a rival must not expire the fence");
         assert_eq!(leadership.node_reports()[&node].incarnation, [1]);
         assert_eq!(beat(3_000, 2), Heartbeat::Restarted, "the first one is silent");
         assert!(!leadership.rival_heard(node), "a node is not told of its own restart");
@@ -443,7 +448,7 @@ mod tests {
         let (anna, bert, random) = (UserId::new(1), UserId::new(2), Random::seeded(1));
         let next = |user| leadership.next_attempt(user, &random).sequence();
         let (first, others, second) = (next(anna), [next(bert), next(bert)], next(anna));
-        assert_eq!(second, first + 1, "it does not show what others have planned");
+        assert_eq!(second, first + 1, "ids must not reveal other users' attempts");
         assert!(others.iter().all(|other| other.abs_diff(first) > 1 << 30), "{others:?} {first}");
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! Invariant (P6): nothing is reclaimed without a committed intent, which is checked again when it is applied. The
 //! cluster's durable state is one replicated state machine ([`store`]). Only the leader plans ([`core`]), and every
-//! order carries its epoch (P7). What else a leader knows (loads, times of heartbeats) is soft state, which is lost
-//! when its leadership ends.
+//! order carries its epoch (P7). All other leader state (loads, heartbeat times) is soft state and is lost when the
+//! leadership ends.
 //!
 //! Read [`store`] first, then [`core`], then [`api`] and [`background`].
 

@@ -5,9 +5,9 @@
 //! its own. Until an upload has a row, only this leader knows it. If the leader dies, the client opens the upload
 //! again at the next leader, under another number, and sends its chunks again.
 //!
-//! Invariants: a number is assigned to one upload only. An upload that may have a row is looked up in the tables
-//! before it gets a number here. While an upload has no row, it is in [`KnownUploads::unrecorded`], so that nothing
-//! written for it is taken for dead (P6).
+//! Invariants: a number is assigned to one upload only. An upload that may have a row is looked up in the tables before
+//! it gets a number here. While an upload has no row, it is in [`KnownUploads::unrecorded`], so that its chunks are not
+//! mistaken for orphans (P6).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -38,7 +38,7 @@ impl OpenUpload {
     }
 }
 
-/// Guards everything that the leader knows of uploads.
+/// Guards the leader's in-memory state of uploads.
 pub(crate) struct KnownUploads(Mutex<Known>);
 
 struct Known {
@@ -195,7 +195,7 @@ mod tests {
         for upload in 10..10 + ENDED_MAX as u64 {
             uploads.ended(UploadId::new(upload));
         }
-        assert!(uploads.may_have_row(UPLOAD), "forgotten by name, not by number");
+        assert!(uploads.may_have_row(UPLOAD), "evicted from `ended`, but covered by `rows_up_to`");
         assert!(!uploads.may_have_row(UploadId::new(1 << 40)));
         uploads.forgotten(UploadId::new(1 << 41));
         assert!(uploads.may_have_row(UploadId::new(1 << 40)));

@@ -1,7 +1,7 @@
-//! Carries out what an administrator orders through the names layer.
+//! Executes administrator orders that arrive through the names layer.
 //!
-//! Invariants: an order may arrive again, at this leader or the next, and repeating it changes nothing (P4). It is refused
-//! with a reason, or committed before the names layer hears that it was carried out.
+//! Invariants: orders are idempotent, because an order may arrive again at this leader or the next (P4). An order is
+//! either refused with a reason, or committed before its success is reported to the names layer.
 
 use common::error::Kind;
 use common::ids::{Digest, DiskId, NodeId};
@@ -25,8 +25,8 @@ use super::repair::chunk_copies::end_copies;
 use super::store::node::NodeRow;
 use super::store::topology::ClusterTopology;
 
-/// Carries `order` out, or says why not.
-/// Errors: it is not known whether it can be carried out: it has to be tried again.
+/// Executes `order`, or returns the reason for refusing it.
+/// Errors: a transient failure; the order must be retried.
 pub(crate) async fn execute(
     cluster: &Cluster,
     leadership: &Leadership,
@@ -35,7 +35,7 @@ pub(crate) async fn execute(
     let done = match order.order {
         Some(Order::Repair(repair)) => set_repair(cluster, leadership, repair).await.map(|()| String::new()),
         Some(Order::Node(node)) => order_node(cluster, leadership, node).await,
-        None => Err(RpcError::new(Kind::Invalid, "E_INVALID", "this build does not know the order")),
+        None => Err(RpcError::new(Kind::Invalid, "E_INVALID", "this build does not support the order")),
     };
     let (plan, refused) = match done {
         Ok(plan) => (plan, None),
@@ -66,11 +66,11 @@ async fn set_repair(cluster: &Cluster, leadership: &Leadership, order: wire::Rep
             end_copies(cluster, leadership, node, &[], &copies).await?;
         }
     }
-    tracing::info!(?order, "an administrator has set repair");
+    tracing::info!(?order, "an administrator changed the repair settings");
     Ok(())
 }
 
-/// Returns how votes and leadership change by the order, if it is about them.
+/// Executes an order for a node. For an order about votes or leadership, returns a description of the change.
 async fn order_node(cluster: &Cluster, leadership: &Leadership, order: wire::NodeOrder) -> Result<String, RpcError> {
     let topology = cluster.topology.view().await?;
     let node = NodeId::new(order.node_id);
@@ -115,14 +115,14 @@ async fn order_node(cluster: &Cluster, leadership: &Leadership, order: wire::Nod
         NodeVerb::Decommission if row.state == Node::Gone => return Ok(String::new()),
         NodeVerb::Decommission => {
             check_decommission(cluster, &topology, row, order.accept_loss)?;
-            // First, because the group forgets the keys of a node that is gone.
+            // Revoke first, because the group forgets the keys of a node that is gone.
             if order.revoke {
                 order_member(MemberOrder::Retire { accept_loss: true, revoke: true }).await?;
             }
             NodeMove::Leave
         }
         NodeVerb::Unspecified => {
-            return Err(RpcError::new(Kind::Invalid, "E_INVALID", "this build does not know the order"));
+            return Err(RpcError::new(Kind::Invalid, "E_INVALID", "this build does not support the order"));
         }
     };
     if order.dry_run {
@@ -134,7 +134,7 @@ async fn order_node(cluster: &Cluster, leadership: &Leadership, order: wire::Nod
     if to == NodeMove::Leave && state != Some(Node::Gone) {
         return Err(RpcError::new(Kind::Retry, "E_CLUSTER_SILENT", format!("node {node} has just changed its state")));
     }
-    tracing::info!(%node, name = row.name, order = ?order.verb(), state = ?state, "an administrator has ordered a node");
+    tracing::info!(%node, name = row.name, order = ?order.verb(), state = ?state, "executed an administrator's order for a node");
     Ok(String::new())
 }
 
@@ -157,19 +157,19 @@ async fn order_disk(
             true
         }
         NodeVerb::Undrain => false,
-        _ => return Err(RpcError::new(Kind::Invalid, "E_INVALID", "this build does not know the order")),
+        _ => return Err(RpcError::new(Kind::Invalid, "E_INVALID", "this build does not support the order")),
     };
     if order.dry_run {
         return Ok(());
     }
     let command = log::DrainDisk { node_id: order.node_id, disk_id: order.disk_id, ordered };
     cluster.commit(leadership.epoch, C::DrainDisk(command)).await?;
-    tracing::info!(node = %row.node, disk = %disk.id, ordered, "an administrator has ordered or taken back the drain of a disk");
+    tracing::info!(node = %row.node, disk = %disk.id, ordered, "an administrator started or cancelled a disk drain");
     Ok(())
 }
 
-/// Checks that what is on the node, or on one disk of it, can be held elsewhere with two copies of each chunk. Where more are
-/// wanted than nodes are left, every node gets one.
+/// Checks that the data on the node, or on one of its disks, fits elsewhere with two copies of each chunk. If a
+/// replication factor exceeds the number of remaining nodes, every node gets one copy.
 fn check_drain(
     leadership: &Leadership,
     topology: &ClusterTopology,
@@ -181,24 +181,24 @@ fn check_drain(
         Node::Dead => {
             let message = format!("node {} is dead: its chunks are copied from other nodes anyway", row.name);
             return Err(RpcError::new(Kind::Conflict, "E_NODE_DEAD", message)
-                .hint("`dbfs heal status` shows how far that is, `dbfs node decommission` retires the node"));
+                .hint("`dbfs heal status` shows the progress; `dbfs node decommission` retires the node"));
         }
         Node::Drained => return Ok(()),
         Node::Joining | Node::Live | Node::Suspect | Node::Draining => {}
     }
     let reports = leadership.node_reports();
-    // A new leader hears every live node within a heartbeat, or suspects it soon.
+    // A new leader soon either receives a heartbeat from every live node or marks it as suspect.
     if let Some(unheard) =
         topology.nodes.values().find(|one| one.state == Node::Live && !reports.contains_key(&one.node))
     {
         return Err(RpcError::new(
             Kind::Retry,
             "E_STARTING",
-            format!("the leader has not heard node {} yet", unheard.name),
+            format!("the leader has not received a heartbeat from node {} yet", unheard.name),
         ));
     }
     let load = |node| reports.get(&node).map(|report| report.load).unwrap_or_default();
-    // What is on a disk may go to other disks of its node.
+    // A disk's data may move to other disks of the same node.
     let beside = |id: DiskId| {
         let disks = reports.get(&row.node).map_or(&[][..], |report| &report.disks);
         let takes = |disk: &&DiskStatus| disk.disk_id != id.bytes()[..] && disk.refuses_because.is_empty();
@@ -218,7 +218,7 @@ fn check_drain(
     })
 }
 
-/// Only what nothing needs may go, or what the administrator has given up.
+/// Allows retiring a node only if the cluster no longer needs it, or if the administrator accepts the loss.
 fn check_decommission(
     cluster: &Cluster,
     topology: &ClusterTopology,
@@ -234,8 +234,8 @@ fn check_decommission(
         Node::Drained => {}
         Node::Dead if accept_loss || duties.copies == 0 => {}
         Node::Dead => {
-            let why = format!("it is dead, and {} copies on it would be given up", duties.copies);
-            return Err(needed(&why).hint("--force gives them up"));
+            let why = format!("it is dead, and {} copies on it would be lost", duties.copies);
+            return Err(needed(&why).hint("use --force to accept the loss"));
         }
         state => {
             return Err(needed(&format!("it is {state}")).hint("drain it first: `dbfs node drain --wait`"));
@@ -248,6 +248,6 @@ fn check_decommission(
 }
 
 fn retired(row: &NodeRow) -> RpcError {
-    RpcError::new(Kind::Conflict, "E_NODE_RETIRED", format!("node {} was retired for good", row.name))
+    RpcError::new(Kind::Conflict, "E_NODE_RETIRED", format!("node {} was permanently retired", row.name))
         .hint("to use its machine again, start a new node with empty directories")
 }

@@ -1,7 +1,7 @@
-//! Keeps the result of one query on the tables as this member has applied them, so that an idle cluster runs no queries.
+//! Caches the result of one query on the locally applied state, so that an idle cluster runs no queries.
 //!
-//! Invariant: on the leader, which alone proposes changes, every commit that can change the state of a node or disk clears the cache of
-//! the topology. On other members that may be half a second old; there it only orders copies for readers, who verify what they read.
+//! Invariant: on the leader, every commit that can change the state of a node or disk clears the topology cache. On
+//! followers the topology may be 500 ms old. They use it only to order copies for readers, and readers verify the data.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,8 @@ pub(crate) struct QueryCache<T> {
 
 struct State<T> {
     cached: Option<Cached<T>>,
-    /// Counts the calls of [`QueryCache::changed`], so that a result read before one is not cached after it.
+    /// Counts the calls of [`QueryCache::changed`], so that a result read before an invalidation is not cached after
+    /// it.
     changes: u64,
 }
 

@@ -17,7 +17,7 @@ use proto::registry::v1::registry_client::RegistryClient;
 use rustls::ClientConfig;
 use tonic::transport::Channel;
 
-/// The callers are loops, which try again with newer state.
+/// Retries are short, because the callers are loops that try again with newer state.
 const PATIENCE: Patience = Patience::of(Duration::from_secs(5));
 /// Timeout of one batch of publications.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -57,7 +57,7 @@ impl Supernodes {
         Ok(self.client.ask(call, || PATIENCE, send).await?)
     }
 
-    /// Returns what a node needs to judge tickets and grants. Any supernode answers.
+    /// Returns the data that a node needs to validate tickets and grants. Any supernode may answer.
     /// Errors: no supernode could be reached that has a quorum.
     pub(crate) async fn ticket_rules(&self, request: &wire::TicketRulesRequest) -> Result<wire::TicketRules, RpcError> {
         let send = |member: MemberChannel| {

@@ -1,9 +1,8 @@
-//! Makes copies of chunks that lack them, when the leader has any to make (work stealing).
+//! Leases copy jobs from the leader and executes them (work stealing).
 //!
-//! The node asks for as much as it has capacity for, less while it is busy; the leader never pushes. A disk that hangs keeps
-//! no copies to other disks waiting. Copies run on the threads of the data plane.
-//! How each ended is reported until the leader has committed it. Nothing is asked while nothing waits: the replies to
-//! heartbeats say when something does.
+//! The node asks for as much work as it has capacity for, and for less while it is busy. The leader never pushes work.
+//! A hung disk does not delay copies to other disks. Copies run on the data plane's threads. The result of each copy is
+//! reported until the leader has committed it. The node does not poll: heartbeat replies say when there is work.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,18 +24,18 @@ use crate::data_plane::server::DataPlane;
 use crate::id_list;
 use chunkstore::record::RecordMeta;
 
-/// How often the leader hears of copies that take long. Well below the time of a lease.
+/// How often the leases of running copies are renewed. Well below the lease duration.
 const RENEW_PERIOD: Duration = Duration::from_secs(5);
-/// Copies that this node has taken and not ended.
+/// Limit on the copies leased by this node.
 const COPIES_MAX: u64 = 256;
-/// Their bytes: enough that the next copy is there when one ends.
+/// Limit on their bytes. It is large enough that the next copy is already leased when one ends.
 const BYTES_MAX: u64 = 256 << 20;
-/// The least share of both that a busy node takes, in thousandths: redundancy comes first.
+/// The minimum share of both limits that a busy node uses, in thousandths, because redundancy has priority.
 const SHARE_MIN: u64 = 250;
 /// A disk has no headroom when a write and an fsync together take this long.
 const DISK_LATENCY_MAX: Duration = Duration::from_millis(500);
-/// The places of each disk for copies that are made at the same time. A copy takes one for each [`PLACE_BYTES`], so that
-/// eight large ones are made at once, or 64 small ones.
+/// Concurrency permits per disk. A copy takes one permit per [`PERMIT_BYTES`], up to 8, so a disk runs 8 large copies
+/// or 64 small ones at once.
 const PLACES: usize = 64;
 const PLACE_BYTES: u64 = 128 << 10;
 const PLACES_EACH_MAX: u64 = 8;
@@ -54,7 +53,7 @@ pub(crate) struct CopyWorker {
 
 #[derive(Default)]
 struct Work {
-    /// The copies that are being made, with their lengths.
+    /// The copies in progress, with their lengths.
     running: BTreeMap<ReplicaId, u64>,
     stored: BTreeSet<ReplicaId>,
     failed: BTreeSet<ReplicaId>,
@@ -74,7 +73,7 @@ pub(crate) async fn run(worker: CopyWorker) {
                 let copying = make(worker.plane.clone(), Arc::clone(of_disk), planned);
                 tasks.spawn_on(copying, &worker.data);
             }
-            // Without work, the next heartbeat tells when there is some.
+            // Without work, wait for a heartbeat reply to announce some.
             if work.is_empty() { Step::More } else { Step::Idle }
         });
         let ended = async {
@@ -113,13 +112,13 @@ fn share(worker: &CopyWorker) -> u64 {
     headroom([load.cpu_permille().into(), memory, load.network_permille().into()], latency.unwrap_or_default())
 }
 
-/// The unused share of the scarcest resource, in thousandths as `loads` are.
+/// The unused share of the busiest resource. `loads` and the result are in thousandths.
 fn headroom(loads: [u64; 3], disk_latency: Duration) -> u64 {
     let disk = u64::try_from(disk_latency.as_millis() * 1000 / DISK_LATENCY_MAX.as_millis()).unwrap_or(u64::MAX);
     1000_u64.saturating_sub(loads.into_iter().fold(disk, u64::max)).max(SHARE_MIN)
 }
 
-/// Reports what has ended, and takes more copies.
+/// Reports finished copies and leases more.
 async fn ask(worker: &CopyWorker, work: &mut Work) -> Result<Vec<PlannedCopy>, RpcError> {
     let bytes: u64 = work.running.values().sum();
     let share = share(worker);
@@ -146,7 +145,7 @@ async fn make(plane: DataPlane, places: Arc<Semaphore>, planned: PlannedCopy) ->
     let replica = planned.meta.replica;
     let needed = planned.length.div_ceil(PLACE_BYTES).clamp(1, PLACES_EACH_MAX);
     let _places = places.acquire_many(u32::try_from(needed).unwrap_or(1)).await;
-    // In a task of its own, which ends with this one: a panic is a failed copy, like any other.
+    // Run in a child task, which is aborted with this one, so that a panic counts as an ordinary failed copy.
     let mut task = JoinSet::new();
     task.spawn(async move { copy(&plane, &planned).await });
     match task.join_next().await {
@@ -163,7 +162,7 @@ async fn make(plane: DataPlane, places: Arc<Semaphore>, planned: PlannedCopy) ->
     }
 }
 
-/// Reads a planned copy. One that cannot be read is left to its lease.
+/// Parses a planned copy. A malformed one is skipped, and its lease expires.
 fn planned(copy: &wire::PlannedCopy) -> Option<PlannedCopy> {
     let sources = copy.sources.iter().map(|source| (NodeId::new(source.node_id), source.grant.clone()));
     Some(PlannedCopy {

@@ -1,9 +1,9 @@
-//! This node's heartbeat: reports its state and the drops that it has carried out, applies the leader's reply, and
-//! passes orders on.
+//! This node's heartbeat: reports its state and completed drops, applies the leader's reply, and forwards orders.
 //!
-//! Invariants: a disk that hangs does not stop heartbeats, because [`super::orders`] carries out the orders. Replies of a
-//! lower epoch than the highest known one are ignored (P7). Keys, addresses and cluster time need no disk: a node that
-//! cannot persist a new leader's epoch still learns them, and serves reads. Drops are reported until a leader has committed them, so that a lost reply costs only a repetition.
+//! Invariants: a hung disk does not stop heartbeats, because [`super::leader_orders`] executes the orders in other
+//! tasks. Replies from an epoch below the highest known one are ignored (P7). Keys, addresses and cluster time need no
+//! disk, so a node that cannot persist a new leader's epoch still learns them and serves reads. Drops are reported
+//! until a leader has committed them, so a lost reply only causes a repeated report.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,11 +30,11 @@ use crate::id_list;
 use crate::node::HeartbeatUpdate;
 use chunkstore::Store;
 
-/// How long this process may be refused as the second one of its identity before that proves that the other is alive.
+/// If this process is refused as a duplicate for longer than this, another process with its identity is really alive.
 const REFUSED_AFTER_RESTART_MAX: Duration = Duration::from_secs(5);
 /// Limit on damaged records that one heartbeat reads from the store, beyond those that were reported before.
 const SUSPECTS_MAX: usize = 4096;
-/// The load of the processors from which on the machine counts as busy.
+/// CPU load at which the machine counts as busy.
 const BUSY_PERMILLE: u32 = 500;
 
 pub(crate) struct HeartbeatSender {
@@ -50,9 +50,9 @@ pub(crate) struct HeartbeatSender {
     pub(crate) scrubbed: ScrubProgress,
     /// Memory reserved for chunks that are being received.
     pub(crate) in_flight_bytes: IntGauge,
-    /// Counts the puts and gets that wait for their admission.
+    /// Counts the puts and gets that wait for admission.
     pub(crate) transfers_queued: Box<dyn Fn() -> u64 + Send + Sync>,
-    /// Returns the hot ones of so many chunks.
+    /// Returns the hot chunks, given the number of chunks on this node.
     pub(crate) hot_chunks: Box<dyn Fn(u64) -> Vec<AttemptId> + Send + Sync>,
     /// Replicas that recovery found missing.
     pub(crate) lost: Vec<ReplicaId>,
@@ -64,7 +64,7 @@ struct Unreported {
     /// Reported as suspect before, so that each is reported once per leadership.
     said: BTreeSet<ReplicaId>,
     said_to: Epoch,
-    /// Reported to the previous leader. They are reported again, but are no new damage for the metric.
+    /// Reported to the previous leader. They are reported again, but the metric does not count them as new damage.
     counted: BTreeSet<ReplicaId>,
 }
 
@@ -101,7 +101,7 @@ fn leader(status: &mut watch::Receiver<GroupStatus>) -> Option<NodeId> {
     status.borrow_and_update().leader.as_ref().map(|leader| leader.node_id)
 }
 
-/// Returns when another node than `known` leads.
+/// Returns when a node other than `known` becomes the leader.
 async fn new_leader(status: &mut watch::Receiver<GroupStatus>, known: Option<NodeId>) {
     while status.changed().await.is_ok() {
         let now = leader(status);
@@ -128,7 +128,7 @@ async fn one(beat: &HeartbeatSender, unreported: &mut Unreported, pace: &mut Per
     }
     if reply.rival_heard {
         tracing::error!(node = %beat.cluster.node_id(),
-            "another process claims to be this node and is refused: stop it, it uses a copy of this data directory");
+            "another process claims to be this node and was refused; it uses a copy of this data directory and must be stopped");
     }
     let epoch = Epoch::new(reply.epoch);
     if epoch < beat.store.epoch().max(beat.cluster.context.epoch()) {
@@ -156,7 +156,8 @@ async fn one(beat: &HeartbeatSender, unreported: &mut Unreported, pace: &mut Per
     Ok(if more { Step::More } else { Step::Idle })
 }
 
-/// The leader of an idle cluster asks for fewer heartbeats. On a busy machine they may be late, and keep their margin.
+/// The leader of an idle cluster asks for fewer heartbeats. A busy machine keeps the normal period, because its
+/// heartbeats may be late.
 fn next_period(beat: &HeartbeatSender, reply: &wire::HeartbeatReply) -> Duration {
     let timings = &beat.cluster.config.timings;
     let usual = timings.heartbeat_period.get();

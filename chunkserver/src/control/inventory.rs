@@ -1,13 +1,13 @@
-//! Periodically reports to the leader what this node's disks hold, and drops what the leader knows to be dead.
+//! Periodically reports this node's replicas to the leader, and drops those that the leader knows to be dead.
 //!
-//! Both sides are compared: the leader also names the replicas that its log has on this node and that are not listed. What
-//! the node really does not have is repaired from other copies (P5).
+//! The comparison works in both directions: the leader also returns the replicas that its log records on this node but
+//! that are not listed. Those that the node really lacks are repaired from other copies (P5).
 //!
-//! The cost follows what changed. A new leader gets one sum for each range of attempts, and has the same sums in its
-//! log. Only the ranges that differ are listed. Once the leader has settled all of a range, it is listed again only
-//! after it has changed. An attempt whose upload is open, or was abandoned recently, is not settled. A settled chunk
-//! that is released later is dropped by an order of the leader. From time to time everything is compared again, so that
-//! a lost order leaves nothing behind for ever (P8).
+//! The cost is proportional to the changes. A new leader gets one sum per range of attempts and compares it with the
+//! sum in its log. Only the ranges that differ are listed. Once the leader has settled a whole range, it is listed
+//! again only after it has changed. An attempt whose upload is open, or was abandoned recently, is not settled. A
+//! settled chunk that is released later is dropped by an order of the leader. Everything is compared again
+//! periodically, so that a lost order does not leak space permanently (P8).
 
 mod ranges;
 
@@ -107,7 +107,7 @@ async fn report_disk(
     let (mut reported, mut drops) = (0, Drops::default());
     let mut page = Page { after: None, items: Vec::new() };
     for range in Ranges::of(&reporter.store, disk) {
-        // These threads carry heartbeats, too.
+        // Yield, because these threads also send heartbeats.
         tokio::task::yield_now().await;
         let before = page.items.last().map(|item| item.replica).or(page.after);
         let is_settled = settled.contains(before, &range);
@@ -136,7 +136,7 @@ async fn compare_ranges(reporter: &Reporter, settled: &mut SettledRanges, disk: 
     loop {
         let mut page = Vec::new();
         for range in ranges.by_ref().take(ITEMS_PER_REQUEST_MAX) {
-            // These threads carry heartbeats, too.
+            // Yield, because these threads also send heartbeats.
             tokio::task::yield_now().await;
             page.extend(RangeContent::of(last, &range));
             last = range.last().map(|item| item.replica);
@@ -164,14 +164,14 @@ async fn compare_ranges(reporter: &Reporter, settled: &mut SettledRanges, disk: 
     Ok(())
 }
 
-/// Whether a disk carries out drops. One that does not is compared all the same, and keeps no other disk waiting.
+/// The first failure of a disk to execute drops. Such a disk is still compared, and does not delay other disks.
 #[derive(Default)]
 struct Drops {
     failure: Option<RpcError>,
 }
 
-/// Sends a page that lists the disk whole up to `through`, and carries out the orders in the reply. Returns the number of
-/// items sent.
+/// Sends a page that lists all replicas of the disk up to `through`, and executes the orders in the reply. Returns the
+/// number of items sent.
 async fn report(
     reporter: &Reporter,
     settled: &mut SettledRanges,
@@ -202,9 +202,10 @@ async fn report(
         if absent.is_empty() {
             break reply;
         }
-        // A reply names so many at most. The next one names others, because these no longer count as stored.
+        // A reply lists a limited number of missing replicas. The next reply lists different ones, because these no
+        // longer count as stored.
         if absent.iter().all(|replica| known.contains(replica)) {
-            let message = "the leader misses copies that it knows to be absent";
+            let message = "the leader keeps asking for copies that were already reported as absent";
             return Err(RpcError::new(Kind::Retry, "E_STORE", message));
         }
         known.extend(absent.iter().copied());
@@ -230,7 +231,8 @@ fn request(reporter: &Reporter) -> wire::InventoryRequest {
     }
 }
 
-/// Returns the replicas that the leader misses and this node does not have. The others were stored since they were listed.
+/// Returns the replicas that the leader reports as missing and that this node really lacks. The others were stored
+/// after the list was made.
 /// Errors: the disk is not recovered yet, and may have them.
 fn absent(reporter: &Reporter, disk: DiskId, reply: &wire::InventoryReply) -> Result<Vec<ReplicaId>, RpcError> {
     let mut absent = Vec::new();
@@ -259,10 +261,10 @@ async fn apply_inventory_reply(reporter: &Reporter, reply: &wire::InventoryReply
     let refused =
         |error: chunkstore::error::Error| RpcError::new(Kind::Retry, "E_STORE", format!("cannot drop: {error}"));
     let dropping = reporter.store.drop_replicas(epoch, &orders);
-    let late = || RpcError::new(Kind::Retry, "E_STORE", "a disk does not carry out drops in time");
+    let late = || RpcError::new(Kind::Retry, "E_STORE", "dropping replicas timed out on a disk");
     let dropped = reporter.cluster.clock.timeout(DROP_TIMEOUT, dropping).await;
     let dropped = dropped.ok_or_else(late)?.map_err(refused)?;
-    // The next inventory finds what is left.
+    // The next inventory finds any that remain.
     tracing::info!(replicas = dropped.replicas.len(), left = dropped.left, %epoch, "dropped dead replicas");
     Ok(())
 }

@@ -22,13 +22,14 @@ use crate::cluster::api::{heartbeat, lease_copies, report_inventory};
 const HERE: &str = "this node";
 /// Timeout of a heartbeat, shorter than the silence after which a node is dead.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A heartbeat is hardly retried, because the next one carries newer state.
+/// A heartbeat is retried only briefly, because the next one carries newer state.
 const HEARTBEAT_PATIENCE: Patience = Patience::of(Duration::from_millis(100));
 /// Timeout of one page of inventory.
 const INVENTORY_TIMEOUT: Duration = Duration::from_secs(30);
 const INVENTORY_PATIENCE: Patience = Patience::of(Duration::from_secs(35));
 
-/// Asks this process first. Unless it leads, it redirects to the leader that its own group knows.
+/// Sends each call to this process first. If it is not the leader, it redirects to the leader that its Raft group
+/// knows.
 pub(crate) struct LeaderLink {
     cluster: Arc<Cluster>,
     client: GroupClient,
@@ -55,7 +56,7 @@ impl LeaderLink {
         Ok(self.client.ask(call, || HEARTBEAT_PATIENCE, send).await?)
     }
 
-    /// Reports copies, and takes more.
+    /// Reports finished copies and leases more.
     pub(crate) async fn lease_copies(
         &self,
         request: wire::LeaseCopiesRequest,
@@ -70,7 +71,7 @@ impl LeaderLink {
             }
         };
         let group = self.group();
-        let call = CallSpec::leader("take copies to make", &group).within(HEARTBEAT_TIMEOUT);
+        let call = CallSpec::leader("lease copies", &group).within(HEARTBEAT_TIMEOUT);
         Ok(self.client.ask(call, || HEARTBEAT_PATIENCE, send).await?)
     }
 
@@ -93,14 +94,14 @@ impl LeaderLink {
         Ok(self.client.ask(call, || INVENTORY_PATIENCE, send).await?)
     }
 
-    /// The cluster, for one call: a leader of an earlier call is not asked before this process.
+    /// Returns a fresh target list for each call, so that this process is asked before a previously known leader.
     fn group(&self) -> RemoteGroup {
         let role = Role::Chunkserver(self.cluster.config.cluster.clone());
         RemoteGroup::new("members of the cluster", role, vec![HERE.to_owned()])
     }
 }
 
-/// Does the leader's work in this process, in a task of its own: a timeout must not cancel a commit.
+/// Runs the leader's handler locally in a separate task, so that a timeout cannot cancel a commit.
 async fn in_own_task<T: Send + 'static>(
     work: impl Future<Output = Result<T, RpcError>> + Send + 'static,
 ) -> Result<Response<T>, Status> {

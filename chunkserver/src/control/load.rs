@@ -1,4 +1,4 @@
-//! CPU, memory and network load of this machine, sampled away from the threads that carry heartbeats.
+//! CPU, memory and network load of this machine, sampled outside the threads that send heartbeats.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

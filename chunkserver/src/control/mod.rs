@@ -3,15 +3,15 @@
 //! | loop | period key | trigger | what it may change |
 //! |---|---|---|---|
 //! | [`load`] | - (1 s) | - | this node's view of its own CPU and memory |
-//! | [`heartbeat`] | `heartbeat_period` | a new leader; orders carried out | the node's view of its cluster; through [`orders`], which a heartbeat never waits for: the epoch on the disks, ordered drops |
+//! | [`heartbeat`] | `heartbeat_period` | a new leader; orders carried out | the node's view of its cluster; through [`leader_orders`], which a heartbeat never waits for: the epoch on the disks, ordered drops |
 //! | [`ticket_rules`] | `registry_period` | - | the node's view of the names layer |
 //! | [`copies`] | - | the leader has copies to make | on the disks: new replicas |
-//! | [`small_files`] | - (0.5 s) | this node leads, and the supernodes keep too many | uploads, as a client's |
+//! | [`small_files`] | - (0.5 s) | this node leads, and the supernodes hold too many small files | creates uploads, like a client |
 //! | [`scrub`] | `scrub_period` | - | marks damaged records |
 //! | [`inventory`] | `inventory_period` | `inventory_delay` after the start, or after a new leader | on the disks: ordered drops |
 //!
-//! Updates [`crate::node`]. Decides nothing: orders come from a leader and carry its epoch, and the node refuses epochs
-//! below the highest one that its disks have recorded (P7).
+//! Updates [`crate::node`]. Makes no decisions: orders come from a leader and carry its epoch, and the node refuses
+//! epochs below the highest one that its disks have recorded (P7).
 
 mod link;
 

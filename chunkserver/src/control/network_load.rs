@@ -1,4 +1,4 @@
-//! The used share of the machine's network links. Links that state no speed, as many virtual ones, count as idle.
+//! Utilisation of the machine's network links. Links that report no speed, such as many virtual ones, count as idle.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

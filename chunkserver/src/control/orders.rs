@@ -1,9 +1,9 @@
-//! Carries out the orders in heartbeat replies, apart from the heartbeat: an fsync or a hole punch that hangs delays
-//! no report.
+//! Executes the orders in heartbeat replies in separate tasks, so that a hung fsync or hole punch does not delay
+//! heartbeats.
 //!
-//! Invariants: there is at most one task per disk, so that waiting work is bounded (P10) and a disk that hangs delays
-//! no other. The leader repeats an order until it is reported as carried out, so an order for a busy disk is not
-//! queued. The store drops nothing before the epoch of the order is durable (P7).
+//! Invariants: there is at most one task per disk, so pending work is bounded (P10) and a hung disk does not delay
+//! others. The leader repeats an order until it is reported as done, so an order for a busy disk is not queued. The
+//! store drops nothing before the order's epoch is durable (P7).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,20 +32,20 @@ struct State {
     dropped: BTreeSet<ReplicaId>,
     /// Verified and not reported yet.
     verified: BTreeSet<ReplicaId>,
-    /// Ordered to be verified, and not here. Not reported yet.
+    /// Found missing during verification, and not reported yet.
     missing: BTreeSet<ReplicaId>,
-    /// Has a task.
+    /// Work that has a running task.
     in_progress: BTreeSet<Work>,
     /// The last epoch for which a failure was logged.
     unpersisted: Epoch,
 }
 
-/// Work that one task does at a time.
+/// A unit of work that only one task may do at a time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Work {
     PersistEpoch,
     DropOn(DiskId),
-    /// `None`: what lies on no disk that is in use.
+    /// `None` stands for replicas that are not on any disk in use.
     VerifyOn(Option<DiskId>),
 }
 
@@ -89,8 +89,8 @@ impl Orders {
         }
     }
 
-    /// Starts to verify replicas that readers could not read, those of each disk one after the other. The store marks what is
-    /// damaged.
+    /// Starts to verify replicas that readers could not read, sequentially on each disk. The store marks damaged
+    /// records.
     pub(crate) fn verify_replicas(&self, replicas: &[ReplicaId]) {
         let by_disk = self.0.store.split_drops(replicas).by_disk;
         let on_disks: BTreeSet<ReplicaId> = by_disk.values().flatten().copied().collect();
@@ -108,7 +108,7 @@ impl Orders {
         self.0.state.lock().verified.iter().copied().collect()
     }
 
-    /// Returns the replicas that were to be verified and are not here, each once.
+    /// Takes the replicas that verification found missing.
     pub(crate) fn take_missing(&self) -> BTreeSet<ReplicaId> {
         std::mem::take(&mut self.0.state.lock().missing)
     }
@@ -142,7 +142,7 @@ impl Orders {
 }
 
 impl Inner {
-    /// Returns `None` if another task does `work`.
+    /// Returns `None` if another task is already doing `work`.
     fn begin(self: &Arc<Self>, work: Work) -> Option<WorkPermit> {
         let is_new = self.state.lock().in_progress.insert(work);
         is_new.then(|| WorkPermit { inner: Arc::clone(self), work })
@@ -168,7 +168,7 @@ async fn verify(permit: WorkPermit, replicas: Vec<ReplicaId>) {
         }
         let found = inner.store.verify(replica).await;
         if let Err(error) = &found {
-            tracing::warn!(%replica, %error, "a copy that a reader reported is not good");
+            tracing::warn!(%replica, %error, "a copy that a reader reported failed verification");
         }
         let is_missing = found.is_err_and(|error| matches!(error.kind(), Kind::NotFound | Kind::Conflict));
         let mut state = inner.state.lock();

@@ -1,10 +1,10 @@
-//! Reads and verifies every record of this node's disks within `scrub_period`, whether anybody asks for it or not (HDFS:
-//! block scanner). The store marks what is damaged, a heartbeat reports it, and the leader has it replaced (P5).
+//! Reads and verifies every record on this node's disks once per `scrub_period`, even if no client reads it (HDFS:
+//! block scanner). The store marks damaged records, a heartbeat reports them, and the leader has them replaced (P5).
 //!
-//! Each disk has a pass of its own, so that one that hangs keeps no other waiting and a large node needs no longer than
-//! a small one. The work is spread over the period: by a third of it, a third of the records has been verified. It
-//! gives way to users ([`crate::data_plane::copy_pace`]). The position is kept over restarts; if it is lost, a pass
-//! begins anew. At its end the segments are searched for records that the index lacks.
+//! Each disk has its own pass, so a hung disk does not delay others and a node with many disks takes no longer than one
+//! with few. The work is spread evenly over the period, and is throttled under client load
+//! ([`crate::data_plane::copy_pace`]). The position survives restarts; if it is lost, the pass starts again. At the end
+//! of a pass, the segments are searched for records that are missing from the index.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -23,13 +23,13 @@ use crate::cluster::Cluster;
 use crate::data_plane::server::DataPlane;
 use chunkstore::DiskUsage;
 
-/// How often a disk is given its share of the work. Shorter if the whole pass is short.
+/// Pause between the steps on a disk. It is shorter if `scrub_period` is short.
 const STEP_PERIOD: Duration = Duration::from_secs(10);
-/// Records verified in one step, at most.
+/// Limit on records verified per step.
 const RECORDS_PER_STEP_MAX: u64 = 10_000;
-/// Bytes read per second and disk, at most, so that clients hardly notice.
+/// Limit on bytes read per second and disk, to keep the impact on clients low.
 const RATE_MAX: u64 = 64 << 20;
-/// How often the positions are written down.
+/// How often the positions are saved.
 const REMEMBER_PERIOD: Duration = Duration::from_secs(60);
 /// The file with the positions, in the node's data directory.
 const FILE: &str = "scrub";
@@ -40,7 +40,7 @@ pub(crate) struct Scrubber {
     pub(crate) progress: ScrubProgress,
 }
 
-/// How far the passes over the disks are. Clones share it.
+/// The progress of the passes over all disks. Clones share it.
 #[derive(Clone, Default)]
 pub(crate) struct ScrubProgress(Arc<Mutex<Progress>>);
 
@@ -48,14 +48,14 @@ pub(crate) struct ScrubProgress(Arc<Mutex<Progress>>);
 struct Progress {
     passes: BTreeMap<DiskId, Pass>,
     is_paused: bool,
-    /// When an administrator last ordered to verify everything at once; zero if that order was cancelled.
+    /// When an administrator last ordered an immediate scrub; zero if that order was cancelled.
     ordered: ClusterTime,
 }
 
-/// How far the pass over one disk is.
+/// The progress of the pass over one disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Pass {
-    /// When the pass before began; in the first pass, when that began.
+    /// When the previous pass began. In the first pass it equals `began`.
     before: ClusterTime,
     began: ClusterTime,
     after: Option<ReplicaId>,
@@ -67,13 +67,13 @@ impl Pass {
         Self { before: began, began, after: None, done: 0 }
     }
 
-    /// The next pass, or the same again: it begins at `now`.
+    /// Returns a new pass that begins at `now`.
     const fn again(self, now: ClusterTime) -> Self {
         Self { before: self.began, ..Self::new(now) }
     }
 
-    /// How many of `records` should be verified now. The count only paces the pass: `done` includes records that were dropped
-    /// since. So after the period all that follow the position are due, however many.
+    /// Returns how many of `records` should be verified now. The count only paces the pass, because `done` includes
+    /// records that have since been dropped. Once the period is over, all remaining records are therefore due.
     fn due(&self, records: u64, period: Duration, now: ClusterTime) -> u64 {
         if now >= self.began + period {
             return u64::MAX;
@@ -83,7 +83,7 @@ impl Pass {
         u64::try_from(share).unwrap_or(u64::MAX).saturating_sub(self.done)
     }
 
-    /// How long ago the record was verified whose turn is next. Every pass takes the records in the same order.
+    /// Estimates how long ago the next record was last verified. Every pass takes the records in the same order.
     fn age(&self, records: u64, now: ClusterTime) -> Duration {
         let behind = records.saturating_sub(self.done);
         let ahead = self.began.since(self.before).as_millis() * u128::from(behind) / u128::from(records.max(1));
@@ -92,19 +92,20 @@ impl Pass {
 }
 
 impl ScrubProgress {
-    /// Returns how long the record of `disk` has not been verified that waits longest.
+    /// Returns the time since the least recently verified record of `disk` was verified.
     pub(crate) fn age(&self, disk: &DiskUsage, now: ClusterTime) -> Option<Duration> {
         self.0.lock().passes.get(&disk.disk).map(|pass| pass.age(disk.records, now))
     }
 
-    /// Follows what the leader says of an administrator's orders.
+    /// Applies the administrator's scrub settings from a heartbeat reply.
     pub(crate) fn order(&self, is_paused: bool, ordered: ClusterTime) {
         let mut progress = self.0.lock();
         (progress.is_paused, progress.ordered) = (is_paused, ordered);
     }
 
-    /// Returns the pass over `disk`, and the time within which it is to end. A pass that an administrator ordered began when
-    /// it was ordered, and ends as soon as possible, or within `period` once the order is cancelled.
+    /// Returns the pass over `disk`, and the time within which it must finish. A pass that an administrator ordered
+    /// begins at the time of the order and runs as fast as possible. If the order is cancelled, it finishes within
+    /// `period`.
     fn pass(&self, disk: DiskId, period: Duration, now: ClusterTime) -> (Pass, Duration) {
         let progress = self.0.lock();
         let known = progress.passes.get(&disk).copied().unwrap_or(Pass::new(now));
@@ -115,7 +116,7 @@ impl ScrubProgress {
         (pass, if pass.began == progress.ordered { Duration::ZERO } else { period })
     }
 
-    /// Whether a step has to end that began under the order of the time `ordered`.
+    /// Whether a step must stop because scrubbing was paused, or because the order time is no longer `ordered`.
     fn interrupts(&self, ordered: ClusterTime) -> bool {
         let progress = self.0.lock();
         progress.is_paused || progress.ordered != ordered
@@ -184,7 +185,7 @@ async fn step(scrubber: Arc<Scrubber>, disk: DiskUsage, period: Duration) {
                 }
                 // It was dropped meanwhile.
                 Kind::NotFound | Kind::Conflict => {}
-                // The disk cannot be read now; the pass continues here.
+                // The disk cannot be read now. The next step resumes at this record.
                 _ => return,
             }
         }
@@ -200,7 +201,8 @@ async fn step(scrubber: Arc<Scrubber>, disk: DiskUsage, period: Duration) {
     }
 }
 
-/// Compares the segments of a disk with its index. What the index lacks is in the next inventory, and the leader judges it.
+/// Compares the segments of a disk with its index. Records that were missing from the index appear in the next
+/// inventory, where the leader evaluates them.
 async fn find_unindexed(scrubber: &Scrubber, disk: DiskId) {
     let (clock, plane) = (&scrubber.cluster.clock, &scrubber.plane);
     for gap in plane.store().gaps(disk) {
@@ -211,7 +213,7 @@ async fn find_unindexed(scrubber: &Scrubber, disk: DiskId) {
         match plane.copy_pace().step_of_disk(clock, entering).await {
             Ok(0) => {}
             Ok(records) => {
-                tracing::error!(%disk, records, "the index of the disk lacked records; they are in it again")
+                tracing::error!(%disk, records, "restored records that were missing from the disk's index")
             }
             // The next pass tries again.
             Err(error) => return tracing::debug!(%disk, %error, "cannot compare the disk with its index"),
@@ -219,7 +221,7 @@ async fn find_unindexed(scrubber: &Scrubber, disk: DiskId) {
     }
 }
 
-/// Writes the positions down from time to time.
+/// Saves the positions if `REMEMBER_PERIOD` has passed.
 async fn remember(scrubber: &Scrubber, file: &Path, remembered: &mut Instant) {
     let now = scrubber.cluster.clock.now();
     if now.since(*remembered) < REMEMBER_PERIOD {
@@ -229,12 +231,12 @@ async fn remember(scrubber: &Scrubber, file: &Path, remembered: &mut Instant) {
     let (file, text) = (file.to_owned(), write(&scrubber.progress.0.lock().passes));
     let written = tokio::task::spawn_blocking(move || write_durably(&file, text.as_bytes(), 0o600)).await;
     if let Ok(Err(error)) = written {
-        tracing::debug!(%error, "cannot write down how far the disks are verified");
+        tracing::debug!(%error, "cannot save the scrub positions");
     }
 }
 
-/// One line for each disk: its id, when the pass before and this one began, how many records were verified, and the last of
-/// them.
+/// Formats one line per disk: its id, the start of the previous and of the current pass, the number of verified
+/// records, and the last verified record.
 fn write(passes: &BTreeMap<DiskId, Pass>) -> String {
     let line = |(disk, pass): (&DiskId, &Pass)| {
         let after = pass.after.map_or_else(|| "-".to_owned(), |after| after.to_string());
@@ -243,7 +245,7 @@ fn write(passes: &BTreeMap<DiskId, Pass>) -> String {
     passes.iter().map(line).collect()
 }
 
-/// Skips what it cannot read: that pass begins anew.
+/// Reads the saved positions. A disk whose line cannot be parsed starts a new pass.
 fn read(file: &Path) -> BTreeMap<DiskId, Pass> {
     std::fs::read_to_string(file).unwrap_or_default().lines().filter_map(parse).collect()
 }
@@ -279,7 +281,7 @@ mod tests {
         assert_eq!(pass.due(300, period, at(149)), 267);
         assert_eq!(pass.due(10, period, at(149)), 0, "records were dropped");
         assert_eq!(pass.due(10, period, at(150)), u64::MAX, "those that are left may all follow the position");
-        assert_eq!(pass.due(300, period, at(1)), 0, "a clock that goes back asks for nothing");
+        assert_eq!(pass.due(300, period, at(1)), 0, "nothing is due if the clock goes back");
     }
 
     #[test]
@@ -307,7 +309,7 @@ mod tests {
         assert_eq!((pass, within), (Pass { before: at(50), ..Pass::new(at(70)) }, Duration::ZERO));
         assert_eq!(pass.due(300, within, at(71)), u64::MAX);
         progress.keep(disk, Pass { done: 300, ..pass });
-        assert_eq!(progress.pass(disk, period, at(72)).0.done, 300, "the same order says nothing new");
+        assert_eq!(progress.pass(disk, period, at(72)).0.done, 300, "a repeated order must not restart the pass");
         progress.keep(disk, pass.again(at(72)));
         assert_eq!(progress.pass(disk, period, at(73)), (Pass { before: at(70), ..Pass::new(at(72)) }, period));
     }

@@ -1,4 +1,4 @@
-//! While this node leads: takes over small files from supernodes that keep too many (`docs/decisions/0035`).
+//! While this node leads: takes over small files from supernodes that hold too many of them (`docs/decisions/0035`).
 //!
 //! The leader acts as the client of an upload that the supernodes have opened: it plans the one chunk, sends it to the primary and
 //! seals it. Invariant (P1): the supernodes keep the content until they publish the upload, so that any step may fail.
@@ -49,7 +49,8 @@ pub(crate) async fn run(mover: SmallFileMover) {
 impl SmallFileMover {
     async fn move_batch(&self) -> Result<Step, RpcError> {
         let cluster = &self.cluster;
-        // A cluster that may store a single copy would weaken what the supernodes have acknowledged.
+        // Moving files to a cluster that may store a single copy would weaken the durability that the supernodes
+        // acknowledged.
         let is_durable = cluster.config.durability.copies_min() >= 2;
         let leadership = cluster.lead().ok().filter(|ours| is_durable && ours.moves_wait.load(Ordering::Relaxed));
         let Some(leadership) = leadership else {
@@ -90,7 +91,7 @@ impl SmallFileMover {
             wait_millis: OUTCOME_WAIT_MILLIS,
         };
         match seal(Arc::clone(&self.cluster), request, self.ticket(file)).await?.outcome {
-            Some(Outcome::Need(_)) => Err(failed("E_NOT_ENOUGH_NODES", "a node that has stored it is silent")),
+            Some(Outcome::Need(_)) => Err(failed("E_NOT_ENOUGH_NODES", "a node that stored it stopped sending heartbeats")),
             Some(Outcome::Refused(refused)) if refused.code == "E_DIGEST" => {
                 Err(RpcError::new(Kind::Corrupt, &refused.code, refused.message))
             }
@@ -100,7 +101,7 @@ impl SmallFileMover {
 
     async fn put(&self, plan: files::ChunkPlan, data: Bytes, digest: Digest) -> Result<Receipt, RpcError> {
         let (Ok(attempt), Some(primary)) = (AttemptId::try_from(plan.attempt.as_ref()), plan.primary) else {
-            return Err(failed("E_NOT_ENOUGH_NODES", "it has no plan"));
+            return Err(failed("E_NOT_ENOUGH_NODES", "no chunk was planned"));
         };
         let begin = PutBegin {
             grant: plan.grant.to_vec(),
@@ -118,7 +119,8 @@ impl SmallFileMover {
         sent.map_err(|error| failed("E_STORE", chain(&error)))
     }
 
-    /// What the ticket of a client would say. It needs no signature: the supernodes have told this node themselves.
+    /// Builds the equivalent of a client's ticket. It needs no signature, because the data came directly from the
+    /// supernodes.
     fn ticket(&self, file: &registry::Move) -> Body {
         let upload = ticket::v1::Upload {
             upload_id: file.upload_id,

@@ -1,8 +1,8 @@
-//! Asks the names layer what this node needs to judge tickets and grants: the time, the keys, and which logins have
-//! ended ([`crate::node::NamesView`]).
+//! Fetches from the names layer the data that this node needs to validate tickets and grants: the time, the keys, and
+//! the revoked logins ([`crate::node::NamesView`]).
 //!
-//! Every node asks by itself. So a revocation reaches it also while its cluster elects a leader or has lost its
-//! majority, and what the cluster stores stays readable then.
+//! Every node fetches this data itself. Revocations therefore reach it, and stored data stays readable, even while its
+//! cluster is electing a leader or has lost its quorum.
 
 use std::sync::Arc;
 

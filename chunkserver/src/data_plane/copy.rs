@@ -1,8 +1,9 @@
 //! Copies a chunk from another node to a disk of this one.
 //!
-//! Invariant (P1, P3): every block is verified against the checksum that the client stated, when it arrives and again by
-//! the store, and the copy counts only once it is durable and was read back from the medium: a damaged one may go then. Copies take their memory from the budget for puts of other
-//! nodes, as one principal among others, so that they neither crowd out uploads nor wait for memory without end.
+//! Invariant (P1, P3): every block is verified against the client's checksum when it arrives, and again by the store.
+//! The copy counts only once it is durable and has been read back from the medium, because a damaged copy may then be
+//! dropped. Copies take their memory from the budget for puts from other nodes, as one principal among others, so they
+//! neither starve uploads nor wait for memory indefinitely.
 
 use std::time::Duration;
 
@@ -28,12 +29,12 @@ pub(crate) struct PlannedCopy {
     pub(crate) disk: DiskId,
     pub(crate) length: u64,
     pub(crate) digest: Digest,
-    /// Nodes that have a copy, with the grant for each, the best first.
+    /// The source nodes with a grant for each, best first.
     pub(crate) sources: Vec<(NodeId, Bytes)>,
 }
 
 impl PlannedCopy {
-    /// Asks for the chunk from `offset` on.
+    /// Builds the request for the chunk's bytes from `offset` onwards.
     fn request(&self, grant: &Bytes, offset: u64) -> GetRequest {
         let attempt = self.meta.replica.attempt();
         GetRequest { grant: grant.to_vec(), attempt, offset, length: self.length - offset, trace: None }
@@ -62,12 +63,12 @@ async fn copy_chunk(plane: &DataPlane, copy: &PlannedCopy) -> Result<Stored, Fai
         async { plane.store().begin(copy.meta.clone(), copy.length, Some(copy.disk)).await.map_err(of_store) };
     let mut writer = match in_time(plane, plane.me(), beginning).await? {
         Begun::Writing(writer) => writer,
-        // The leader has not heard yet that the copy was made.
+        // The copy already exists, but the leader does not know that yet.
         Begun::Stored(stored) => return Ok(stored),
     };
     let mut outcome = Err(Failure::new(plane.me(), Kind::NotFound, "E_NO_SOURCE", "no node has a copy to read"));
     for (node, grant) in &copy.sources {
-        // Continues with what an earlier source has left out.
+        // Resume where the previous source stopped.
         outcome = match copy.length <= PIPELINED_BYTES_MAX as u64 {
             true => fetch_small(plane, copy, *node, grant, &mut writer).await,
             false => fetch(plane, copy, *node, grant, &window, &mut writer).await,
@@ -111,7 +112,7 @@ async fn fetch_small(
     plane.copy_pace().step(plane.clock(), copy.disk, Work::Other, step).await
 }
 
-/// Appends to `writer` what it lacks of the chunk.
+/// Appends the rest of the chunk to `writer`.
 async fn fetch(
     plane: &DataPlane,
     copy: &PlannedCopy,
@@ -125,7 +126,7 @@ async fn fetch(
     let mut connection = plane.peers().connection(&plane.target(node)?).await.map_err(of_peer)?;
     let offset = writer.length();
     if !offset.is_multiple_of(BLOCK_BYTES as u64) {
-        return Err(failure::malformed(node, "a chunk that ends within a block"));
+        return Err(failure::malformed(node, "the received data ends in the middle of a block"));
     }
     let frame_bytes = usize::try_from(copy.length).map_or(DATA_BYTES_MAX, |length| length.min(DATA_BYTES_MAX));
     let mut get = connection.get(&copy.request(grant, offset)).await.map_err(of_peer)?;
@@ -134,13 +135,13 @@ async fn fetch(
         let mut buffer = window.take().await;
         let kind = if copy.length - writer.length() >= DATA_BYTES_MAX as u64 { Work::FullFrame } else { Work::Other };
         let step = async {
-            let room = buffer.room(frame_bytes).ok_or_else(|| failure::malformed(me, "a buffer without room"))?;
+            let room = buffer.room(frame_bytes).ok_or_else(|| failure::malformed(me, "the buffer is too small for a frame"))?;
             let Some(received) = get.next(room).await.map_err(of_peer)? else {
-                return Err(failure::malformed(node, "a chunk that is shorter than the leader knows"));
+                return Err(failure::malformed(node, "the chunk is shorter than its recorded length"));
             };
             let storing = async {
                 writer.append(buffer.freeze(received.length), &received.checksums).await?;
-                // The pause after this step follows from its time, of which the disk's is a part.
+                // The pause is proportional to the step's duration, which must therefore include the disk write.
                 if plane.copy_pace().are_users_active(plane.clock().now()) {
                     writer.flush().await?;
                 }
@@ -152,6 +153,6 @@ async fn fetch(
     }
     match get.next(&mut []).await.map_err(of_peer)? {
         None => Ok(()),
-        Some(_) => Err(failure::malformed(node, "a chunk that is longer than the leader knows")),
+        Some(_) => Err(failure::malformed(node, "the chunk is longer than its recorded length")),
     }
 }

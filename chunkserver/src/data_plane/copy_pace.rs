@@ -1,11 +1,12 @@
-//! Has copies between nodes, and the verification of disks, give way to users.
+//! Throttles repair and scrubbing under client load.
 //!
-//! While users read or write at this node, one copy to each disk works at a time, and after each step it pauses for a multiple of the
-//! time that the step took. So does each read of a copy from it, and each record that the scrubber verifies, on their own. Without
-//! users, copies are as fast as they can be.
+//! While clients read or write on this node, only one copy per disk runs at a time. After each step it pauses for a
+//! multiple of the step's duration. Reads that serve another node's copy, and the scrubber's reads, pause in the same
+//! way but do not take turns. Without client load, copies run at full speed.
 //!
-//! The multiple grows with the latency of users. Frames of copies wait in the same queues as theirs (processors, network, disk), so
-//! a frame that takes longer than the fastest one shows by how much everybody is delayed (as LEDBAT does, RFC 6817).
+//! The multiple grows with client latency. Copy frames wait in the same queues as client frames (CPU, network, disk),
+//! so the ratio of the recent frame time to the fastest one estimates the delay that clients see (as in LEDBAT, RFC
+//! 6817).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,36 +18,36 @@ use parking_lot::Mutex;
 
 /// How long a copy pauses, as a multiple of the time that it worked.
 const PAUSE_SHARE: u32 = 6;
-/// By how many times a rising latency lengthens the pauses at most: copies continue whatever the load is.
+/// Limit on the factor by which rising latency lengthens the pauses, so that copies progress under any load.
 const BACK_OFF_MAX: f64 = 3.0;
-/// Limit on one pause: the other end of a copy expects progress.
+/// Limit on one pause, because the peer of a copy expects progress.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Limit on the wait for a turn: the copy that works may wait for a disk that hangs.
+/// Limit on the wait for a turn, because the running copy may be stuck on a hung disk.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(2);
-/// The load is judged by what happened within this time.
+/// The window over which client load is measured.
 const WINDOW: Duration = Duration::from_millis(500);
-/// Blocks of users within [`WINDOW`] from which on they count as active.
+/// Clients count as active once they transfer this many blocks within [`WINDOW`].
 const BLOCKS_MIN: u64 = 4;
 
 #[derive(Debug, Default)]
 pub(crate) struct CopyPace {
     /// Guards the list of disks.
     disks: Mutex<BTreeMap<DiskId, Arc<DiskPace>>>,
-    /// Guards what users did lately.
+    /// Guards the record of recent client activity.
     users: Mutex<UserActivity>,
 }
 
-/// What a step of a copy does.
+/// The kind of work in one step of a copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Work {
-    /// Receives and writes one full frame. Only these steps are alike, and measure the latency.
+    /// Receives and writes one full frame. Only these steps are comparable, so only they are used to measure latency.
     FullFrame,
     Other,
 }
 
 #[derive(Debug, Default)]
 struct DiskPace {
-    /// Held by the one copy that works while users are active.
+    /// Held by the one copy that may run while users are active.
     turn: tokio::sync::Mutex<()>,
     /// Guards the times of full frames.
     frames: Mutex<Option<FrameTimes>>,
@@ -60,7 +61,7 @@ struct FrameTimes {
 }
 
 impl DiskPace {
-    /// Records a step, and returns by how many times the pause after it is lengthened.
+    /// Records a step, and returns the factor by which the following pause is lengthened.
     fn back_off(&self, work: Work, took: Duration) -> f64 {
         let mut frames = self.frames.lock();
         if work == Work::FullFrame {
@@ -77,7 +78,7 @@ struct UserActivity {
     since: Instant,
     /// Blocks since then.
     blocks: u64,
-    /// Whether users were active in the window before.
+    /// Whether users were active in the previous window.
     were_active: bool,
 }
 
@@ -92,7 +93,7 @@ impl UserActivity {
 }
 
 impl CopyPace {
-    /// Counts a block that a user has sent or is sent.
+    /// Counts a block received from or sent to a user.
     pub(crate) fn record_block_of_user(&self, now: Instant) {
         let mut users = self.users.lock();
         users.follow(now);
@@ -115,7 +116,7 @@ impl CopyPace {
         self.paced(clock, work, |took| disk.back_off(kind, took)).await
     }
 
-    /// Like [`CopyPace::step`], for work that only reads from one disk: it waits for no turn.
+    /// Like [`CopyPace::step`], for work that only reads from one disk. It does not wait for a turn.
     pub(crate) async fn step_of_disk<T>(&self, clock: &Clock, work: impl Future<Output = T>) -> T {
         self.paced(clock, work, |_| 1.0).await
     }
@@ -195,6 +196,6 @@ mod tests {
         let disk = DiskPace::default();
         let after = |took| (0..100).map(|_| disk.back_off(Work::FullFrame, took)).last().unwrap().round();
         assert_eq!([STEP, STEP * 2, STEP * 100, STEP].map(after), [1.0, 2.0, BACK_OFF_MAX, 1.0]);
-        assert_eq!(disk.back_off(Work::Other, STEP * 100).round(), 1.0, "other steps say nothing of it");
+        assert_eq!(disk.back_off(Work::Other, STEP * 100).round(), 1.0, "other steps do not measure latency");
     }
 }

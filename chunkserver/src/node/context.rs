@@ -8,7 +8,7 @@ use common::time::{Clock, ClusterTime, Instant};
 use parking_lot::RwLock;
 use proto::bulk::grant::DataPlaneKeys;
 
-/// A cloneable view of what this node last learned from its leader. Reads are from memory and never block.
+/// A cloneable view of the state that this node last received from its leader. Reads are from memory and never block.
 #[derive(Clone)]
 pub struct NodeContext(Arc<Inner>);
 

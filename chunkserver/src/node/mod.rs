@@ -1,5 +1,5 @@
-//! What this node knows of its cluster ([`NodeContext`]), as of the last heartbeat, and of the names layer
-//! ([`NamesView`]). The control loops update it. The file layer and the data plane read it, from memory.
+//! This node's in-memory views of its cluster ([`NodeContext`], as of the last heartbeat) and of the names layer
+//! ([`NamesView`]). The control loops update them. The file layer and the data plane read them.
 
 mod context;
 mod names_view;

@@ -1,7 +1,8 @@
-//! [`NamesView`]: what this node knows of the names layer. With it, the node judges tickets and grants on its own.
+//! [`NamesView`]: this node's view of the names layer, with which it validates tickets and grants on its own.
 //!
-//! Invariant (P9): nothing is accepted that was issued to a login which ended more than [`RULES_LIFETIME`] ago. A node
-//! that has not heard the names layer for that long knows no key, and refuses everything until it hears it again.
+//! Invariant (P9): no ticket or grant is accepted if its login ended more than [`RULES_LIFETIME`] ago. A node that has
+//! not heard from the names layer for that long treats all keys as unknown, and refuses everything until it gets an
+//! answer again.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,10 +14,10 @@ use parking_lot::RwLock;
 use proto::registry::v1::{Revocation, TicketRules};
 use proto::ticket::{self, Body, Principal, TicketVerifier, VerifyingKey};
 
-/// Number of tickets whose signature is not verified again: enough for the uploads in progress.
+/// Size of the cache of verified tickets: enough for the uploads in progress.
 const TICKETS_REMEMBERED: usize = 4096;
-/// How long the node relies on an answer of the names layer. Less than the 10 s within which a revocation must be in
-/// force, and more than an election there takes.
+/// How long the node relies on an answer of the names layer. This is shorter than the 10 s within which a revocation
+/// must take effect, and longer than an election of the names group.
 const RULES_LIFETIME: Duration = Duration::from_secs(8);
 
 /// A cloneable view of the names layer. `control::ticket_rules` updates it.
@@ -82,7 +83,7 @@ impl NamesView {
         }
     }
 
-    /// Whether the login `principal` has ended; `None` if this node has not heard the names layer for too long to know.
+    /// Whether the login `principal` has ended, or `None` if this node's view is too old to tell.
     pub fn has_ended(&self, principal: &Principal) -> Option<bool> {
         let view = self.view.read();
         (self.clock.now() < view.good_until).then(|| view.ended.contains(principal))
@@ -95,7 +96,7 @@ impl std::fmt::Debug for NamesView {
     }
 }
 
-/// The logins that have ended, until nothing that was issued to them can be valid any more.
+/// The logins that have ended. Each is kept until all tickets and grants issued to it have expired.
 #[derive(Default)]
 struct EndedLogins {
     /// By user and login. Without a login: all logins of the user below the generation of the revocation.
@@ -189,7 +190,7 @@ mod tests {
                 by_ticket
             })
         };
-        // Also remembered tickets are refused.
+        // Cached tickets are refused too.
         assert_eq!(ended(), [false; 4]);
         let all_of_user = Revocation { sequence: 4, user_id: 7, login_id: None, generation: 2, expires_millis: 9_000 };
         view.learn(clock.now(), rules(0, &[all_of_user]));
@@ -198,7 +199,7 @@ mod tests {
         view.learn(clock.now(), rules(0, &[one]));
         assert_eq!(ended(), [true, true, false, false]);
         assert_eq!(view.revocations_known(), 6);
-        // Nothing new, then something after the login's tickets have expired.
+        // An answer without revocations prunes nothing. The next revocation prunes the expired one.
         view.learn(clock.now(), rules(51, &[]));
         assert_eq!(ended(), [true, true, false, false]);
         view.learn(clock.now(), rules(51, &[Revocation { sequence: 7, user_id: 9, ..all_of_user }]));
@@ -214,7 +215,7 @@ mod tests {
         let (good, unknown) = ((true, Some(false)), (false, None));
         let found = || (view.verify(&ticket(one)).is_ok(), view.has_ended(&one));
         assert_eq!(found(), unknown);
-        // The rest of the revocations may concern the login.
+        // The revocations that are still to be fetched may affect the login.
         view.learn(clock.now(), TicketRules { more: true, ..rules(0, &[]) });
         assert_eq!(found(), unknown);
         let asked = clock.now();

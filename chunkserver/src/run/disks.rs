@@ -22,10 +22,10 @@ use crate::credentials::Credentials;
 use crate::data_plane::server::{DataPlane, Parts, counters::DataPlaneCounters, serve};
 use crate::metric_sources::NodeSources;
 
-/// How often a disk that is to be released is looked at.
+/// How often a disk that is waiting to be released is checked.
 const RELEASE_AGAIN: Duration = Duration::from_secs(1);
 
-/// What the parts of a node start from.
+/// The inputs for starting a node's disks and data plane.
 pub(super) struct Node {
     pub(super) cluster: Arc<Cluster>,
     pub(super) credentials: Credentials,
@@ -37,7 +37,7 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// Opens the disks and starts what works on them. Returns `None` if shutdown is requested while they recover.
+    /// Opens the disks and starts the tasks that use them. Returns `None` if shutdown is requested during recovery.
     pub(super) async fn start(
         self,
         process: &mut Process<ClusterMachine>,
@@ -181,14 +181,14 @@ async fn follow(store: Store, mut configured: watch::Receiver<StoreConfig>, cloc
         };
         tokio::select! {
             changed = configured.changed() => if changed.is_err() {
-                // Nobody can change them any more.
+                // The sender is gone, so the configuration can no longer change.
                 return std::future::pending().await;
             },
             () = again => {}
         }
         let config = configured.borrow_and_update().clone();
         let holding = store.follow(&config).await.unwrap_or_else(|error| {
-            tracing::error!(%error, "the disks of this node stay as they are");
+            tracing::error!(%error, "cannot apply the new disk configuration; the disks are unchanged");
             Vec::new()
         });
         for path in holding.iter().filter(|path| !in_use.contains(*path)) {
@@ -202,7 +202,7 @@ async fn follow(store: Store, mut configured: watch::Receiver<StoreConfig>, cloc
     }
 }
 
-/// Closes the disks, once nothing works on them any more.
+/// Closes the disks. Call it after all tasks that use them have stopped.
 pub(super) async fn close(store: Store) {
     if let Err(error) = store.close().await {
         tracing::warn!(%error, "cannot write the final checkpoint; the next start recovers more from the disks");

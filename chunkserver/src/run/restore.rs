@@ -1,5 +1,5 @@
-//! Gives a node back its place in its cluster after the loss of its `data_dir`. Its disks know which node they belong
-//! to; without that identity the next start would be a new node, and refuse them.
+//! Restores a node's cluster membership after the loss of its `data_dir`. The disks record which node they belong to.
+//! Without that identity, the next start would create a new node, which would refuse the disks.
 //!
 //! Does not touch the disks. Once the node has joined again, inventories compare them with the cluster's log.
 
@@ -16,16 +16,16 @@ use crate::config::{Config, SECTION};
 /// A node that can be started again.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RestoredNode {
-    /// What its disks belong to.
+    /// The cluster and node that own its disks.
     pub owner: DiskOwner,
-    /// What it is to its cluster.
+    /// Its restored membership in the cluster.
     pub member: Restored,
-    /// Its data directories with nothing in them.
+    /// Its empty data directories.
     pub empty: Vec<String>,
 }
 
-/// Has the next start of a stopped node join its cluster as the node to which its disks belong. With `dry_run` it only
-/// checks whether that is possible.
+/// Prepares a stopped node to rejoin its cluster, at its next start, as the node that owns its disks. With `dry_run`,
+/// only checks whether that is possible.
 ///
 /// Errors: [`Error::Config`] if the disks cannot be read, are in use, or belong to no node or to several; [`Error::Group`] as
 /// [`restore_member`].
@@ -49,13 +49,13 @@ async fn owner_of_disks(config: &Config) -> Result<(DiskOwner, Vec<String>), Inv
         let path = directory.path.display().to_string();
         let owner = owner_at(&directory.path).await;
         let owner =
-            owner.map_err(|error| refuse(format!("{error}; stop the node first, and name no disk that is lost")))?;
+            owner.map_err(|error| refuse(format!("{error}; stop the node first, and remove lost disks from the list")))?;
         match (owner, &found) {
             (None, _) => empty.push(path),
             (Some(owner), None) => found = Some((owner, path)),
             (Some(owner), Some((first, of))) if owner != *first => {
                 let reason = format!(
-                    "{of} belongs to node {} of cluster {}, {path} to node {} of cluster {}; name only those of one node",
+                    "{of} belongs to node {} of cluster {}, {path} to node {} of cluster {}; list only the disks of one node",
                     first.node, first.cluster, owner.node, owner.cluster
                 );
                 return Err(refuse(reason));
@@ -64,6 +64,6 @@ async fn owner_of_disks(config: &Config) -> Result<(DiskOwner, Vec<String>), Inv
         }
     }
     let (owner, _) =
-        found.ok_or_else(|| refuse("they are empty, so there is nothing to keep: start the node".to_owned()))?;
+        found.ok_or_else(|| refuse("all directories are empty, so there is nothing to restore; just start the node".to_owned()))?;
     Ok((owner, empty))
 }

@@ -23,7 +23,7 @@ use super::limits::raw;
 
 fn cramped() -> DataPlaneSettings {
     DataPlaneSettings {
-        // Memory for two windows of clients.
+        // Memory for the buffers of two client puts.
         write_in_flight_bytes_max: ByteCount::mib(16),
         principal_share_percent: 100,
         progress_period: Span::millis(40),
@@ -32,8 +32,8 @@ fn cramped() -> DataPlaneSettings {
     }
 }
 
-/// Sixteen clients compete for two windows. Each keeps its position in the queue, gets PROGRESS frames while it
-/// waits, and is served, although each would give up on a node that stays silent for long.
+/// Sixteen clients compete for the memory of two puts. Each keeps its position in the queue, gets PROGRESS frames while
+/// it waits, and is served, although each would give up on a node that stays silent for long.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_clients_share_few_places_and_all_succeed() {
     let cluster = Arc::new(cluster_with(2, cramped()).await);
@@ -144,7 +144,7 @@ async fn hold_all(cluster: &Cluster) -> Vec<Connection> {
         sending.send(&data, &sums).await.unwrap();
         held.push(connection);
     }
-    eventually("both are at it", || cluster.nodes[0].counters().received_bytes.get() >= 2 * DATA_BYTES_MAX as u64)
+    eventually("both puts are in progress", || cluster.nodes[0].counters().received_bytes.get() >= 2 * DATA_BYTES_MAX as u64)
         .await;
     held
 }
@@ -159,7 +159,7 @@ async fn begin_and_stop(cluster: &Cluster, principal: u64, attempt: u64) -> Conn
     connection
 }
 
-/// Two users hold all memory between them, and would for an hour. A third one is served all the same.
+/// Two users hold all memory and would keep it for an hour. A third user is served anyway.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writers_that_do_not_write_give_way_to_those_who_wait() {
     let hour = Span::seconds(3600);
@@ -168,13 +168,13 @@ async fn writers_that_do_not_write_give_way_to_those_who_wait() {
     let cluster = cluster_with(1, settings).await;
     let _held = [begin_and_stop(&cluster, 7, 1).await, begin_and_stop(&cluster, 8, 2).await];
     let received = || cluster.nodes[0].counters().received_bytes.get();
-    eventually("both are at it", || received() >= 2 * DATA_BYTES_MAX as u64).await;
+    eventually("both puts are in progress", || received() >= 2 * DATA_BYTES_MAX as u64).await;
     let begin = cluster.begin_of(UserId::new(9), 0, None, 3, None);
     put(&mut cluster.connect(0).await, &begin, &content(1000, 3)).await.unwrap();
     assert_eq!(cluster.nodes[0].counters().slow_peers_ended.get(), 1, "one was enough");
 }
 
-/// One user has more readers that do not read than there is memory for what they would read.
+/// One user has so many stalled readers that their data would exceed the read memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn readers_that_do_not_read_keep_no_memory_from_others() {
     let settings = DataPlaneSettings { progress_timeout: Span::seconds(3600), ..DataPlaneSettings::default() };
@@ -231,7 +231,8 @@ async fn one_user_does_not_take_all_places_for_reads() {
     assert_eq!(other, sent[..10]);
 }
 
-/// A node with one byte stored, places for `count_max` connections of clients, and one for a connection without a grant.
+/// A node with one byte stored, `count_max` slots for client connections, and one slot for a connection without a
+/// grant.
 async fn with_connections(count_max: u32) -> Cluster {
     let settings = DataPlaneSettings {
         unauthenticated_connections_max: 1,
@@ -261,7 +262,7 @@ async fn one_user_does_not_take_all_connections() {
     let mut grant = cluster.grant(0, 2, Operation::WritePrimary { delegate: None });
     grant.principal.user = UserId::new(7);
     begin.grant = grant.seal(&cluster.key);
-    // One after the other, because there is one place for a connection without a grant.
+    // Sequentially, because there is only one slot for a connection without a grant.
     let mut reading = cluster.connect(0).await;
     let read = get(&mut reading, &get_of(&cluster, 7, 1)).await.unwrap_err();
     let mut writing = cluster.connect(0).await;
@@ -275,13 +276,13 @@ async fn one_user_does_not_take_all_connections() {
         assert!(goodbye.retry_after > Duration::ZERO);
     }
     assert!(!reading.is_reusable() && !writing.is_reusable(), "a pool must not keep them");
-    // Another user gets the last place, and a third one that of a user who has more.
+    // A second user gets the last slot. A third user evicts a connection of the user who has the most.
     let mut other = cluster.connect(0).await;
     get(&mut other, &get_of(&cluster, 8, 1)).await.unwrap();
     assert!(held.iter_mut().all(Connection::is_reusable));
     let mut third = cluster.connect(0).await;
     get(&mut third, &get_of(&cluster, 9, 1)).await.unwrap();
-    eventually("the first one gives way", || !held[0].is_reusable()).await;
+    eventually("the first one is evicted", || !held[0].is_reusable()).await;
     assert!(held[1].is_reusable() && held[2].is_reusable() && other.is_reusable());
     // Once a connection of the first user ends, the user may open another one.
     drop((held.pop(), third));
@@ -307,7 +308,7 @@ async fn whoever_shows_no_grant_keeps_nobody_out() {
         get(&mut connection, &get_of(&cluster, principal, 1)).await.unwrap();
         connections.push(connection);
     }
-    eventually("the silent one has given way", || !silent.is_reusable()).await;
+    eventually("the silent one is evicted", || !silent.is_reusable()).await;
     // Now every connection has an owner, and none is evicted.
     let mut refused = cluster.connect(0).await;
     let error = get(&mut refused, &get_of(&cluster, 10, 1)).await.unwrap_err();
@@ -315,7 +316,7 @@ async fn whoever_shows_no_grant_keeps_nobody_out() {
     assert!(connections.iter_mut().all(Connection::is_reusable));
 }
 
-/// A connection is evicted even if its client does not read, so that it cannot be closed cleanly.
+/// A connection is evicted even if its client does not read and it therefore cannot be closed cleanly.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connection_on_which_nobody_listens_gives_way_too() {
     let cluster = with_connections(1).await;
@@ -324,7 +325,7 @@ async fn a_connection_on_which_nobody_listens_gives_way_too() {
     let without_grant = GetRequest { grant: Vec::new(), ..get_of(&cluster, 9, 1) };
     let (data, sums) = (vec![0; DATA_BYTES_MAX], [0; 16]);
     let mut number = RequestNumber::new(1);
-    // Until the node cannot send its refusals and reads nothing more.
+    // Send until the node can no longer write its refusals and stops reading.
     loop {
         for _ in 0..5000 {
             number = number.next();

@@ -159,7 +159,7 @@ async fn a_client_that_goes_away_frees_everything() {
         let mut connection = cluster.connect(0).await;
         let begin = cluster.begin(attempt, None);
         let sending = send_some(&mut connection, &begin, 3).await;
-        eventually("both nodes are at it", || {
+        eventually("the put is in progress on both nodes", || {
             cluster.nodes.iter().all(|node| node.counters().in_flight_bytes.get() > 0)
         })
         .await;

@@ -44,7 +44,7 @@ pub(crate) struct Cluster {
     pub(crate) clock: Clock,
     pub(crate) network: Network,
     pub(crate) directory: tempfile::TempDir,
-    /// What the nodes know about each other.
+    /// The nodes' public keys, as every node knows them.
     pub(crate) node_keys: Arc<Mutex<BTreeMap<NodeId, Digest>>>,
     ca_pem: String,
 }
@@ -129,7 +129,7 @@ impl Cluster {
             let keys = Arc::clone(&node_keys);
             let context = NodeContext::new(id, CLUSTER_ID, clock.clone());
             let names = NamesView::new(clock.clone());
-            // So that no test outlives what the node knows.
+            // Keep the node's view of the names layer valid for longer than any test runs.
             names.learn(clock.now() + Duration::from_secs(3600), TicketRules::default());
             let plane = DataPlane::new(Parts {
                 store: store.clone(),

@@ -204,7 +204,7 @@ async fn one_connection_has_so_many_requests_and_each_its_number() {
     assert_eq!(goodbye.code, "E_MALFORMED");
 }
 
-/// Silent connections, and those that say hello and nothing more, give way to new ones, whatever time they have left.
+/// Silent connections, and those that only say hello, are evicted by new ones even before their timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn silence_keeps_nobody_out() {
     let settings = DataPlaneSettings {
@@ -323,7 +323,7 @@ async fn an_old_connection_takes_no_new_requests() {
     let error = refused.await;
     let Error::Refused { goodbye, .. } = &error else { panic!("{error}") };
     assert_eq!((goodbye.kind, goodbye.code.as_str()), (Kind::Retry, "E_OLD_CONNECTION"));
-    // A pool opens another one in time, and lets what is under way on the old one end.
+    // A pool opens a new connection in time, and lets the requests on the old one finish.
     let pool = Pool::new(cluster.dialer(), Limits { age_max: Duration::ZERO, ..Limits::default() });
     let target = cluster.nodes[0].target();
     let _first = pool.pipeline(&target).await.unwrap();

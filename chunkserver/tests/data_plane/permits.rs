@@ -172,7 +172,7 @@ async fn a_delegates_grant_is_the_primarys_alone() {
     }
 }
 
-/// The delegate may hear of the primary only after the primary has connected.
+/// The delegate may learn of the primary only after the primary has connected.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_is_recognised_on_a_connection_that_began_before_it_was_known() {
     let cluster = cluster(2).await;
@@ -220,7 +220,7 @@ fn end_login(node: &Node) {
     node.names.learn(Instant::default(), TicketRules { revocations: vec![ended], ..TicketRules::default() });
 }
 
-/// At the node that a client asks, and at the delegate.
+/// This holds both at the primary and at the delegate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn grants_and_connections_end_with_their_login() {
     let cluster = cluster(2).await;

@@ -1,4 +1,4 @@
-//! Slow is not stalled: nodes wait for links that carry little, and give up on links that carry nothing.
+//! A slow link is not a stalled link: nodes wait for the first and give up on the second.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,4 +1,5 @@
-//! A disk is the unit of failure: its chunks are copied elsewhere, and its node, the node's other disk and its vote go on.
+//! A disk is the unit of failure: its chunks are copied elsewhere, while its node keeps serving the other disk and
+//! keeps its vote.
 
 use common::disk::simulated::Faults;
 use common::units::Span;
@@ -14,10 +15,10 @@ async fn outlives(faults: Faults) {
     })
     .await;
     let sent = content(1, 30 * CHUNK);
-    // With these deadlines a busy machine makes nodes suspect, whose chunks are sent again.
+    // With these short deadlines, nodes on a busy machine may become suspect, and their chunks are then sent again.
     let mut request = installation.send(1, &sent).await;
     assert!(matches!(installation.seal_from_copies(1, &mut request).await, Outcome::Published(_)));
-    // Those of the leader's node, which has to go on leading.
+    // Use the disks of the leader's node, which must remain the leader.
     let (leader, id) = (installation.leader(), installation.leader_id());
     let [failing, other] = [0, 1].map(|disk| &disks[leader * 2 + disk]);
     let status = |name: &str| -> Option<DiskStatus> {
@@ -33,7 +34,7 @@ async fn outlives(faults: Faults) {
     let before = copies(other.name());
 
     failing.set_faults(faults);
-    // Somebody reads what is there.
+    // Read the chunks, so that the node notices the fault.
     two_copies_are_read(&installation, leader, &sent, async |_| {}).await;
     let is_failing = || status(failing.name()).is_some_and(|disk| disk.failing);
     installation.eventually("the disk is reported", is_failing).await;

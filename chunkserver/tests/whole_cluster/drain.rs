@@ -11,7 +11,7 @@ use proto::registry::v1::NodeOrder;
 
 use super::installation::{CHUNK, Installation, content};
 
-/// What the cluster last said of the node `id`.
+/// The last reported status of the node `id`.
 fn status(installation: &Installation, id: u64) -> Option<NodeStatus> {
     installation.names.said(|said| {
         let nodes = &said.status.as_ref()?.nodes;
@@ -32,7 +32,7 @@ async fn the_leader_is_drained_switched_off_and_retired() {
     let mut installation = Installation::start_with(|timings| {
         timings.dead_after = Span::millis(1_200);
         timings.drop_delay = timings.grant_lifetime;
-        // The client of the late upload is silent until then, and the next leader has not heard of it.
+        // The client of the late upload is silent during the drain, and the next leader does not know the upload.
         timings.mark_undo_window = Span::seconds(120);
         timings.upload_silence_max = Span::seconds(120);
     })

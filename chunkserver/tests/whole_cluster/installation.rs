@@ -87,7 +87,7 @@ impl Installation {
         Self::start_on(StoreConfig { segment_bytes: ByteCount::mib(64), ..StoreConfig::default() }, None, change).await
     }
 
-    /// Disks of 96 MiB, of which some hundred chunks are a large part.
+    /// Disks of 96 MiB, so that a few hundred chunks fill a large part of them.
     pub(crate) async fn start_with_small_disks(change: impl Fn(&mut Timings)) -> Self {
         let store = StoreConfig {
             segment_bytes: ByteCount::mib(1),
@@ -97,7 +97,7 @@ impl Installation {
         Self::start_on(store, Some(ByteCount::mib(96)), change).await
     }
 
-    /// Two disks in memory for each node: those of the first node, of the second, of the third.
+    /// Two in-memory disks per node, returned in node order.
     pub(crate) async fn start_on_simulated_disks(change: impl Fn(&mut Timings)) -> (Self, Vec<SimulatedDisk>) {
         let random = Random::system();
         let disk =
@@ -257,7 +257,7 @@ impl Installation {
         self.nodes.iter().position(|node| node.config.listen.control == control).unwrap()
     }
 
-    /// The id of that node.
+    /// The id of the leader.
     pub(crate) fn leader_id(&self) -> u64 {
         self.names.said(|said| said.status.as_ref().unwrap().leader_node_id.unwrap())
     }
@@ -453,7 +453,7 @@ impl Installation {
         reply.await.unwrap().outcome.unwrap()
     }
 
-    /// Returns the manifest from `node`. Retries passing errors for up to 30 seconds.
+    /// Returns the manifest from `node`. Retries transient errors for up to 30 seconds.
     pub(crate) async fn manifest(&self, node: usize, version: u64) -> Result<wire::GetManifestReply, RpcError> {
         let request = wire::GetManifestRequest {
             ticket: self.names.read_ticket(self.cluster_id(), version),

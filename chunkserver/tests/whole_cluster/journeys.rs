@@ -108,7 +108,7 @@ async fn a_deposed_leader_knows_nothing_for_certain() {
     let sent = content(1, 2 * CHUNK);
     let request = installation.send(1, &sent).await;
     published(installation.seal(&request).await);
-    // `manifest` retries as long as the node answers with a passing error.
+    // `manifest` retries as long as the node answers with a transient error.
     let asking = installation.manifest(old, 1);
     let asked = installation.clock.timeout(Duration::from_secs(1), asking).await;
     assert!(asked.is_none(), "{asked:?}");

@@ -1,4 +1,4 @@
-//! Redundancy comes back by itself.
+//! Redundancy is restored automatically.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -60,7 +60,8 @@ async fn the_chunks_of_a_dead_node_are_copied_and_what_it_brings_back_goes() {
     assert!(installation.read(alive, 1).await == sent);
 }
 
-/// Removes all records of `node` while it is stopped. Its index knows nothing of them afterwards; the leader's log does.
+/// Removes all records of `node` while it is stopped. Afterwards they are missing from its index, but still in the
+/// leader's log.
 async fn lose_records(installation: &mut Installation, node: usize) {
     installation.stop_node(node).await;
     let directory = installation.nodes[node].config.store.directories[0].path.clone();
@@ -109,8 +110,8 @@ pub(crate) async fn two_copies_are_read(
     }
 }
 
-/// Uploads end with two copies, or with one where that is all that the bucket wants. Repair makes the others, as many as there
-/// are nodes for, and says what it cannot make.
+/// An upload writes two copies, or one if the bucket's replication factor is 1. Repair makes the others, as far as
+/// there are enough nodes, and reports the rest as missing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_file_has_as_many_copies_as_its_bucket_wants() {
     let installation = Installation::start().await;
@@ -139,7 +140,8 @@ async fn a_file_has_as_many_copies_as_its_bucket_wants() {
     copies(1, &installation, 0, 1).await;
 }
 
-/// One node is away while files arrive, and comes back empty. Its disk gets its share, and then nothing moves any more.
+/// One node is down while files are written, and returns empty. Rebalancing gives its disk an equal share and then
+/// stops.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_empty_disk_gets_its_share() {
     let mut installation = Installation::start_with_small_disks(|timings| {
@@ -156,7 +158,7 @@ async fn an_empty_disk_gets_its_share() {
     installation.start_node(empty);
     installation.live_nodes(3).await;
     let balance = || installation.names.said(|said| said.status.clone().unwrap().balance.unwrap());
-    // The empty disk is not weighed before it has been compared with the log.
+    // The empty disk takes part in rebalancing only after it has been compared with the log.
     let has_share = || {
         let least = installation.names.said(|said| said.status.as_ref()?.nodes.iter().map(|node| node.copies).min());
         least.is_some_and(|least| least > 40)
@@ -188,7 +190,7 @@ async fn what_vanished_from_a_disk_is_missed_and_copied_again() {
     two_copies(&installation, node, 1).await;
 }
 
-/// The same long before the next inventory: a reader misses the copies.
+/// As above, but long before the next inventory: a reader reports the missing copies.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_reader_misses_is_copied_again() {
     let mut installation = Installation::start_with(|timings| timings.inventory_delay = Span::seconds(3600)).await;

@@ -28,7 +28,7 @@ pub(crate) async fn abandon(
             Ok(wire::AbandonReply {})
         }
         _ => {
-            let message = format!("upload {upload} is sealed; its outcome is the names layer's to decide");
+            let message = format!("upload {upload} is sealed and can no longer be abandoned");
             Err(RpcError::new(Kind::Conflict, "E_UPLOAD_SEALED", message).hint("ask for its outcome"))
         }
     }

@@ -28,7 +28,7 @@ use crate::cluster::Cluster;
 #[derive(Clone, Debug)]
 pub(crate) struct FilesService(pub Arc<Cluster>);
 
-/// Only nodes of the cluster may call it, each for itself.
+/// The service for the cluster's own nodes. A node may call it only on its own behalf.
 #[derive(Clone, Debug)]
 pub(crate) struct NodesService(pub Arc<Cluster>);
 
@@ -49,8 +49,8 @@ impl Cluster {
         self.dispatcher.serve(lane, call, request, |request| handler(Arc::clone(self), request))
     }
 
-    /// Verifies the `ticket` of a client's request, and answers it with `handler`. A valid ticket gives the client's
-    /// connection a place of the ticket's user.
+    /// Verifies the `ticket` of a client's request and answers the request with `handler`. A valid ticket moves the
+    /// connection to a connection slot of the ticket's user.
     fn serve_client<'a, Q, R, F>(
         self: &'a Arc<Self>,
         lane: &'a Admission,
@@ -75,7 +75,7 @@ impl Cluster {
         self.serve(lane, call, request, handler)
     }
 
-    /// Answers with `handler` the request of a node, which says in it which `node` it is.
+    /// Answers a node's request with `handler`. `node` extracts the node id that the request claims.
     fn serve_node<'a, Q, R, F>(
         self: &'a Arc<Self>,
         call: &'static str,
@@ -94,8 +94,8 @@ impl Cluster {
         }
     }
 
-    /// Refuses callers that have no certificate of a node of this cluster, or not the key of `node`, which they say they
-    /// are. Only the leader knows the keys of all nodes; the others refuse the call anyway.
+    /// Refuses a caller that has no node certificate of this cluster, or whose key is not that of `node`. Only the
+    /// leader knows the keys of all nodes; followers refuse the call anyway.
     fn check_node<T>(&self, request: &Request<T>, node: u64) -> Result<(), RpcError> {
         let role = Role::Chunkserver(self.config.cluster.clone());
         let denied = |message| Err(RpcError::new(Kind::Denied, "E_NOT_A_NODE", message));

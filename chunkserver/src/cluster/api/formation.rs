@@ -1,8 +1,7 @@
 //! Whether the group has enough voters for `durability: full`.
 //!
-//! Invariant (P1): under `full` nothing is planned or sealed while the loss of one voter could lose metadata. After
-//! it was founded, a group grows by one voter at a time. Until it has three, requests fail with a retryable error
-//! that says so.
+//! Invariant (P1): under `full`, nothing is planned or sealed while the loss of one voter could lose metadata. A new
+//! group grows by one voter at a time. Until it has three, requests fail with a retryable error.
 
 use common::error::Kind;
 use proto::error::RpcError;

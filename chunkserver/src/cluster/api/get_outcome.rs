@@ -14,8 +14,8 @@ use crate::cluster::Cluster;
 use crate::cluster::publish::outcome;
 use crate::cluster::store::upload;
 
-/// An outcome never changes, so any member that knows it can return it. Only the leader can say that there is none
-/// yet.
+/// An outcome never changes, so any member that knows it can return it. Only the leader can report that there is no
+/// outcome yet.
 pub(super) async fn get_outcome(
     cluster: Arc<Cluster>,
     request: wire::GetOutcomeRequest,

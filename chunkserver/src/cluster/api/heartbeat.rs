@@ -1,8 +1,8 @@
 //! `Heartbeat`: a node reports its state. The leader replies with the cluster time, the current keys and the replicas
 //! to drop.
 //!
-//! Invariant: what a heartbeat changes in the log (the node's state, tombstones, damaged copies) is committed before
-//! the reply, so that a node that got a reply need not report it again (P4).
+//! Invariant: the changes that a heartbeat causes (node state, tombstones, damaged copies) are committed before the
+//! reply, so a node that received a reply need not report them again (P4).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -48,7 +48,7 @@ pub(crate) async fn heartbeat(
     let member = cluster.member(&request.cluster_id, node)?;
     check_length(&request)?;
     if cluster.topology.view().await?.nodes.get(&node).is_some_and(|row| row.state == Node::Gone) {
-        let message = format!("node {node} was retired for good");
+        let message = format!("node {node} was permanently retired");
         return Err(RpcError::new(Kind::Denied, "E_NODE_RETIRED", message)
             .hint("to use its machine again, start a new node with empty directories"));
     }
@@ -72,19 +72,20 @@ pub(crate) async fn heartbeat(
 
 fn rival(node: NodeId) -> RpcError {
     let message = format!(
-        "another process that is node {node} is alive: one of the two runs on a copy of the other's data directory"
+        "another process is already running as node {node}: one of the two uses a copy of the other's data directory"
     );
     RpcError::new(Kind::Conflict, E_RIVAL, message)
-        .hint("stop the copy: the refused process stores and serves nothing until then; a further node starts with an empty data directory")
+        .hint("stop the copy; until then the refused process stores and serves nothing. To add a node, start it with an empty data directory")
 }
 
-/// Checks that `incarnation` is the process that sends the heartbeats of `node`: a copy of a node reports nothing else (P7).
+/// Checks that `incarnation` is the process that sends the heartbeats of `node`. This rejects reports from a process
+/// that runs on a copied data directory (P7).
 pub(super) fn check_process(leadership: &Leadership, node: NodeId, incarnation: &[u8]) -> Result<(), RpcError> {
     match leadership.node_report(node) {
         Some(said) if said.incarnation == incarnation => Ok(()),
         Some(_) => Err(rival(node)),
         None => {
-            let message = format!("the leader has not heard node {node} yet");
+            let message = format!("the leader has not received a heartbeat from node {node} yet");
             Err(RpcError::new(Kind::Retry, "E_STARTING", message))
         }
     }
@@ -115,7 +116,7 @@ fn read(cluster: &Cluster, request: &wire::HeartbeatRequest) -> NodeReport {
         write_micros: disk.write_micros,
         sync_micros: disk.sync_micros,
         unverified_millis: disk.unverified_millis,
-        // The log knows these.
+        // Filled in later from the replicated state.
         draining: false,
         copies: 0,
     });
@@ -167,7 +168,7 @@ async fn record(
 async fn report(cluster: &Cluster, leadership: &Leadership, request: &wire::HeartbeatRequest) -> Result<(), RpcError> {
     let node = NodeId::new(request.node_id);
     let dropped = id_list::decode(&request.dropped_replicas);
-    // What an ended upload has left has no rows.
+    // Leftovers of ended uploads have no rows, so their drops need no commit.
     let dropped = leadership.write_quota.lock().dropped(node, dropped);
     if !dropped.is_empty() {
         let replicas = id_list::encode(dropped.into_iter().map(ReplicaId::to_bytes));
@@ -210,7 +211,7 @@ impl Cluster {
     }
 }
 
-/// Returns the replicas that `node` is to drop now.
+/// Returns the replicas that `node` must drop now.
 async fn due_drops(
     cluster: &Cluster,
     leadership: &Leadership,
@@ -228,7 +229,7 @@ async fn due_drops(
     cluster
         .read_local(move |connection| {
             let mut orders = drop_order::due(connection, node, surplus.as_deref(), now, ORDERS_PER_REPLY_MAX)?;
-            // The log is asked again before anything is dropped (P6).
+            // Check the replicated state again before ordering a drop (P6).
             let unnamed = drop_order::unnamed(connection, node, &leftovers)?;
             orders.extend(unnamed.into_iter().map(ReplicaId::first));
             Ok(orders)

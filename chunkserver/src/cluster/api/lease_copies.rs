@@ -1,9 +1,9 @@
-//! `LeaseCopies`: a node with capacity asks for copies to make, and reports those that have ended (work stealing).
-//! Chunks that lack copies come first. Only while none waits, nodes get those that move to emptier disks.
+//! `LeaseCopies`: a node with spare capacity asks for chunks to copy and reports finished copies (work stealing).
+//! Under-replicated chunks come first. Rebalancing moves are handed out only while no repair is waiting.
 //!
-//! Invariants: the log knows a copy, and its generation, before its node hears of it (P7). A node gets only chunks for
-//! which it is among the best places, so that asking often does not draw copies into one zone (P1). The sources are told to
-//! serve this node alone.
+//! Invariants: a copy and its generation are committed before the node learns of it (P7). A node gets only chunks for
+//! which it is one of the best targets, so that frequent requests do not concentrate copies in one zone (P1). The
+//! grants for the sources are valid for this node only.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,14 +32,14 @@ use crate::id_list;
 
 /// Limit on copies in one reply.
 const COPIES_MAX: usize = 256;
-/// Chunks of the queue that are looked at for one request.
+/// Limit on queued chunks examined per request.
 const LOOKED_AT_MAX: usize = 2048;
-/// After this many failures in a row a chunk goes to any node that can hold it.
+/// After this many consecutive failures, a chunk goes to any node that can hold it.
 const FAILURES_OF_THE_BEST: u32 = 3;
 /// Chunks read at a time.
 const PAGE: usize = 256;
 
-/// A chunk that the node may copy, and the disk for it.
+/// A chunk that the node may copy, and the target disk.
 struct Pick {
     chunk: ChunkRow,
     copies: Vec<Copy>,
@@ -67,9 +67,9 @@ pub(crate) async fn lease_copies(
     repairs.queue.lock().renew(node, &running, cluster.clock.now());
     let mut copies = Vec::new();
     if request.copies_max > 0 && repairs.findings.lock().held_because.is_none() {
-        // Two nodes that pick at the same time would pick the same.
+        // Without this lock, concurrent requests would pick the same chunks.
         let _picking = repairs.picking.lock().await;
-        // The loops learn of a pause only at their next step.
+        // Check for a pause here: the background loops notice it only at their next step.
         let overview = cluster.overview.current().await?;
         if overview.repair_paused {
             return Ok(wire::LeaseCopiesReply { epoch: leadership.epoch.get(), copies });
@@ -84,7 +84,7 @@ pub(crate) async fn lease_copies(
     Ok(wire::LeaseCopiesReply { epoch: leadership.epoch.get(), copies })
 }
 
-/// Picks the most urgent chunks for which `node` is among the best places.
+/// Picks the most urgent chunks for which `node` is one of the best targets.
 async fn pick(
     cluster: &Cluster,
     leadership: &Leadership,
@@ -113,12 +113,12 @@ async fn pick(
             };
             let domain = |node| topology.nodes.get(&node).map(domain);
             let sets = topology.copy_sets();
-            // The best places may be unable to fetch it.
+            // The best targets may be unable to fetch the chunk.
             let takes_any = repairs.queue.lock().failures(attempt) >= FAILURES_OF_THE_BEST;
             let suits = copies.iter().any(Copy::is_source)
                 && (redundancy::suits(node, &copies, chunk.length, &candidates, sets, domain)
                     || takes_any && redundancy::may_hold(&copies, node));
-            // The first one may exceed what is left, so that a large chunk is copied at all.
+            // The first chunk may exceed the byte budget; otherwise a large chunk would never be copied.
             let fits = chunk.length <= left || picks.is_empty();
             if !suits || !fits || picks.len() >= copies_max {
                 continue;
@@ -137,7 +137,7 @@ async fn pick(
     Ok(picks)
 }
 
-/// Picks chunks that move to the disks of `node`, or that are hot.
+/// Picks rebalancing moves and extra copies of hot chunks that are planned for the disks of `node`.
 async fn pick_moves(
     cluster: &Cluster,
     leadership: &Leadership,
@@ -160,13 +160,13 @@ async fn pick_moves(
         let Some((disk, free)) = free.filter(|(_, free)| **free >= chunk.length) else {
             continue;
         };
-        // The first one may exceed what is left, so that a large chunk moves at all.
+        // The first chunk may exceed the byte budget; otherwise a large chunk would never move.
         if chunk.length > left && !picks.is_empty() {
             break;
         }
         *free -= chunk.length;
         left = left.saturating_sub(chunk.length);
-        // The chunk lacks nothing, so that nobody needs to try again if this fails.
+        // No replica is missing, so a failed move is not retried.
         let lack = Lack { missing: 0, ..lack(topology, &copies, chunk.copies, chunk.length) };
         picks.push(Pick { chunk, copies, lack, disk, upload });
     }
@@ -191,7 +191,7 @@ async fn read(
     cluster.scan_local(move |tables| chunks.into_iter().map(|(_, attempt)| one(tables, attempt)).collect()).await
 }
 
-/// The disks of `node` that accept new data and are not to be emptied, with their free bytes.
+/// The disks of `node` that accept new data and are not draining, with their free bytes.
 fn writable_disks(leadership: &Leadership, topology: &ClusterTopology, node: NodeId) -> BTreeMap<DiskId, u64> {
     let disks = leadership.node_report(node).map(|said| said.disks).unwrap_or_default();
     let writable = disks.into_iter().filter(|disk| disk.refuses_because.is_empty());
@@ -201,7 +201,7 @@ fn writable_disks(leadership: &Leadership, topology: &ClusterTopology, node: Nod
         .collect()
 }
 
-/// Commits the copies, and returns what the node needs to make them.
+/// Commits the planned copies and returns the sources and grants that the node needs to make them.
 async fn plan(
     cluster: &Cluster,
     leadership: &Leadership,
@@ -221,7 +221,7 @@ async fn plan(
     };
     let now = cluster.clock.now();
     let mut copies = Vec::with_capacity(picks.len());
-    // What the log refused has changed since the leader read it; it is looked at again later.
+    // Generation 0 means that the chunk changed after the leader read it. It is examined again later.
     let begun = picks.into_iter().zip(begun.generations).filter(|(_, generation)| *generation > 0);
     for (pick, generation) in begun {
         let replica = ReplicaId::new(pick.chunk.attempt, Generation::new(generation));
@@ -244,11 +244,12 @@ fn planned_copy(
     let starting = || RpcError::new(Kind::Retry, "E_STARTING", "the cluster has no data-plane key yet");
     let key = keys.current().ok_or_else(starting)?;
     let chunk = &pick.chunk;
-    // Good copies first, those on another disk of the node last. Which of them is read is random, so that many nodes share the
-    // work.
+    // Healthy sources come first, and sources on another disk of the same node last. Ties are broken at random to
+    // spread the load.
     let mut sources: Vec<&Copy> = pick.copies.iter().filter(|copy| copy.is_source()).collect();
     sources.sort_by_cached_key(|source| (!source.is_good(), source.node == node, cluster.random.number()));
-    // A copy cannot renew its grant as a reader does. No drop waits for this long: a copy whose source is dropped uses the next one.
+    // Unlike a reader, a copy cannot renew its grant. Drops do not wait for this longer lifetime: if a source is
+    // dropped, the copy uses the next one.
     let lifetime = cluster.config.timings.grant_lifetime.get() + copy::duration_max(chunk.length);
     let grant = |source: &Copy| Grant {
         operation: Operation::Copy { peer: node },

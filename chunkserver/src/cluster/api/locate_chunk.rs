@@ -1,9 +1,9 @@
 //! `LocateChunk`: where to read a chunk that was stored for an upload and that no manifest names yet.
 //!
-//! Invariant (P9): a caller can locate only chunks that were written for the upload that its ticket names. The
-//! receipt proves this, because the nodes authenticate it; a receipt that no node authenticated, or of another
-//! upload, gives access to nothing. The upload number under which the chunk was written does not matter, so that
-//! chunks orphaned by a change of leader can still be read.
+//! Invariant (P9): a caller can locate only chunks that were written for the upload that its ticket names. The receipt
+//! is the proof, because the nodes authenticate it. An unauthenticated receipt, or a receipt of another upload, gives
+//! no access. The upload number under which the chunk was written is ignored, so that chunks orphaned by a change of
+//! leader can still be read.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ pub(super) async fn locate_chunk(
 ) -> Result<wire::ChunkLocation, RpcError> {
     let (_, uploader) = cluster.upload_ticket(ticket, request.upload_id)?;
     let invalid = |message: String| RpcError::new(Kind::Invalid, "E_INVALID", message);
-    let receipt = request.receipt.as_ref().ok_or_else(|| invalid("a chunk is located by its receipt".to_owned()))?;
+    let receipt = request.receipt.as_ref().ok_or_else(|| invalid("the request has no chunk receipt".to_owned()))?;
     let receipt = Receipt::try_from(receipt).map_err(|error| invalid(error.to_string()))?;
     if receipt.copies.len() > COPIES_MAX {
         return Err(invalid(format!("a receipt may name at most {COPIES_MAX} copies")));

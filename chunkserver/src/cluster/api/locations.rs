@@ -31,7 +31,7 @@ impl<'a> Locator<'a> {
         let key = keys
             .current()
             .cloned()
-            .ok_or_else(|| RpcError::new(Kind::Retry, "E_STARTING", "this node has not heard its leader yet"))?;
+            .ok_or_else(|| RpcError::new(Kind::Retry, "E_STARTING", "this node has not heard from its leader yet"))?;
         Ok(Self { cluster, topology: cluster.topology.view().await?, key, reader })
     }
 
@@ -76,7 +76,7 @@ impl<'a> Locator<'a> {
     }
 }
 
-/// Ranks a copy: the lower, the more likely it can be read.
+/// Ranks a copy. A lower rank is more likely to be readable.
 fn read_rank(location: &wire::ReplicaLocation) -> u8 {
     let node = match location.node_state() {
         names::NodeState::Live => 0,

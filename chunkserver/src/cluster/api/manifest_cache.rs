@@ -1,5 +1,5 @@
-//! Caches pages of manifests. Manifests are immutable, so a cached page is always right. Where the copies are is only
-//! a hint, which is read again after `PLACES_FRESH_FOR`.
+//! Caches pages of manifests. Manifests are immutable, so a cached page is always correct. Replica locations are only a
+//! hint and are read again after `LOCATIONS_FRESH_FOR`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -75,7 +75,7 @@ impl ManifestCache {
         self.pages.remove(&(version, page));
     }
 
-    /// Approximate memory of what is cached.
+    /// Approximate memory use of the cache.
     pub(crate) fn bytes(&self) -> u64 {
         self.pages.weight()
     }

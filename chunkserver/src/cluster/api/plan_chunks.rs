@@ -2,8 +2,8 @@
 //!
 //! Invariant: an upload has a number from a committed counter before anything is planned for it. Neither planning a
 //! chunk nor opening an upload needs a commit of its own ([`crate::cluster::open_uploads`]). The plans of a deposed
-//! leader do no harm: attempt ids carry its epoch, and the current leader judges the seal (P7). A grant is for the
-//! bytes that were asked for, and for no more than the quota left for the upload.
+//! leader are harmless: attempt ids carry its epoch, and the current leader validates the seal (P7). A grant covers the
+//! requested bytes, capped by the upload's remaining quota.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -33,8 +33,8 @@ use crate::cluster::store::upload;
 const CHUNKS_PER_PLAN_MAX: usize = 64;
 /// Limit on nodes to avoid for one chunk.
 const AVOID_NODES_MAX: usize = 64;
-/// The part of the free space that repeated attempts of a user without a quota may take. Each has up to two copies, so
-/// that at least half of the space is left to others.
+/// Retried attempts of a user without a quota may use at most the free space divided by this. Each attempt has up to
+/// two copies, so at least half of the space remains for other users.
 const REPEATED_SHARE: u64 = 4;
 
 pub(crate) async fn plan_chunks(
@@ -84,7 +84,7 @@ fn check(request: &wire::PlanChunksRequest) -> Result<(), RpcError> {
     for chunk in &request.chunks {
         if chunk.index >= CHUNKS_PER_VERSION_MAX {
             return invalid(format!(
-                "chunk {} is beyond the {CHUNKS_PER_VERSION_MAX} that a version may have",
+                "chunk {} exceeds the limit of {CHUNKS_PER_VERSION_MAX} chunks per version",
                 chunk.index
             ));
         }
@@ -92,15 +92,15 @@ fn check(request: &wire::PlanChunksRequest) -> Result<(), RpcError> {
             return invalid(format!("at most {AVOID_NODES_MAX} nodes can be avoided"));
         }
         if chunk.length_hint == Some(0) {
-            return invalid(format!("chunk {} would be empty; no chunk is", chunk.index));
+            return invalid(format!("chunk {} must not be empty", chunk.index));
         }
     }
     Ok(())
 }
 
 impl Cluster {
-    /// The copies that an upload needs before it is acknowledged, if its chunks should have `wanted`: two, or one where the
-    /// cluster runs with reduced durability or the bucket has a single copy (P1).
+    /// Returns the copies required before an upload with replication factor `wanted` is acknowledged: two, or one if
+    /// the cluster runs with reduced durability or the bucket keeps a single copy (P1).
     pub(super) fn copies_min(&self, wanted: u32) -> usize {
         self.config.durability.copies_min().min(wanted as usize)
     }
@@ -146,7 +146,7 @@ impl Cluster {
     async fn reserve_numbers(self: Arc<Self>, epoch: Epoch) -> Result<RangeInclusive<u64>, RpcError> {
         match self.commit(epoch, Command::ReserveNumbers(ReserveNumbers { count: NUMBERS_RESERVED })).await? {
             Reply::Numbers(reserved) => Ok(reserved.first..=reserved.last),
-            _ => Err(RpcError::new(Kind::Fatal, "E_COMMAND_UNKNOWN", "the log gave no upload numbers")),
+            _ => Err(RpcError::new(Kind::Fatal, "E_COMMAND_UNKNOWN", "unexpected reply to the reservation of upload numbers")),
         }
     }
 }
@@ -155,7 +155,7 @@ fn check_chunk_bytes(open: OpenUpload, upload: UploadId, chunk_bytes: u64) -> Re
     if open.chunk_bytes == chunk_bytes {
         return Ok(open);
     }
-    let message = format!("upload {upload} has another chunk length");
+    let message = format!("upload {upload} was opened with a different chunk length");
     Err(RpcError::new(Kind::Invalid, "E_CHUNK_LENGTH", message))
 }
 
@@ -167,9 +167,9 @@ struct Planner<'a> {
     /// Free space of all candidates at the beginning of the request.
     free_bytes: u64,
     upload: UploadId,
-    /// What the quota left for the upload; `None` means no limit.
+    /// The quota available to the upload; `None` means no limit.
     size_max: Option<u64>,
-    /// Copies that its chunks should have.
+    /// The upload's replication factor.
     copies: u32,
     principal: Principal,
     open: OpenUpload,
@@ -182,7 +182,7 @@ impl Planner<'_> {
     fn plan_all(mut self, chunks: &[wire::ChunkRequest]) -> Result<Vec<wire::ChunkPlan>, RpcError> {
         let leadership = self.leadership;
         let mut quota = leadership.write_quota.lock();
-        // If the upload ends after this check, its end finds what is charged below.
+        // If the upload ends after this check, ending it accounts for the charges made below.
         if leadership.uploads.find(self.upload).is_none() {
             let message = format!("upload {} has ended", self.upload);
             return Err(RpcError::new(Kind::Conflict, "E_UPLOAD_ENDED", message).hint("ask for its outcome"));
@@ -226,7 +226,7 @@ impl Planner<'_> {
         Ok(self.permit(chunk.index, &planned))
     }
 
-    /// The most bytes that the chunk may have: what was asked for, and no more than the quota left.
+    /// Returns the chunk's maximum length: the requested length, capped by the remaining quota.
     fn length_max(&self, chunk: &wire::ChunkRequest) -> Result<u64, RpcError> {
         let whole = self.open.chunk_bytes;
         let asked = chunk.length_hint.map(|hint| hint.min(whole));
@@ -242,7 +242,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns an earlier attempt at the chunk if the user may have no new one.
+    /// Returns an earlier attempt at the chunk for reuse if the user's quota allows no new attempt.
     fn earlier_attempt(
         &self,
         quota: &mut WriteQuota,
@@ -270,7 +270,7 @@ impl Planner<'_> {
         Ok(Place { delegate: place.delegate.filter(|_| self.copies > 1), ..place })
     }
 
-    /// Counts planned bytes as the node's load at once, for this request and for those that follow.
+    /// Adds planned bytes to the node's load immediately, so that this and later requests see them.
     fn reserve(&mut self, node: NodeId, length: u64) {
         self.leadership.planned(node, length);
         let chosen = self.candidates.iter_mut().find(|one| one.domain.node == node);

@@ -1,7 +1,7 @@
-//! `ReportCopies`: readers name copies that they could not read. The leader orders their nodes to verify them.
+//! `ReportCopies`: readers report copies that they could not read. The leader orders the owning nodes to verify them.
 //!
-//! Invariant (P9): a report changes nothing in the log. Only the damage that a node finds itself counts, and reaches the
-//! leader as for any other read, by the node's heartbeat. Who has no grant to read a copy cannot name it.
+//! Invariant (P9): a report changes nothing in the log. Only damage that a node detects itself counts, and the node
+//! reports it in its heartbeat as after any other read. A caller can report a copy only with a grant to read it.
 
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ pub(super) async fn report_copies(
                 refusal = None;
                 let (user, node, attempt) = (read.principal.user, read.node, read.attempt);
                 if leadership.reported.lock().add(user, node, attempt, now) {
-                    tracing::info!(%user, %node, %attempt, "a reader could not read a copy; its node verifies it");
+                    tracing::info!(%user, %node, %attempt, "a reader could not read a copy; asking its node to verify it");
                 }
             }
             Err(error) => refusal = refusal.map(|_| error),
@@ -47,7 +47,7 @@ pub(super) async fn report_copies(
     }
 }
 
-/// Verifies a grant to read a copy at any node.
+/// Verifies a read grant, whichever node it was issued for.
 fn open(cluster: &Cluster, keys: &DataPlaneKeys, sealed: &[u8]) -> Result<Grant, grant::Error> {
     let grant = Grant::open_anywhere(sealed, keys, cluster.context.now())?;
     match cluster.names.has_ended(&grant.principal) {
@@ -58,7 +58,7 @@ fn open(cluster: &Cluster, keys: &DataPlaneKeys, sealed: &[u8]) -> Result<Grant,
     }
 }
 
-/// Returns the reported copies that `node` has to verify: those that count by the log.
+/// Returns the reported copies that `node` must verify: those that the log records as stored there.
 pub(super) async fn to_verify(
     cluster: &Cluster,
     leadership: &Leadership,
@@ -76,7 +76,7 @@ pub(super) async fn to_verify(
     let here = |disk: i64| topology.disks.get(&disk).is_some_and(|disk| disk.node == node);
     let counting = rows.await?.into_iter().flatten().filter(|row| row.state == Replica::Stored && here(row.disk));
     let replicas: Vec<ReplicaId> = counting.map(|row| row.id()).collect();
-    // Readers may have an old manifest.
+    // Forget reports of other copies: the reader may have used an outdated manifest.
     let is_settled = |attempt: &_| replicas.iter().all(|replica| replica.attempt() != *attempt);
     let mut reported = leadership.reported.lock();
     due.iter().filter(|attempt| is_settled(attempt)).for_each(|attempt| reported.forget(node, *attempt));

@@ -1,11 +1,13 @@
-//! `ReportInventory`: a node lists a part of what a disk holds. The leader replies which of these replicas are known
-//! dead, which replicas the log has there and the node does not list, and how many need not be reported again.
+//! `ReportInventory`: a node lists part of a disk's replicas. The reply says which of them are known to be dead, which
+//! recorded replicas are missing from the list, and how many need not be reported again.
 //!
-//! Invariant (P6): the leader judges by a linearizable read, so by everything that was acknowledged before the request,
-//! never by what it happens to have applied. It skips attempts that may be in flight: those of uploads that only this
-//! leader's memory holds, and those that a later leader planned. A young leader also skips those that an earlier leader
-//! planned for uploads without a row: their clients may not have found it yet. An upload number that was never assigned
-//! holds reclaim until an operator intervenes: at this node, and everywhere once another node has one, too.
+//! Invariant (P6): the leader decides from a linearizable read, which includes everything acknowledged before the
+//! request, never from possibly stale local state. It skips attempts that may be in flight: those of uploads that exist
+//! only in this leader's memory, and those planned by a later leader. A newly elected leader also skips attempts that
+//! an earlier leader planned for uploads without a row, because their clients may not have found the new leader yet.
+//!
+//! An upload number that was never assigned suspends reclamation until an operator intervenes: first on the reporting
+//! node, and on all nodes once a second node reports such a number.
 
 mod ranges;
 
@@ -38,19 +40,19 @@ use crate::id_list;
 
 /// Limit on items in one request.
 pub(crate) const ITEMS_PER_REQUEST_MAX: usize = 10_000;
-/// Limit on replicas that the log has on the part of a disk that a request lists.
+/// Limit on recorded replicas read for the range that one request lists.
 const RECORDED_MAX: u32 = 20_000;
 
 struct InventoryVerdict {
     dead: Vec<ReplicaId>,
     beyond: Vec<ReplicaId>,
-    /// Number of replicas whose chunks are kept. From now on only a drop order concerns them.
+    /// Number of replicas whose chunks are kept. From now on only a drop order can remove them.
     settled: u64,
-    /// Replicas that the log has on this part of the disk, and the node does not list.
+    /// Replicas that the log records in this range but the node does not list.
     missing: Vec<ReplicaId>,
 }
 
-/// The part of a disk that a request lists.
+/// The range of a disk's replicas that a request lists.
 struct Part {
     node: NodeId,
     /// `None` if the request lists nothing.
@@ -58,17 +60,17 @@ struct Part {
     after: Option<ReplicaId>,
     through: Option<ReplicaId>,
     listed: BTreeSet<ReplicaId>,
-    /// Nothing is dropped for being surplus at present.
+    /// Whether dropping surplus replicas is suspended.
     is_held: bool,
-    /// Nothing is dropped at all at present.
+    /// Whether all drops are suspended.
     is_reclaim_held: bool,
 }
 
-/// What the log has on a part of a disk.
+/// The replicas that the log records in a range of a disk.
 struct Recorded {
-    /// In whichever state.
+    /// Replicas in any state.
     replicas: BTreeSet<ReplicaId>,
-    /// Up to where that is all; `None`: to the end of the part.
+    /// `replicas` is complete up to this id; `None` means to the end of the range.
     known_to: Option<ReplicaId>,
     /// Stored replicas that the node does not list. There may be more.
     missing: Vec<ReplicaId>,
@@ -88,7 +90,7 @@ impl Part {
         }
     }
 
-    /// Returns what the log has there, or `None` if it does not know the disk.
+    /// Returns the recorded replicas in this range, or `None` if the log does not know the disk.
     fn recorded(&self, tables: &Connection) -> rusqlite::Result<Option<Recorded>> {
         let disk = match self.disk {
             Some(id) => disk::find_present(tables, self.node, id)?,
@@ -100,7 +102,7 @@ impl Part {
         let bounds = (self.after, self.through);
         let rows = replica::between(tables, disk, bounds, Replica::ALL, RECORDED_MAX)?;
         let is_cut = rows.len() == RECORDED_MAX as usize;
-        // Among so many there are some that the node does not list, if there are any.
+        // The limit exceeds the length of any list, so if replicas are missing, this finds at least some of them.
         let stored = replica::between(tables, disk, bounds, &[Replica::Stored], RECORDED_MAX)?;
         let missing = stored.iter().map(ReplicaRow::id).filter(|id| !self.listed.contains(id));
         Ok(Some(Recorded {
@@ -112,7 +114,7 @@ impl Part {
 }
 
 impl Recorded {
-    /// Whether the log certainly does not have `replica` on the disk.
+    /// Whether `replica` is certainly not recorded on the disk.
     fn lacks(&self, replica: &ReplicaId) -> bool {
         !self.replicas.contains(replica) && self.known_to.is_none_or(|known_to| *replica < known_to)
     }
@@ -152,7 +154,7 @@ pub(crate) async fn report_inventory(
     let undo = cluster.config.timings.mark_undo_window.as_millis();
     let now = cluster.group.now().as_millis();
     let before = ClusterTime::from_millis(now.saturating_sub(undo));
-    // Taken before the read, which then finds every upload that gets its row in between.
+    // Taken before the read, so that an upload that gets its row in between is seen by at least one of the two.
     let unrecorded = leadership.uploads.unrecorded();
     let epoch = leadership.epoch;
     let in_flight = move |replica: &ReplicaId, item: &Item| {
@@ -181,7 +183,7 @@ pub(crate) async fn report_inventory(
     })
 }
 
-/// Returns the items that can be parsed. Concludes nothing about the others.
+/// Returns the items that can be parsed. The others are ignored.
 fn readable(request: &wire::InventoryRequest) -> Vec<(ReplicaId, Item)> {
     let items: Vec<_> = request
         .items
@@ -217,7 +219,7 @@ fn evaluate(
     let chunks = chunk::versions_of(connection, &attempts)?;
     let recorded = part.recorded(connection)?;
     let topology = ClusterTopology::read(connection)?;
-    // Other copies on nodes that are there make up for one that the log does not count.
+    // An unrecorded copy is surplus if enough recorded copies exist on available nodes.
     let is_surplus = |attempt: AttemptId| {
         let copies = topology.copies(&replica::of(connection, attempt)?);
         let wanted = chunk::find(connection, attempt)?.map_or(COPIES_DEFAULT, |chunk| chunk.copies);
@@ -234,7 +236,7 @@ fn evaluate(
             since: row.ended.unwrap_or(row.heard),
         });
         match orphans::evaluate(*item, has_chunk, known, high_water, abandoned_before) {
-            // A copy that the log does not count: its node was away when the version was sealed.
+            // An unrecorded copy: its node was unavailable when the version was sealed.
             AttemptVerdict::Keep if has_chunk && recorded.as_ref().is_some_and(|recorded| recorded.lacks(replica)) => {
                 if is_surplus(replica.attempt())? {
                     judged.dead.push(*replica);
@@ -253,7 +255,7 @@ fn evaluate(
     }
     match recorded {
         Some(recorded) => judged.missing = recorded.missing,
-        // The leader has not heard of the disk yet, so nothing was compared.
+        // The leader does not know the disk yet, so nothing was compared.
         None if part.disk.is_some() => judged.settled = 0,
         None => {}
     }
@@ -261,7 +263,8 @@ fn evaluate(
 }
 
 /// Returns the upload that `item` was written for. Its number may have been lost with the only leader that knew it,
-/// while the upload continues under another. Until the upload ends, this chunk may be all that is left of a stream.
+/// while the upload continues under a new number. Until the upload ends, this chunk may be the only copy of streamed
+/// data.
 fn upload_of(connection: &Connection, item: &Item) -> rusqlite::Result<Option<UploadRow>> {
     match upload::find_number(connection, item.number)? {
         Some(row) => Ok(Some(row)),
@@ -269,7 +272,7 @@ fn upload_of(connection: &Connection, item: &Item) -> rusqlite::Result<Option<Up
     }
 }
 
-/// Lets the copies on a node count that was dead, after its disks were compared.
+/// Readmits a node that was dead, after its disks have been compared, so that its copies count again.
 async fn admit(cluster: &Cluster, leadership: &Leadership, node: NodeId) -> Result<(), RpcError> {
     let topology = cluster.topology.view().await?;
     if topology.nodes.get(&node).is_none_or(|row| row.state != Node::Joining) {
@@ -288,6 +291,6 @@ async fn hold_reclaim(cluster: &Cluster, epoch: Epoch, node: NodeId, beyond: &[R
     }
     let sample = beyond.first().map(ToString::to_string).unwrap_or_default();
     tracing::error!(%node, replicas = beyond.len(), sample,
-        "a node stores replicas of uploads that this cluster never opened: nothing more is dropped there until an operator has looked");
+        "a node stores replicas of uploads that this cluster never opened: drops on this node are suspended until an operator intervenes");
     cluster.commit(epoch, C::HoldReclaim(log::HoldReclaim { node_id: node.get() })).await.map(drop)
 }

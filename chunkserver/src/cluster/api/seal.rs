@@ -85,7 +85,7 @@ pub(crate) async fn seal(
         }
         Sealed::NeedChunks => Ok(reply(Outcome::Need(wire::NeedChunks { indices: sealed.need }))),
         Sealed::Unknown | Sealed::Malformed | Sealed::Unspecified => {
-            let message = format!("upload {upload} could not be sealed: the log knows it otherwise");
+            let message = format!("upload {upload} could not be sealed: the request contradicts the upload's recorded state");
             Err(RpcError::new(Kind::Fatal, "E_SEAL", message))
         }
     }
@@ -102,7 +102,7 @@ async fn check_content(cluster: &Cluster, request: &wire::SealRequest) -> Result
 }
 
 fn sealed_with_other_content(upload: UploadId) -> RpcError {
-    let message = format!("upload {upload} was sealed before with other content, which stands");
+    let message = format!("upload {upload} was already sealed with different content");
     RpcError::new(Kind::Conflict, "E_UPLOAD_ENDED", message).hint("ask for its outcome")
 }
 
@@ -140,7 +140,7 @@ async fn seal_now(
     let judged = if chunks <= CHUNKS_INLINE_MAX {
         work()?
     } else {
-        // Verifying two MACs per chunk takes a while, and this thread carries heartbeats, too.
+        // Verifying two MACs per chunk is slow, and this thread also handles heartbeats.
         let panicked = |error: JoinError| RpcError::new(Kind::Fatal, "E_PANIC", error.to_string());
         tokio::task::spawn_blocking(work).await.map_err(panicked)??
     };
@@ -149,7 +149,7 @@ async fn seal_now(
         Err(need) => return Ok((log::SealedReply { result: Sealed::NeedChunks.into(), need }, None)),
     };
     let content = content(&command)?;
-    // Also if this ticket has no limit: the quota may have been lifted since the chunks were planned.
+    // Needed even if this ticket has no limit: the quota may have been lifted since the chunks were planned.
     let attempts = command.chunks.iter().filter_map(|chunk| AttemptId::try_from(chunk.attempt.as_ref()).ok());
     let named: BTreeSet<AttemptId> = attempts.collect();
     let lacks = lacks_of(&topology, &command);
@@ -166,7 +166,7 @@ async fn seal_now(
     }
 }
 
-/// Extracts from `command` what the reply to the client needs.
+/// Extracts from `command` the fields needed for the reply to the client.
 fn content(command: &log::Seal) -> Result<Content, RpcError> {
     let digest = Digest::try_from(command.digest.as_ref())
         .map_err(|error| RpcError::new(Kind::Invalid, "E_INVALID", error.to_string()))?;

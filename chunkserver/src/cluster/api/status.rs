@@ -25,7 +25,7 @@ pub(crate) async fn of(cluster: &Cluster, leadership: &Leadership) -> Result<wir
     let counted = cluster.overview.current().await?;
     let group = cluster.group.status();
     let refuses_because = refusal(cluster, leadership, &topology);
-    // Read after that, so that a cluster which accepts files never reports disks without space.
+    // Read after `refusal`, so that a cluster that accepts files never reports disks without space.
     let said = leadership.node_reports();
     let backlog = leadership.repairs.queue.lock().backlog(cluster.clock.now());
     let findings = leadership.repairs.findings.lock().clone();
@@ -76,7 +76,7 @@ fn repair_plan(leadership: &Leadership) -> Vec<wire::RepairStep> {
     steps.collect()
 }
 
-/// Returns why space is not reclaimed everywhere, or an empty string if it is.
+/// Returns why reclamation is suspended on some or all nodes, or an empty string if it is not.
 fn reclaim_held_because(topology: &ClusterTopology) -> String {
     let reporting = topology.nodes.values().filter(|row| row.holds_reclaim());
     let names: Vec<&str> = reporting.map(|row| row.name.as_str()).collect();
@@ -130,7 +130,7 @@ fn refusal(cluster: &Cluster, leadership: &Leadership, topology: &ClusterTopolog
     let needed = cluster.config.durability.copies_min();
     let candidates = leadership.candidates(topology);
     if candidates.len() < needed {
-        return format!("{} of the {needed} nodes that a chunk needs can take one", candidates.len());
+        return format!("only {} of the {needed} nodes that a chunk needs are writable", candidates.len());
     }
     let roomy = candidates.iter().filter(|one| one.free_bytes >= CHUNK_BYTES_MAX).count();
     if roomy < needed {
@@ -177,7 +177,7 @@ fn nodes(cluster: &Cluster, topology: &ClusterTopology, said: &BTreeMap<NodeId, 
     shown.collect()
 }
 
-/// What a node reported of its disks, and what the log wants of each.
+/// Returns the node's reported disks, each with its drain flag and replica count from the log.
 fn disks(topology: &ClusterTopology, node: NodeId, said: &NodeReport) -> Vec<wire::DiskStatus> {
     let with_log = |disk: &wire::DiskStatus| {
         let row = topology.disks_of(node).find(|row| disk.disk_id == row.id.bytes()[..]);
@@ -187,10 +187,10 @@ fn disks(topology: &ClusterTopology, node: NodeId, said: &NodeReport) -> Vec<wir
     said.disks.iter().map(with_log).collect()
 }
 
-/// Why the machine of a node that is being drained may not be switched off; empty if it may.
+/// Returns why a draining node cannot be switched off yet, or an empty string if it can.
 fn needed_because(cluster: &Cluster, topology: &ClusterTopology, row: &NodeRow) -> String {
     let reason = duties::of(cluster, topology, row.node).needed_because();
-    // It may be only after the log says that nothing more is recorded there.
+    // The node may be switched off only once its state `Drained` is committed.
     let is_drained = row.state == Node::Drained;
     reason.unwrap_or_else(|| if is_drained { String::new() } else { format!("it is {}", row.state) })
 }

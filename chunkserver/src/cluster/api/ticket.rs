@@ -1,5 +1,5 @@
-//! What the bearers of tickets may do at this cluster (P9). [`super::dispatch`] verifies each ticket once, the handler
-//! then compares it with its request.
+//! Authorizes requests by their tickets (P9). [`super::dispatch`] verifies each ticket once; the handler then checks
+//! that it matches the request.
 
 use common::error::Kind;
 use common::ids::{UploadId, VersionId};
@@ -54,7 +54,7 @@ impl Cluster {
     }
 
     /// Verifies that the names layer issued the ticket, that it has not expired, and that its login has not ended.
-    /// Errors: one of these is not so, or this node does not know the ticket's key.
+    /// Errors: one of these checks fails, or this node does not know the ticket's key.
     pub(super) fn verify_ticket(&self, ticket: &[u8]) -> Result<Body, RpcError> {
         self.names.verify(ticket).map_err(|error| {
             let (code, hint) = match error {
@@ -62,7 +62,7 @@ impl Cluster {
                 ticket::Error::Expired => ("E_TICKET_EXPIRED", "ask the supernodes for a fresh ticket"),
                 ticket::Error::Revoked => ("E_TICKET_REVOKED", "log in again"),
                 ticket::Error::UnknownKey => {
-                    (E_TICKET_KEY, "try again in a moment: this node asks the supernodes for keys")
+                    (E_TICKET_KEY, "try again in a moment: this node is fetching the keys from the supernodes")
                 }
             };
             RpcError::new(error.kind(), code, error.to_string()).hint(hint)

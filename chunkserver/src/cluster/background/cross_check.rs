@@ -1,8 +1,8 @@
-//! Compares the cluster's tables with each other, slowly and for ever: manifests with chunks, and the number of copies of each
-//! chunk with its replicas.
+//! Continuously checks, at a low rate, that the cluster's tables are consistent: manifests against chunks, and each
+//! chunk's copy count against its replicas.
 //!
-//! Rows that contradict each other are a defect of this software or damage that no checksum has noticed (P5). Nothing is changed:
-//! they are counted, logged as errors and shown by `dbfs status`.
+//! An inconsistency means a bug, or corruption that no checksum detected (P5). It is not repaired. It is counted,
+//! logged as an error and shown by `dbfs status`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,13 +16,13 @@ use crate::cluster::Cluster;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::{chunk, manifest};
 
-/// The next rows are looked at after this time.
+/// Pause between steps.
 const PERIOD: Duration = Duration::from_secs(1);
 /// Tables that have not changed are compared again after this time.
 const UNCHANGED_PERIOD: Duration = Duration::from_secs(3600);
-/// Rows looked at in one step.
+/// Rows checked per step.
 const PAGE: u32 = 1000;
-/// Contradictions that one step logs.
+/// Limit on inconsistencies logged per step.
 const LOGGED_MAX: usize = 10;
 
 /// How far the tables have been compared.
@@ -34,7 +34,7 @@ enum Position {
 
 const START: Position = Position::Manifests(VersionId::new(0), 0);
 
-/// Some compared rows.
+/// The result of one step.
 struct Compared {
     contradictions: Vec<String>,
     next: Position,
@@ -75,7 +75,7 @@ async fn step(
     let mut findings = leadership.repairs.findings.lock();
     findings.contradictions = findings.contradictions.max(*found);
     if matches!((from, compared.next), (Position::Chunks(_), Position::Manifests(..))) {
-        // What a whole pass has found replaces what the one before it had found.
+        // The result of a complete pass replaces that of the previous pass.
         findings.contradictions = std::mem::take(found);
     }
     *at = compared.next;

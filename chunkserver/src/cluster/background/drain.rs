@@ -1,4 +1,4 @@
-//! Tells the Raft group which nodes are to leave, and commits that a draining node is empty.
+//! Tells the Raft group which nodes are leaving, and marks a draining node as drained once it is empty.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

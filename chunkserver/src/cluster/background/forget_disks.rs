@@ -1,7 +1,7 @@
-//! Forgets what was on disks that do not return: the rows of replicas whose chunks have enough others.
+//! Deletes the rows of replicas on lost disks, if their chunks have enough other replicas.
 //!
-//! A disk counts as lost once it has been away for long (`timings.forget_disk_after`). Until then a node that comes back brings
-//! its copies with it. Chunks that still need a copy there keep its row.
+//! A disk counts as lost after it has been absent for `timings.forget_disk_after`. If it returns earlier, its copies
+//! count again. A row is kept as long as its chunk still needs that copy.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,13 +20,13 @@ use crate::cluster::store::apply::is_useless;
 use crate::cluster::store::replica::{self, ReplicaRow};
 use crate::id_list;
 
-/// The next replicas are looked at after this time.
+/// Pause between steps.
 const PERIOD: Duration = Duration::from_secs(1);
 /// Limit on replicas in one command.
 const PAGE: u32 = 1000;
 
 pub(super) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) {
-    // The last disk that was looked at, and how far.
+    // Scan position: the current disk and the last replica examined on it.
     let mut at: (i64, Option<ReplicaId>) = (0, None);
     let mut pace = cluster.periodic_loop("forget_disks", PERIOD);
     loop {

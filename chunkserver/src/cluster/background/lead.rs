@@ -20,8 +20,8 @@ use crate::cluster::store;
 
 /// Longest delay after a leadership that failed to start.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// What reclaiming takes beyond its delays, in heartbeats: the release, the drop order and the report each wait for one, and
-/// each delay ends at a tick of the cluster time.
+/// Time that reclamation needs in addition to its configured delays, in heartbeat periods. The release, the drop order
+/// and the report each wait for a heartbeat, and each delay ends at a tick of the cluster time.
 const HEARTBEATS_UNTIL_DROPPED: u32 = 10;
 
 pub(crate) async fn run(cluster: Arc<Cluster>, shutdown: Shutdown) {
@@ -46,8 +46,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>, shutdown: Shutdown) {
 /// Waits until this member leads in an epoch above `last` and returns that epoch. Returns `None` when the group has
 /// shut down.
 ///
-/// The ids that a leader assigns are unique within its epoch, so no epoch is led twice. If `last` is still in force,
-/// or again after a temporary loss of the quorum, this function ends it and waits for the next.
+/// The ids that a leader assigns are unique only within its epoch, so an epoch must not be led twice. If `last` is
+/// still the current epoch, for example after a temporary loss of quorum, this function ends it and waits for the next.
 async fn next_epoch(cluster: &Cluster, status: &mut watch::Receiver<GroupStatus>, last: Epoch) -> Option<Epoch> {
     loop {
         let epoch = status.borrow_and_update().epoch;
@@ -87,7 +87,7 @@ async fn begin(cluster: &Arc<Cluster>, epoch: Epoch) -> Result<Arc<Leadership>, 
 }
 
 /// Runs the leader's loops until the epoch ends. The next epoch starts them again.
-/// Errors: one of the loops panicked. If that happens again and again, the wait before the next epoch grows.
+/// Errors: one of the loops panicked. Repeated panics increase the wait before the next epoch.
 async fn hold(
     cluster: &Arc<Cluster>,
     leadership: &Arc<Leadership>,

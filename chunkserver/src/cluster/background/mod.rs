@@ -1,5 +1,5 @@
-//! The background loops of the file layer, one file each. [`start`] is the table of the leader's; [`lead`] runs on every
-//! member, and starts and stops them. Loops that serve this node, whether it leads or not, are in [`crate::control`].
+//! The background loops of the file layer, one file each. [`start`] lists the leader's loops. [`lead`] runs on every
+//! member and starts and stops them. Loops that run on every node regardless of leadership are in [`crate::control`].
 //!
 //! Invariant: a leader's loop ends with the epoch in which it started, and commits only under that epoch (P7).
 
@@ -25,16 +25,16 @@ use super::leadership::Leadership;
 use super::publish;
 use super::repair::{hot_copies, rebalance, survey};
 
-/// Of loops that look at memory alone. Others have it too, so that they share their wake-ups.
+/// Period of the loops that read only in-memory state. Other loops use it too, so that they share wake-ups.
 const PERIOD: Duration = Duration::from_millis(500);
 
-/// Starts the loops of the leader: the name of each, its period, what else triggers it, and its step.
+/// Starts the leader's loops. Each entry gives the period, the name, any additional trigger, and the step function.
 fn start(cluster: &Arc<Cluster>, leadership: &Arc<Leadership>) -> Loops<(Arc<Cluster>, Arc<Leadership>)> {
     let timings = &cluster.config.timings;
     let every = |period, name| cluster.periodic_loop(name, period);
     let mut loops = Loops::new((Arc::clone(cluster), Arc::clone(leadership)));
 
-    // Has several requests in progress at a time.
+    // Runs its own loop, because it keeps several requests in flight.
     loops.start_own(|(cluster, leadership)| publish::run(cluster, leadership));
     loops.start(every(timings.registry_period.get(), "registry"), registry::round);
     loops.start_own(presence::run);
@@ -47,7 +47,7 @@ fn start(cluster: &Arc<Cluster>, leadership: &Arc<Leadership>) -> Loops<(Arc<Clu
     let reclaim = every(timings.reclaim_period.get(), "reclaim").or_on_notify(&leadership.reclaimable);
     loops.start(reclaim, reclaim::round);
     let upload_expiry = every(upload_expiry::period(timings.upload_silence_max.get()), "upload_expiry");
-    // The uploads that were active under the last leader have a period to show it.
+    // Wait one period first, so that uploads that were active under the previous leader can show activity.
     loops.start(upload_expiry.wait_first(), upload_expiry::expire);
     loops.start(every(PERIOD, "persist_uploads"), persist_uploads::record_all);
     loops.start(every(timings.key_period.get() / 10, "keys"), keys::rotate_old);

@@ -13,7 +13,8 @@ use crate::cluster::Cluster;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::open_uploads;
 
-/// How long only the leader's memory holds an upload. If the leader dies before, the client sends its chunks again.
+/// How long an upload exists only in the leader's memory. If the leader dies during this time, the client sends its
+/// chunks again.
 const LASTING: Duration = Duration::from_millis(500);
 /// Limits on uploads in one round, and on concurrent commits.
 const UPLOADS_MAX: usize = 1000;

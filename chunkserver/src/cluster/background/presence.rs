@@ -46,10 +46,10 @@ async fn look(
     let moves = due.iter().filter_map(|(node, event)| to_wire(*node, *event)).collect();
     cluster.commit(leadership.epoch, C::MoveNodes(MoveNodes { moves })).await?;
     leadership.repairs.changed.notify_one();
-    // A node that has just become suspect may be due to die already.
+    // A node that has just become suspect may already have been silent long enough to be declared dead.
     let next = if due.iter().any(|(_, event)| *event == NodeEvent::Suspect) { Step::More } else { Step::Idle };
     for (node, event) in due {
-        tracing::warn!(%node, transition = %event, "node sends no heartbeats; its state changes");
+        tracing::warn!(%node, transition = %event, "node sends no heartbeats; changed its state");
         cluster.metrics.moves.with_label_values(&[event.transition()]).inc();
     }
     Ok(next)

@@ -42,7 +42,7 @@ pub(super) async fn round((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)
     if is_held {
         return Ok(Step::Idle);
     }
-    // The next round finds what remains.
+    // The next round handles the rest.
     let is_full = marked_past_deadline.len() == CHUNKS_PER_COMMAND_MAX as usize;
     let more = !to_mark.is_empty() || is_full || gone.is_some();
     if !to_mark.is_empty() {
@@ -65,7 +65,7 @@ pub(super) async fn round((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)
         let command =
             ForgetReplicas { node_id: node.get(), replicas_max: REPLICAS_PER_COMMAND_MAX, replicas: Vec::new() };
         step(&cluster, &leadership, C::ForgetReplicas(command)).await?;
-        // Chunks may lack a copy that nobody looked at before.
+        // This may reveal under-replicated chunks.
         leadership.repairs.changed.notify_one();
     }
     Ok(if more { Step::More } else { Step::Idle })

@@ -86,7 +86,7 @@ async fn release(cluster: &Cluster, leadership: &Leadership, mut releases: Vec<w
     Ok(())
 }
 
-/// Carries out what an administrator orders. Returns whether it is news.
+/// Executes an administrator's order. Returns whether the order was new.
 async fn execute(
     cluster: &Cluster,
     leadership: &Leadership,

@@ -20,7 +20,7 @@ const UPLOADS_PER_COMMAND_MAX: usize = 1000;
 const PERIOD_MIN: Duration = Duration::from_millis(50);
 const PERIOD_MAX: Duration = Duration::from_secs(30);
 
-/// How often uploads are checked that may be silent for `silence_max`.
+/// Returns the check period for the inactivity timeout `silence_max`.
 pub(super) fn period(silence_max: Duration) -> Duration {
     (silence_max / 20).clamp(PERIOD_MIN, PERIOD_MAX)
 }
@@ -32,8 +32,8 @@ pub(super) async fn expire((cluster, leadership): (Arc<Cluster>, Arc<Leadership>
     Ok(Step::Idle)
 }
 
-/// Commits the ids of the uploads whose clients sent a request since the last commit. A leader that dies loses at
-/// most one period of this, a twentieth of `upload_silence_max`.
+/// Commits the ids of the uploads whose clients sent a request since the last commit. If the leader dies, at most one
+/// period of activity (5 % of `upload_silence_max`) is lost.
 async fn touch(cluster: &Cluster, leadership: &Leadership) -> Result<(), RpcError> {
     loop {
         let heard = leadership.uploads.take_active(UPLOADS_PER_COMMAND_MAX);

@@ -1,8 +1,8 @@
-//! Plans moves of copies from full disks to empty ones, by the share of its room that each disk has used.
+//! Plans moves of copies from full disks to empty ones, based on the used share of each disk's capacity.
 //!
-//! Invariants (P1, P6): a move leaves a chunk with as many copies as before, on as many nodes, hosts and zones, and on no more
-//! pairs of nodes that share no other chunks. Each move makes two disks more alike and never changes which of them is fuller, so
-//! that moving ends. A chunk that lacks copies, or has too many, is left to repair.
+//! Invariants (P1, P6): a move preserves a chunk's number of copies, nodes, hosts and zones, and does not increase its
+//! number of node pairs outside the copy sets. Each move reduces the difference between two disks and never reverses
+//! which of them is fuller, so rebalancing terminates. Under-replicated and over-replicated chunks are left to repair.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,25 +12,25 @@ use common::lifecycle::Replica;
 use super::copy_sets::{CopySets, Domain};
 use super::redundancy::{Copy, Standing, holders, may_hold, surplus};
 
-/// Disks are even enough if their shares differ by no more than this, in millionths: 5 %.
+/// Two disks are balanced if their used shares differ by at most this, in millionths (5 %).
 const TOLERANCE: u64 = 50_000;
 
-/// A disk that can give and take copies.
+/// A disk that takes part in rebalancing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct DiskUse {
     /// The disk's number in the log.
     pub(crate) disk: i64,
     pub(crate) node: NodeId,
-    /// Bytes of the copies that are to stay on it.
+    /// Bytes of the copies that will stay on the disk.
     pub(crate) bytes: u64,
-    /// Bytes that it has room for in all.
+    /// Total usable capacity in bytes.
     pub(crate) room: u64,
     /// Whether it accepts new data.
     pub(crate) takes_writes: bool,
 }
 
 impl DiskUse {
-    /// The used share of its room, in millionths.
+    /// The used share of the capacity, in millionths.
     pub(crate) fn share(&self) -> u64 {
         let share = u128::from(self.bytes) * 1_000_000 / u128::from(self.room.max(1));
         u64::try_from(share).unwrap_or(u64::MAX)
@@ -44,9 +44,9 @@ impl DiskUse {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ChunkCopies<'a> {
     pub(crate) copies: &'a [Copy],
-    /// How many it should have.
+    /// The replication factor.
     pub(crate) wanted: u32,
-    /// Bytes of each.
+    /// Bytes per copy.
     pub(crate) length: u64,
 }
 
@@ -59,7 +59,7 @@ pub(crate) struct Balance<'a> {
 }
 
 impl Balance<'_> {
-    /// The disks that are fuller than one of another node by more than the tolerance, the fullest first.
+    /// Returns the disks that are fuller than some disk of another node by more than the tolerance, fullest first.
     pub(crate) fn givers(&self) -> Vec<i64> {
         let is_emptier = |giver: &DiskUse, one: &DiskUse| {
             one.takes_writes && one.node != giver.node && one.share() + TOLERANCE < giver.share()
@@ -70,7 +70,8 @@ impl Balance<'_> {
         givers.into_iter().map(|one| one.disk).collect()
     }
 
-    /// Chooses a copy of the chunk that moves, and the emptiest disk that may have it. Counts it there. Returns both disks.
+    /// Chooses a copy of the chunk to move and the emptiest eligible target disk, and updates the usage of both disks.
+    /// Returns the source and the target.
     pub(crate) fn place(&mut self, chunk: ChunkCopies<'_>) -> Option<(i64, i64)> {
         let nodes = holders(chunk.copies);
         let is_settled = chunk
@@ -95,8 +96,9 @@ impl Balance<'_> {
         Some((given.disk, taken.disk))
     }
 
-    /// Whether a chunk on `nodes` is as safe, and the disks more alike, once `taker` has a copy. The rule for surplus copies
-    /// says which one goes then. Returns its disk and `taker`, as they will be.
+    /// Checks that a new copy on `target` leaves the chunk on `nodes` equally safe and the disks better balanced. The
+    /// rule for surplus copies decides which old copy is dropped. Returns that copy's disk and `target`, with their
+    /// usage after the move.
     fn relieved_by(
         &self,
         taker: &DiskUse,
@@ -125,19 +127,19 @@ impl Balance<'_> {
         (is_better && self.strangers(&after) <= self.strangers(nodes)).then_some((given, taken))
     }
 
-    /// How many pairs of `nodes` share no other chunks.
+    /// Counts the pairs of `nodes` that are not in a common copy set.
     fn strangers(&self, nodes: &BTreeSet<NodeId>) -> usize {
         let pairs = nodes.iter().flat_map(|one| nodes.range(..one).map(move |other| (*one, *other)));
         pairs.filter(|(one, other)| !self.sets.are_partners(*one, *other)).count()
     }
 }
 
-/// The free share of a disk's room, in millionths.
+/// The free share of a disk's capacity, in millionths.
 pub(crate) fn free_share(disk: &DiskUse) -> u64 {
     1_000_000_u64.saturating_sub(disk.share())
 }
 
-/// Bytes above the mean share: about as many have to move until all disks are alike.
+/// Returns the bytes above the mean used share: roughly the amount that must move to balance all disks.
 pub(crate) fn uneven_bytes(disks: &BTreeMap<i64, DiskUse>) -> u64 {
     let sum = |field: fn(&DiskUse) -> u64| disks.values().map(|one| u128::from(field(one))).sum::<u128>();
     let (bytes, room) = (sum(|one| one.bytes), sum(|one| one.room).max(1));

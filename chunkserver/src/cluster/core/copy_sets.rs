@@ -1,9 +1,9 @@
-//! Which nodes share chunks with which. The number of pairs is bounded, so that the loss of two nodes at once seldom
-//! takes both copies of a chunk (Cidon et al., "Copysets", USENIX ATC 2013).
+//! Decides which pairs of nodes may share chunks. The number of pairs is bounded, so that the simultaneous loss of two
+//! nodes rarely destroys both copies of a chunk (Cidon et al., "Copysets", USENIX ATC 2013).
 //!
-//! Invariant: the pairs depend only on the nodes of the cluster, not on which of them are up, so that they stay the
-//! same while nodes fail and return. Every node has a partner in another zone if there is one, otherwise on another
-//! host if there is one (P1).
+//! Invariant: the pairs depend only on the cluster's membership, not on which nodes are up, so they stay the same while
+//! nodes fail and return. Every node has a partner in another zone if possible, otherwise on another host if possible
+//! (P1).
 
 use std::collections::{BTreeMap, BTreeSet};
 

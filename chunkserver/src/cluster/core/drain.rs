@@ -1,24 +1,24 @@
-//! Judges whether a node may be drained, and whether the machine of a drained one may be switched off.
+//! Decides whether a node may be drained, and whether a drained node may be switched off.
 //!
-//! Invariant (P1): the nodes that stay can hold every copy, so that a drain ends and uploads succeed meanwhile.
+//! Invariant (P1): the remaining nodes can hold every copy, so the drain terminates and uploads succeed meanwhile.
 
 use common::units::ByteCount;
 
 /// Why a node may not be drained.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum Refusal {
-    #[error("{left} other nodes would be left to take chunks, and every chunk has to have {wanted} copies")]
+    #[error("only {left} writable nodes would remain, but every chunk needs {wanted} copies")]
     NotEnoughNodes { left: usize, wanted: usize },
     #[error(
-        "the other nodes have room for {}, and this one holds {}",
+        "the other nodes have room for {}, but this one holds {}",
         ByteCount::new(*.free_bytes),
         ByteCount::new(*.used_bytes)
     )]
     NoSpace { free_bytes: u64, used_bytes: u64 },
 }
 
-/// Checks that `others`, the free bytes of each node that stays and takes new data, can hold `wanted` copies of each chunk
-/// without the node, which uses `used_bytes`.
+/// Checks that the remaining nodes can hold `wanted` copies of each chunk. `others` has the free bytes of each
+/// remaining writable node; `used_bytes` is the data on the node to drain.
 pub(crate) fn check(others: &[u64], wanted: usize, used_bytes: u64) -> Result<(), Refusal> {
     let free_bytes = others.iter().copied().fold(0, u64::saturating_add);
     if others.len() < wanted {
@@ -30,22 +30,22 @@ pub(crate) fn check(others: &[u64], wanted: usize, used_bytes: u64) -> Result<()
     Ok(())
 }
 
-/// What a node does for its cluster.
+/// The cluster's dependencies on a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Duties {
-    /// Copies that the log wants on the node.
+    /// Copies that the log still assigns to the node.
     pub(crate) copies: u64,
     pub(crate) leads: bool,
     pub(crate) votes: bool,
-    /// Whether another node can have its vote.
+    /// Whether another node can replace it as a voter.
     pub(crate) has_substitute: bool,
     pub(crate) other_voters: usize,
-    /// Of those, voters that answer the leader.
+    /// How many of the other voters are reachable from the leader.
     pub(crate) other_voters_up: usize,
 }
 
 impl Duties {
-    /// Returns why the cluster cannot do without the node now, or `None` if it can.
+    /// Returns why the cluster still needs the node, or `None` if it does not.
     pub(crate) fn needed_because(&self) -> Option<String> {
         if self.copies > 0 {
             return Some(format!("copies still to be moved: {}", self.copies));
@@ -54,7 +54,7 @@ impl Duties {
         self.vote_needed_because().or_else(hands_over)
     }
 
-    /// Returns why the cluster cannot do without its vote and its leadership, whatever is stored there.
+    /// Returns why the cluster still needs the node as a voter or leader, regardless of the data on it.
     pub(crate) fn vote_needed_because(&self) -> Option<String> {
         let (up, others) = (self.other_voters_up, self.other_voters);
         if self.leads {

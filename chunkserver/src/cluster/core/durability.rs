@@ -20,9 +20,9 @@ pub(crate) struct Durability {
 /// For each set of nodes, the number of chunks whose copies are on exactly these nodes.
 pub(crate) type Spread = BTreeMap<BTreeSet<NodeId>, u32>;
 
-/// Returns the minimum durability over all chunks, and the number of chunks per node. For a version without chunks,
-/// it is the most that `target` copies on these nodes could reach: such a version has nothing to lose, but no host
-/// or zone is claimed that does not exist.
+/// Returns the minimum durability over all chunks, and the number of chunks per node. A version without chunks has
+/// nothing to lose, so it gets the best durability that `target` copies could reach on the existing nodes, hosts and
+/// zones.
 pub(crate) fn of_chunks(
     spread: &Spread,
     nodes: &BTreeMap<NodeId, NodeRow>,

@@ -1,4 +1,4 @@
-//! Decides where a chunk that is read far more than the others gets a further copy.
+//! Places extra copies of hot chunks, which are read far more often than others.
 
 use std::collections::BTreeMap;
 
@@ -6,13 +6,13 @@ use super::balance::DiskUse;
 use super::placement::Candidate;
 use super::redundancy::{Copy, missing};
 
-/// Copies that a hot chunk gets beyond those that it should have.
+/// Extra copies that a hot chunk gets beyond its replication factor.
 const FURTHER_COPIES: u32 = 2;
-/// No further copy goes to a disk that is fuller than this, in millionths.
+/// Disks fuller than this, in millionths, get no extra copies.
 const SHARE_MAX: u64 = 800_000;
 
-/// Returns the disk for the next copy of a hot chunk that should have `wanted`: the emptiest one of the node with the least load that
-/// has no copy in any state. Returns `None` if the chunk has enough, or no disk suits.
+/// Returns the disk for the next copy of a hot chunk with replication factor `wanted`: the emptiest disk of the least
+/// loaded node that has no copy in any state. Returns `None` if the chunk has enough copies or no disk is eligible.
 pub(crate) fn place_hot_copy<'a>(
     copies: &[Copy],
     wanted: u32,
@@ -25,7 +25,7 @@ pub(crate) fn place_hot_copy<'a>(
     let ranked = disks.values().filter(|disk| disk.takes_writes && disk.share() < SHARE_MAX).filter_map(|disk| {
         let node = nodes.iter().find(|node| node.domain.node == disk.node)?;
         let is_free = copies.iter().all(|copy| copy.node != disk.node);
-        // In steps of a tenth, so that the choice does not change with every sample.
+        // Load is compared in steps of 10 %, so that the choice does not change with every sample.
         is_free.then_some(((node.cpu_permille / 100, disk.share()), disk))
     });
     ranked.min_by_key(|(rank, _)| *rank).map(|(_, disk)| disk)

@@ -1,14 +1,14 @@
 //! Decides which stored attempts are known dead.
 //!
 //! Invariant (P6): an attempt is never dead merely because it is unknown. An upload gets a number from a committed
-//! counter before any attempt is planned for it, and its seal names its attempts for ever. So an attempt without a
+//! counter before any attempt is planned for it, and its seal permanently fixes its attempts. So an attempt without a
 //! chunk row
 //!
 //! - is dead if its upload has ended, was forgotten, or ended with the only leader that knew it;
 //! - is in flight while its upload is open, under any number;
 //! - proves that state was lost if its number was never reserved here.
 //!
-//! Uploads that only the current leader knows to be open are not judged at all.
+//! Open uploads that exist only in the current leader's memory are not evaluated.
 
 use common::ids::{ClusterUploadSeq, VersionId};
 use common::lifecycle::Upload;
@@ -23,8 +23,8 @@ pub(crate) struct Item {
     pub(crate) version: VersionId,
 }
 
-/// What the log knows of the item's upload: the upload with the item's number or, if there is none, the upload that
-/// makes the item's version.
+/// The recorded state of the item's upload: the upload with the item's number or, if there is none, the upload that
+/// creates the item's version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Known {
     /// The version that the upload makes.
@@ -44,7 +44,7 @@ pub(crate) enum AttemptVerdict {
     BeyondKnowledge,
 }
 
-/// Judges one item. `has_chunk`: whether the log has a chunk row of this attempt, in any state.
+/// Evaluates one item. `has_chunk`: whether the log has a chunk row of this attempt, in any state.
 pub(crate) fn evaluate(
     item: Item,
     has_chunk: bool,

@@ -1,7 +1,8 @@
-//! Tells the loss of nodes from an outage around them: a switch, a power strip, a mistake of an operator.
+//! Distinguishes the loss of nodes from a correlated outage, such as a failed switch, a power cut or an operator error.
 //!
-//! Invariant (P6): copying and dropping stop while more than a third of the nodes, or two zones, were lost within minutes
-//! of each other. What looks lost then is probably all there, and copying it would load what is left.
+//! Invariant (P6): copying and dropping stop while more than a third of the nodes, or two zones, were lost within
+//! minutes of each other. The data is probably intact in that case, and re-replicating it would overload the remaining
+//! nodes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,13 +12,13 @@ use common::time::ClusterTime;
 
 use crate::cluster::store::node::NodeRow;
 
-/// Nodes that died within this time of each other may have one cause.
+/// Nodes that died within this time of each other may have a common cause.
 const TOGETHER: Duration = Duration::from_secs(300);
 
-/// Returns why nothing should be repaired at present, or `None`. Deaths up to `accepted` are known to the operator as
-/// real.
+/// Returns why repair should be suspended, or `None`. The operator has confirmed the deaths up to `accepted` as real
+/// losses.
 pub(crate) fn outage(nodes: &[NodeRow], accepted: ClusterTime) -> Option<String> {
-    // A machine that answers as a new node has lost the old one.
+    // A dead node whose address now belongs to a new node is really lost, not part of an outage.
     let is_replaced = |old: &NodeRow| {
         let mut newer = nodes.iter().filter(|node| node.node > old.node && node.control == old.control);
         old.state == Node::Dead && newer.any(|node| node.state != Node::Gone)
@@ -34,7 +35,7 @@ pub(crate) fn outage(nodes: &[NodeRow], accepted: ClusterTime) -> Option<String>
             .filter(|node| node.changed >= first.changed && node.changed <= first.changed + TOGETHER)
             .collect();
         let zones = zones_of(&together).iter().filter(|zone| is_lost(zone)).count();
-        // A zone of one node is a node.
+        // If every zone has one node, only the rule for nodes applies.
         let has_large_zones = zones_of(&staying).len() < staying.len();
         let count = together.len();
         (count > 1 && count * 3 > staying.len() || zones > 1 && has_large_zones)

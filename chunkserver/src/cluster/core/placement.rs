@@ -1,10 +1,10 @@
 //! Chooses the primary and the delegate of a chunk.
 //!
-//! Invariants: two copies are never on one node (P1). A node that is not live, refuses writes, has no room or is to
-//! be avoided is never chosen. Different zones come first, then different hosts, then the bound on pairs
-//! ([`super::copy_sets`]): a chunk exceeds the bound rather than stay in one zone. Among equal nodes the choice is
-//! random, weighted by free disk, CPU, memory and in-flight bytes. A node whose disk is far slower than the others' gets very few
-//! chunks (HDFS: slow node detection).
+//! Invariants: two copies are never on one node (P1). A node is never chosen if it is not live, refuses writes, is full
+//! or is on the avoid list. Different zones have the highest priority, then different hosts, then the copy sets
+//! ([`super::copy_sets`]): a chunk leaves its copy sets rather than stay in one zone. Among equal nodes the choice is
+//! random, weighted by free disk space, CPU, memory and in-flight bytes. A node whose disk is far slower than the
+//! others gets very few chunks (HDFS: slow node detection).
 
 use std::time::Duration;
 
@@ -17,10 +17,11 @@ use super::copy_sets::{CopySets, Domain, closeness};
 const IN_FLIGHT_HALF_BYTES: f64 = (256_u64 << 20) as f64;
 /// Minimum of each weight factor, so that a busy node can still be chosen.
 const HEADROOM_MIN: f64 = 0.02;
-/// A disk is slow if a write and a sync take this long, and [`SLOW_TIMES_USUAL`] times the median of the nodes to choose from.
+/// A disk is slow if a write plus a sync takes at least this long and at least [`SLOW_TIMES_USUAL`] times the median of
+/// the candidates.
 const SLOW_FROM: Duration = Duration::from_millis(150);
 const SLOW_TIMES_USUAL: u32 = 8;
-/// The weight factor of a slow disk. The chunks that it still gets show when it has recovered.
+/// The weight factor of a slow disk. It still gets a few chunks, so that its recovery is noticed.
 const SLOW_WEIGHT: f64 = 0.005;
 
 /// A node that may be chosen: live, with a heartbeat to this leader, accepting writes.
@@ -33,9 +34,9 @@ pub(crate) struct Candidate {
     pub(crate) memory_permille: u32,
     /// Free bytes for new data, less planned bytes.
     pub(crate) free_bytes: u64,
-    /// Bytes that the node receives now, and bytes planned for it.
+    /// Bytes that the node is receiving, plus bytes planned for it.
     pub(crate) in_flight_bytes: u64,
-    /// How long a write and a sync take on the disk that gets the chunk; zero if it has written nothing lately.
+    /// Latency of a write plus a sync on the disk that would get the chunk; zero if the disk has no recent writes.
     pub(crate) disk_latency: Duration,
 }
 
@@ -57,7 +58,7 @@ impl Place {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum Refusal {
     /// Fewer candidates than copies.
-    #[error("{available} of the {needed} nodes that a chunk needs can take one")]
+    #[error("only {available} of the {needed} nodes that a chunk needs are writable")]
     NotEnoughNodes {
         /// Nodes that could be chosen.
         available: usize,
@@ -68,7 +69,8 @@ pub(crate) enum Refusal {
     NoSpace { needed: usize, bytes: u64 },
 }
 
-/// Chooses two nodes for a chunk of `length` bytes, except those in `avoid`; one if there is no second and `needed` is 1.
+/// Chooses two nodes that are not in `avoid` for a chunk of `length` bytes. One node suffices if there is no second and
+/// `needed` is 1.
 /// Errors: too few nodes, or too little free space.
 pub(crate) fn place(
     candidates: &[Candidate],

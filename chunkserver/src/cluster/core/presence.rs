@@ -43,7 +43,7 @@ pub(crate) fn due(
                 Node::Live | Node::Draining if silent >= patience.suspect_after => NodeEvent::Suspect,
                 Node::Suspect | Node::Joining if silent >= patience.dead_after => NodeEvent::Die,
                 Node::Live | Node::Draining | Node::Suspect | Node::Joining => return None,
-                // Nothing depends on them any more.
+                // No decision depends on the heartbeats of these nodes.
                 Node::Dead | Node::Drained | Node::Gone => return None,
             };
             Some((heard.node, event))

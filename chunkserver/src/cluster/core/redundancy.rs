@@ -1,8 +1,8 @@
-//! Judges the copies of one chunk: how many it lacks, who may make the next one, and which may go.
+//! Evaluates the copies of one chunk: how many are missing, which node may make the next one, and which may be dropped.
 //!
-//! Invariants (P1, P6): two copies on one node count as one. A copy may go only while enough others count, so that the
-//! last good copy never goes. What counts depends on the log alone (the states of replicas, disks and nodes), so the
-//! leader's plan is judged by the same functions when it is applied.
+//! Invariants (P1, P6): two copies on one node count as one. A copy may be dropped only while enough others count, so
+//! the last good copy is never dropped. Whether a copy counts depends only on replicated state (of replicas, disks and
+//! nodes), so the same functions check the leader's plan again when it is applied.
 
 use std::collections::BTreeSet;
 
@@ -13,23 +13,24 @@ use proto::COPIES_DEFAULT;
 use super::copy_sets::{CopySets, Domain, closeness};
 use super::placement::Candidate;
 
-/// What the place of a replica is worth, by its disk and its node.
+/// The availability of a replica, derived from the state of its disk and its node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Standing {
-    /// A copy here counts.
+    /// The copy counts towards the replication factor.
     Sound,
-    /// The node has been silent for a moment. A copy here counts, but no other goes because of it.
+    /// The node has missed heartbeats. The copy counts, but does not justify dropping another copy.
     Silent,
-    /// A copy here can be read, but is to be replaced: the node or the disk is being emptied.
+    /// The copy is readable but must be replaced, because its node or disk is draining.
     Draining,
-    /// A copy here can be read, but does not count: the disk fails, or it has returned and was not compared with the log yet.
+    /// The copy is readable but does not count: the disk is failing, or it has returned and has not been compared with
+    /// the log yet.
     Doubtful,
-    /// The node is dead, or it does not have the disk at present. It may return.
+    /// The node is dead, or does not currently report the disk. The copy may return.
     Away,
 }
 
 impl Standing {
-    /// The standing of a disk of a node in `state`. `is_present`: the node reports the disk.
+    /// The availability of a disk whose node is in `state`. `is_present`: the node reports the disk.
     pub(crate) const fn of(state: Node, is_present: bool) -> Self {
         match state {
             Node::Live if is_present => Self::Sound,
@@ -57,18 +58,18 @@ pub(crate) struct Copy {
 }
 
 impl Copy {
-    /// Whether it is one of the copies that the chunk should have.
+    /// Whether this copy counts towards the replication factor.
     pub(crate) fn counts(&self) -> bool {
         self.state.counts() && self.standing.counts()
     }
 
-    /// Whether the copy is good, as far as the log knows, and its disk is there.
+    /// Whether the copy is intact, as far as the log knows, and its disk is present.
     pub(crate) fn is_good(&self) -> bool {
         self.state.counts() && self.standing != Standing::Away
     }
 
-    /// Whether another node may copy the chunk from here. What was read is compared with the chunk's digest, so that a
-    /// damaged or leaving copy is worth a try when nothing better is left.
+    /// Whether another node may use this copy as a source. The data is verified against the chunk's digest, so a
+    /// damaged or leaving copy is worth trying as a last resort.
     pub(crate) fn is_source(&self) -> bool {
         let may_be_whole = matches!(self.state, Replica::Stored | Replica::Suspect | Replica::Leaving);
         may_be_whole && self.standing != Standing::Away
@@ -84,7 +85,7 @@ fn count(nodes: &BTreeSet<NodeId>) -> u32 {
     u32::try_from(nodes.len()).unwrap_or(u32::MAX)
 }
 
-/// How many copies have to be made for the chunk to have `wanted`, beyond those that are being made.
+/// Returns how many more copies are needed to reach `wanted`, in addition to those in progress.
 pub(crate) fn missing(copies: &[Copy], wanted: u32) -> u32 {
     let mut nodes = holders(copies);
     let is_coming = |copy: &&Copy| copy.state == Replica::Writing && copy.standing.counts();
@@ -95,18 +96,19 @@ pub(crate) fn missing(copies: &[Copy], wanted: u32) -> u32 {
 /// Whether `copy`, one of `copies`, may be dropped: enough others count without it.
 pub(crate) fn may_go(copies: &[Copy], copy: &Copy, wanted: u32) -> bool {
     let others: Vec<Copy> = copies.iter().filter(|other| *other != copy).copied().collect();
-    // A copy that is being written is no surplus: its node reports how it ends.
+    // A copy in progress is never surplus: its node will report whether it succeeded.
     copy.state.may_be_read() && has_enough(&others, wanted)
 }
 
-/// Whether the chunk has `wanted` copies on nodes that are certainly there.
+/// Whether the chunk has `wanted` copies on nodes that are known to be up.
 pub(crate) fn has_enough(copies: &[Copy], wanted: u32) -> bool {
     let sure: Vec<Copy> = copies.iter().filter(|copy| copy.standing == Standing::Sound).copied().collect();
     count(&holders(&sure)) >= wanted.max(1)
 }
 
-/// Returns the copies to drop, once the chunk has `wanted` without them. `domain` tells where a node is, `free_share` how
-/// empty a disk is: what stays is spread over as many zones and hosts as possible, then the fullest disks are relieved.
+/// Returns the copies that can be dropped while the chunk keeps `wanted`. `domain` gives a node's failure domains, and
+/// `free_share` a disk's free share. The remaining copies span as many zones and hosts as possible; among equal
+/// choices, the copy on the fullest disk is dropped.
 pub(crate) fn surplus(
     copies: &[Copy],
     wanted: u32,
@@ -116,7 +118,7 @@ pub(crate) fn surplus(
     let mut left = copies.to_vec();
     let mut surplus = Vec::new();
     loop {
-        // Copies at a place that is away may be needed again; they are judged when it returns.
+        // Copies on absent disks may be needed again. They are evaluated when the disk returns.
         let is_free = |copy: &&Copy| copy.standing != Standing::Away && may_go(&left, copy, wanted);
         let spread_without = |copy: &Copy| {
             let nodes = holders(&left.iter().filter(|other| *other != copy).copied().collect::<Vec<_>>());
@@ -125,7 +127,7 @@ pub(crate) fn surplus(
             let hosts: BTreeSet<&str> = domains.iter().map(|domain| domain.host.as_str()).collect();
             (zones.len(), hosts.len())
         };
-        // Damaged copies, and those on draining nodes, do not count and go first.
+        // Damaged copies and copies on draining nodes do not count, and are dropped first.
         let worth = |copy: &&Copy| {
             let spread = spread_without(copy);
             (copy.counts(), std::cmp::Reverse(spread), free_share(copy.disk), copy.disk, copy.generation)
@@ -138,8 +140,8 @@ pub(crate) fn surplus(
     }
 }
 
-/// Whether `node` is among the best places for the next copy: in another zone than the copies that count if there is
-/// one with room, else on another host, and within the bound on pairs if possible.
+/// Whether `node` is one of the best targets for the next copy. Among nodes with free space, the best are in a
+/// different zone from the counted copies, else on a different host, and within the copy sets if possible.
 pub(crate) fn suits(
     node: NodeId,
     copies: &[Copy],
@@ -160,16 +162,17 @@ pub(crate) fn suits(
     own.is_some() && own == best
 }
 
-/// Whether a copy may be made on `node`: it has none that is good, and none is being made there. One on a disk that is being
-/// emptied may be replaced on another disk of the same node.
+/// Whether a copy may be made on `node`: it has no good copy and none in progress. A copy on a draining disk may be
+/// replaced on another disk of the same node.
 pub(crate) fn may_hold(copies: &[Copy], node: NodeId) -> bool {
     let stays = |copy: &&Copy| !matches!(copy.standing, Standing::Away | Standing::Draining);
     let there = copies.iter().filter(|copy| copy.node == node).filter(stays);
     there.filter(|copy| matches!(copy.state, Replica::Stored | Replica::Writing)).count() == 0
 }
 
-/// How many copies have to count before one that is damaged, or on a draining place, may go: `wanted`, or as many as there are
-/// `places` for them, but two where two are wanted (P1). So a drain ends in a cluster with fewer nodes than copies are wanted.
+/// Returns how many copies must count before a damaged or draining copy may be dropped: `wanted`, capped by the number
+/// of eligible nodes (`places`). The cap is never below two (P1). This lets a drain finish in a cluster with fewer
+/// nodes than the replication factor.
 pub(crate) fn attainable(wanted: u32, places: usize) -> u32 {
     wanted.min(u32::try_from(places).unwrap_or(u32::MAX).max(COPIES_DEFAULT))
 }

@@ -1,8 +1,8 @@
-//! Copies that readers could not read, until their nodes have verified them. Soft state of a leader.
+//! Copies that readers reported as unreadable and that await verification by their nodes. Soft state of a leader.
 //!
-//! Invariant (P9, P10): a reader can only make a node verify a copy. A user causes at most [`OF_USER_MAX`] verifications
-//! of sound copies per [`PERIOD`], and each copy is verified once in that time. A copy that its node found bad counts for
-//! nobody, so that honest readers are always heard.
+//! Invariant (P9, P10): a report can only trigger a verification. A user causes at most [`OF_USER_MAX`] verifications
+//! of intact copies per [`PERIOD`], and each copy is verified at most once in that time. A confirmed report does not
+//! count against the limit, so correct reports never exhaust it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,13 +10,13 @@ use std::time::Duration;
 use common::ids::{AttemptId, NodeId, UserId};
 use common::time::Instant;
 
-/// How long a report counts.
+/// How long a report is remembered.
 const PERIOD: Duration = Duration::from_secs(600);
-/// Copies that one user may have verified per [`PERIOD`]: 4 GiB at most.
+/// Limit on verifications that one user may trigger per [`PERIOD`] (at most 4 GiB).
 const OF_USER_MAX: usize = 64;
 /// Reports that a leader remembers.
 const REPORTS_MAX: usize = 4096;
-/// Copies that one heartbeat's reply names.
+/// Limit on copies in one heartbeat reply.
 const ORDERS_MAX: usize = 64;
 
 #[derive(Debug, Default)]
@@ -30,7 +30,8 @@ struct Report {
 }
 
 impl ReportedCopies {
-    /// Records that `by` could not read the copy of `attempt` at `node`. Returns whether the node will verify it for that.
+    /// Records that `by` could not read the copy of `attempt` at `node`. Returns whether this report triggers a
+    /// verification.
     pub(crate) fn add(&mut self, by: UserId, node: NodeId, attempt: AttemptId, now: Instant) -> bool {
         self.0.retain(|_, report| now.since(report.at) < PERIOD);
         let of_user = self.0.values().filter(|report| report.by == by).count();
@@ -56,7 +57,7 @@ impl ReportedCopies {
         }
     }
 
-    /// Forgets a report that was right, or that has nothing to verify.
+    /// Forgets a report that was confirmed, or whose copy is no longer stored.
     pub(crate) fn forget(&mut self, node: NodeId, attempt: AttemptId) {
         self.0.remove(&(node, attempt));
     }

@@ -1,8 +1,8 @@
 //! Decides whether an upload may be sealed with the receipts that its client presents.
 //!
 //! Invariant (P1, P3): a sealed version has no missing chunk, no foreign chunk and no chunk of the wrong length. Its
-//! digest matches its chunks, and every chunk has enough copies on live nodes that still have the disk. The client's
-//! word is taken only for the digest of a file with a single chunk, which nobody here can compute.
+//! digest matches its chunks, and every chunk has enough copies on live nodes that still have the disk. The client is
+//! trusted only for the digest of a single-chunk file, which the leader cannot compute.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ pub(crate) struct Terms<'a> {
     pub(crate) copies_min: usize,
     /// Keys with which nodes authenticate receipts.
     pub(crate) keys: &'a DataPlaneKeys,
-    /// Disks that receipts may name, and whether a copy there counts: only if the node is live.
+    /// Disks that receipts may name, and whether a copy on each counts. It counts only if the node is live.
     pub(crate) disks: &'a BTreeMap<(NodeId, DiskId), bool>,
 }
 
@@ -57,7 +57,7 @@ pub(crate) enum Verdict {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum Refusal {
     /// More chunks than a version may have.
-    #[error("{count} chunks are more than a version may have ({CHUNKS_PER_VERSION_MAX})")]
+    #[error("{count} chunks exceed the limit of {CHUNKS_PER_VERSION_MAX} per version")]
     TooManyChunks { count: usize },
     /// The receipts are not exactly one per chunk, in order.
     #[error("receipt {at} is for chunk {index}")]
@@ -74,7 +74,7 @@ pub(crate) enum Refusal {
     #[error("the receipt for chunk {index} is not genuine")]
     Forged { index: u32 },
     /// A chunk has a wrong length.
-    #[error("chunk {index} has {length} bytes; only the last chunk may be shorter than {chunk_bytes}, and none empty")]
+    #[error("chunk {index} has {length} bytes; expected {chunk_bytes} (the last may be shorter, but not empty)")]
     Length {
         index: u32,
         length: u64,
@@ -96,7 +96,7 @@ pub(crate) enum Refusal {
     )]
     OverReservation { size: u64, size_max: u64 },
     /// The digest is not that of the chunks.
-    #[error("the digest of the content is not that of its chunks")]
+    #[error("the file's digest does not match the digests of its chunks")]
     Digest,
 }
 
@@ -129,7 +129,7 @@ impl Refusal {
     }
 }
 
-/// Judges `claim` under `terms`.
+/// Validates `claim` against `terms`.
 /// Errors: the first reason why the claim can never be sealed.
 pub(crate) fn evaluate(terms: &Terms<'_>, claim: &ClaimedContent<'_>) -> Result<Verdict, Refusal> {
     check_content(terms, claim)?;
@@ -178,7 +178,7 @@ fn check_content(terms: &Terms<'_>, claim: &ClaimedContent<'_>) -> Result<(), Re
 fn check_digest(claim: &ClaimedContent<'_>) -> Result<(), Refusal> {
     let expected = match claim.receipts {
         [] => digest::empty(),
-        // The chaining value of a single chunk does not determine the file's digest; that takes the chunk's bytes.
+        // The digest of a single-chunk file cannot be derived from the chunk's chaining value, only from its bytes.
         [_] => return Ok(()),
         many => {
             let digests: Vec<Digest> = many.iter().map(|receipt| receipt.statement.digest).collect();

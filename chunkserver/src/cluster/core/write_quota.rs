@@ -1,17 +1,18 @@
-//! Bounds what a user can have on the disks, whatever the user's client does.
+//! Bounds the disk space that a user can occupy, regardless of how the client behaves.
 //!
 //! A node stores an attempt without asking its leader, so an attempt is charged to its user as soon as it is planned.
-//! The charge ends when its nodes have reported that they dropped it. Sealed bytes are charged for
-//! [`Terms::settled_after`] more: by then the cluster has dropped them if their version was refused, or published and
-//! deleted at once.
+//! The charge ends when its nodes report that they have dropped it. Sealed bytes stay charged for another
+//! [`Terms::settled_after`]. By then the cluster has dropped them if their version was refused, or was published and
+//! deleted immediately.
 //!
-//! Invariants: the charges of a user stay below twice the quota plus [`Terms::spare_bytes`]. Repeated attempts at a
-//! chunk may use only half of that, so that retries never take the room that the rest of an upload needs. A client that
-//! retries beyond it gets an earlier attempt again, which a node stores once. Only attempts of uploads that have ended
-//! are dropped (P6).
+//! Invariants: a user's charges stay below twice the quota plus [`Terms::spare_bytes`]. Repeated attempts at a chunk
+//! may use only half of that, so that retries never take the space that the rest of an upload needs. A client that
+//! retries beyond this limit gets an earlier attempt again, which a node stores only once. Only attempts of ended
+//! uploads are dropped (P6).
 //!
-//! A user without a quota may fill the disks with files, so only that user's repeated attempts are limited: to a share of
-//! the free space. Whoever writes in both ways, as administrators may in the buckets of others, has an account for each.
+//! A user without a quota may fill the disks with files anyway, so only the repeated attempts are limited, to a share
+//! of the free space. A user who writes both with and without a quota, such as an administrator in other users'
+//! buckets, has a separate account for each case.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
@@ -26,14 +27,14 @@ use super::placement::Place;
 
 /// Limit on the attempts of one user: twice the chunks of the longest version.
 const ATTEMPTS_PER_USER_MAX: u32 = 2 * CHUNKS_PER_VERSION_MAX;
-/// The least that an attempt is charged, because it also takes memory here and a header on the disks.
+/// Minimum charge per attempt, because an attempt also takes memory here and a header on disk.
 const ATTEMPT_BYTES_MIN: u64 = 4096;
-/// Precision with which sealed bytes are forgotten: a fraction of [`Terms::settled_after`].
+/// Charges for sealed bytes expire in steps of [`Terms::settled_after`] divided by this.
 const STEPS: u32 = 32;
 const FIRST_ATTEMPT: AttemptId = AttemptId::new(Epoch::new(0), 0);
 const LAST_ATTEMPT: AttemptId = AttemptId::new(Epoch::new(u64::MAX), u64::MAX);
 
-/// How much may be written, and for how long it counts.
+/// Limits on written bytes, and how long they stay charged.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct Terms {
     /// Bytes allowed beyond twice the quota, for small quotas.
@@ -52,7 +53,7 @@ pub(crate) struct Chunk {
     pub(crate) index: u32,
     /// The most bytes that the attempt may have.
     pub(crate) length: u64,
-    /// Bytes that the quota leaves for the upload. Without a quota, bytes that repeated attempts may take.
+    /// Quota available to the upload, in bytes. Without a quota, the limit on repeated attempts.
     pub(crate) room: u64,
     pub(crate) has_quota: bool,
 }
@@ -77,7 +78,7 @@ pub(crate) struct Planned {
     pub(crate) length: u64,
 }
 
-/// The user has as many bytes on the disks as are allowed, and no earlier attempt at the chunk.
+/// The user's charges have reached the limit, and there is no earlier attempt at the chunk to reuse.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("unfinished uploads and deleted files of this user still take {} on the disks", ByteCount::new(*.bytes))]
 pub(crate) struct Exhausted {
@@ -121,12 +122,12 @@ struct Account {
     recent: VecDeque<Recent>,
 }
 
-/// What counts until a point in time.
+/// Charges that expire at the same time.
 #[derive(Debug)]
 struct Recent {
     until: Instant,
     sealed_bytes: u64,
-    /// The most that the quota left for an upload.
+    /// The largest quota that was available to an upload.
     room: u64,
 }
 
@@ -139,7 +140,7 @@ pub(crate) struct WriteQuota {
     leftovers: BTreeMap<AttemptId, UnreclaimedAttempt>,
     /// The keys of `leftovers`, by the time of their first drop order.
     by_due: BTreeSet<(Instant, AttemptId)>,
-    /// Which node has not yet reported the drop of which attempt.
+    /// The drops that nodes have not reported yet.
     drops: BTreeSet<(NodeId, Instant, AttemptId)>,
 }
 
@@ -148,8 +149,8 @@ impl WriteQuota {
         Self { terms, ..Self::default() }
     }
 
-    /// Returns `None` if `chunk` may have a new attempt, and otherwise the earlier attempt that was repeated least,
-    /// if possible one whose nodes suit.
+    /// Returns `None` if `chunk` may have a new attempt. Otherwise returns the earlier attempt that was reused least,
+    /// preferring one whose nodes satisfy `suits`.
     /// Errors: the chunk may have no new attempt, and has no earlier one.
     pub(crate) fn admit(
         &mut self,
@@ -213,8 +214,9 @@ impl WriteQuota {
         }
     }
 
-    /// Returns at most `limit` attempts whose first generation `node` can drop. The caller checks that no version names them. A node that
-    /// reports nothing for long is not waited for: its inventory frees the bytes once it is back.
+    /// Returns at most `limit` attempts whose first generation `node` can drop. The caller checks that no version names
+    /// them. If a node does not report a drop in time, the charge ends anyway; its inventory frees the bytes when it
+    /// returns.
     pub(crate) fn due(&mut self, node: NodeId, now: Instant, limit: usize) -> BTreeSet<AttemptId> {
         while let Some((due, attempt)) = self.by_due.first().copied()
             && due + self.terms.settled_after <= now
@@ -225,8 +227,8 @@ impl WriteQuota {
         self.drops.range(of_node).take(limit).map(|(_, _, attempt)| *attempt).collect()
     }
 
-    /// Records that `node` has dropped `replicas`. Returns those that others than [`WriteQuota::due`] ordered, and those
-    /// that the node had reported before: a replica may have a drop order in the log, too.
+    /// Records that `node` has dropped `replicas`. Returns those that [`WriteQuota::due`] did not order, and those that
+    /// the node had already reported, because a replica may also have a drop order in the log.
     pub(crate) fn dropped(&mut self, node: NodeId, mut replicas: Vec<ReplicaId>) -> Vec<ReplicaId> {
         replicas.retain(|replica| {
             let attempt = replica.attempt();
@@ -283,7 +285,8 @@ impl Account {
         self.repeated_bytes -= if attempt.is_repeated { attempt.charge() } else { 0 };
     }
 
-    /// Counts sealed bytes, and what the quota left, for the time `span` from `now`. Forgets what no longer counts.
+    /// Records `sealed_bytes` and the available quota `room` for the duration `span` from `now`. Removes expired
+    /// entries.
     fn note(&mut self, sealed_bytes: u64, room: u64, now: Instant, span: Duration) {
         while self.recent.front().is_some_and(|first| first.until <= now) {
             self.recent.pop_front();
@@ -304,7 +307,7 @@ impl Account {
 
     /// Whether another attempt at `chunk` may be planned.
     fn has_room(&self, chunk: &Chunk, is_repeated: bool, spare_bytes: u64) -> bool {
-        // The quota leaves less for each next upload; what counts is what it left for the first of the recent ones.
+        // The available quota shrinks with each upload, so use the largest recent value.
         let room = self.recent.iter().map(|recent| recent.room).max().unwrap_or(0);
         let limit = room.saturating_add(spare_bytes);
         self.attempts < ATTEMPTS_PER_USER_MAX

@@ -5,7 +5,7 @@
 //! later and delays no other.
 //!
 //! Waiting clients get the outcome as soon as the names layer has answered, because it has committed the outcome by
-//! then. The commit here only spares the next leader the request, so it can wait a moment and be shared.
+//! then. The commit here only saves the next leader from asking again, so it can be delayed and batched.
 
 pub(super) mod outcome;
 pub(super) mod unpublished;
@@ -43,9 +43,9 @@ const UNRECORDED_MAX: usize = 16;
 const GATHER: Duration = Duration::from_millis(20);
 /// How often the tables are scanned for versions that this leadership does not know.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
-/// The same while the tables do not change.
+/// The scan period while the group is idle.
 const IDLE_LOOK_PERIOD: Duration = Duration::from_secs(10);
-/// The generation of the cluster's state: founded once, never rebuilt.
+/// The generation of the cluster's state. It is constant, because the state is never rebuilt.
 pub(crate) const GENERATION: u64 = 1;
 
 /// Backoff between failed requests. The number of tries is unlimited, since every outcome must become known.
@@ -56,7 +56,7 @@ const RETRY: Schedule =
 #[derive(Default)]
 struct PublishResult {
     outcomes: Vec<wire::PublishOutcome>,
-    /// Versions whose recorded outcomes the names layer knows since this request.
+    /// Versions for which this request told the names layer that their outcomes are recorded.
     acknowledged: Vec<VersionId>,
 }
 
@@ -71,7 +71,7 @@ async fn ask_all(cluster: &Arc<Cluster>, leadership: &Leadership, answered: mpsc
     let mut questions = FuturesUnordered::new();
     loop {
         let now = cluster.clock.now();
-        // Finds versions that an earlier leader sealed, and any other that this one does not know.
+        // Finds versions that this leadership does not know, such as those sealed by an earlier leader.
         let look = looked.is_none_or(|looked| now.since(looked) >= LOOK_PERIOD);
         if look {
             looked = Some(now);
@@ -116,8 +116,8 @@ async fn find_forgotten(cluster: &Cluster, leadership: &Leadership) -> Result<()
     Ok(())
 }
 
-/// Builds the next request from sealed versions that are in no request yet. Recorded outcomes travel with them;
-/// without any such version, they are sent only if `time` is set.
+/// Builds the next request from sealed versions that are not in a request yet. Recorded outcomes are sent along with
+/// them. If there is no such version, recorded outcomes are sent only if `time` is set.
 fn next_question(leadership: &Leadership, time: bool) -> Option<PublishBatch> {
     let list = &leadership.unpublished;
     let batch = list.take(BATCH_MAX);
@@ -142,7 +142,7 @@ impl PublishBatch {
         leadership: &Leadership,
         answered: &mpsc::Sender<PublishResult>,
     ) -> Result<(), RpcError> {
-        // Waiting here, not after the answer, bounds the number of unrecorded answers.
+        // Reserving the slot before the request bounds the number of unrecorded answers.
         let Ok(place) = answered.reserve().await else {
             return Ok(());
         };
@@ -222,7 +222,7 @@ async fn ask(
     let in_order = reply.outcomes.len() == request.items.len()
         && reply.outcomes.iter().zip(&request.items).all(|(outcome, item)| outcome.upload_id == item.upload_id);
     if !in_order {
-        let message = "the names layer answered other questions than were asked";
+        let message = "the names layer's reply does not match the publish request";
         return Err(RpcError::new(Kind::Retry, "E_PUBLISH", message));
     }
     let took = cluster.clock.now().since(begun);

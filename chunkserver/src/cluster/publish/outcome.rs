@@ -24,7 +24,7 @@ use crate::config::SEAL_WAIT_MAX;
 pub(in crate::cluster) struct Content {
     pub(in crate::cluster) sealed: Sealed,
     pub(in crate::cluster) spread: Spread,
-    /// Copies that its chunks should have.
+    /// The version's replication factor.
     pub(in crate::cluster) copies_wanted: u32,
 }
 

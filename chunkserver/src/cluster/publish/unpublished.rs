@@ -1,8 +1,8 @@
 //! Sealed versions that this leadership has not published yet, and recorded outcomes that it has not reported to the
 //! names layer yet.
 //!
-//! Soft state, filled by the seals of this leadership and from the tables by [`crate::cluster::publish`].
-//! It may be incomplete: what does not fit is left out, and found in the tables later.
+//! Soft state, filled by the seals of this leadership and from the tables by [`crate::cluster::publish`]. It may be
+//! incomplete: entries beyond the limit are omitted, and a later scan of the tables finds them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +27,7 @@ pub(crate) struct Sealed {
     pub(crate) digest: Digest,
     /// Wall clock of the leader that sealed it.
     pub(crate) modified: WallTime,
-    /// The request that sealed it, if this leader handled that.
+    /// Trace context of the seal request, if this leader handled it.
     pub(crate) trace: Option<TraceParent>,
 }
 
@@ -49,7 +49,7 @@ struct Lists {
     waiting: BTreeMap<VersionId, Sealed>,
     /// Sent to the names layer, or decided and not recorded yet.
     under_way: BTreeSet<VersionId>,
-    /// Recorded here, while the names layer may not know that.
+    /// Recorded here, but possibly not yet reported to the names layer.
     recorded: BTreeSet<VersionId>,
 }
 
@@ -72,7 +72,8 @@ impl Unpublished {
         taken
     }
 
-    /// Ends the work on these versions: they are recorded, or a scan of the tables finds them again.
+    /// Ends the processing of these versions. If their outcomes were not recorded, a scan of the tables finds them
+    /// again.
     pub(crate) fn settled(&self, versions: impl IntoIterator<Item = VersionId>) {
         let mut lists = self.lists.lock();
         for version in versions {

@@ -1,4 +1,4 @@
-//! The copies of single chunks: what they lack, how making one ends, and the loss of one.
+//! Operations on the copies of individual chunks: computing the deficit, ending a copy, and recording a lost copy.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ use crate::cluster::store::replica;
 use crate::cluster::store::topology::ClusterTopology;
 use crate::id_list;
 
-/// Commits that `node` has made or given up copies.
+/// Commits which copies `node` has completed and which have failed.
 pub(crate) async fn end_copies(
     cluster: &Cluster,
     leadership: &Leadership,
@@ -72,7 +72,7 @@ pub(crate) async fn suspect_copies(
     Ok(lost)
 }
 
-/// Returns a chunk with its copies, or `None` if nothing names it any more.
+/// Returns a chunk with its copies, or `None` if it is doomed or deleted.
 pub(crate) fn with_copies(
     tables: &Connection,
     topology: &ClusterTopology,
@@ -84,7 +84,7 @@ pub(crate) fn with_copies(
     }
 }
 
-/// What a chunk of `length` bytes lacks to have `wanted` copies.
+/// Returns the deficit of a chunk of `length` bytes with replication factor `wanted`.
 pub(crate) fn lack(topology: &ClusterTopology, copies: &[Copy], wanted: u32, length: u64) -> Lack {
     let good: BTreeSet<NodeId> = copies.iter().filter(|copy| copy.is_good()).map(|copy| copy.node).collect();
     let places = topology.staying().filter(|node| redundancy::may_hold(copies, *node)).count();
@@ -99,7 +99,8 @@ pub(crate) fn lack(topology: &ClusterTopology, copies: &[Copy], wanted: u32, len
     }
 }
 
-/// Returns what the chunks lack that `seal` records: an upload ends with two copies, whatever its bucket wants.
+/// Returns the deficits of the chunks in `seal`. An upload writes at most two copies, whatever its bucket's replication
+/// factor.
 pub(crate) fn lacks_of(topology: &ClusterTopology, seal: &Seal) -> Vec<(AttemptId, Lack)> {
     let lack_of = |chunk: &SealedChunk| {
         let copy = |copy: &log::Copy| Copy {

@@ -1,7 +1,7 @@
-//! The chunks that nodes report as hot, and the further copies that wait for them: soft state of a leader.
+//! The chunks that nodes report as hot, and their planned extra copies. Soft state of a leader.
 //!
-//! The log knows nothing of heat. A further copy is a surplus one that the survey leaves alone while its chunk is listed here. So a
-//! new leader drops it, unless the nodes report the chunk first.
+//! The log does not record which chunks are hot. An extra copy is a surplus copy that the survey keeps while its chunk
+//! is listed here. A new leader therefore drops it, unless the nodes report the chunk first.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,14 +9,14 @@ use std::time::Duration;
 use common::ids::{AttemptId, NodeId};
 use common::time::Instant;
 
-/// Limit on hot chunks, and so on the space that readers can make a cluster use (P10).
+/// Limit on hot chunks. It bounds the space that readers can make a cluster use (P10).
 const HOT_MAX: usize = 256;
 
 #[derive(Debug, Default)]
 pub(crate) struct HotChunks {
     /// When each was last reported.
     reported: BTreeMap<AttemptId, Instant>,
-    /// The node and the disk for the next copy of each chunk that is to get one.
+    /// The target node and disk for each chunk's next extra copy.
     pub(super) waiting: BTreeMap<AttemptId, (NodeId, i64)>,
     has_cooled: bool,
 }
@@ -31,7 +31,7 @@ impl HotChunks {
         }
     }
 
-    /// Whether the chunk keeps its further copies.
+    /// Whether the chunk keeps its extra copies.
     pub(super) fn contains(&self, attempt: AttemptId) -> bool {
         self.reported.contains_key(&attempt)
     }

@@ -1,5 +1,5 @@
-//! Plans further copies of hot chunks on the nodes with the least load, one at a time for each chunk, while no chunk lacks copies.
-//! Nodes take them like the moves of [`super::rebalance`], and `dbfs rebalance pause` stops both.
+//! Plans extra copies of hot chunks on the least loaded nodes, one at a time per chunk, while no chunk is
+//! under-replicated. Nodes lease them like the moves of [`super::rebalance`], and `dbfs rebalance pause` stops both.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::cluster::Cluster;
 use crate::cluster::core::hot::place_hot_copy;
 use crate::cluster::leadership::Leadership;
 
-/// A chunk gets further copies only within this time after a report.
+/// A chunk gets extra copies only within this time after a report.
 const STILL_HOT_FOR: Duration = Duration::from_secs(3);
 
 pub(crate) async fn plan((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {

@@ -1,12 +1,12 @@
-//! Repair (re-replication): makes the copies that chunks lack, and drops those that they have too many of.
+//! Repair (re-replication): creates missing copies and drops surplus ones.
 //!
 //! [`survey`] finds the chunks, [`queue`] orders them, `api/lease_copies` hands them to nodes that have capacity, and
-//! `control/copies` makes the copies there. Which copies count, where the next one goes and which may go is decided in
-//! `core/redundancy`, once for the plan and once more when it is applied. [`rebalance`] uses the same steps to move copies from
-//! full disks to empty ones, and [`hot_copies`] to spread the readers of hot chunks.
+//! `control/copies` makes the copies there. `core/redundancy` decides which copies count, where the next one goes and
+//! which may be dropped, once when planning and again when the plan is applied. [`rebalance`] uses the same steps to
+//! move copies from full disks to empty ones, and [`hot_copies`] to spread the readers of hot chunks.
 //!
-//! Invariants: a copy is committed as being written, with a generation of its own, before its first byte (P7). Nothing is
-//! copied or dropped while so many nodes are gone at once that the cause may be elsewhere ([`super::core::outage`], P6).
+//! Invariants: a copy is committed as `Writing`, with its own generation, before its first byte is written (P7).
+//! Nothing is copied or dropped during a suspected correlated outage ([`super::core::outage`], P6).
 
 pub(crate) mod hot_chunks;
 pub(crate) mod moves;

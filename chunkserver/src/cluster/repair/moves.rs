@@ -1,14 +1,14 @@
-//! The copies that move from full disks to empty ones: soft state of a leader.
+//! Rebalancing moves from full disks to empty ones. Soft state of a leader.
 //!
-//! [`super::rebalance`] plans and ends the moves; the node with the target disk takes them once no chunk waits that lacks
-//! copies. If the leader changes, a copy that was made is surplus, and the survey lets go of one.
+//! [`super::rebalance`] plans and ends the moves. The node with the target disk leases them once no under-replicated
+//! chunk is waiting. If the leader changes during a move, the chunk has a surplus copy, and the survey drops one.
 
 use std::collections::BTreeMap;
 
 use common::ids::{AttemptId, NodeId};
 use common::time::Instant;
 
-/// The copy of a chunk on one disk moves to another.
+/// The move of one copy from one disk to another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Move {
     pub(crate) from: i64,
@@ -28,13 +28,13 @@ pub(crate) struct Evenness {
     /// The used shares of the fullest and of the emptiest disk, in thousandths.
     pub(crate) fullest: u32,
     pub(crate) emptiest: u32,
-    /// About as many bytes have to move until all disks are alike.
+    /// Approximate bytes that must move to balance all disks.
     pub(crate) uneven_bytes: u64,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Moves {
-    /// Those that are under way. While rebalancing is paused, those that would be.
+    /// Moves in progress. While rebalancing is paused, the moves that would be made.
     pub(crate) planned: BTreeMap<AttemptId, Move>,
     pub(crate) evenness: Evenness,
 }
@@ -47,7 +47,7 @@ impl Moves {
         waiting.map(|(attempt, planned)| (*attempt, planned.to)).collect()
     }
 
-    /// Records that a node makes a copy of the chunk, if the chunk moves.
+    /// Records that a node has started to copy the chunk, if a move is planned for it.
     pub(crate) fn taken(&mut self, attempt: AttemptId) {
         if let Some(planned) = self.planned.get_mut(&attempt) {
             planned.is_taken = true;

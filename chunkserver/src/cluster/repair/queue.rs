@@ -1,13 +1,13 @@
-//! The chunks that lack copies, and the copies that nodes are making: soft state of a leader.
+//! Under-replicated chunks and copies in progress. Soft state of a leader.
 //!
-//! The chunk with the fewest copies comes first, then the oldest. Nodes take work when they have capacity for it (work
-//! stealing), as a lease: a node that neither ends nor renews a copy in time loses it, and the chunk waits again, longer after
-//! each failure. A copy is committed as being written before its node hears of it, so the next leader finds the leases of this
-//! one in the log.
+//! The chunk with the fewest copies comes first, then the oldest. Nodes lease work when they have capacity (work
+//! stealing). If a node neither ends nor renews a lease in time, the chunk is queued again, with a delay that grows
+//! after each failure. A copy is committed as `Writing` before its node learns of it, so the next leader finds the
+//! current leases in the log.
 //!
-//! Invariants: the number of chunks that wait is bounded, and the survey continues where it stopped once there is room (P10).
-//! Chunks that cannot be copied at present keep no others waiting: those without any copy to read, and those that should have
-//! more copies than there are nodes to hold them.
+//! Invariants: the queue is bounded, and the survey continues where it stopped once there is room (P10). Chunks that
+//! cannot currently be copied do not block others. These are chunks without a readable copy, and chunks whose
+//! replication factor exceeds the number of eligible nodes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -16,13 +16,13 @@ use common::ids::{AttemptId, NodeId, ReplicaId};
 use common::time::Instant;
 
 const WAITING_MAX: usize = 100_000;
-/// How long a node may be silent about a copy that it makes.
+/// How long a lease lasts without renewal.
 pub(crate) const LEASE: Duration = Duration::from_secs(20);
-/// How long a chunk waits after its first failure; twice as long after each further one.
+/// Retry delay after a chunk's first failure. It doubles with each further failure.
 const RETRY_FIRST: Duration = Duration::from_secs(1);
-/// Failures after which the wait grows no more.
+/// Limit on the doublings of the retry delay.
 const RETRIES_GROWING: u32 = 6;
-/// Failures after which a chunk without any good copy is given up until one returns.
+/// After this many failures, a chunk without a good copy is not retried until a good copy returns.
 const RETRIES_OF_DAMAGED: u32 = 5;
 /// The time over which the rate of copying is measured.
 const RATE_WINDOW: Duration = Duration::from_secs(5);
@@ -31,14 +31,13 @@ const RATE_WINDOW: Duration = Duration::from_secs(5);
 pub(crate) struct Lack {
     /// Good copies that can be read now.
     pub(crate) copies: u32,
-    /// Whether there is anything to copy from, be it damaged.
+    /// Whether there is any source to copy from, even a damaged one.
     pub(crate) has_source: bool,
-    /// Copies that the chunk should have.
+    /// The replication factor.
     pub(crate) wanted: u32,
-    /// Copies to make. More than the difference of the two if a copy is on a node that is being emptied; none for a copy that
-    /// moves to an emptier disk.
+    /// Copies to make. This exceeds `wanted - copies` if a copy is on a draining node. It is 0 for a rebalancing move.
     pub(crate) missing: u32,
-    /// Nodes that may hold a further copy.
+    /// Nodes that may hold another copy.
     pub(crate) places: u32,
     pub(crate) length: u64,
 }
@@ -60,22 +59,23 @@ struct Failures {
 #[derive(Debug, Default)]
 pub(crate) struct RepairQueue {
     waiting: BTreeMap<AttemptId, Lack>,
-    /// Those that may be copied now, in the order in which they are.
+    /// Chunks that may be copied now, in priority order.
     order: BTreeSet<(u32, AttemptId)>,
-    /// Those that wait after a failure, by the end of the wait.
+    /// Chunks that wait after a failure, ordered by the end of the delay.
     delayed: BTreeSet<(Instant, AttemptId)>,
     failures: BTreeMap<AttemptId, Failures>,
-    /// Chunks that no node can be read from at present, or that no further node can hold. The survey finds them again when
-    /// disks return or nodes join, so that those beyond the limit may be left out.
+    /// Chunks that currently have no readable source or no eligible target. The survey finds them again when disks
+    /// return or nodes join, so entries beyond the limit can be omitted.
     stuck: BTreeMap<AttemptId, Lack>,
     leases: BTreeMap<ReplicaId, Lease>,
-    /// Copies that have ended since [`RepairQueue::begin_adoption`]: the rows that were read meanwhile may not say so.
+    /// Copies that have ended since [`RepairQueue::begin_adoption`]. Rows read in the meantime may still show them as
+    /// in progress.
     just_ended: BTreeSet<ReplicaId>,
     /// When copies were made, and their bytes, for the rate.
     recent: VecDeque<(Instant, u64)>,
 }
 
-/// Sums over the chunks that lack copies.
+/// Totals over the under-replicated chunks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Backlog {
     /// Chunks with fewer readable copies than they should have.
@@ -86,36 +86,36 @@ pub(crate) struct Backlog {
     pub(crate) bytes: u64,
     /// Copies that are being made.
     pub(crate) copying: u64,
-    /// Bytes copied per second of late.
+    /// Recent copy rate in bytes per second.
     pub(crate) rate: u64,
-    /// Whether chunks have a copy on every node that could hold one, and still too few.
+    /// Whether some chunk is under-replicated although every eligible node has a copy.
     pub(crate) needs_nodes: bool,
 }
 
-/// Chunks that have the same number of copies, and should have the same.
+/// A group of chunks with the same number of copies and the same replication factor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct PlanStep {
     pub(crate) copies: u32,
     pub(crate) wanted: u32,
     pub(crate) chunks: u64,
-    /// Of all copies that are to be made.
+    /// Total bytes of the copies to make.
     pub(crate) bytes: u64,
     /// No copy can be read, or no node can hold another.
     pub(crate) is_blocked: bool,
 }
 
 impl RepairQueue {
-    /// Whether the queue takes more chunks.
+    /// Whether the queue accepts more chunks.
     pub(crate) fn has_room(&self) -> bool {
         self.waiting.len() < WAITING_MAX
     }
 
-    /// How many chunks are known to lack copies.
+    /// The number of chunks known to be under-replicated.
     pub(crate) fn len(&self) -> usize {
         self.waiting.len() + self.stuck.len() + self.leases.len()
     }
 
-    /// Whether no copy can be made that is missing.
+    /// Whether no chunk is waiting or being copied. Stuck chunks do not count.
     pub(crate) fn is_empty(&self) -> bool {
         self.waiting.is_empty() && self.leases.is_empty()
     }
@@ -126,7 +126,7 @@ impl RepairQueue {
         !self.order.is_empty()
     }
 
-    /// Adds a chunk, or updates what is known of it.
+    /// Adds a chunk, or updates its deficit.
     pub(crate) fn add(&mut self, attempt: AttemptId, lack: Lack, now: Instant) {
         self.remove(attempt);
         let is_given_up = lack.copies == 0 && self.failures(attempt) >= RETRIES_OF_DAMAGED;
@@ -143,7 +143,7 @@ impl RepairQueue {
         };
     }
 
-    /// Removes a chunk that lacks nothing any more, or that a node has taken.
+    /// Removes a chunk that is fully replicated again, or that a node has leased.
     pub(crate) fn remove(&mut self, attempt: AttemptId) {
         self.stuck.remove(&attempt);
         if let Some(lack) = self.waiting.remove(&attempt) {
@@ -154,12 +154,12 @@ impl RepairQueue {
         }
     }
 
-    /// Forgets the chunks that could not be copied: a disk has returned or a node joined, and they are looked at again.
+    /// Forgets the stuck chunks after a disk has returned or a node has joined. The survey examines them again.
     pub(crate) fn forget_stuck(&mut self) {
         self.stuck.clear();
     }
 
-    /// Returns the first `limit` chunks after `after` that can be copied now, in the order in which they are.
+    /// Returns the first `limit` chunks after `after` that can be copied now, in priority order.
     pub(crate) fn first(
         &mut self,
         after: Option<(u32, AttemptId)>,
@@ -172,29 +172,30 @@ impl RepairQueue {
         self.order.range((from, Unbounded)).take(limit).copied().collect()
     }
 
-    /// The chunks that no node can be read from at present, in order.
+    /// The chunks that currently have no readable copy, sorted.
     pub(crate) fn unreadable(&self) -> Vec<AttemptId> {
         let is_unreadable = |(_, lack): &(&AttemptId, &Lack)| lack.copies == 0;
         self.stuck.iter().filter(is_unreadable).map(|(attempt, _)| *attempt).collect()
     }
 
-    /// How often copies of a chunk have failed in a row.
+    /// The number of consecutive failures to copy a chunk.
     pub(crate) fn failures(&self, attempt: AttemptId) -> u32 {
         self.failures.get(&attempt).map_or(0, |failures| failures.count)
     }
 
-    /// Records that `node` makes a copy.
+    /// Records that `node` is making a copy.
     pub(crate) fn lease(&mut self, copy: ReplicaId, node: NodeId, lack: Lack, now: Instant) {
         self.remove(copy.attempt());
         self.leases.insert(copy, Lease { node, until: now + LEASE, lack });
     }
 
-    /// Call it before the copies to adopt are read from the tables.
+    /// Must be called before the copies to adopt are read from the tables.
     pub(crate) fn begin_adoption(&mut self) {
         self.just_ended.clear();
     }
 
-    /// Leases a copy that an earlier leader planned, unless it is leased already or has ended. `lack` counts it as being made.
+    /// Leases a copy that an earlier leader planned, unless it is already leased or has ended. `deficit` counts it as
+    /// in progress.
     pub(crate) fn adopt(&mut self, copy: ReplicaId, node: NodeId, lack: Lack, now: Instant) {
         if !self.leases.contains_key(&copy) && !self.just_ended.contains(&copy) {
             self.lease(copy, node, Lack { missing: lack.missing + 1, places: lack.places + 1, ..lack }, now);
@@ -210,7 +211,8 @@ impl RepairQueue {
         }
     }
 
-    /// Records that a copy was made, or failed; the log must say so already. A failed one waits again.
+    /// Records that a copy succeeded or failed, which must already be committed. After a failure the chunk is queued
+    /// again.
     pub(crate) fn ended(&mut self, copy: ReplicaId, is_stored: bool, now: Instant) {
         let attempt = copy.attempt();
         self.just_ended.insert(copy);
@@ -237,7 +239,7 @@ impl RepairQueue {
         self.leases_by_node(|lease| lease.until <= now)
     }
 
-    /// Returns the copies that are being made, by node: all, or only those that move to emptier disks.
+    /// Returns the copies in progress by node: all of them, or only the rebalancing moves.
     pub(crate) fn leased(&self, only_moves: bool) -> BTreeMap<NodeId, Vec<ReplicaId>> {
         self.leases_by_node(|lease| !only_moves || lease.lack.missing == 0)
     }
@@ -280,7 +282,7 @@ impl RepairQueue {
         sum
     }
 
-    /// Puts the chunks back whose wait after a failure is over.
+    /// Requeues the chunks whose retry delay has passed.
     fn end_delays(&mut self, now: Instant) {
         while let Some((until, attempt)) = self.delayed.first().copied()
             && until <= now
@@ -319,7 +321,7 @@ mod tests {
         for (sequence, copies) in [(1, 2), (2, 1), (3, 0), (4, 1)] {
             queue.add(attempt(sequence), Lack { copies, has_source: copies > 0, ..LACK }, now);
         }
-        assert_eq!(order(&mut queue, now), [2, 4, 1], "what cannot be read keeps no others waiting");
+        assert_eq!(order(&mut queue, now), [2, 4, 1], "unreadable chunks must not block others");
         queue.add(attempt(2), Lack { copies: 2, ..LACK }, now);
         assert_eq!(order(&mut queue, now), [4, 1, 2]);
         let backlog = queue.backlog(now);

@@ -1,8 +1,8 @@
-//! Moves copies from full disks to empty ones, a bounded number of bytes at a time, while no chunk lacks copies.
+//! Moves copies from full disks to empty ones, a bounded number of bytes at a time, while no chunk is under-replicated.
 //!
-//! [`crate::cluster::core::balance`] chooses the moves. Each is a copy that is made like any other, after which the one on the
-//! fuller disk is surplus and leaves like any other: the log judges both steps (P1, P6). So a move that is lost on its way, with
-//! its node or its leader, costs nothing but its bytes.
+//! [`crate::cluster::core::balance`] chooses the moves. A move is an ordinary copy, followed by an ordinary drop of the
+//! surplus copy on the fuller disk. The state machine validates both steps (P1, P6). A move that is interrupted by the
+//! failure of its node or its leader therefore only wastes the transferred bytes.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -26,20 +26,20 @@ use crate::cluster::leadership::Leadership;
 use crate::cluster::store::replica;
 use crate::cluster::store::topology::{ClusterTopology, domain};
 
-/// How often the disks are compared, and the moves followed.
+/// How often disk usage and the progress of moves are checked.
 const PERIOD: Duration = Duration::from_secs(1);
-/// Bytes that move at the same time, in the whole cluster.
+/// Limit on bytes being moved at once in the whole cluster.
 const MOVING_BYTES_MAX: u64 = 1 << 30;
-/// How long a node may leave a move alone before it is planned anew.
+/// A move that its node has not started within this time is planned again.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Copies that could not move are looked at again after this time, or when the disks of the cluster change.
+/// Copies that could not be moved are examined again after this time, or when the cluster's disks change.
 const LOOK_AGAIN: Duration = Duration::from_secs(600);
 
-/// How far the copies on each full disk have been looked at.
+/// The scan position on each full disk.
 struct Walks {
     by_disk: BTreeMap<i64, Pass>,
     since: Instant,
-    /// The disks that the cluster had then.
+    /// The cluster's disks when the scans began.
     disks: Vec<i64>,
 }
 
@@ -54,7 +54,7 @@ pub(crate) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) 
 
 impl Walks {
     async fn step(&mut self, cluster: &Cluster, leadership: &Leadership) -> Result<Step, RpcError> {
-        // The moves that ended a moment ago count.
+        // Use the current topology, so that moves that have just ended are included.
         let topology = leadership.judged(cluster.topology.current().await?);
         let is_paused = cluster.overview.current().await?.rebalance_paused;
         let (disks, repairs) = (leadership.disk_uses(&topology), &leadership.repairs);
@@ -67,7 +67,7 @@ impl Walks {
         self.plan(cluster, leadership, &topology, disks, is_paused).await
     }
 
-    /// Plans the next moves from the fullest disk that has copies to give.
+    /// Plans the next moves from the fullest disk that has movable copies.
     async fn plan(
         &mut self,
         cluster: &Cluster,
@@ -96,7 +96,7 @@ impl Walks {
         let page = read(cluster, topology, page).await?;
         let (moves, pass) = choose(&mut balance, page, now);
         let has_found = !moves.is_empty();
-        // While paused, the plan is only shown, and made again from the same place.
+        // While paused, the plan is only displayed, and is computed again from the same position.
         if !is_paused || !has_found {
             self.by_disk.insert(from, pass);
         }
@@ -105,10 +105,10 @@ impl Walks {
     }
 }
 
-/// Chunks looked at in one step.
+/// Chunks examined per step.
 const PAGE: u32 = 1000;
 
-/// Chooses moves among the chunks of a page. Returns also where the walk continues.
+/// Chooses moves among the chunks of a page. Also returns where the scan continues.
 fn choose(balance: &mut Balance<'_>, page: Page, since: Instant) -> (BTreeMap<AttemptId, Move>, Pass) {
     let (mut moves, mut bytes) = (BTreeMap::new(), 0);
     for (chunk, copies) in &page.chunks {
@@ -127,8 +127,8 @@ fn choose(balance: &mut Balance<'_>, page: Page, since: Instant) -> (BTreeMap<At
     (moves, page.next)
 }
 
-/// Follows the moves: lets go of the copies that were replaced, and forgets the moves that have ended or failed. Returns
-/// whether any are left.
+/// Advances the moves: drops the copies that were replaced, and forgets the moves that have ended or failed. Returns
+/// whether any moves remain.
 async fn follow(
     cluster: &Cluster,
     leadership: &Leadership,
@@ -174,7 +174,7 @@ async fn follow(
 enum Progress {
     Waits,
     Copying,
-    /// The new copy counts, and this one is there still.
+    /// The new copy counts, and this old one still exists.
     Copied(Copy),
     Ended,
 }

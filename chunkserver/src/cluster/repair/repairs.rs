@@ -1,4 +1,4 @@
-//! What a leader knows of the repair in its cluster.
+//! The leader's in-memory repair state.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,30 +17,30 @@ use super::queue::{Lack, RepairQueue};
 pub(crate) struct Repairs {
     /// Guards the chunks that wait and the leases.
     pub(crate) queue: Mutex<RepairQueue>,
-    /// Guards the copies that move to emptier disks.
+    /// Guards the rebalancing moves.
     pub(crate) moves: Mutex<Moves>,
-    /// Guards the chunks that have or get further copies.
+    /// Guards the hot chunks and their planned extra copies.
     pub(crate) hot: Mutex<HotChunks>,
-    /// Held while a node picks its work, so that no two nodes pick the same.
+    /// Held while a node picks its work, so that no two nodes pick the same chunk.
     pub(crate) picking: tokio::sync::Mutex<()>,
-    /// Guards how far each node has looked through the queue without a chunk for it.
+    /// Guards each node's position in its search of the queue.
     searches: Mutex<BTreeMap<NodeId, Search>>,
-    /// Notified when chunks may lack copies, or have too many, for another reason than the loss of a disk.
+    /// Notified when chunks may be under-replicated or over-replicated for a reason other than the loss of a disk.
     pub(crate) changed: Notify,
-    /// Guards what the last look has found.
+    /// Guards the survey's latest findings.
     pub(crate) findings: Mutex<Findings>,
 }
 
-/// What the survey knows beyond the queue.
+/// Results of the survey that are not in the queue.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Findings {
-    /// Chunks that may lack copies and have not been looked at yet.
+    /// Chunks that may be under-replicated and have not been examined yet.
     pub(crate) unseen: u64,
-    /// Why nothing is copied or dropped, or `None`.
+    /// Why copying and dropping are suspended, or `None`.
     pub(crate) held_because: Option<String>,
-    /// Chunks without any copy that can be read at present, as the last whole look has found them.
+    /// Chunks without a readable copy, as of the last complete scan.
     pub(crate) unreadable: Vec<AttemptId>,
-    /// The first versions that hold one of them.
+    /// The first versions that contain an unreadable chunk.
     pub(crate) damaged: Vec<VersionId>,
     /// Rows of the tables that contradict each other.
     pub(crate) contradictions: u64,
@@ -49,17 +49,17 @@ pub(crate) struct Findings {
 /// A node's search for chunks that it may copy.
 #[derive(Clone, Copy, Debug, Default)]
 struct Search {
-    /// The last chunk that was looked at.
+    /// The last chunk examined.
     after: Option<(u32, AttemptId)>,
-    /// The whole queue had nothing for the node, which is not asked again before this.
+    /// Set if the whole queue had nothing for the node. It is not offered work again before this time.
     idle_until: Option<Instant>,
 }
 
-/// How long a node is left alone for which the queue had nothing.
+/// How long a node is not offered work after the queue had nothing for it.
 const IDLE: Duration = Duration::from_secs(5);
 
 impl Repairs {
-    /// Adds chunks that lack copies. If the queue is full, the survey finds them later.
+    /// Adds under-replicated chunks. If the queue is full, the survey finds them later.
     pub(crate) fn add(&self, lacks: Vec<(AttemptId, Lack)>, now: Instant) {
         let mut queue = self.queue.lock();
         for (attempt, lack) in lacks {
@@ -71,7 +71,7 @@ impl Repairs {
         }
     }
 
-    /// Whether chunks wait that `node` may be able to copy.
+    /// Whether there are waiting chunks that `node` may be able to copy.
     pub(crate) fn has_work_for(&self, node: NodeId, now: Instant) -> bool {
         let is_idle =
             self.searches.lock().get(&node).and_then(|search| search.idle_until).is_some_and(|until| now < until);
@@ -79,7 +79,7 @@ impl Repairs {
         has_lacks && !is_idle || !has_lacks && !self.optional_copies_for(node).is_empty()
     }
 
-    /// Returns the chunks that `node` may copy although they lack nothing, and the disk for each: moves, and hot ones.
+    /// Returns the rebalancing moves and extra copies of hot chunks that `node` may make, with the target disk of each.
     pub(crate) fn optional_copies_for(&self, node: NodeId) -> BTreeMap<AttemptId, i64> {
         let mut waiting = self.moves.lock().waiting_for(node);
         waiting.extend(self.hot.lock().waiting_for(node));
@@ -91,7 +91,7 @@ impl Repairs {
         self.searches.lock().get(&node).and_then(|search| search.after)
     }
 
-    /// Records how a search has ended: `after` is the last chunk that was looked at, or `None` at the end of the queue.
+    /// Records the result of a search. `after` is the last chunk examined, or `None` at the end of the queue.
     pub(crate) fn searched(&self, node: NodeId, after: Option<(u32, AttemptId)>, has_found: bool, now: Instant) {
         let search = match (has_found, after) {
             (true, _) => Search::default(),

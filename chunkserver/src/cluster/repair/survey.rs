@@ -1,8 +1,8 @@
-//! Finds the chunks that lack copies or have too many, and ends copies whose nodes fell silent.
+//! Finds under-replicated and over-replicated chunks, and ends copies whose leases have expired.
 //!
-//! The cost follows what was lost: the survey walks the replicas of lost disks, and two partial indices of chunks whose
-//! number of stored replicas differs from the one that they should have. It looks at a page at a time, so that it delays
-//! neither heartbeats nor commits.
+//! The cost is proportional to the loss: the survey scans the replicas of lost disks, and two partial indices of chunks
+//! whose number of stored replicas differs from their replication factor. It reads one page at a time, so that it
+//! delays neither heartbeats nor commits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,31 +25,33 @@ use crate::cluster::store::chunk::{self, ChunkRow};
 use crate::cluster::store::topology::{ClusterTopology, domain};
 use crate::cluster::store::{manifest, replica};
 
-/// How often the survey looks at the nodes and disks.
+/// How often the survey checks the nodes and disks.
 const PERIOD: Duration = Duration::from_millis(500);
-/// Chunks looked at in one step.
+/// Chunks examined per step.
 const PAGE: u32 = 1000;
 /// Limit on versions that are reported as damaged.
 const DAMAGED_MAX: usize = 10_000;
-/// How often chunks that lack copies are looked for while the log counts more of them than the queue has. A seal records some
-/// without a word to the queue if its leader does not learn in time that it was committed.
+/// How often to scan for under-replicated chunks while the log counts more of them than the queue holds. The queue
+/// misses the chunks of a seal if the leader does not learn in time that the seal was committed.
 const SHORT_PERIOD: Duration = Duration::from_secs(2);
-/// How often surplus copies are looked for, whether something has changed or not: one that could not go may go later.
+/// How often to scan for surplus copies even if nothing has changed. A copy that could not be dropped earlier may be
+/// droppable now.
 const SURPLUS_PERIOD: Duration = Duration::from_secs(600);
-/// How long the survey leaves a disk alone that is being drained and still has replicas, once no chunk lacks copies. Uploads
-/// that began before the drain may have been sealed with copies there, and copies may go now that could not go before.
+/// Pause between scans of a draining disk that still has replicas, once no chunk is under-replicated. Uploads that
+/// began before the drain may have been sealed with copies on it, and more copies may have become droppable.
 const DRAIN_PERIOD: Duration = Duration::from_secs(2);
 
-/// Which chunks a walk looks at.
+/// The set of chunks that a walk covers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Kind {
-    /// With fewer stored replicas than they should have.
+    /// Chunks with too few stored replicas.
     Short,
-    /// With more.
+    /// Chunks with too many stored replicas.
     Surplus,
-    /// With a damaged replica: they may have enough stored ones.
+    /// Chunks with a damaged replica, even if they have enough stored ones.
     Damaged,
-    /// With a replica on this disk. One that is being drained may let go of the last of exactly as many as a chunk should have.
+    /// Chunks with a replica on this disk. A draining disk may have a droppable replica even if its chunk has no more
+    /// than the wanted number, so `Surplus` would miss it.
     On(i64),
 }
 
@@ -65,29 +67,29 @@ impl Kind {
     }
 }
 
-/// What the survey has looked at in this leadership.
+/// The survey's progress in this leadership.
 #[derive(Debug)]
 struct Survey {
     /// The nodes that may hold copies.
     nodes: BTreeSet<NodeId>,
-    /// Lost disks, and how far their replicas have been looked at.
+    /// Lost disks, with the scan position in their replicas.
     lost: BTreeMap<i64, LostDisk>,
-    /// Chunks that may lack copies for another reason.
+    /// Chunks that may be under-replicated for another reason.
     short: Walks,
-    /// When those that the queue has missed were looked for.
+    /// When the last scan for chunks that the queue missed began.
     short_since: Instant,
     /// Chunks that may have copies to drop.
     surplus: Walks,
-    /// When the last walk through those began.
+    /// When the last scan for surplus copies began.
     surplus_since: Instant,
-    /// Whether copies were missing when the survey looked last.
+    /// Whether copies were missing at the previous step.
     was_short: bool,
 }
 
 #[derive(Debug)]
 struct LostDisk {
     since: Instant,
-    /// It can be read, and is to be emptied.
+    /// The disk is readable, but draining.
     is_draining: bool,
     walk: Pass,
 }
@@ -113,12 +115,12 @@ impl Walks {
         Self(kinds.into_iter().map(|kind| (kind, Pass::START)).collect())
     }
 
-    /// Those that may lack copies.
+    /// Walks through the chunks that may be under-replicated.
     fn short() -> Self {
         Self::through([Kind::Short, Kind::Damaged])
     }
 
-    /// Returns the walk that continues, or `None` if all are done.
+    /// Returns the current walk, or `None` if all are done.
     fn current(&mut self) -> Option<(Kind, Option<AttemptId>, &mut Pass)> {
         self.0.iter_mut().find_map(|(kind, pass)| match *pass {
             Pass::After(after) => Some((*kind, after, pass)),
@@ -181,7 +183,7 @@ impl Survey {
         {
             let mut findings = leadership.repairs.findings.lock();
             if held_because.is_some() && findings.held_because.is_none() {
-                tracing::warn!(reason = held_because, "repair waits: nothing is copied or dropped");
+                tracing::warn!(reason = held_because, "repair is suspended: nothing is copied or dropped");
             }
             findings.held_because = held_because;
             let unseen = if self.short.current().is_none() { 0 } else { short.saturating_sub(known) };
@@ -229,7 +231,7 @@ impl Survey {
         let has_changed = !self.lost.is_empty() || !nodes.is_subset(&self.nodes);
         (self.lost, self.nodes) = (lost, nodes);
         if has_changed {
-            // What was copied meanwhile is surplus now, and what could not be copied perhaps can.
+            // Copies made in the meantime may now be surplus, and stuck chunks may now be repairable.
             self.restart_surplus();
             self.short = Walks::short();
             self.lost.values_mut().for_each(|lost| lost.walk = Pass::START);
@@ -247,7 +249,7 @@ impl Survey {
         unseen.filter_map(|(disk, _)| topology.disks.get(disk)).map(|disk| disk.replicas).sum()
     }
 
-    /// Looks at the next chunks that may lack copies. Returns whether there are more.
+    /// Examines the next page of chunks that may be under-replicated. Returns whether there are more.
     async fn find_lacks(
         &mut self,
         cluster: &Cluster,
@@ -263,8 +265,8 @@ impl Survey {
         }
         let (now, patience) = (cluster.clock.now(), cluster.config.timings.dead_after.get());
         for (disk, lost) in &mut self.lost {
-            // A disk that is missing or fails at a node that is there may return at once, as after a restart. A node is
-            // called dead only after this time.
+            // A missing or failing disk on a live node may return soon, for example after a restart. Wait as long as
+            // for a silent node to be declared dead.
             let row = topology.disks.get(disk).filter(|row| !row.drain_ordered);
             let node = row.and_then(|row| topology.nodes.get(&row.node));
             let waits = node.is_some_and(|node| node.state.may_be_chosen()) && now.since(lost.since) < patience;
@@ -279,7 +281,7 @@ impl Survey {
         Ok(false)
     }
 
-    /// Drops the surplus copies of the next chunks, once every chunk has its copies.
+    /// Drops the surplus copies in the next page of chunks, once no chunk is under-replicated.
     async fn drop_surplus(
         &mut self,
         cluster: &Cluster,
@@ -289,7 +291,7 @@ impl Survey {
         let Some((kind, after, pass)) = self.surplus.current() else {
             return Ok(Step::Idle);
         };
-        // No copy goes because of others that may have vanished from their disks.
+        // Never drop a copy while relying on others that may have vanished from their disks.
         if !leadership.is_all_compared(topology) {
             return Ok(Step::Idle);
         }
@@ -315,7 +317,7 @@ impl Survey {
     }
 }
 
-/// Finds the versions that hold chunks which cannot be read, once all chunks that may lack copies were looked at.
+/// Finds the versions that contain unreadable chunks. Runs after the scan for under-replicated chunks is complete.
 async fn find_damaged(cluster: &Cluster, leadership: &Leadership) -> Result<(), RpcError> {
     let unreadable = leadership.repairs.queue.lock().unreadable();
     if unreadable == leadership.repairs.findings.lock().unreadable {
@@ -327,7 +329,7 @@ async fn find_damaged(cluster: &Cluster, leadership: &Leadership) -> Result<(), 
         tracing::error!(
             chunks = unreadable.len(),
             versions = damaged.len(),
-            "chunks have no copy that can be read: `dbfs heal status --files` names their files"
+            "chunks have no readable copy; `dbfs heal status --files` lists their files"
         );
     }
     let mut findings = leadership.repairs.findings.lock();
@@ -335,8 +337,8 @@ async fn find_damaged(cluster: &Cluster, leadership: &Leadership) -> Result<(), 
     Ok(())
 }
 
-/// Ends the copies whose nodes fell silent, and takes over those that an earlier leader planned. Returns whether it has ended
-/// any.
+/// Ends the copies whose leases have expired, and adopts those that an earlier leader planned. Returns whether any
+/// lease had expired.
 async fn settle_leases(
     cluster: &Cluster,
     leadership: &Leadership,
@@ -346,7 +348,7 @@ async fn settle_leases(
     let expired = leadership.repairs.queue.lock().expired(now);
     let has_ended = !expired.is_empty();
     for (node, copies) in expired {
-        tracing::warn!(%node, copies = copies.len(), "a node does not report the copies that it makes");
+        tracing::warn!(%node, copies = copies.len(), "a node's copy leases have expired");
         end_copies(cluster, leadership, node, &[], &copies).await?;
     }
     leadership.repairs.queue.lock().begin_adoption();
@@ -368,7 +370,7 @@ async fn settle_leases(
     Ok(has_ended)
 }
 
-/// Looks at the chunks of a page, and adds those that lack copies to the queue.
+/// Examines a page of chunks and queues the under-replicated ones.
 async fn look(
     cluster: &Cluster,
     leadership: &Leadership,
@@ -386,7 +388,7 @@ async fn look(
     Ok(page.next)
 }
 
-/// Reads the chunks of a page with their copies, except those that nothing names any more.
+/// Reads a page of chunks with their copies, skipping doomed and deleted chunks.
 pub(super) async fn read(
     cluster: &Cluster,
     topology: &Arc<ClusterTopology>,

@@ -11,10 +11,10 @@ use service::row::{self, amount, sql};
 use super::replica::{self, ReplicaRow};
 use super::{counter, disk};
 
-/// How the replicas of a chunk hold its bytes.
+/// How a chunk's bytes are distributed over its replicas.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Layout {
-    /// Each holds all of them.
+    /// Each replica is a full copy.
     Copies,
 }
 
@@ -33,12 +33,12 @@ service::row! {
         /// Its digest, which depends on `index`.
         pub(crate) digest: Digest,
         pub(crate) layout: Layout,
-        /// How many copies it should have: the most that a version wants which holds it.
+        /// The replication factor: the maximum over the versions that hold the chunk.
         pub(crate) copies: u32,
-        /// How many replicas are stored, wherever they are.
+        /// The number of replicas in state `Stored`, whether or not their disks are available.
         pub(crate) stored: u32,
         pub(crate) state: Chunk,
-        /// When a marked chunk is judged, or when the copies of a doomed one may be dropped.
+        /// When a marked chunk is doomed or spared, or when the copies of a doomed chunk may be dropped.
         pub(crate) deadline: ClusterTime = deadline_millis,
     }
 }
@@ -63,7 +63,7 @@ pub(crate) fn versions_of(
     let (Some(first), Some(last)) = (attempts.first(), attempts.last()) else {
         return Ok(BTreeMap::new());
     };
-    // Every chunk has some copies on a few nodes, so few rows in this range are not in `attempts`.
+    // Clusters have few nodes, so `attempts` is expected to cover a large share of the rows in this range.
     let rows_max = attempts.len().saturating_mul(8);
     let query = "SELECT attempt, version FROM chunks WHERE attempt BETWEEN ?1 AND ?2 ORDER BY attempt LIMIT ?3";
     let limit = i64::try_from(rows_max).unwrap_or(i64::MAX);
@@ -90,20 +90,20 @@ pub(crate) fn marked_past_deadline(
     row::all(tables, query, params![sql(now), limit])
 }
 
-/// Returns the first chunks after `after` that have fewer stored replicas than they should have.
+/// Returns the first chunks after `after` that have fewer stored replicas than their replication factor.
 pub(crate) fn short(tables: &Connection, after: Option<AttemptId>, limit: u32) -> rusqlite::Result<Vec<AttemptId>> {
     let query = "SELECT attempt FROM chunks WHERE stored < copies AND attempt > ?1 ORDER BY attempt LIMIT ?2";
     row::all(tables, query, params![sql(after.unwrap_or(AttemptId::MIN)), limit])
 }
 
-/// Returns the first chunks after `after` that have more stored replicas than they should have.
+/// Returns the first chunks after `after` that have more stored replicas than their replication factor.
 pub(crate) fn surplus(tables: &Connection, after: Option<AttemptId>, limit: u32) -> rusqlite::Result<Vec<AttemptId>> {
     let query = "SELECT attempt FROM chunks WHERE stored > copies AND attempt > ?1 ORDER BY attempt LIMIT ?2";
     row::all(tables, query, params![sql(after.unwrap_or(AttemptId::MIN)), limit])
 }
 
-/// Returns the next chunks after `after` that something may name. For each: how many stored replicas it counts, and how many it
-/// has.
+/// Returns the next live or marked chunks after `after`, each with its recorded and its actual number of stored
+/// replicas.
 pub(crate) fn recounted(
     tables: &Connection,
     after: AttemptId,
@@ -114,8 +114,8 @@ pub(crate) fn recounted(
     row::all(tables, query, params![sql(after), limit])
 }
 
-/// Moves a replica by `event`, and counts those of its chunk that are stored. Returns the new state, or `None` if the event
-/// does not apply.
+/// Applies `event` to a replica, and updates the counters of its chunk and its disk. Returns the new state, or `None`
+/// if the event does not apply.
 pub(super) fn move_replica(
     tables: &Connection,
     row: &ReplicaRow,
@@ -145,7 +145,7 @@ pub(super) fn count_stored(tables: &Connection, chunk: &ChunkRow, change: i32) -
     Ok(())
 }
 
-/// Records how many copies a chunk should have that is live or marked.
+/// Sets the replication factor of a live or marked chunk.
 pub(super) fn set_copies(tables: &Connection, chunk: &ChunkRow, copies: u32) -> rusqlite::Result<()> {
     let statement = "UPDATE chunks SET copies = ?1 WHERE attempt = ?2";
     row::execute(tables, statement, params![copies, sql(chunk.attempt)])?;

@@ -1,4 +1,4 @@
-//! Counters and notices: single values of the state machine.
+//! Counters and flags: the scalar values of the state machine.
 
 use common::time::ClusterTime;
 use proto::cluster_log::v1 as log;
@@ -21,26 +21,26 @@ pub(crate) const RELEASES_RECORDED: Counter = Counter("releases_recorded");
 pub(crate) const UPLOADS_OPEN: Counter = Counter("uploads_open");
 /// Chunks that are live or marked.
 pub(crate) const CHUNKS: Counter = Counter("chunks");
-/// Their bytes, counted once.
+/// Total bytes of those chunks, counting one copy each.
 pub(crate) const CHUNK_BYTES: Counter = Counter("chunk_bytes");
-/// Of those, chunks with fewer stored replicas than they should have.
+/// Live or marked chunks with fewer stored replicas than their replication factor.
 pub(crate) const SHORT_CHUNKS: Counter = Counter("short_chunks");
-/// The highest generation of a copy, beyond that of uploads.
+/// The highest assigned replica generation, as an offset from the generation that uploads write.
 pub(crate) const GENERATION: Counter = Counter("generation");
 /// 1 while repair is paused.
 const REPAIR_PAUSED: Counter = Counter("repair_paused");
 /// 1 while rebalancing is paused.
 const REBALANCE_PAUSED: Counter = Counter("rebalance_paused");
-/// 1 while the regular verification of disks is paused.
+/// 1 while scrubbing is paused.
 const SCRUB_PAUSED: Counter = Counter("scrub_paused");
-/// When the operator last ordered that everything be verified at once; 0 if that order was cancelled.
+/// When the operator last ordered an immediate scrub; 0 if that order was cancelled.
 const SCRUB_ORDERED: Counter = Counter("scrub_ordered_millis");
-/// Up to when deaths of nodes are known to the operator as real losses.
+/// The operator has confirmed node deaths up to this time as real losses.
 const LOSSES_ACCEPTED: Counter = Counter("losses_accepted_millis");
 /// Decisions of the names log that contradict this log.
 pub(crate) const CONTRADICTIONS: Counter = Counter("contradictions");
 
-/// Returns up to when deaths of nodes are known to the operator as real losses.
+/// Returns the time up to which the operator has confirmed node deaths as real losses.
 pub(crate) fn losses_accepted(tables: &Connection) -> rusqlite::Result<ClusterTime> {
     LOSSES_ACCEPTED.get(tables).map(ClusterTime::from_millis)
 }
@@ -55,18 +55,18 @@ pub(crate) fn rebalance_paused(tables: &Connection) -> rusqlite::Result<bool> {
     Ok(REBALANCE_PAUSED.get(tables)? > 0)
 }
 
-/// Whether the operator has paused the regular verification of disks.
+/// Whether the operator has paused scrubbing.
 pub(crate) fn scrub_paused(tables: &Connection) -> rusqlite::Result<bool> {
     Ok(SCRUB_PAUSED.get(tables)? > 0)
 }
 
-/// Returns when the operator last ordered that everything be verified at once.
+/// Returns when the operator last ordered an immediate scrub.
 pub(crate) fn scrub_ordered(tables: &Connection) -> rusqlite::Result<ClusterTime> {
     SCRUB_ORDERED.get(tables).map(ClusterTime::from_millis)
 }
 
-/// Pauses or resumes repair, rebalancing and verification, and records what the operator accepts: the deaths up to `now` as real
-/// losses, and chunks that the cluster never planned.
+/// Pauses or resumes repair, rebalancing and scrubbing. Also records the operator's acceptance of node deaths up to
+/// `now` as real losses, and of chunks that the cluster never planned.
 pub(super) fn set_repair(tables: &Connection, order: &log::SetRepair, now: ClusterTime) -> rusqlite::Result<()> {
     for (counter, paused) in
         [(REPAIR_PAUSED, order.paused), (REBALANCE_PAUSED, order.rebalance_paused), (SCRUB_PAUSED, order.scrub_paused)]

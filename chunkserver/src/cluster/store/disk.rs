@@ -10,7 +10,7 @@ use service::row::{self, TableRow, amount, sql};
 
 use super::counter;
 
-/// What kind of place for replicas it is.
+/// The kind of storage.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum DiskKind {
     /// A data directory of a node.
@@ -29,19 +29,19 @@ service::row! {
         pub(crate) kind: DiskKind,
         /// Whether the node's last recorded report lists it.
         pub(crate) present: bool,
-        /// When that changed last.
+        /// When `present` last changed.
         pub(crate) changed: ClusterTime = changed_millis,
-        /// Replicas that are wanted on it: all but those that are leaving.
+        /// Replicas assigned to the disk: all except those that are leaving.
         pub(crate) replicas: u64,
-        /// Bytes of those that are to stay.
+        /// Total bytes of those replicas.
         pub(crate) bytes: u64,
-        /// What it holds is to be copied elsewhere.
+        /// Whether an administrator has ordered the disk to be drained.
         pub(crate) drain_ordered: bool,
     }
 }
 
 impl DiskRow {
-    /// Whether the disk may be removed: the log wants nothing on it, and never will while the order stands.
+    /// Whether the disk may be removed: it has no replicas, and gets no new ones while the drain order is in force.
     pub(crate) const fn is_drained(&self) -> bool {
         self.drain_ordered && self.replicas == 0
     }
@@ -49,7 +49,7 @@ impl DiskRow {
 
 #[cfg(test)]
 impl DiskRow {
-    /// An empty disk that its node does not have at present.
+    /// An empty disk that its node does not currently report.
     pub(crate) fn sample(disk: i64, node: NodeId, id: DiskId) -> Self {
         Self {
             disk,
@@ -77,7 +77,7 @@ pub(super) fn of(tables: &Connection, node: NodeId) -> rusqlite::Result<Vec<i64>
     Ok(disks)
 }
 
-/// Returns how many replicas are wanted on the disks of `node`.
+/// Returns the number of replicas assigned to the disks of `node`.
 pub(super) fn kept_on(tables: &Connection, node: NodeId) -> rusqlite::Result<u64> {
     let kept: Vec<u64> = row::all(tables, "SELECT replicas FROM disks WHERE node_id = ?1", [sql(node)])?;
     Ok(kept.into_iter().sum())
@@ -101,7 +101,7 @@ pub(super) fn find_taking(tables: &Connection, node: NodeId, id: DiskId) -> rusq
     row::first(tables, query, params![sql(node), sql(id)])
 }
 
-/// Records whether a disk is to become empty. Ignores an unknown one.
+/// Starts or cancels the drain of a disk. Ignores an unknown disk.
 pub(super) fn order_drain(tables: &Connection, order: &log::DrainDisk) -> rusqlite::Result<()> {
     let statement = "UPDATE disks SET drain_ordered = ?1 WHERE node_id = ?2 AND disk_id = ?3";
     let node = NodeId::new(order.node_id);
@@ -145,7 +145,7 @@ pub(super) fn delete_if_forgotten(tables: &Connection, disk: i64) -> rusqlite::R
     row::execute(tables, statement, [disk])
 }
 
-/// Counts `replicas` more replicas on a disk, and `bytes` more bytes of those that are to stay.
+/// Adds `replicas` and `bytes` to the counters of a disk.
 pub(super) fn count(tables: &Connection, disk: i64, replicas: i64, bytes: i64) -> rusqlite::Result<()> {
     let statement = "UPDATE disks SET replicas = max(0, replicas + ?1), bytes = max(0, bytes + ?2) WHERE disk = ?3";
     row::execute(tables, statement, [replicas, bytes, disk])

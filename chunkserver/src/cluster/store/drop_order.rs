@@ -1,7 +1,7 @@
-//! Drop orders: one row per replica that has to go, until its node reports the tombstone.
+//! Drop orders: one row per replica to drop, kept until its node reports the tombstone.
 //!
-//! Invariant (P6): a surplus copy is judged again when its order is due. As long as the others do not suffice, it stays,
-//! and further copies can be made from it.
+//! Invariant (P6): a surplus copy is checked again when its order is due. While the other copies do not suffice, it is
+//! kept and can serve as a source for new copies.
 
 use std::collections::BTreeSet;
 
@@ -15,17 +15,17 @@ use super::topology::ClusterTopology;
 use super::{chunk, disk, node};
 use crate::cluster::core::redundancy::has_enough;
 
-/// Why a replica has to go.
+/// Why a replica must be dropped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Reason {
-    /// Its chunk is doomed, or it was never completed.
+    /// Its chunk is doomed, or the replica was never completed.
     Useless,
-    /// Its chunk has enough others.
+    /// Its chunk has enough other replicas.
     Surplus,
 }
 
-/// Returns what `node` must drop at `now`: useless replicas, and surplus ones if `surplus` tells what the disks are worth
-/// now. Every disk gets the same share of `limit`, so that a disk that drops nothing does not block the others.
+/// Returns the replicas that `node` must drop at `now`: useless ones, and also surplus ones if `surplus` provides the
+/// current topology. Every disk gets an equal share of `limit`, so that a stuck disk does not block the others.
 pub(crate) fn due(
     tables: &Connection,
     node: NodeId,

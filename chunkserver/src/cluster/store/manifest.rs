@@ -56,7 +56,7 @@ pub(super) fn attempts(
     row::all(tables, query, params![sql(version), first, limit])
 }
 
-/// Returns the next manifest rows after `at`, and of each whether its chunk is missing.
+/// Returns the manifest rows after the given position, each with a flag that says whether its chunk is missing.
 pub(crate) fn unmatched(
     tables: &Connection,
     (version, index): (VersionId, u32),
@@ -87,7 +87,7 @@ pub(crate) fn holders_of(
     Ok(holders)
 }
 
-/// Returns on which nodes the stored copies of the chunks of `version` are.
+/// Returns how the stored copies of the chunks of `version` are distributed over the nodes.
 pub(crate) fn spread(tables: &Connection, version: VersionId) -> rusqlite::Result<Spread> {
     let query = "SELECT m.idx, d.node_id FROM manifest m
                  LEFT JOIN replicas r ON r.attempt = m.attempt AND r.state = 2 LEFT JOIN disks d ON d.disk = r.disk
@@ -118,7 +118,8 @@ pub(super) fn is_held(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Result
     Ok(false)
 }
 
-/// Gives a chunk the most copies that a version wants which still holds it. Called when another has let go of it.
+/// Sets a chunk's replication factor to the maximum over the versions that still hold it. Called when a version has
+/// released the chunk.
 pub(super) fn settle_copies(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Result<()> {
     let mut copies = 0;
     for (version, _) in names_of(tables, chunk)? {

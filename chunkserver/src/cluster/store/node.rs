@@ -11,14 +11,15 @@ use service::row::{self, TableRow, sql};
 
 /// Whether a node stores chunks that this cluster never planned.
 ///
-/// Each chunk is on two nodes, so that two of them prove that the cluster's state was lost: nothing is reclaimed until an operator
-/// has looked (P6). A single one may lie, or have a disk of another cluster. Nothing is dropped there, and the other nodes reclaim as before (P8).
+/// Each chunk is stored on two nodes, so reports from two nodes prove that the cluster's state was lost. Nothing is
+/// then reclaimed until an operator intervenes (P6). A single reporting node may be faulty, or may have a disk from
+/// another cluster. Drops are then suspended on that node only, and the other nodes reclaim as before (P8).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Unplanned {
-    /// As far as the log knows.
+    /// No such chunks have been reported.
     Nothing,
     Reported,
-    /// An operator knows of them. They are kept, and nothing else depends on them.
+    /// An operator has acknowledged the chunks. They are kept, and no longer suspend reclamation.
     Accepted,
 }
 
@@ -38,7 +39,7 @@ service::row! {
         pub(crate) state: Node,
         /// When its state changed last.
         pub(crate) changed: ClusterTime = changed_millis,
-        /// An administrator wants the node to be empty, whatever its state is.
+        /// Whether an administrator has ordered a drain. This is independent of `state`.
         pub(crate) drain_ordered: bool,
         pub(crate) unplanned: Unplanned,
     }
@@ -61,12 +62,12 @@ impl NodeRow {
         }
     }
 
-    /// Whether reclaim waits for an operator because of what this node stores.
+    /// Whether this node's unplanned chunks suspend reclamation until an operator intervenes.
     pub(crate) fn holds_reclaim(&self) -> bool {
         self.unplanned == Unplanned::Reported && self.state != Node::Gone
     }
 
-    /// The row after the node has come to `state`. An ordered drain begins as soon as the node is live.
+    /// Returns the row after a transition to `state`. An ordered drain begins as soon as the node is live.
     pub(super) fn moved_to(self, state: Node, now: ClusterTime) -> Self {
         let drained = (state == Node::Live && self.drain_ordered).then(|| state.next(NodeEvent::Drain));
         let state = drained.and_then(Result::ok).unwrap_or(state);
@@ -106,19 +107,19 @@ pub(crate) fn gone_with_disks(tables: &Connection) -> rusqlite::Result<Option<No
     row::first(tables, query, [])
 }
 
-/// Whether reclaim waits for an operator: everywhere, or also only at `node`.
+/// Whether reclamation is suspended cluster-wide or, if `node` is given, on that node.
 pub(crate) fn is_reclaim_held(tables: &Connection, node: Option<NodeId>) -> rusqlite::Result<bool> {
     let query = "SELECT node_id FROM nodes WHERE unplanned = 2 AND state != 6 ORDER BY node_id";
     let reporting: Vec<NodeId> = row::all(tables, query, [])?;
     Ok(reporting.len() > 1 || node.is_some_and(|node| reporting.contains(&node)))
 }
 
-/// Records that `node` stores chunks that this cluster never planned, unless an operator knows that.
+/// Records that `node` stores chunks that this cluster never planned, unless an operator has already accepted them.
 pub(super) fn hold_reclaim(tables: &Connection, node: NodeId) -> rusqlite::Result<()> {
     row::execute(tables, "UPDATE nodes SET unplanned = 2 WHERE node_id = ?1 AND unplanned = 1", [sql(node)])
 }
 
-/// Records that an operator knows of all chunks that nodes have reported and that this cluster never planned.
+/// Records that an operator has accepted all reported unplanned chunks.
 pub(super) fn accept_unplanned(tables: &Connection) -> rusqlite::Result<()> {
     row::execute(tables, "UPDATE nodes SET unplanned = 3 WHERE unplanned = 2", [])
 }

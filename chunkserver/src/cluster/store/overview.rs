@@ -1,4 +1,4 @@
-//! The single values that the leader's loops and replies need again and again, read with one query.
+//! Scalar values that the leader's loops and replies need frequently, read together.
 
 use common::time::ClusterTime;
 use rusqlite::Connection;
@@ -8,7 +8,7 @@ use super::{counter, drop_order, replica, upload};
 
 /// Settings, counts, and whether the tables of pending work have rows.
 pub(crate) struct Overview {
-    /// The current one first.
+    /// The data-plane keys, the current one first.
     pub(crate) keys: Vec<KeyRow>,
     pub(crate) repair_paused: bool,
     pub(crate) rebalance_paused: bool,

@@ -1,6 +1,6 @@
 //! Rows of replicas: one per generation of an attempt on a disk.
 //!
-//! Invariant: only [`insert_all`] and [`delete`] add and remove rows, and both keep the sums of their ranges
+//! Invariant: only [`insert_all`] and [`delete`] add and remove rows, and both update the range sums
 //! ([`replica_range`]).
 
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use crate::replica_sum::{ReplicaSum, range_of};
 /// Which part of its chunk a replica holds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Role {
-    /// All of it.
+    /// The whole chunk.
     Whole,
 }
 
@@ -69,7 +69,7 @@ pub(crate) fn of(tables: &Connection, attempt: AttemptId) -> rusqlite::Result<Ve
 /// Returns the row of `replica` on a disk of `node`.
 pub(super) fn at_node(tables: &Connection, node: NodeId, replica: ReplicaId) -> rusqlite::Result<Option<ReplicaRow>> {
     if replica.generation().get().max(node.get()) > NUMBER_MAX {
-        // No row has it, and a report of a node must not stop the members.
+        // No row can match, and a node's report must not cause an SQLite error, which would stop every member.
         return Ok(None);
     }
     let query = "SELECT * FROM replicas WHERE attempt = ?1 AND generation = ?2
@@ -123,7 +123,7 @@ pub(crate) fn attempts_damaged(
     row::all(tables, query, params![sql(after.unwrap_or(AttemptId::MIN)), limit])
 }
 
-/// Returns attempts of which a copy is being made.
+/// Returns the attempts that have a copy in progress.
 pub(crate) fn attempts_being_written(tables: &Connection, limit: u32) -> rusqlite::Result<Vec<AttemptId>> {
     row::all(tables, "SELECT DISTINCT attempt FROM replicas WHERE state = 1 ORDER BY attempt LIMIT ?1", [limit])
 }

@@ -1,8 +1,8 @@
-//! Rows of ranges: the sum over the replicas that the log has in a range of attempts on a disk, whatever their states.
-//! Inventories compare them with what is on the disk.
+//! Range sums: a checksum over the recorded replicas, in any state, in one range of attempts on one disk. Inventories
+//! compare these sums with the disk's content.
 //!
-//! Invariant (P6): if a disk has exactly the replicas of a range, then no stored copy has vanished from it, and the log
-//! knows each that is there.
+//! Invariant (P6): if a disk has exactly the recorded replicas of a range, then no stored copy in the range has
+//! vanished, and the log knows every replica that is there.
 
 use common::ids::AttemptId;
 use rusqlite::{Connection, params};
@@ -10,7 +10,7 @@ use service::row::{self, sql};
 
 use crate::replica_sum::ReplicaSum;
 
-/// Ranges that one request compares, at most.
+/// Limit on ranges compared per request.
 const RANGES_MAX: u32 = 20_000;
 
 service::row! {
@@ -37,7 +37,7 @@ pub(super) fn change(
 ) -> rusqlite::Result<()> {
     let query = "SELECT * FROM replica_sums WHERE disk = ?1 AND first = ?2";
     let known: Option<RangeRow> = row::first(tables, query, params![disk, sql(first)])?;
-    // Here and not in SQL, where a sum that overflows is an error.
+    // Computed here because integer overflow is an error in SQL.
     let next = change(known.map(|known| known.sum()).unwrap_or_default());
     if next == ReplicaSum::default() {
         let statement = "DELETE FROM replica_sums WHERE disk = ?1 AND first = ?2";
@@ -48,8 +48,9 @@ pub(super) fn change(
     row::execute(tables, statement, params![disk, sql(first), next.replicas, next.hashes])
 }
 
-/// Compares `listed`, which are consecutive ranges of what is on `disk`, after the one that begins at `after`. Returns
-/// the indices of those of which the log has the same, and nothing between them and the range before.
+/// Compares `listed` with the log. `listed` holds consecutive ranges of `disk` that follow the range beginning at
+/// `after`. Returns the indices of the ranges whose recorded sum is equal and that have no other recorded range between
+/// them and their predecessor.
 pub(crate) fn equal(
     tables: &Connection,
     disk: i64,

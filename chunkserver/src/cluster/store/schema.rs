@@ -1,14 +1,15 @@
 //! Tables of the cluster's state machine. A change adds a version here and, once there are releases, a migration at a
 //! feature level. Stored values are never reinterpreted (P12).
 //!
-//! States are the codes of [`common::lifecycle`]; ids and times are `INTEGER` (up to `NUMBER_MAX`), attempts, disk
-//! ids and digests are `BLOB`. Disks are numbered to keep the rows of replicas small, because no table has more rows.
-//! The versions that hold a chunk are found without an index on every manifest row: a chunk's row names the manifest
-//! row that it was written for, and only rows that share it from another version are indexed by attempt.
+//! States are stored as the codes of [`common::lifecycle`]. Ids and times are `INTEGER` (up to `NUMBER_MAX`); attempts,
+//! disk ids and digests are `BLOB`. Disks are numbered to keep the rows of `replicas`, the largest table, small.
 //!
-//! A replica is an attempt's copy of one generation on one disk. Chunks whose number of stored replicas is not the one
-//! that they should have are indexed, and so are replicas that are being written or are damaged. For each range of
-//! attempts on a disk there is a sum over its replicas (`chunkserver/src/replica_sum.rs`).
+//! The versions that hold a chunk are found without indexing every manifest row: a chunk's row points to the manifest
+//! row that it was written for, and only rows that share the chunk from another version are indexed by attempt.
+//!
+//! A replica is one generation of an attempt on one disk. Partial indices cover the chunks whose number of stored
+//! replicas differs from their replication factor, and the replicas that are being written or are damaged. Each range
+//! of attempts on a disk has a sum over its replicas (`chunkserver/src/replica_sum.rs`).
 
 use rusqlite::Connection;
 use service::counter::Counter;

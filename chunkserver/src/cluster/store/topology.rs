@@ -1,4 +1,4 @@
-//! The nodes and disks of the cluster, read at one time, and what replicas on them are worth.
+//! A snapshot of the cluster's nodes and disks, and the availability of the replicas on them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
@@ -18,8 +18,8 @@ use crate::cluster::core::redundancy::{self, Copy, Standing};
 pub(crate) struct ClusterTopology {
     pub(crate) nodes: BTreeMap<NodeId, NodeRow>,
     pub(crate) disks: BTreeMap<i64, DiskRow>,
-    /// Disks that fail or have just returned while their nodes are there: what they hold does not count. Not in the log, so
-    /// only a leader's plans regard them.
+    /// Failing or newly returned disks on nodes that are up. Their replicas do not count. This is not in the log, so it
+    /// affects only the leader's planning.
     doubtful: BTreeSet<i64>,
     sets: OnceLock<CopySets>,
 }
@@ -34,7 +34,7 @@ impl ClusterTopology {
         }
     }
 
-    /// The same nodes and disks, of which those are `doubtful`.
+    /// Returns the same topology with the disks in `doubtful` marked as doubtful.
     pub(crate) fn with_doubtful(&self, doubtful: BTreeSet<i64>) -> Self {
         let same = Self::new(self.nodes.values().cloned().collect(), self.disks.values().copied().collect());
         Self { doubtful, ..same }
@@ -44,7 +44,7 @@ impl ClusterTopology {
         Ok(Self::new(node::all(tables)?, disk::all(tables)?))
     }
 
-    /// What a replica on `disk` is worth.
+    /// The availability of replicas on `disk`.
     pub(crate) fn standing(&self, disk: &DiskRow) -> Standing {
         let node = self.nodes.get(&disk.node);
         let is_to_empty = disk.drain_ordered || node.is_some_and(|node| node.drain_ordered);
@@ -55,7 +55,7 @@ impl ClusterTopology {
         }
     }
 
-    /// Since when the disk has been away, if it is.
+    /// Since when the disk has been absent, or `None` if it is present or its node is gone.
     pub(crate) fn away_since(&self, disk: &DiskRow) -> Option<ClusterTime> {
         let node = self.nodes.get(&disk.node)?;
         match node.state {
@@ -65,7 +65,7 @@ impl ClusterTopology {
         }
     }
 
-    /// The replicas of one chunk, with the standing of each.
+    /// The replicas of one chunk, with the availability of each.
     pub(crate) fn copies(&self, rows: &[ReplicaRow]) -> Vec<Copy> {
         let copy = |row: &ReplicaRow| {
             let disk = self.disks.get(&row.disk)?;
@@ -80,7 +80,7 @@ impl ClusterTopology {
         self.nodes.get(&node).is_some_and(|node| node.state.may_be_chosen())
     }
 
-    /// The nodes that may hold copies now or after a moment of silence: they have a disk that is not being emptied.
+    /// The nodes that may hold copies, including briefly silent ones. Each has a disk that is not draining.
     pub(crate) fn staying(&self) -> impl Iterator<Item = NodeId> {
         let takes = |disk: &DiskRow| disk.present && !disk.drain_ordered;
         let staying = self.nodes.values().filter(move |row| match row.state {
@@ -90,17 +90,17 @@ impl ClusterTopology {
         staying.map(|row| row.node)
     }
 
-    /// How many copies have to count before one may go, of a chunk that should have `wanted`.
+    /// How many copies of a chunk with replication factor `wanted` must count before one may be dropped.
     pub(crate) fn attainable(&self, wanted: u32) -> u32 {
         redundancy::attainable(wanted, self.staying().count())
     }
 
-    /// How many replicas the log wants on `node`.
+    /// The number of replicas assigned to `node`.
     pub(crate) fn wanted_replicas(&self, node: NodeId) -> u64 {
         self.disks_of(node).map(|disk| disk.replicas).sum()
     }
 
-    /// Which nodes may share chunks: all that neither leave nor have left, whether they are up or not.
+    /// The copy sets over all nodes that are not draining, drained or gone, whether they are up or not.
     pub(crate) fn copy_sets(&self) -> &CopySets {
         self.sets.get_or_init(|| {
             let staying = self.nodes.values().filter(|row| match row.state {

@@ -24,9 +24,9 @@ service::row! {
         pub(crate) state: Upload,
         /// Length of every chunk but the last.
         pub(crate) chunk_bytes: u64,
-        /// When its client was last active, as far as committed.
+        /// The last committed activity of its client.
         pub(crate) heard: ClusterTime = heard_millis,
-        /// When it stopped owning anything: an abandoned upload at once, a sealed one with its version.
+        /// When it stopped owning data: when it was abandoned or, if it was sealed, when its version was gone.
         pub(crate) ended: Option<ClusterTime> = ended_millis,
     }
 }

@@ -37,9 +37,9 @@ service::row! {
         pub(crate) marking: bool,
         /// The index from which its chunks are not marked yet.
         pub(crate) marked_to: u32,
-        /// Copies that its chunks should have.
+        /// The replication factor.
         pub(crate) copies: u32,
-        /// How the replicas of chunks that are made for it hold their bytes.
+        /// The layout of the chunks written for it.
         pub(crate) layout: Layout,
     }
 }
@@ -93,8 +93,7 @@ pub(super) fn apply_event(
     Ok(Some(moved))
 }
 
-/// Moves `version` to gone once all its chunks are marked and it names none any more. Returns how many versions that
-/// were.
+/// Moves `version` to gone once marking is complete and its manifest is empty. Returns 1 if it did, otherwise 0.
 pub(super) fn end_if_empty(tables: &Connection, version: VersionId, now: ClusterTime) -> rusqlite::Result<u32> {
     let row = find(tables, version)?.filter(|row| !row.marking);
     let Some(Ok(ClusterMove::To(next))) = row.map(|row| row.state.next_in_cluster(VersionEvent::Reclaim)) else {

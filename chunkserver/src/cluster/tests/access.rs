@@ -1,4 +1,4 @@
-//! Who may call what, and for how long (P9).
+//! Authorization of calls, and the expiry of tickets and grants (P9).
 
 use bytes::Bytes;
 use common::error::Kind;
@@ -29,7 +29,7 @@ async fn only_nodes_of_the_cluster_call_for_nodes() {
         let refused = stranger.report_inventory(inventory).await.unwrap_err();
         assert_eq!(code(refused), denied, "{role:?}");
     }
-    // Nor may a node that has joined another cluster of this name, or none.
+    // A node of another cluster with the same name is refused, and so is a node that has not joined.
     let elsewhere = nodes::HeartbeatRequest { cluster_id: vec![0; 16].into(), ..heartbeat.clone() };
     let unknown = nodes::HeartbeatRequest { node_id: 99, ..heartbeat };
     for request in [elsewhere, unknown] {
@@ -39,7 +39,7 @@ async fn only_nodes_of_the_cluster_call_for_nodes() {
     let inventory = nodes::InventoryRequest::default();
     let refused = member.nodes().report_inventory(inventory).await.unwrap_err();
     assert_eq!(code(refused), denied);
-    // Nor a process with another certificate of this cluster.
+    // A process with a different certificate of this cluster is refused too.
     let mut another = member.nodes_as(Some(&Role::Chunkserver("alpha".to_owned())));
     let refused = another.heartbeat(member.heartbeat(&[DISK], &[])).await.unwrap_err();
     assert_eq!(code(refused), denied);
@@ -117,7 +117,7 @@ async fn tickets_end_with_their_login() {
     }
 }
 
-/// Only who may read a copy can have it verified.
+/// Only a caller who may read a copy can have it verified.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn copies_are_reported_with_a_grant_to_read_them() {
     let member = Member::start().await;

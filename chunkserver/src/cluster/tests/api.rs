@@ -131,13 +131,13 @@ async fn what_is_released_is_reclaimed() {
     assert_eq!(member.manifest(4).await.unwrap().chunks[0].replicas.len(), 1);
 }
 
-/// Carries out drop orders until all of `receipts` were ordered.
+/// Executes drop orders until all chunks of `receipts` have been dropped.
 async fn dropped_by_order(member: &Member, receipts: &[wire::ChunkReceipt]) {
     let mut left: Vec<ReplicaId> = receipts.iter().map(replica).collect();
     while !left.is_empty() {
         let reply = member.beat().await;
         let ordered: Vec<ReplicaId> = id_list::decode(&reply.drop_replicas);
-        assert!(ordered.iter().all(|one| left.contains(one)), "only what was ordered goes");
+        assert!(ordered.iter().all(|one| left.contains(one)), "only the expected replicas are ordered to be dropped");
         let reply = member.beat_with(&[super::support::DISK], &ordered).await;
         let still: Vec<ReplicaId> = id_list::decode(&reply.drop_replicas);
         assert!(still.iter().all(|one| !ordered.contains(one)));
@@ -227,7 +227,7 @@ async fn inventories_find_the_dead_and_only_them() {
     let reply = member.inventory(&all).await;
     assert_eq!(id_list::decode::<ReplicaId>(&reply.drop_replicas), [replica(&unused.receipts[0])]);
     assert!(reply.beyond_high_water.is_empty());
-    // Planned by a later leader, which alone can judge it.
+    // Planned by a later leader, so this leader must not evaluate it.
     let later = (ReplicaId::first(AttemptId::new(Epoch::new(1 << 40), 1)), all[1].1, all[1].2);
     assert!(member.inventory(&[later]).await.drop_replicas.is_empty());
 
@@ -245,7 +245,7 @@ async fn inventories_find_the_dead_and_only_them() {
     member.cluster.commit(epoch, log::command::Command::SetRepair(accept)).await.unwrap();
     member.cluster.topology.changed();
     let reply = member.inventory(&[stranger, all[1]]).await;
-    assert_eq!(id_list::decode::<ReplicaId>(&reply.drop_replicas), [all[1].0], "the stranger is kept");
+    assert_eq!(id_list::decode::<ReplicaId>(&reply.drop_replicas), [all[1].0], "the unplanned chunk is kept");
     until("nothing to be held", || reason().is_empty()).await;
 }
 
@@ -357,7 +357,7 @@ async fn two_copies_need_two_nodes() {
     assert_eq!((kind, name.as_str()), (Kind::Retry, "E_NOT_ENOUGH_NODES"));
     let status = member.names.said(|said| said.status.clone()).unwrap();
     assert!(!status.accepts_files && !status.refuses_because.is_empty());
-    // Nor is anything opened or sealed that needs no node: only one voter would have it.
+    // An upload without chunks is refused too, because only one voter would store its metadata.
     let (kind, name) = code(member.plan(1, 0).await.unwrap_err());
     assert_eq!((kind, name.as_str()), (Kind::Retry, "E_NOT_ENOUGH_NODES"));
     let empty = wire::SealRequest {

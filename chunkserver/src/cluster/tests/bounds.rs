@@ -1,4 +1,4 @@
-//! Limits of a cluster, and what it accepts when the disk is full (P10, P11).
+//! The cluster's limits, and its behaviour when the disk is full (P10, P11).
 
 use std::collections::BTreeSet;
 
@@ -70,7 +70,7 @@ async fn an_upload_is_no_larger_than_its_ticket_says() {
     assert!(matches!(member.seal(with(10)).await, Outcome::Published(_)));
 }
 
-/// A client that stores what it can for a user whose quota leaves one chunk.
+/// A client tries to store as much as possible for a user whose quota has room for one chunk.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_quota_limits_what_is_planned_and_never_sealed() {
     let member = Member::start_with(|config| {
@@ -99,10 +99,10 @@ async fn a_quota_limits_what_is_planned_and_never_sealed() {
         attempts.push(plan.attempt);
     }
     attempts.dedup();
-    assert_eq!(attempts.len(), 2, "a client that goes on gets the same attempt");
+    assert_eq!(attempts.len(), 2, "a client that keeps retrying gets the same attempt");
     assert_eq!(code(member.plan(2, 1).await.unwrap_err()), busy());
 
-    // What is left after the end counts until it is gone.
+    // The leftovers of an ended upload stay charged until they are dropped.
     let ticket = member.names.upload_ticket(member.cluster_id(), 1, CHUNK as u64);
     member.files.clone().abandon(wire::AbandonRequest { ticket, upload_id: 1 }).await.unwrap();
     let left: Vec<AttemptId> = id_list::decode(&attempts);
@@ -115,7 +115,7 @@ async fn a_quota_limits_what_is_planned_and_never_sealed() {
     assert!(matches!(member.seal(request).await, Outcome::Published(_)));
     let unused = ReplicaId::first(AttemptId::try_from(unused.as_ref()).unwrap());
     let ordered: Vec<ReplicaId> = id_list::decode(&member.beat().await.drop_replicas);
-    assert_eq!(ordered, [unused], "only what the version does not name");
+    assert_eq!(ordered, [unused], "only attempts that the version does not name");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -133,7 +133,7 @@ async fn without_a_quota_repeated_chunks_take_a_share_of_the_free_space() {
         attempts.insert(member.plan(1, 1).await.unwrap().plans.remove(0).attempt);
     }
     assert_eq!(attempts.len(), 1 + 4, "the first, and a quarter of the space");
-    // Nothing waits for the next inventory.
+    // The leftovers are dropped without waiting for the next inventory.
     let ticket = member.names.upload_ticket(member.cluster_id(), 1, CHUNK as u64);
     member.files.clone().abandon(wire::AbandonRequest { ticket, upload_id: 1 }).await.unwrap();
     assert_eq!(member.beat().await.drop_replicas.len(), attempts.len());
@@ -161,7 +161,7 @@ async fn requests_beyond_the_limit_are_told_to_come_back() {
     let first = tokio::spawn(seal(0));
     until("the first waits", || cluster.waiting.free() == 0).await;
     assert_eq!(code(seal(1).await.unwrap_err()), busy());
-    // Others that do not return: they wait for a lock that the test holds, or for their turn.
+    // These requests block, on a lock that the test holds or in the admission queue.
     let leadership = cluster.lead().unwrap();
     let numbers = leadership.numbers.lock().await;
     let plans = (4..8).map(|upload| {
@@ -189,7 +189,7 @@ async fn a_full_disk_takes_what_frees_and_nothing_else() {
     let refused = code(member.plan(1, 1).await.unwrap_err());
     assert_eq!(refused, (Kind::Full, "E_NO_SPACE".to_owned()));
     let leadership = cluster.lead().unwrap();
-    // Nor under a number that was reserved while there was space: its chunks could not be sealed.
+    // An upload is also refused under a number that was reserved while there was space, because it could not be sealed.
     leadership.numbers.lock().await.free.extend(1..9);
     assert_eq!(code(member.plan(1, 1).await.unwrap_err()), refused);
     let epoch = leadership.epoch;

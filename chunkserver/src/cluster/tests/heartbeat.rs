@@ -128,7 +128,7 @@ async fn a_node_whose_disk_hangs_stays_live() {
     beating.abort();
 }
 
-/// A node without a writable disk serves reads, and needs the keys of the leader for that. Its disks persist the epoch
+/// A node without a writable disk still serves reads, for which it needs the leader's keys. Its disks persist the epoch
 /// as soon as they can, so that a restarted node accepts no lower one (P7).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_leader_is_heard_while_no_disk_takes_its_epoch() {
@@ -178,7 +178,7 @@ async fn until_suspect(member: &Member, attempt: AttemptId) {
     panic!("the copy still counts");
 }
 
-/// A reader can make a node look at a copy. Only what the node finds counts (P5, P9).
+/// A reader's report makes the node verify a copy. Only the node's own finding counts (P5, P9).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_reader_reports_is_verified_by_the_node() {
     for (is_damaged, is_stored) in [(true, true), (false, false), (false, true)] {

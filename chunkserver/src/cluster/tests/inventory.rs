@@ -1,4 +1,4 @@
-//! What the inventory of a node sends to its leader: ranges that changed or are not settled.
+//! A node's inventory lists only the ranges that have changed or are not settled.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A names layer in memory: signs tickets, and decides publications, releases and aborts as the test says.
+//! An in-memory names layer that signs tickets, and publishes, releases and aborts as the test directs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -41,9 +41,9 @@ struct State {
     /// Number of answers that are lost after their publications were decided.
     lost_answers: u32,
     order: Option<wire::ClusterOrder>,
-    /// What the quota leaves, on every ticket.
+    /// The available quota to put on every ticket.
     size_max: Option<u64>,
-    /// The copies that every ticket asks for; `None` for two.
+    /// The replication factor to put on every ticket; `None` means two.
     copies: Option<u32>,
 }
 
@@ -97,7 +97,7 @@ impl Names {
         self.state.lock().copies = Some(copies);
     }
 
-    /// Gives an order, which heartbeat replies carry from now on. Returns its number.
+    /// Issues an order, which heartbeat replies carry from now on. Returns its number.
     pub(super) fn order(&self, node: wire::NodeOrder) -> u64 {
         let mut state = self.state.lock();
         let number = state.order.as_ref().map_or(1, |last| last.number + 1);
@@ -110,7 +110,7 @@ impl Names {
         self.state.lock().size_max = Some(size_max);
     }
 
-    /// Ends all logins, for which every ticket was issued so far.
+    /// Ends all logins, which revokes every ticket issued so far.
     pub(super) fn end_logins(&self) {
         let mut state = self.state.lock();
         let sequence = state.revocations.len() as u64 + 1;

@@ -1,4 +1,4 @@
-//! Orders of administrators that a cluster refuses, or has carried out already.
+//! Administrator orders that a cluster refuses, or that change nothing.
 
 use bytes::Bytes;
 use proto::names::v1::NodeVerb;

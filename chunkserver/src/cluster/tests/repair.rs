@@ -1,4 +1,4 @@
-//! What the survey finds by itself, and how an administrator stops repair and verification.
+//! The survey's own scans, and an administrator's controls for repair and scrubbing.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::cluster::repair::chunk_copies::suspect_copies;
 use crate::data_plane::copy;
 use crate::id_list;
 
-/// As after a seal that was committed while its leader no longer waited for it.
+/// Simulates a seal that was committed after its leader had stopped waiting for it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn chunks_that_the_queue_has_missed_are_found() {
     let member = Member::start().await;
@@ -24,7 +24,7 @@ async fn chunks_that_the_queue_has_missed_are_found() {
     let leadership = member.cluster.lead().unwrap();
     let missing = || leadership.repairs.queue.lock().len();
     until("the chunk lacks a copy", || missing() == 1).await;
-    // The first times it may be found because its node is new.
+    // Repeat, because at first the chunk may be found only because its node is new.
     for _ in 0..3 {
         leadership.repairs.queue.lock().remove(attempt);
         assert_eq!(missing(), 0);
@@ -66,7 +66,8 @@ async fn lease_a_copy(member: &Member) -> PlannedCopy {
     cluster.clock.timeout(Duration::from_secs(60), leasing).await.expect("a copy to make")
 }
 
-/// A copy that gives way to users, or crosses a slow link, takes longer than other grants last. It would begin anew for ever.
+/// A throttled copy, or one over a slow link, takes longer than an ordinary grant lasts. With such a grant it would
+/// restart forever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_grant_for_a_copy_lasts_as_long_as_the_copy_may_take() {
     let member = Member::start().await;

@@ -18,11 +18,11 @@ const fn first_of(item: &InventoryItem) -> AttemptId {
     range_of(item.replica.attempt())
 }
 
-/// What a disk has in a range.
+/// A summary of a disk's replicas in one range.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct RangeContent {
     pub(super) first: AttemptId,
-    /// The last replica before the range. With it, a range also changes when what lay between the two has vanished.
+    /// The last replica before the range. It makes the summary change when the preceding replica vanishes.
     after: Option<ReplicaId>,
     pub(super) sum: ReplicaSum,
 }
@@ -40,12 +40,12 @@ impl RangeContent {
 pub(crate) struct SettledRanges {
     by: Epoch,
     contents: BTreeMap<(DiskId, AttemptId), RangeContent>,
-    /// Disks of which that leadership has compared the sums of all ranges.
+    /// Disks for which that leadership has compared the sums of all ranges.
     compared: BTreeSet<DiskId>,
 }
 
 impl SettledRanges {
-    /// Forgets the ranges that another leadership than that of `epoch` has settled.
+    /// Forgets all ranges unless they were settled in `epoch`.
     pub(crate) fn follow(&mut self, epoch: Epoch) {
         if self.by != epoch {
             *self = Self { by: epoch, ..Self::default() };
@@ -66,11 +66,11 @@ impl SettledRanges {
         known.is_some_and(|known| RangeContent::of(after, items) == Some(*known))
     }
 
-    /// Settles those of `listed`, all ranges of a part of `disk`, that are equal in the leader's log. `is_whole`: whether the
-    /// range before them is equal; returns that of the last.
+    /// Settles the ranges in `listed` whose sums equal those in the leader's log. `listed` holds consecutive ranges of
+    /// `disk`. `is_whole` says whether the preceding range was equal; the result says the same for the last range.
     ///
-    /// What follows a range that differs is not settled, either: of that range the log may have more than the disk, behind
-    /// the last replica that is there.
+    /// The range after a differing range is not settled either, because the log may have further replicas of the
+    /// differing range beyond the last one on the disk.
     pub(super) fn settle_equal(
         &mut self,
         epoch: Epoch,
@@ -161,7 +161,7 @@ mod tests {
         sequences.into_iter().map(item).collect()
     }
 
-    /// The log may have replicas behind the last one of the second range, which nobody would miss otherwise.
+    /// The log may have replicas after the last one of the second range, and their loss would otherwise go unnoticed.
     #[test]
     fn what_follows_a_range_that_differs_is_listed() {
         let (epoch, disk) = (Epoch::new(5), DiskId::new([1; 16]));

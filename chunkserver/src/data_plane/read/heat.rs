@@ -1,7 +1,8 @@
-//! Finds the chunks that users read far more than the others of this node. Heartbeats report them, and the leader has them copied to
-//! further nodes ([`crate::cluster::repair::hot_copies`]).
+//! Finds the chunks that users read far more often than the other chunks of this node. Heartbeats report them, and the
+//! leader has them copied to more nodes ([`crate::cluster::repair::hot_copies`]).
 //!
-//! Invariant (P10): the counts of one window are bounded. A hot chunk is read early in every window, so that it is among them.
+//! Invariant (P10): the number of chunks counted per window is bounded. A hot chunk is read early in every window, so
+//! it is among those counted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,21 +14,22 @@ use parking_lot::Mutex;
 
 /// Limit on hot chunks in one heartbeat.
 pub(crate) const HOT_CHUNKS_MAX: usize = 64;
-/// Reads are counted for this long, and then judged.
+/// Reads are counted for this long, and then evaluated.
 const WINDOW: Duration = Duration::from_secs(2);
 const COUNTED_MAX: usize = 4096;
 /// A get costs a node about as much as sending this many bytes.
 const GET_BYTES: u64 = 256 << 10;
-/// A hot chunk is read this often in a window at least: one reader of a large file does not make its chunks hot.
+/// Minimum number of full reads per window, so that a single reader of a large file does not make its chunks hot.
 const READS_MIN: u64 = 4;
-/// A hot chunk costs this many times as much as the average of the node's other chunks.
+/// A hot chunk costs at least this many times the average of the node's other chunks.
 const ABOVE_AVERAGE: u64 = 4;
-/// A hot chunk stays hot down to this fraction of the limit, because its further copies take a part of the readers.
+/// The thresholds are divided by this for a chunk that is already hot, because its extra copies take over some of the
+/// readers.
 const STAYS_HOT_DIVISOR: u64 = 4;
 
 #[derive(Debug)]
 pub(crate) struct ReadHeat {
-    /// The least cost of a hot chunk per second; 0 if none is ever hot.
+    /// The minimum cost per second of a hot chunk; 0 disables detection.
     hot_from: ByteCount,
     /// Guards the counts and the verdict together.
     state: Mutex<State>,
@@ -37,13 +39,13 @@ pub(crate) struct ReadHeat {
 struct State {
     since: Instant,
     reads: BTreeMap<AttemptId, Reads>,
-    /// By the last window.
+    /// The hot chunks of the last window.
     hot: Vec<AttemptId>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Reads {
-    /// Bytes, with [`GET_BYTES`] for each get.
+    /// Bytes read, plus [`GET_BYTES`] for each get.
     cost: u64,
     bytes: u64,
     chunk_length: u64,

@@ -1,7 +1,8 @@
-//! Keeps verified parts of hot chunks ([`super::heat`]) in memory. A hit needs no thread of a disk, no copy and no checksum.
+//! Caches verified parts of hot chunks ([`super::heat`]) in memory. A hit needs no disk thread, no copying and no
+//! checksum verification.
 //!
-//! Invariant (P3, P10): the bytes of an attempt never change, so that an entry is always right. Readers still ask the store whether
-//! the node has the chunk. The memory is bounded, and is returned when chunks cool.
+//! Invariant (P3, P10): the bytes of an attempt never change, so an entry is never stale. Readers still ask the store
+//! whether the node has the chunk. The memory is bounded, and is freed when chunks are no longer hot.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,7 +14,7 @@ use common::units::{BLOCK_BYTES, ByteCount};
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
-/// Approximate memory of an entry beside its bytes.
+/// Approximate memory overhead per entry.
 const ENTRY_BYTES: u64 = 256;
 
 /// A chunk, and a range of its blocks.
@@ -37,7 +38,8 @@ impl Weighter<Key, Part> for PartWeight {
 
 impl HotCache {
     pub(crate) fn new(bytes_max: ByteCount) -> Self {
-        // The number of shards follows from it, and each must have room for the longest part.
+        // The cache derives its number of shards from this estimate, and each shard must have room for the longest
+        // part.
         let longest_parts = bytes_max.get() / (u64::from(BLOCKS_PER_PART_MAX) * BLOCK_BYTES as u64);
         let parts = Cache::with_weighter(longest_parts.max(1) as usize, bytes_max.get(), PartWeight);
         Self { parts, lookups: AtomicU64::new(0), hits: AtomicU64::new(0) }

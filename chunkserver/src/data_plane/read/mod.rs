@@ -1,10 +1,10 @@
 //! Sends a chunk, or a range of it, to a client or node with a grant.
 //!
 //! **Invariants.** Only blocks that match their checksums leave this node (P3): the store verifies them and marks a
-//! damaged record as suspect. Nothing is sent after the grant has expired: a drop waits for the longest grant of a user, so
-//! that it never removes bytes that a read still needs (P7). Nor is anything sent after the login of the grant has ended
-//! (P9). Each part has its memory reserved before it is read, until it is written; users take turns. The read-ahead is
-//! limited to the few responses that wait on a connection. A reader below the minimum rate loses its slot (P10).
+//! damaged record as suspect. Nothing is sent after the grant has expired. A drop waits for the longest user grant, so
+//! it never removes bytes that a read still needs (P7). Nothing is sent after the grant's login has ended either (P9).
+//! Memory for each part is reserved before the part is read and held until it is written; users take turns. Read-ahead
+//! is limited to the few responses queued on a connection. A reader below the minimum rate loses its slot (P10).
 
 pub(crate) mod heat;
 pub(crate) mod hot_cache;
@@ -38,7 +38,7 @@ pub(crate) fn admit(plane: &DataPlane, peer: Peer, get: &GetRequest) -> Result<A
     }
     let end = get.offset.saturating_add(get.length);
     if end > grant.length_max {
-        return Err(failure::malformed(me, "a range beyond the end of the chunk"));
+        return Err(failure::malformed(me, "the requested range extends beyond the end of the chunk"));
     }
     Ok(AdmittedGet { grant, offset: get.offset, end, trace: plane.step(get.trace) })
 }
@@ -57,7 +57,7 @@ impl AdmittedGet {
         self.grant.principal
     }
 
-    /// The get in the trace of its operation.
+    /// Returns the tracing span of this get.
     pub(crate) fn span(&self) -> Span {
         let in_trace = |trace: TraceParent| trace_span!(DEBUG, "get", trace, attempt = %self.attempt());
         self.trace.map_or_else(Span::none, in_trace)
@@ -124,7 +124,7 @@ impl AdmittedGet {
             match plane.clock().timeout(left, heard).await {
                 Some(true) => {}
                 Some(false) => return Ok(None),
-                None => return Err(failure::too_slow(me, "the chunk is taken too slowly")),
+                None => return Err(failure::too_slow(me, "the reader receives the chunk too slowly")),
             }
         }
         let chunk_length = reader.stored().length;

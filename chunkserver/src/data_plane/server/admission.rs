@@ -1,13 +1,14 @@
 //! Limits the memory that puts and gets hold.
 //!
-//! Invariants (P10): the whole memory of a put is reserved before its first byte is read, and the reservation lasts
-//! until the last of its buffers is returned. An admitted put therefore never waits for memory that another put
-//! holds, and the sum of all reservations is bounded. Puts of clients and puts of other nodes have separate budgets:
-//! a client's put may wait for another node, but a node's put waits only for this node's disk, so nodes cannot
-//! deadlock. Principals take turns, and none holds more than its share ([`service::fair_queue`]). Peers that are too slow
-//! give way to those that wait (`awaited_peers.rs`).
+//! Invariants (P10): all memory for a put is reserved before its first byte is read, and the reservation lasts until
+//! its last buffer is returned. An admitted put therefore never waits for memory that another put holds, and the sum of
+//! all reservations is bounded. Puts from clients and puts from other nodes have separate budgets: a client's put may
+//! wait for another node, but a node's put waits only for this node's disk, so nodes cannot deadlock. Principals take
+//! turns, and none holds more than its share ([`service::fair_queue`]). Slow peers are evicted in favour of waiting
+//! requests (`awaited_peers.rs`).
 //!
-//! A get has a turn, and takes memory for one part after the other until the part is written to its connection.
+//! A get holds a slot for its whole duration. It reserves memory for one part at a time, until that part is written to
+//! its connection.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -24,7 +25,7 @@ use super::awaited_peers::AwaitedPeers;
 use service::fair_queue::{CapacityGuard, FairQueue};
 use service::metrics::Usage;
 
-/// Requests that wait for their turn in one queue.
+/// Limit on requests waiting in one queue.
 pub(super) const WAITING_MAX: usize = 2048;
 const PAGE_BYTES: usize = common::disk::PAGE_BYTES;
 
@@ -52,7 +53,7 @@ impl MemoryBudget {
         }
     }
 
-    /// How many puts wait for memory, and how many may.
+    /// The number of puts waiting for memory, and its limit.
     pub(super) fn usage(&self) -> Usage {
         self.room.usage()
     }
@@ -86,18 +87,18 @@ impl MemoryBudget {
     }
 }
 
-/// The turns of gets, and the memory for what they read.
+/// The slots for concurrent gets, and the memory for their reads.
 pub(super) struct ReadBudget {
     turns: FairQueue<UserId>,
     room: FairQueue<UserId>,
-    /// Peers that have not taken what was read for them.
+    /// Peers that have not yet received the data read for them.
     pub(super) readers: AwaitedPeers,
 }
 
 impl ReadBudget {
     /// A budget for `gets_max` gets at once, which read into `bytes_max` of memory. One principal may have `share_percent`.
     pub(super) fn new(gets_max: u32, bytes_max: ByteCount, share_percent: u32, readers: AwaitedPeers) -> Self {
-        // The rest is for what the store reads besides: trailers, and records that it verifies.
+        // The remaining eighth is for the store's other reads: trailers, and records that it verifies.
         let pages_max = (bytes_max.get() / PAGE_BYTES as u64 * 7 / 8).max(pages(1, BufferSize::Bulk));
         Self {
             turns: FairQueue::new(gets_max.into(), share_percent, WAITING_MAX),
@@ -106,12 +107,12 @@ impl ReadBudget {
         }
     }
 
-    /// How many gets wait for their turn, and how many may.
+    /// The number of gets waiting for a slot, and its limit.
     pub(super) fn usage(&self) -> Usage {
         self.turns.usage()
     }
 
-    /// Admits one get of `principal`. Returns `None` if it gets no turn within `wait_max`.
+    /// Admits one get of `principal`. Returns `None` if it gets no slot within `wait_max`.
     pub(super) async fn admit(
         &self,
         principal: UserId,
@@ -171,7 +172,7 @@ impl BufferReservation {
     }
 }
 
-/// Access to a window for the connection's reader, which fills the buffers but does not own the put.
+/// A weak handle to a reservation, for the connection's reader, which fills the buffers but does not own the put.
 pub(crate) struct WeakBufferReservation(Weak<MemoryReservation>);
 
 impl WeakBufferReservation {
@@ -229,7 +230,7 @@ mod tests {
         };
         let window = admit(2).await.unwrap();
         assert_eq!(gauge.get(), 2 * bulk);
-        assert!(admit(1).await.is_none(), "all is promised, though nothing is used");
+        assert!(admit(1).await.is_none(), "all memory is reserved, although none is used");
         let mut buffer = window.take().await;
         buffer.room(3).unwrap().copy_from_slice(b"abc");
         let bytes = buffer.freeze(3);

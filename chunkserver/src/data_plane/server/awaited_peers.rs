@@ -1,8 +1,8 @@
-//! Peers for whose bytes this node waits while it holds memory for them.
+//! Tracks the peers that this node waits for while it holds memory for their transfers.
 //!
-//! Invariant (P10): nobody waits long for memory that a slow peer holds. While a request waits, the peer that is furthest
-//! behind loses its connection: one of the same user if that user has its share of the memory, otherwise one of the user
-//! with the most such peers.
+//! Invariant (P10): no request waits long for memory that a slow peer holds. While a request waits, the peer that is
+//! furthest behind is disconnected. If the waiting user has used up its share of the memory, that is a peer of the same
+//! user. Otherwise it is a peer of the user with the most slow peers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use parking_lot::Mutex;
 use prometheus::IntCounter;
 use service::fair_queue::{CapacityGuard, FairQueue};
 
-/// The rate at which a peer never gives way, however many others wait.
+/// A peer that sustains this rate is never evicted, however many requests wait.
 const BYTES_PER_SECOND_SAFE: u64 = 256 << 10;
 /// How far a peer may be behind that rate.
 const DELAY_MAX: Duration = Duration::from_secs(4);
-/// How long a request waits before it makes another peer give way, and between two of them.
+/// How long a request waits before it evicts a slow peer, and between evictions.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The awaited peers of one budget. Clones share them.
@@ -27,14 +27,14 @@ const PATIENCE: Duration = Duration::from_secs(1);
 pub(crate) struct AwaitedPeers {
     /// Guards the peers by number, and the last number.
     peers: Arc<Mutex<(u64, BTreeMap<u64, AwaitedPeer>)>>,
-    /// Counts those that gave way.
+    /// Counts evicted peers.
     ended: IntCounter,
 }
 
 struct AwaitedPeer {
     user: UserId,
     since: Instant,
-    /// How far it was behind before.
+    /// How far it was behind before this wait.
     delay: Duration,
     connection: Shutdown,
 }
@@ -52,7 +52,7 @@ impl AwaitedPeers {
         Self { peers: Arc::default(), ended }
     }
 
-    /// Begins to wait, at `since`, for a peer that transfers bytes of `user` and is `delay` behind.
+    /// Starts waiting, at `since`, for a peer that transfers bytes of `user` and is already `delay` behind.
     pub(super) fn wait_for(&self, user: UserId, since: Instant, delay: Duration, connection: &Shutdown) -> Awaiting {
         let mut peers = self.peers.lock();
         peers.0 += 1;
@@ -61,7 +61,7 @@ impl AwaitedPeers {
         Awaiting { peers: self.clone(), number, since, delay }
     }
 
-    /// Takes `units` from `queue` for `user`. Waits for at most `wait_max`, and makes slow peers give way meanwhile.
+    /// Takes `units` from `queue` for `user`. Waits for at most `wait_max`, and evicts slow peers meanwhile.
     pub(super) async fn take(
         &self,
         queue: &FairQueue<UserId>,
@@ -87,7 +87,8 @@ impl AwaitedPeers {
         clock.timeout(wait_max, taking).await.flatten()
     }
 
-    /// Ends the connection of the slowest peer, if any is too slow: of the user `of`, or of the one with the most of them.
+    /// Disconnects the slowest peer, if any is too slow. It is chosen from the user `of`, or else from the user with
+    /// the most slow peers.
     fn end_slowest(&self, of: Option<UserId>, now: Instant) {
         let mut peers = self.peers.lock();
         let slow = peers.1.iter().filter(|(_, peer)| peer.delay_at(now) >= DELAY_MAX);
@@ -100,7 +101,7 @@ impl AwaitedPeers {
         if let Some(ended) = slowest.and_then(|(_, number)| peers.1.remove(&number)) {
             ended.connection.trigger();
             self.ended.inc();
-            tracing::debug!(user = %ended.user, "a slow transfer gave way to requests that wait for memory");
+            tracing::debug!(user = %ended.user, "evicted a slow transfer to free memory for waiting requests");
         }
     }
 }
@@ -151,7 +152,7 @@ mod tests {
         peers.end_slowest(Some(BERT), at(10));
         assert_eq!(ended(), [true, false, true, false]);
         peers.end_slowest(Some(BERT), at(10));
-        assert_eq!(ended(), [true, false, true, false], "Bert has none left, and others do not pay for him");
+        assert_eq!(ended(), [true, false, true, false], "Bert has no slow peer left, and other users' peers are not evicted for him");
     }
 
     #[test]

@@ -37,10 +37,10 @@ use crate::data_plane::write::{self, Blocks, PutReceiver};
 pub(super) struct ServedConnection<'a, R> {
     plane: DataPlane,
     peer: Peer,
-    /// Set while the peer says that it is a node and is not known as such.
+    /// Set while the peer claims to be a node but has not been recognised as one.
     claim: Option<NodeClaim>,
     place: &'a Place,
-    /// The login whose grant gave a client's connection its place. The connection ends with it.
+    /// The login whose grant earned a client's connection its slot. The connection closes when that login ends.
     login: Arc<OnceLock<Principal>>,
     activity: Activity,
     reader: FrameReader<R>,
@@ -52,7 +52,7 @@ pub(super) struct ServedConnection<'a, R> {
     /// Limits the requests in progress.
     slots: Arc<Semaphore>,
     opened: Instant,
-    /// Whose put began last, and how far its peer is behind with it.
+    /// The user of the most recent put, and how far the peer is behind on it.
     writer: (UserId, Duration),
 }
 
@@ -94,7 +94,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         let requests_max = plane.settings().requests_per_connection_max as usize;
         let slots = Arc::new(Semaphore::new(requests_max));
         let (free, motion) = (Arc::clone(&slots), responses.motion().clone());
-        // A transfer may take minutes, so its start says little about the use of the connection.
+        // A transfer may take minutes, so the time of the last request does not show whether the connection is in use.
         place.busy_while(move || free.available_permits() < requests_max || motion.is_writing());
         Self {
             opened: plane.clock().now(),
@@ -113,8 +113,8 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         }
     }
 
-    /// Reads until the connection ends, `gone` is triggered (the writer has stopped, or the connection gives way), or
-    /// `shutdown`.
+    /// Reads until the connection ends, `gone` is triggered (the writer has stopped, or the connection is evicted), or
+    /// `shutdown` is triggered.
     pub(super) async fn run(mut self, gone: &Shutdown, shutdown: &Shutdown) {
         let reporting =
             send_progress(self.plane.clone(), self.activity.clone(), self.responses.clone(), Arc::clone(&self.login));
@@ -167,7 +167,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
             self.end_overdue().await;
             let due = !self.puts.is_empty();
             let limit = if due { progress } else { idle };
-            // A frame that arrives byte by byte is limited in time, too.
+            // Also limit the total time, in case a frame trickles in byte by byte.
             let longest = match due {
                 true => settings.allowance(DATA_BYTES_MAX as u64),
                 false => idle.saturating_mul(1000),
@@ -208,7 +208,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
 
     fn too_slow(&self) -> End {
         let limit = self.plane.settings().progress_timeout.get();
-        let message = format!("nothing of the next block arrived within {limit:?}");
+        let message = format!("no data of the next block arrived within {limit:?}");
         End::Goodbye(Goodbye::new(Kind::Retry, "E_TOO_SLOW", message))
     }
 
@@ -235,8 +235,8 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         }
     }
 
-    /// Fails if the connection is so old that the certificate of its peer may be worth nothing any more. Clients open
-    /// another one earlier than that.
+    /// Fails if the connection is so old that the peer's certificate may no longer be valid. Clients reconnect before
+    /// this limit.
     fn check_age(&self) -> Result<(), End> {
         let most = self.plane.settings().connection_age_max.get();
         if self.plane.clock().now().since(self.opened) <= most {
@@ -249,8 +249,8 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         )))
     }
 
-    /// Checks the claim of the peer again: this node may have heard of another one only after their connection began,
-    /// and other nodes keep connections for long.
+    /// Checks the peer's claim again. This node may have learned of the other node only after the connection was
+    /// opened, and connections between nodes are long-lived.
     fn recognise(&mut self) {
         let Some(claim) = self.claim.take() else {
             return;
@@ -307,7 +307,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
             }
         };
         let Some(room) = buffer.room(frame.data_length) else {
-            let failure = failure::malformed(self.plane.me(), "more bytes than the hint promised");
+            let failure = failure::malformed(self.plane.me(), "the data exceeds the length hint");
             self.puts.remove(&frame.request);
             self.fail(frame.request, failure).await;
             return Ok(());
@@ -363,8 +363,8 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         Ok(())
     }
 
-    /// Gives a client's connection a place of the principal of its first valid grant. Ends the connection if the
-    /// principal has its share of them, so that its client uses another one.
+    /// Assigns a client's connection to a slot of the principal of its first valid grant. If the principal has used up
+    /// its share of slots, closes the connection, so that the client uses another one.
     fn belongs_to(&self, principal: Principal) -> Result<(), End> {
         if self.place.admit_principal(principal.user) {
             if self.peer == Peer::Client {
@@ -378,7 +378,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
 
     fn slot(&self) -> Result<OwnedSemaphorePermit, Failure> {
         let slot = Arc::clone(&self.slots).try_acquire_owned();
-        slot.map_err(|_| self.plane.busy("E_REQUESTS_BUSY", "too many requests are under way on this connection"))
+        slot.map_err(|_| self.plane.busy("E_REQUESTS_BUSY", "too many concurrent requests on this connection"))
     }
 
     async fn fail(&mut self, request: RequestNumber, failure: Failure) {
@@ -387,12 +387,12 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
     }
 }
 
-/// Begins to wait for bytes of a put of `user`, whose peer is `delay` behind.
+/// Starts waiting for the bytes of a put of `user`, whose peer is `delay` behind.
 fn await_writer(plane: &DataPlane, peer: Peer, (user, delay): (UserId, Duration), place: &Place) -> Awaiting {
     plane.writers(peer != Peer::Client).wait_for(user, plane.clock().now(), delay, place.end())
 }
 
-/// Why a connection ends when its login has ended.
+/// The goodbye for a connection whose login has ended.
 fn revoked() -> Goodbye {
     let error = grant::Error::Revoked;
     Goodbye::new(error.kind(), error.code(), error.to_string())

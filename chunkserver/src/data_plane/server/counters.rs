@@ -8,7 +8,7 @@ service::metrics! {
     pub struct DataPlaneCounters {
         /// Payload received for storage.
         received_bytes: IntCounter = "dbfs_data_received_bytes_total",
-        /// Payload handed on to delegates.
+        /// Payload forwarded to delegates.
         forwarded_bytes: IntCounter = "dbfs_data_forwarded_bytes_total",
         /// Payload sent to readers.
         sent_bytes: IntCounter = "dbfs_data_sent_bytes_total",
@@ -20,9 +20,9 @@ service::metrics! {
         gets: IntCounter = "dbfs_data_gets_total",
         /// Requests that failed, by kind.
         failures: IntCounterVec = "dbfs_data_failures_total" ["kind"],
-        /// Connections of slow peers that gave way to requests that wait for memory.
+        /// Connections of slow peers that were closed to free memory for waiting requests.
         slow_peers_ended: IntCounter = "dbfs_data_slow_peers_ended_total",
-        /// Memory promised to puts under way.
+        /// Memory reserved for puts in progress.
         in_flight_bytes: IntGauge = "dbfs_data_in_flight_bytes",
         /// Connections of clients and nodes.
         connections: IntGauge = "dbfs_data_connections",

@@ -14,7 +14,7 @@ pub(crate) fn of_grant(me: NodeId, error: grant::Error) -> Failure {
     Failure::new(me, error.kind(), error.code(), error.to_string())
 }
 
-/// The grant permits something else. The response does not differ from that to a forged grant (P9).
+/// The grant is for a different operation. The response is the same as for a forged grant (P9).
 pub(crate) fn not_permitted(me: NodeId) -> Failure {
     of_grant(me, grant::Error::Invalid)
 }
@@ -59,9 +59,9 @@ pub(crate) fn malformed(me: NodeId, what: &str) -> Failure {
     Failure::new(me, Kind::Invalid, "E_PUT_SHAPE", what)
 }
 
-/// A grant is for the bytes that the client asked for, and for no more than its user's quota left.
+/// The put exceeds its grant, which covers the requested length capped by the user's remaining quota.
 pub(crate) fn over_grant(me: NodeId) -> Failure {
-    Failure::new(me, Kind::Full, E_OVER_RESERVATION, "more bytes than the grant permits, or than the quota left")
+    Failure::new(me, Kind::Full, E_OVER_RESERVATION, "the chunk is larger than its grant or the remaining quota allows")
 }
 
 /// A transfer is slower than the minimum rate, or a disk does not respond.

@@ -1,17 +1,17 @@
-//! Who is at the other end of a connection.
+//! The identity of a connection's peer.
 
 use common::ids::NodeId;
 use rustls::pki_types::CertificateDer;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Peer {
-    /// Any client; its grants state what it may do.
+    /// Any client. Its grants determine its permissions.
     Client,
     /// A node of this cluster: its hello states the id, and it has the key of that node.
     Node(NodeId),
 }
 
-/// What a peer showed that says it is a node, but whose key is not known as that of the node.
+/// The id and certificates of a peer that claims to be a node, but whose key is not known as that node's key.
 pub(super) struct NodeClaim {
     pub(super) node: NodeId,
     pub(super) certificates: Vec<CertificateDer<'static>>,

@@ -36,21 +36,21 @@ use chunkstore::Store;
 use service::fair_queue::CapacityGuard;
 use service::metrics::{PrometheusError, register_queue};
 
-/// The error code for a refusal because of the memory for puts.
+/// The error code for a put that is refused for lack of memory.
 pub(crate) const E_WRITES_BUSY: &str = "E_WRITES_BUSY";
-/// Small puts that leave the shared pipelines at the same time ([`DataPlane::leave_pipeline`]).
+/// Limit on concurrent small puts outside the shared pipelines ([`DataPlane::leave_pipeline`]).
 const OUTSIDE_PIPELINES_MAX: usize = 4;
 /// File descriptors to budget for each connection to a delegate.
 const DESCRIPTORS_EACH: u64 = 8;
 
-/// Whether the process with this public key, at this address, is the node of this id.
+/// Checks whether the process with the given public key and address is the node with the given id.
 type NodeCheck = Arc<dyn Fn(NodeId, Option<Digest>, &str) -> bool + Send + Sync>;
 
 pub struct Parts {
     pub store: Store,
     /// This node's view of its cluster.
     pub context: NodeContext,
-    /// Decides who may use the grants of nodes.
+    /// Decides which peers may use grants issued to nodes.
     pub is_node: NodeCheck,
     /// This node's view of the names layer.
     pub names: NamesView,
@@ -151,7 +151,7 @@ impl DataPlane {
         &self.0.places
     }
 
-    /// Shows what waits for memory and for turns.
+    /// Registers the metrics of the admission queues.
     pub(crate) fn register_queues(&self, registry: &Registry) -> Result<(), PrometheusError> {
         let (clients, nodes, gets) = (self.clone(), self.clone(), self.clone());
         register_queue(registry, "client_puts", move || clients.0.from_clients.usage())?;
@@ -192,7 +192,8 @@ impl DataPlane {
         &self.0.hot_cache
     }
 
-    /// Returns the hot ones of this node's `records` chunks, and drops the others from the cache.
+    /// Returns this node's hot chunks, and evicts all others from the cache. `records` is the number of chunks on the
+    /// node.
     pub(crate) fn hot_chunks(&self, records: u64) -> Vec<AttemptId> {
         let hot = self.0.heat.hot(records, self.0.clock.now());
         self.0.hot_cache.retain(&hot);
@@ -203,7 +204,7 @@ impl DataPlane {
         &self.0.clock
     }
 
-    /// The step that this node takes in the trace of a request.
+    /// Returns this node's child of the caller's trace context.
     pub(crate) fn step(&self, caller: Option<TraceParent>) -> Option<TraceParent> {
         caller.map(|caller| caller.child(&self.0.random))
     }
@@ -212,7 +213,7 @@ impl DataPlane {
         &self.0.settings
     }
 
-    /// Whether the process at `from`, which says that it is `node` and presented `certificates`, is that node.
+    /// Whether the process at `from`, which claims to be `node` and presented `certificates`, is that node.
     pub(super) fn is_node(&self, node: NodeId, certificates: Option<&[CertificateDer<'_>]>, from: &str) -> bool {
         let key = certificates.and_then(<[_]>::first).and_then(tls::key_of);
         tls::peer_has_role(certificates, &self.0.role) && (self.0.is_node)(node, key, from)
@@ -226,9 +227,9 @@ impl DataPlane {
         self.check_grant(&grant).map(|()| grant)
     }
 
-    /// Checks that `grant` is still in force: it has not expired, and neither has its login ended.
+    /// Checks that `grant` is still valid: it has not expired, and its login has not ended.
     pub(crate) fn check_grant(&self, grant: &Grant) -> Result<(), Failure> {
-        // Nodes copy chunks whether there are supernodes or not.
+        // Copies between nodes must work even while no supernode is reachable.
         let has_ended = match grant.operation {
             Operation::Copy { .. } => Some(false),
             _ => self.0.names.has_ended(&grant.principal),
@@ -259,8 +260,9 @@ impl DataPlane {
     /// Reserves memory for a put from a client or a node. Waits for the principal's turn. A small put gets one
     /// buffer, any other a window of several.
     ///
-    /// Small puts of many users share the connection of a node, and wait for each other. If the share of one user is
-    /// used up, the node gets an error at once, and sends the put outside the pipeline.
+    /// Small puts of many users share one connection between two nodes, so a waiting put would block the others. If a
+    /// user's share is used up, the sending node therefore gets an error immediately, and resends the put outside the
+    /// pipeline.
     pub(crate) async fn admit_put(
         &self,
         principal: UserId,
@@ -271,7 +273,7 @@ impl DataPlane {
         let budget = if from_node { &self.0.from_nodes } else { &self.0.from_clients };
         let small = small_buffer(length_hint);
         let (count, size) = self.window(small);
-        let refused = || self.busy(E_WRITES_BUSY, "too many bytes are being written here");
+        let refused = || self.busy(E_WRITES_BUSY, "this node has no memory free for more writes");
         if from_node && small.is_some() && budget.exceeds_share(principal, count, size) {
             return Err(refused());
         }
@@ -287,10 +289,10 @@ impl DataPlane {
         let wait_max = self.0.settings.admission_wait_max.get();
         let nobody = Principal::NOBODY.user;
         let window = self.0.from_nodes.admit(nobody, count, size, &self.0.clock, wait_max).await;
-        window.ok_or_else(|| self.busy(E_WRITES_BUSY, "too many bytes are being written here"))
+        window.ok_or_else(|| self.busy(E_WRITES_BUSY, "this node has no memory free for more writes"))
     }
 
-    /// The buffers that a put needs: `small`, or several large ones.
+    /// Returns the number and size of a put's buffers: one of size `small`, or several large ones.
     fn window(&self, small: Option<BufferSize>) -> (u32, BufferSize) {
         small.map_or((self.0.settings.put_buffers_max, BufferSize::Bulk), |size| (1, size))
     }
@@ -326,7 +328,7 @@ impl DataPlane {
     }
 
     fn reads_busy(&self) -> Failure {
-        self.busy("E_READS_BUSY", "too many reads are under way here")
+        self.busy("E_READS_BUSY", "too many concurrent reads on this node")
     }
 
     /// The peers whose puts are not complete.
@@ -335,7 +337,7 @@ impl DataPlane {
         &budget.writers
     }
 
-    /// The peers that have not taken what was read for them.
+    /// The peers that have not yet received the data read for them.
     pub(super) fn readers(&self) -> &AwaitedPeers {
         &self.0.gets.readers
     }
@@ -347,9 +349,9 @@ impl DataPlane {
         }
     }
 
-    /// The last message on a connection for which its user or node has no place left.
+    /// The goodbye for a connection whose user or node has no connection slot left.
     pub(super) fn no_connection(&self) -> Goodbye {
-        let message = "one user or node may not have more of this node's connections";
+        let message = "too many connections to this node from one user or node";
         Goodbye {
             retry_after: self.0.settings.busy_retry_after.get(),
             ..Goodbye::new(Kind::Busy, "E_CONNECTIONS_BUSY", message)

@@ -32,7 +32,7 @@ enum Response {
     Goodbye(Goodbye),
 }
 
-/// A part of a chunk, and the memory that it takes.
+/// A part of a chunk, with its memory reservation.
 pub(crate) struct BlocksOfGet {
     pub(crate) part: Part,
     pub(crate) principal: UserId,

@@ -1,7 +1,7 @@
 //! The accept loop of the data listener.
 //!
-//! Invariant (P10): a connection takes one of the listener's places before its handshake and keeps it until it is
-//! closed. Unauthenticated connections, users and nodes have separate places ([`Places`]).
+//! Invariant (P10): a connection takes one of the listener's slots before its handshake and keeps it until it is
+//! closed. Unauthenticated connections, users and nodes have separate slots ([`Places`]).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,13 +66,13 @@ impl Acceptor {
         };
         let connections = &self.plane.counters().connections;
         connections.inc();
-        // Triggered as soon as the connection gives way: both of its halves then end at once.
+        // Triggered when the connection is evicted, which ends both of its halves immediately.
         let gone = place.end().child();
         let responses = responses::start(writer, activity.clone(), self.plane.clone(), gone.clone());
         ServedConnection::new(self.plane.clone(), (peer, claim), &place, activity, reader, responses)
             .run(&gone, &self.shutdown)
             .await;
-        // Hold the place until the last response is written or has failed.
+        // Hold the slot until the last response is written or has failed.
         gone.triggered().await;
         connections.dec();
     }

@@ -11,11 +11,12 @@ common::settings! {
     #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
     #[serde(default, deny_unknown_fields)]
     pub struct DataPlaneSettings {
-        /// Connections that have presented neither a valid grant nor a node's certificate, those in their handshake
-        /// included. Beyond it the address with the most of them loses one for each new one, silent ones first.
+        /// Connections that have presented neither a valid grant nor a node's certificate, including those in their
+        /// handshake. At the limit, each new connection evicts one from the address that has the most, silent ones
+        /// first.
         pub unauthenticated_connections_max: u32 = 256,
-        /// Connections that have presented a valid grant. Beyond it the user with the most of them loses one to a user
-        /// with fewer; others are refused as busy.
+        /// Connections that have presented a valid grant. At the limit, a user with fewer connections evicts one of the
+        /// user with the most. Other new connections are refused as busy.
         pub client_connections_max: u32 = 512,
         /// Connections from other nodes of the cluster, limited separately, so that many clients cannot block traffic
         /// between nodes.
@@ -37,15 +38,15 @@ common::settings! {
         pub finish_timeout: Span = Span::seconds(15),
         /// Requests in progress on one connection.
         pub requests_per_connection_max: u32 = 512,
-        /// How long a connection takes new requests. Then its peer opens another one with the certificates of that time.
+        /// How long a connection accepts new requests. The peer then reconnects with its current certificates.
         pub connection_age_max: Span = Span::seconds(3600),
         /// Memory for bytes that are being received: half for clients, half for other nodes, so that two nodes that
         /// forward to each other cannot deadlock.
         pub write_in_flight_bytes_max: ByteCount = ByteCount::mib(128),
         /// Buffers of 1 MiB that one large put may hold.
         pub put_buffers_max: u32 = 3,
-        /// The share of one principal, in percent: of the memory for puts, of the concurrent gets, and of the client
-        /// connections.
+        /// The percentage of the memory for puts, of the concurrent gets and of the client connections that one
+        /// principal may use.
         pub principal_share_percent: u32 = 75,
         /// How long a put or a get waits for its turn before it is refused as busy. Its client gets PROGRESS frames
         /// meanwhile.
@@ -56,8 +57,8 @@ common::settings! {
         pub gets_in_flight_max: u32 = 128,
         /// Connections from this node to other nodes of its cluster.
         pub delegate_connections_max: u32 = 128,
-        /// A chunk is hot, and gets two further copies, if its readers cost this node this much per second and far more than
-        /// those of its other chunks. Each request counts as 256 KiB. 0: no chunk is hot.
+        /// A chunk is hot, and gets two extra copies, if this node serves at least this many bytes of it per second,
+        /// and far more than of its other chunks. Each request counts as an additional 256 KiB. 0 disables hot chunks.
         pub hot_bytes_per_second_min: ByteCount = ByteCount::mib(32),
         /// Memory for the bytes of hot chunks. 0: they are read from the page cache like all others.
         pub hot_cache_bytes_max: ByteCount = ByteCount::mib(128),

@@ -101,7 +101,7 @@ impl Permit {
 }
 
 impl AdmittedPut {
-    /// The put in the trace of its operation.
+    /// Returns the tracing span of this put.
     pub(super) fn span(&self) -> Span {
         let in_trace = |trace: TraceParent| trace_span!(DEBUG, "put", trace, attempt = %self.begin.attempt);
         self.begin.trace.map_or_else(Span::none, in_trace)

@@ -1,4 +1,4 @@
-//! What the reader of a connection passes to the task of a put.
+//! Messages from a connection's reader to the task of a put.
 
 use bytes::Bytes;
 use proto::bulk::message::PutEnd;

@@ -64,7 +64,7 @@ impl LocalReplica {
         if same {
             return Ok(stored);
         }
-        let message = format!("attempt {} is stored here with other content", grant.attempt);
+        let message = format!("attempt {} is already stored here with different content", grant.attempt);
         Err(Failure::new(plane.me(), Kind::Conflict, "E_ATTEMPT_CONFLICT", message))
     }
 }

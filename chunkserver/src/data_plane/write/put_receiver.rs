@@ -88,7 +88,7 @@ impl PutReceiver {
                 buffer = window.take() => buffer,
             }),
             PutReceiver::Small(gathered) if gathered.blocks.is_some() => {
-                Err(failure::malformed(plane.me(), "a small chunk in more than one frame"))
+                Err(failure::malformed(plane.me(), "a small chunk must arrive in one frame"))
             }
             PutReceiver::Small(gathered) => Ok(Some(gathered.admitted.window.take().await)),
         }
@@ -121,7 +121,7 @@ impl PutReceiver {
                 let whole = blocks.filter(|blocks| {
                     blocks.first_block == 0 && blocks.data.len() == length && end.length == length as u64
                 });
-                let wrong = "a small chunk with another length than its hint";
+                let wrong = "the length of a small chunk differs from its hint";
                 let blocks = whole.ok_or_else(|| failure::malformed(plane.me(), wrong))?;
                 let (plane, responses) = (plane.clone(), responses.clone());
                 let span = admitted.span();

@@ -37,7 +37,7 @@ pub(super) fn of(
     if let Some(delegate) = delegate {
         let expected = admitted.replica_node(plane);
         copies.push(confirmed(&statement, delegate, expected, &keys).ok_or_else(|| {
-            let message = "the delegate's receipt is not for what it was sent";
+            let message = "the delegate's receipt does not match the forwarded chunk";
             Failure::new(expected, Kind::Retry, "E_DELEGATE_RECEIPT", message)
         })?);
     }

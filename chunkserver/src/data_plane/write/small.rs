@@ -1,6 +1,6 @@
-//! A small put. The whole chunk has arrived, so both replicas are written concurrently. The delegate's one is sent
+//! A small put. The whole chunk has arrived, so both replicas are written concurrently. The delegate's replica is sent
 //! through a pipeline that all small puts to that node share. If the delegate has no memory left for this user, the put
-//! waits on a connection of its own, where it delays nobody.
+//! waits on a separate connection, where it delays no other put.
 
 use common::fail;
 use proto::bulk::dial::Target;

@@ -77,7 +77,7 @@ impl Stream<'_> {
                 Some(Part::Blocks(blocks)) => self.take(blocks).await?,
                 Some(Part::End(end)) if end.length == self.length && self.length > 0 => return Ok(end),
                 Some(Part::End(_)) => {
-                    return Err(failure::malformed(self.plane.me(), "another length than was sent").into());
+                    return Err(failure::malformed(self.plane.me(), "the stated length differs from the bytes sent").into());
                 }
                 None => return Err(Ended::Abandoned),
             }
@@ -95,12 +95,12 @@ impl Stream<'_> {
 
     async fn take(&mut self, blocks: Blocks) -> Result<(), Failure> {
         let me = self.plane.me();
-        // Only the last frame may be short: the store keeps bytes that are too few for a write, and their buffers
-        // would use up the window.
+        // Only the last frame may be short: the store holds on to data that is too short for a write, and those buffers
+        // would exhaust the window.
         let follows = u64::from(blocks.first_block) * BLOCK_BYTES as u64 == self.length
             && self.length.is_multiple_of(DATA_BYTES_MAX as u64);
         if !follows {
-            return Err(failure::malformed(me, "blocks that do not follow the last"));
+            return Err(failure::malformed(me, "the blocks do not continue the previous frame"));
         }
         let length = self.length + blocks.data.len() as u64;
         if length > self.admitted.grant.length_max {

@@ -1,8 +1,8 @@
-//! Compares the sums of a disk's ranges with those that the log keeps. A node lists only what differs, so a disk with a
-//! million replicas that has not changed costs a new leader one request.
+//! Compares the checksums of a disk's replica ranges with those in the log. A node lists only the ranges that differ,
+//! so an unchanged disk with a million replicas costs a new leader one request.
 //!
-//! Invariant (P6): this settles a range only if the log has exactly its replicas. Sums that differ prove nothing: the
-//! node then lists the range, and each replica is judged.
+//! Invariant (P6): a range is settled only if the log records exactly its replicas. Differing sums prove nothing: the
+//! node then lists the range, and each replica is evaluated separately.
 
 use common::error::Kind;
 use common::ids::{AttemptId, DiskId, NodeId, ParseIdError};
@@ -19,7 +19,7 @@ use crate::replica_sum::ReplicaSum;
 struct Listed {
     node: NodeId,
     disk: DiskId,
-    /// The range before them.
+    /// The range that precedes `ranges`.
     after: Option<AttemptId>,
     ranges: Vec<(AttemptId, ReplicaSum)>,
 }

@@ -2,7 +2,7 @@ use crate::cluster::store::schema;
 
 use super::*;
 
-/// Compares all rows, and returns what contradicts each other.
+/// Compares all rows, and returns the inconsistencies.
 fn found(tables: &Connection) -> Vec<String> {
     let (mut at, mut found) = (START, Vec::new());
     loop {

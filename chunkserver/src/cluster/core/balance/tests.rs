@@ -43,7 +43,7 @@ fn put(balance: &mut Balance<'_>, disks: &[i64], length: u64) -> Chunk {
     Chunk { copies: disks.iter().map(&mut place).collect(), length }
 }
 
-/// Moves one copy after the other, the way the leader does. Returns how many it has moved; panics if that does not end.
+/// Moves one copy at a time, as the leader does. Returns the number of moves; panics if they do not terminate.
 fn settle(balance: &mut Balance<'_>, chunks: &mut [Chunk], mut check: impl FnMut(&Chunk, &Chunk)) -> usize {
     let mut moves = 0;
     loop {
@@ -61,7 +61,7 @@ fn settle(balance: &mut Balance<'_>, chunks: &mut [Chunk], mut check: impl FnMut
                     chunk.copies[at] = sound(&balance.disks[&to]);
                     check(&old, chunk);
                     moves += 1;
-                    assert!(moves < 100_000, "it does not come to rest");
+                    assert!(moves < 100_000, "rebalancing does not terminate");
                 }
             }
         }
@@ -115,7 +115,7 @@ fn a_copy_stays_where_it_keeps_zones_apart() {
 struct Cluster {
     /// Zone and host of each node.
     nodes: Vec<(u64, u64)>,
-    /// Node and room of each disk.
+    /// Node and capacity of each disk.
     disks: Vec<(usize, u64)>,
     /// Length of each chunk, its copies, and the first of its disks.
     chunks: Vec<(u64, usize, usize)>,
@@ -150,7 +150,7 @@ proptest! {
         let mut worse = Vec::new();
         settle(&mut balance, &mut chunks, |old, new| {
             let (old, new) = (spread(old, &domains), spread(new, &domains));
-            // More zones are worth fewer hosts nowhere: a zone has hosts of its own.
+            // Comparing the tuples suffices: zones take priority over hosts, and no host is in two zones.
             if new.2 != old.2 || new < old {
                 worse.push((old, new));
             }
@@ -159,7 +159,7 @@ proptest! {
         for one in balance.disks.values() {
             let there = chunks.iter().flat_map(|chunk| chunk.copies.iter().map(move |copy| (copy.disk, chunk.length)));
             let bytes: u64 = there.filter(|(disk, _)| *disk == one.disk).map(|(_, length)| length).sum();
-            prop_assert!(bytes == one.bytes, "what is planned is what is there");
+            prop_assert!(bytes == one.bytes, "planned usage must equal actual usage");
         }
     }
 }

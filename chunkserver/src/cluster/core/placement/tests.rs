@@ -1,4 +1,4 @@
-//! Tests of placement, with seeded random numbers, so that a failure repeats.
+//! Tests of placement, with seeded random numbers so that failures are reproducible.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -115,7 +115,7 @@ fn a_slow_disk_gets_few_chunks_unless_all_are_slow_or_its_zone_is_needed() {
     };
     assert!((1..60).contains(&chunks_of_first([1, 1, 1], [400, 2, 2])));
     assert!(chunks_of_first([1, 1, 1], [400, 200, 200]) > 1800);
-    assert!(chunks_of_first([1, 1, 1], [40, 1, 1]) > 1800, "a spinning disk among flash is not sick");
+    assert!(chunks_of_first([1, 1, 1], [40, 1, 1]) > 1800, "a spinning disk among flash disks must not count as slow");
     assert_eq!(chunks_of_first([2, 1, 1], [400, 2, 2]), 3000);
 }
 

@@ -91,7 +91,7 @@ fn what_stays_is_spread() {
     assert_eq!(surplus(&copies, 2, of, free), [sound(2)], "the fuller of the two in one zone");
 }
 
-/// A node, and the copy of the chunk that it has at first.
+/// A node, and its initial copy of the chunk.
 #[derive(Clone, Debug)]
 struct Place {
     zone: u64,

@@ -1,4 +1,4 @@
-//! Every way in which receipts can be wrong.
+//! Tests of every kind of invalid receipt.
 
 use common::ids::{AttemptId, Epoch, KeyId};
 use proto::bulk::grant::DataPlaneKey;
@@ -174,7 +174,7 @@ fn chunks_that_lost_a_copy_are_asked_for_again() {
     case.disks.remove(&(NodeId::new(2), disk(2)));
     assert_eq!(case.need(), [0]);
 
-    // One node twice is one copy.
+    // Two copies on one node count as one.
     let mut case = Case::new(4096);
     case.receipts[0] = receipt(0, &[7; 4096], &[1, 1]);
     assert_eq!(case.need(), [0]);

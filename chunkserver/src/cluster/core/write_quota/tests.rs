@@ -1,4 +1,4 @@
-//! Tests of the bound on what users can have on the disks.
+//! Tests of the bound on a user's disk space.
 
 use super::*;
 
@@ -7,12 +7,12 @@ const ROOM: u64 = 4 * MIB;
 const SPARE: u64 = 2 * MIB;
 const NOW: Instant = Instant::new(Duration::ZERO);
 
-/// A client that plans whatever it gets, and two nodes.
+/// A client that keeps requesting plans, and two nodes.
 struct World {
     quota: WriteQuota,
     attempts: u64,
     has_quota: bool,
-    /// What the quota leaves, or what repeated attempts may take.
+    /// The available quota, or the limit on repeated attempts if there is no quota.
     room: u64,
 }
 
@@ -63,11 +63,11 @@ fn a_chunk_that_is_planned_again_and_again_gets_its_earlier_attempts() {
     for _ in 0..50 {
         attempts.insert(world.plan(1, 0, MIB, NOW).unwrap().attempt);
     }
-    // The first one, and the quota with the spare bytes for repeated ones.
+    // The first attempt, plus as many repeated ones as fit into the quota and the spare bytes.
     assert_eq!(attempts.len(), 7);
     let next = [(); 4].map(|()| world.plan(1, 0, MIB, NOW).unwrap());
     assert!(next.iter().all(|planned| planned.place.primary == node(1)), "nodes that suit come first");
-    assert_ne!(next[0].attempt, next[1].attempt, "in turns");
+    assert_ne!(next[0].attempt, next[1].attempt, "earlier attempts are reused in turn");
     // The rest of the upload still has room.
     for index in 1..4 {
         world.plan(1, index, MIB, NOW).unwrap();
@@ -139,7 +139,7 @@ fn sealed_bytes_count_until_the_cluster_has_dropped_them_if_nobody_needs_them() 
         world.plan(upload, 0, MIB, NOW).unwrap();
         world.quota.sealed(UploadId::new(upload), &[named].into(), ROOM, NOW);
         let left = world.quota.due(node(1), NOW, 9);
-        assert!(left.len() == 1 && !left.contains(&named), "only what the version does not name");
+        assert!(left.len() == 1 && !left.contains(&named), "only attempts that the version does not name");
         for of in [1, 2] {
             world.quota.dropped(node(of), left.iter().copied().map(ReplicaId::first).collect());
         }

@@ -1,8 +1,8 @@
 //! Plans copies of chunks on the disks of one node. Returns the generation of each, or 0 where the state does not allow
 //! the copy any more.
 //!
-//! Invariant (P7): every copy gets a generation of its own, higher than all before it, so that an order to drop an earlier
-//! copy never concerns it.
+//! Invariant (P7): every copy gets a new generation, higher than all earlier ones, so that an order to drop an earlier
+//! copy never affects it.
 
 use common::ids::{AttemptId, DiskId, Generation, NodeId};
 use common::lifecycle::Replica;

@@ -1,4 +1,4 @@
-//! What a command of the cluster's log is applied with.
+//! The context in which a command of the cluster's log is applied.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
-//! Judges marked chunks whose undo window is over: dooms them and orders the drops of their copies, or spares them.
+//! Decides on marked chunks whose undo window is over: dooms them and orders their copies dropped, or spares them.
 //!
-//! Invariant (P6): a chunk is never doomed while a sealed, published or trashed version names it, whatever was
-//! planned: the manifests are checked here again. Doom is irreversible, and from then on no seal may name the chunk.
-//! The drop orders go out only after the longest read grant has expired.
+//! Invariant (P6): a chunk is never doomed while a sealed, published or trashed version names it. The manifests are
+//! checked again here, regardless of the plan. Dooming is irreversible, and afterwards no seal may name the chunk. The
+//! drop orders are sent only after the longest read grant has expired.
 
 use common::lifecycle::{Chunk, ChunkEvent, ReplicaEvent};
 use common::time::ClusterTime;

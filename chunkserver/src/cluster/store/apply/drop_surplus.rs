@@ -1,6 +1,6 @@
 //! Orders a node to drop copies that their chunks do not need.
 //!
-//! Invariant (P6): whether enough other copies count is judged here again, by the states that the log has now.
+//! Invariant (P6): the check that enough other copies count is repeated here against the current state.
 
 use common::ids::NodeId;
 use common::lifecycle::ReplicaEvent;
@@ -13,7 +13,7 @@ use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::{chunk, drop_order, node, replica};
 use crate::id_list;
 
-/// Returns how many copies go.
+/// Returns the number of copies ordered to be dropped.
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::DropSurplus) -> rusqlite::Result<u32> {
     let (node, due) = (NodeId::new(command.node_id), at.later(command.drop_delay_millis));
     if node::is_reclaim_held(at.tables, Some(node))? {

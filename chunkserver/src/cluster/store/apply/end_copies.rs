@@ -1,5 +1,5 @@
-//! Records copies that a node has made, and those that it has given up: what it may have written of them is dropped.
-//! Ignores copies that have ended already.
+//! Records the copies that a node has completed and those that have failed. Partial data of a failed copy is dropped.
+//! Ignores copies that have already ended.
 
 use common::ids::{NodeId, ReplicaId};
 use common::lifecycle::{Replica, ReplicaEvent};

@@ -1,8 +1,10 @@
-//! Deletes the rows of replicas that do not return, a bounded number at a time: all on the disks of a node that is gone, and at
-//! last its disks; on disks that have been away for long, those that their chunks do not need. The row of the node stays, so
-//! that it is known if it comes back. If such a disk returns, its inventory says what is on it.
+//! Deletes the rows of lost replicas, a bounded number at a time.
 //!
-//! Invariant (P6): whether a chunk has enough other copies is judged here, by the states that the log has now.
+//! For a node that is gone, it deletes all replicas and finally the disks. The node's row stays, so that the node is
+//! recognised if it returns. For a disk that has been absent for long, it deletes only replicas that their chunks do
+//! not need. If such a disk returns, its inventory reports its content.
+//!
+//! Invariant (P6): whether a chunk has enough other copies is checked here against the current state.
 
 use common::ids::NodeId;
 use common::lifecycle::{Node, ReplicaEvent};
@@ -61,7 +63,7 @@ fn forget_useless(
     Ok(())
 }
 
-/// Whether the disk of `row` is away, and its chunk has enough other copies or is named by no version.
+/// Whether the disk of `row` is absent, and its chunk has enough other copies or is named by no version.
 pub(crate) fn is_useless(tables: &Connection, topology: &ClusterTopology, row: &ReplicaRow) -> rusqlite::Result<bool> {
     let copies = topology.copies(&replica::of(tables, row.attempt)?);
     let is_away = |copy: &Copy| copy.disk == row.disk && copy.standing == Standing::Away;
@@ -70,7 +72,7 @@ pub(crate) fn is_useless(tables: &Connection, topology: &ClusterTopology, row: &
 }
 
 fn forget(at: ApplyContext<'_>, row: &ReplicaRow, done: &mut log::ReclaimedReply) -> rusqlite::Result<()> {
-    // Counts what is left as if the replica had been dropped.
+    // Update the counters as if the replica had been dropped.
     chunk::move_replica(at.tables, row, ReplicaEvent::Leave)?;
     replica::delete(at.tables, row)?;
     delete_if_no_replica(at, row.attempt, done)

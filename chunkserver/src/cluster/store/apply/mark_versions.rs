@@ -1,5 +1,5 @@
 //! Marks the chunks that refused and released versions leave behind, a bounded number at a time. Marked chunks are
-//! judged after the undo window ([`super::doom_chunks`]).
+//! doomed or spared after the undo window ([`super::doom_chunks`]).
 
 use common::ids::VersionId;
 use common::lifecycle::ChunkEvent;

@@ -1,9 +1,9 @@
-//! The commands of a cluster's log and their dispatch. A command of more than one statement has a file.
+//! The commands of a cluster's log and their dispatch. Each command with more than one SQL statement has its own file.
 //!
-//! Invariant: every command recognises its repetition, and ignores what the current state does not allow. An error of
-//! SQLite stops the member, because its state may no longer equal that of the others.
+//! Invariant: every command is idempotent, and ignores changes that the current state does not allow. An SQLite error
+//! stops the member, because its state may have diverged from the others.
 //!
-//! | command | file | moves |
+//! | command | file | transitions |
 //! |---|---|---|
 //! | ReserveNumbers, TouchUploads, AbandonsReported | `../upload` | |
 //! | OpenUpload, AbandonUploads | `open_upload` `abandon_uploads` | -> upload open; upload.abandoned |
@@ -13,11 +13,11 @@
 //! | DoomChunks | `doom_chunks` | chunk.doomed, chunk.spared, replica.leaving |
 //! | ChunksDropped | `chunks_dropped` | replica.tombstoned, chunk.dropped, version.gone |
 //! | ForgetUploads | `forget_uploads` | deletes rows of uploads that ended long ago |
-//! | NodeSeen, MoveNodes | `node_seen` `move_nodes` | all of nodes |
+//! | NodeSeen, MoveNodes | `node_seen` `move_nodes` | all node transitions |
 //! | SuspectReplicas | `suspect_replicas` | replica.suspected |
 //! | BeginCopies, EndCopies | `begin_copies` `end_copies` | -> replica writing; replica.stored, replica.leaving |
 //! | DropSurplus | `drop_surplus` | replica.leaving |
-//! | ForgetReplicas | `forget_replicas` | deletes rows of replicas that do not return; chunk.dropped, version.gone |
+//! | ForgetReplicas | `forget_replicas` | deletes rows of lost replicas; chunk.dropped, version.gone |
 //! | DrainDisk | `../disk` | |
 //! | RotateKeys, HoldReclaim, SetRepair | `rotate_keys` `../node` `../counter` | |
 

@@ -1,7 +1,7 @@
-//! Changes the states of nodes. Ignores a change that the node's current state does not allow. An order to drain a node, or
-//! not to, is recorded in any state, so that the drain of a node that dies continues when it returns.
+//! Changes the states of nodes. Ignores a change that the node's current state does not allow. An order to start or
+//! cancel a drain is recorded in any state, so that the drain of a node that dies continues when it returns.
 //!
-//! Invariant (P6): a node counts as drained only while the log wants no copy on it, which is judged here.
+//! Invariant (P6): a node becomes drained only if the log assigns no copy to it, which is checked here.
 
 use common::ids::NodeId;
 use common::lifecycle::NodeEvent;
@@ -14,9 +14,9 @@ use crate::cluster::store::node::{self, NodeRow};
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &MoveNodes) -> rusqlite::Result<()> {
     for one in &command.moves {
-        // Decoding accepts any number here. Skipping a move of a newer build would make the members differ (P12).
+        // Decoding accepts any number here. Skipping a move of a newer build would make the members diverge (P12).
         let to = NodeMove::try_from(one.r#move).map_err(|_| {
-            unreadable("a change of a node's state in the cluster's log is of a newer build: upgrade this member")
+            unreadable("the cluster's log contains a node state change of a newer build: upgrade this member")
         })?;
         let (Some(event), Some(row)) = (event_of(to), node::find(at.tables, NodeId::new(one.node_id))?) else {
             continue;

@@ -1,6 +1,6 @@
-//! Records a node that sent a heartbeat: admits it if it is new, and updates its addresses and disks. A node that was dead
-//! counts for nothing until its disks have been compared with the log: the leader admits it then. A node that is gone stays
-//! gone.
+//! Records a node that sent a heartbeat: admits it if it is new, and updates its addresses and disks. The copies on a
+//! node that was dead do not count until its disks have been compared with the log and the leader has readmitted it. A
+//! node that is gone stays gone.
 
 use common::ids::{DiskId, NodeId};
 use common::lifecycle::{Node, NodeEvent};
@@ -14,7 +14,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::NodeSeen) -> rusqlite::
     let node = NodeId::new(command.node_id);
     let known = node::find(at.tables, node)?;
     let state = match known.as_ref().map(|row| row.state) {
-        // The log has nothing on its disks.
+        // A new node has no recorded replicas to compare.
         None => Node::Joining.next(NodeEvent::Admit),
         Some(Node::Dead) => Node::Dead.next(NodeEvent::Return),
         Some(Node::Suspect) => Node::Suspect.next(NodeEvent::Clear),

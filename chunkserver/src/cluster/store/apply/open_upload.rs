@@ -1,4 +1,4 @@
-//! Gives an upload a row, or finds the one that it has.
+//! Creates the row of an upload, or returns the existing one.
 
 use common::ids::{ClusterUploadSeq, UploadId};
 use common::lifecycle::Upload;

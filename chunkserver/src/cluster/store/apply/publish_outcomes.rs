@@ -1,4 +1,4 @@
-//! Records what the names layer decided about sealed versions. Returns how many outcomes contradict recorded ones.
+//! Records the names layer's decisions on sealed versions. Returns how many outcomes contradict recorded ones.
 
 use common::ids::UploadId;
 use common::lifecycle::{ClusterMove, VersionEvent};

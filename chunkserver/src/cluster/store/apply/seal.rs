@@ -1,8 +1,8 @@
 //! Turns an open upload into a sealed version with its manifest, or changes nothing.
 //!
-//! Invariant (P1, P3): a manifest names only chunks that may be named (never a doomed one) and whose copies are on
-//! disks recorded as present, never on a drained disk or node. The leader verifies the receipts before it proposes. What may have changed since is
-//! checked here again.
+//! Invariant (P1, P3): a manifest never names a doomed chunk. The copies that it records are on disks recorded as
+//! present, and never on a drained disk or node. The leader verifies the receipts before it proposes the seal.
+//! Conditions that may have changed since then are checked again here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,7 +85,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Seal) -> rusqlite::Resu
     reply(Sealed::Now, Vec::new())
 }
 
-/// Returns the row of the upload as it is once sealed, and whether it has none yet.
+/// Returns the upload's row in its sealed state, and whether the row is new.
 fn find(at: ApplyContext<'_>, command: &log::Seal) -> rusqlite::Result<Result<(UploadRow, bool), Sealed>> {
     let (upload, number) = (UploadId::new(command.upload_id), ClusterUploadSeq::new(command.upload_number));
     let state = UploadEvent::Seal.target();

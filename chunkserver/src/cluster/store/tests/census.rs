@@ -1,4 +1,4 @@
-//! After any sequence of commands, every stored count equals a recount: what `dbfs status` shows is what there is.
+//! After any sequence of commands, every stored counter equals a recount, so `dbfs status` shows correct numbers.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use crate::replica_sum::{ReplicaSum, range_of};
 #[derive(Clone, Debug)]
 enum Step {
     Reclaim(reclaim::Step),
-    /// Seals chunks that have one copy, and should have this many.
+    /// Seals chunks with one copy each and the given replication factor.
     SealOne(u64, Vec<u64>, u32),
     /// A node reports damaged copies.
     Suspect(u64, Vec<u64>),
@@ -102,7 +102,7 @@ proptest! {
             prop_assert_eq!(counters.map(|counter| log.counter(counter)), recounted(&log));
             let too_modest = "SELECT count(*) FROM chunks c JOIN manifest m ON m.attempt = c.attempt
                               JOIN versions v ON v.version = m.version WHERE v.state IN (1, 2, 4) AND c.copies < v.copies";
-            prop_assert_eq!(count(&log, too_modest, []), 0, "a chunk should have fewer copies than a version wants");
+            prop_assert_eq!(count(&log, too_modest, []), 0, "a chunk's replication factor is below that of a version that holds it");
             prop_assert_eq!(recorded_sums(&log), recounted_sums(&log));
             for disk in disk::all(&log.connection).unwrap() {
                 let wanted = "SELECT count(*) FROM replicas WHERE disk = ?1 AND state < 4";

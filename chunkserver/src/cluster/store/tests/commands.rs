@@ -123,7 +123,7 @@ fn a_seal_records_an_upload_that_only_its_leader_knew() {
     assert_eq!((row.state, row.number.get(), row.chunk_bytes), (Upload::Sealed, 3, 8192));
     assert_eq!(row.ended, None);
     assert_eq!(log.counter(counter::UPLOADS_OPEN), 0);
-    // A number that belongs to another upload, or was never reserved; and one that must have a row.
+    // Refused: a number of another upload, a number that was never reserved, and a seal that requires an existing row.
     assert_eq!(log.apply(new(8, 3, 2)), sealed(Sealed::Unknown));
     assert_eq!(log.apply(new(8, 11, 2)), sealed(Sealed::Unknown));
     let plain = seal(8, ClusterUploadSeq::new(4), vec![chunk(2, &[1, 2])]);
@@ -319,7 +319,7 @@ fn a_seal_names_a_known_chunk_as_it_is_or_not_at_all() {
     assert_eq!(log.apply(seal(2, number, vec![chunk(1, &[1, 2])])), sealed(Sealed::Now));
 }
 
-/// Two nodes with chunks that the cluster never planned prove that its state was lost. A single one may lie.
+/// Two nodes with chunks that the cluster never planned prove that its state was lost. A single node may be faulty.
 #[test]
 fn held_reclaim_moves_nothing() {
     let mut log = Log::with_nodes(3);
@@ -379,8 +379,8 @@ fn damaged_copies_do_not_count_any_more() {
     assert_eq!(log.counter(counter::SHORT_CHUNKS), 1);
 }
 
-/// A node may store an attempt again after its copy was damaged or dropped. Late reports of the old copy do not concern
-/// the new one.
+/// A node may store an attempt again after its copy was damaged or dropped. Late reports about the old copy do not
+/// affect the new one.
 #[test]
 fn reports_concern_one_generation_alone() {
     let mut log = Log::with_nodes(2);
@@ -473,7 +473,7 @@ fn a_forgotten_upload_is_never_begun_again() {
 #[test]
 fn an_unknown_command_ends_the_member() {
     let mut log = Log::with_nodes(1);
-    // A field of an enumeration keeps a number that this build has no name for.
+    // A protobuf enum field preserves values that this build does not know.
     let moves = vec![wire::MoveNode { node_id: 1, r#move: 99 }];
     for command in [None, Some(C::MoveNodes(wire::MoveNodes { moves }))] {
         let transaction = log.connection.transaction().unwrap();

@@ -1,4 +1,4 @@
-//! Reading a row that no build of DBFS writes fails. No value is invented in its place (P5).
+//! Reading a row that no build of DBFS would write must fail. No default value is substituted (P5).
 
 use common::ids::{AttemptId, NodeId, UploadId, VersionId};
 use common::time::ClusterTime;
@@ -13,10 +13,10 @@ use crate::cluster::store::{
 };
 use crate::replica_sum::ReplicaSum;
 
-/// Columns that identify rows: with another value there it is another row, or none.
+/// Columns that identify rows. Changing one yields a different row, not a damaged one.
 const NAMES_OF_ROWS: [&str; 9] =
     ["node_id", "disk", "number", "upload_id", "version", "idx", "key_id", "value", "shared"];
-/// Columns that only SQL statements read, and sums: a wrong one only has its range listed.
+/// Columns that only SQL statements read, and range sums. A wrong sum only causes its range to be listed.
 const UNREAD: [(&str, &str); 4] =
     [("drops", "due_millis"), ("drops", "surplus"), ("replica_sums", "replicas"), ("replica_sums", "hashes")];
 

@@ -54,7 +54,7 @@ fn a_drain_outlasts_the_death_of_its_node() {
     assert_eq!(log.move_node(1, wire::NodeMove::Admit), Some(Node::Draining));
     log.move_node(1, wire::NodeMove::Suspect);
     assert_eq!(log.move_node(1, wire::NodeMove::Keep), Some(Node::Suspect));
-    assert_eq!(log.seen(1, &[1]), Some(Node::Live), "the order was taken back meanwhile");
+    assert_eq!(log.seen(1, &[1]), Some(Node::Live), "the drain was cancelled meanwhile");
 }
 
 #[test]

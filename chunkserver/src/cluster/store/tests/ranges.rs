@@ -33,7 +33,8 @@ fn a_range_is_equal_if_the_log_has_the_same_and_nothing_before_it() {
     assert_eq!(compare(None, &[&[5, 6], &[4000], &[9000]]), [0, 2], "another range is there in its place");
 }
 
-/// Prints what a new leader pays for a node with a million small chunks that has not changed, and a seal for that.
+/// Measures a new leader's cost of comparing an unchanged node with a million small chunks, and the cost that the range
+/// sums add to a seal.
 #[test]
 #[ignore = "a measurement"]
 fn a_million_replicas_are_compared_in_one_go() {
@@ -73,7 +74,7 @@ fn a_million_replicas_are_compared_in_one_go() {
             break;
         }
     }
-    timed("the leader reads their rows, which it did before for each of 100 pages", begun);
+    timed("for comparison, the leader reads their rows in 100 pages", begun);
 
     const SMALL: u64 = 5000;
     let begun = clock.now();

@@ -1,4 +1,4 @@
-//! Copies that are begun, made, given up and dropped as surplus.
+//! Copies that are started, completed, failed and dropped as surplus.
 
 use common::ids::{Generation, ReplicaId};
 use common::lifecycle::{Node, Replica};
@@ -55,7 +55,7 @@ fn a_lost_copy_is_replaced_and_the_one_that_returns_goes() {
     assert_eq!(begin(&mut log, 1, 1), 0, "never two copies on one node");
     assert_eq!(begin(&mut log, 2, 1), 0, "the node is dead");
     assert_eq!(begin(&mut log, 3, 9), 0, "there is no such chunk");
-    assert_eq!(drop_surplus(&mut log, 1, replica(1)), Reply::Rows(0), "a copy that is being made counts for nothing");
+    assert_eq!(drop_surplus(&mut log, 1, replica(1)), Reply::Rows(0), "a copy in progress does not count");
     end(&mut log, 3, copy(1, generation), true);
     end(&mut log, 3, copy(1, generation), false);
     assert_eq!(copies(&log, 1), [(1, Replica::Stored), (2, Replica::Stored), (3, Replica::Stored)]);
@@ -63,7 +63,7 @@ fn a_lost_copy_is_replaced_and_the_one_that_returns_goes() {
 
     assert_eq!(log.seen(2, &[2]), Some(Node::Joining));
     assert_eq!(log.seen(2, &[2]), Some(Node::Joining));
-    assert_eq!(drop_surplus(&mut log, 3, copy(1, generation)), Reply::Rows(0), "it counts for nothing yet");
+    assert_eq!(drop_surplus(&mut log, 3, copy(1, generation)), Reply::Rows(0), "the returned copy does not count yet");
     assert_eq!(log.move_node(2, wire::NodeMove::Admit), Some(Node::Live));
     assert_eq!(drop_surplus(&mut log, 2, replica(1)), Reply::Rows(1));
     assert_eq!(drop_surplus(&mut log, 1, replica(1)), Reply::Rows(0), "two are left");
@@ -75,7 +75,7 @@ fn a_lost_copy_is_replaced_and_the_one_that_returns_goes() {
     assert!(chunk::surplus(&log.connection, None, 9).unwrap().is_empty());
 }
 
-/// The others may be lost before the order to drop the surplus copy is due.
+/// The other copies may be lost before the order to drop the surplus copy is due.
 #[test]
 fn a_surplus_copy_stays_while_it_is_needed_and_others_are_made_from_it() {
     let mut log = Log::with_nodes(3);
@@ -102,7 +102,7 @@ fn a_surplus_copy_stays_while_it_is_needed_and_others_are_made_from_it() {
     assert_eq!(log.orders(3), [copy(1, third)]);
 }
 
-/// Whatever was planned for its copies, a chunk that nothing names any more goes.
+/// A chunk that no version names is dropped, regardless of earlier plans for its copies.
 #[test]
 fn a_surplus_copy_of_a_doomed_chunk_is_dropped_whether_others_are_there_or_not() {
     let mut log = Log::with_nodes(3);
@@ -134,7 +134,7 @@ fn a_node_can_hold_again_what_was_damaged_there() {
 
     let failed = begin(&mut log, 2, 1);
     end(&mut log, 2, copy(1, failed), false);
-    assert_eq!(log.orders(2), [copy(1, failed)], "what the node may have written of it");
+    assert_eq!(log.orders(2), [copy(1, failed)], "partial data of the failed copy is dropped");
     let made = begin(&mut log, 2, 1);
     assert!(made > failed);
     end(&mut log, 2, copy(1, failed), true);
@@ -146,7 +146,7 @@ fn a_node_can_hold_again_what_was_damaged_there() {
     assert_eq!(log.orders(2), [copy(1, failed), replica(1)]);
 }
 
-/// A disk is drained once the log wants nothing on it, and stays so until the order is taken back.
+/// A disk is drained once no replica is assigned to it, and stays drained until the order is cancelled.
 #[test]
 fn a_drained_disk_gains_no_copies() {
     let mut log = Log::with_nodes(3);
@@ -157,7 +157,7 @@ fn a_drained_disk_gains_no_copies() {
     log.sealed(1, &[1]);
     drain(&mut log, true);
     log.sealed(2, &[2]);
-    assert_eq!(copies(&log, 2).len(), 2, "an upload that began before goes on");
+    assert_eq!(copies(&log, 2).len(), 2, "an upload that began before the drain continues");
     for sequence in [1, 2] {
         assert_eq!(drop_surplus(&mut log, 2, replica(sequence)), Reply::Rows(0), "nothing replaces it yet");
         assert_eq!(begin(&mut log, 2, sequence), 0, "not on the same disk");
@@ -171,7 +171,7 @@ fn a_drained_disk_gains_no_copies() {
     assert!(!need(log.sealed(4, &[4])));
 }
 
-/// A cluster of three nodes with three copies of each chunk can do without one of them.
+/// A node can be drained even in a cluster of three nodes with replication factor 3.
 #[test]
 fn a_drain_ends_where_too_few_nodes_are_left_for_all_copies() {
     let mut log = Log::with_nodes(3);
@@ -188,7 +188,7 @@ fn a_drain_ends_where_too_few_nodes_are_left_for_all_copies() {
     assert_eq!(log.move_node(3, wire::NodeMove::Empty), Some(Node::Drained));
 }
 
-/// What was on a disk that does not return is forgotten, except what its chunk still needs.
+/// The replicas on a lost disk are forgotten, except those that their chunks still need.
 #[test]
 fn the_rows_of_a_lost_disk_go_once_their_chunks_are_whole() {
     let mut log = Log::with_nodes(3);
@@ -249,7 +249,7 @@ fn a_chunk_that_nothing_names_is_not_copied_and_its_copies_go() {
     assert!(replicas::attempts_on(&log.connection, 3, None, 9).unwrap() == [attempt(1)]);
 }
 
-/// Versions that share a chunk want different numbers of copies: the highest counts, as long as its version is kept.
+/// If versions with different replication factors share a chunk, the highest factor among the kept versions applies.
 #[test]
 fn a_shared_chunk_has_the_most_copies_that_a_version_wants() {
     let mut log = Log::with_nodes(3);

@@ -1,8 +1,9 @@
-//! A random walk through repair, drains, returns, losses and reclaim, over the commands of the log and beside them what the disks
-//! really hold. Orders are carried out late, copies end late or never, and disks lose or damage what they hold.
+//! A random walk through repair, drains, returning nodes, losses and reclamation. It applies commands to the log and
+//! tracks the real content of the disks alongside. Orders are executed late, copies end late or never, and disks lose
+//! or damage data.
 //!
-//! No chunk that something names ever loses its last good copy (P1, P6). Once everything is quiet, every chunk has its copies as
-//! far as there are nodes for them, drains have ended, and nothing else is left on the disks (P8).
+//! No chunk that a version names ever loses its last good copy (P1, P6). Once the faults stop, every chunk has as many
+//! copies as the nodes allow, all drains have finished, and no other data remains on the disks (P8).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,25 +24,25 @@ use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::{chunk, drop_order};
 
 const NODES: u64 = 5;
-/// How many copies each chunk should have, from chunk 1.
+/// The replication factor of each chunk, starting with chunk 1.
 const WANTED: [u32; 3] = [2, 3, 4];
 
 /// What happens to a node, or to a chunk on it.
 #[derive(Clone, Copy, Debug)]
 enum Step {
     BeginCopy(u64, u64),
-    /// The node has made the copy, or has failed. Or the leader has given it up although it was made.
+    /// The copy succeeds, fails, or succeeds after the leader has given up on it.
     EndCopy(u64, u64, Ending),
     DropSurplus(u64, u64),
-    /// The node hears its orders.
+    /// The node receives its drop orders.
     Order(u64),
-    /// It carries them out and says so.
+    /// The node executes its drop orders and reports them.
     Drop(u64),
     /// Live nodes fall silent, silent ones die.
     Fall(u64),
     Return(u64),
     Compare(u64),
-    /// A dead node loses its disk, and perhaps returns without what was on it.
+    /// A dead node loses its disk, and may return empty.
     Empty(u64),
     Damage(u64, u64),
     ReportDamage(u64),
@@ -49,7 +50,7 @@ enum Step {
     Keep(u64),
     Drained(u64),
     Retire(u64),
-    /// What was on a dead node is forgotten as far as nothing needs it.
+    /// The replicas on a dead node that are not needed are forgotten.
     Forget(u64),
     Delete(u64),
 }
@@ -90,7 +91,7 @@ struct World {
     log: Log,
     /// Every record on every disk, and whether it is good.
     disks: BTreeMap<(u64, ReplicaId), bool>,
-    /// Orders that a node has heard and not carried out.
+    /// Orders that a node has received but not executed.
     ordered: BTreeMap<u64, Vec<ReplicaId>>,
 }
 
@@ -106,7 +107,7 @@ impl World {
         Self { log, disks, ordered: BTreeMap::new() }
     }
 
-    /// The rows of a chunk's replicas. The disk of a node has its number.
+    /// The rows of a chunk's replicas. Each disk has the same number as its node.
     fn rows(&self, chunk: u64) -> Vec<(u64, ReplicaRow)> {
         let rows = replica::of(&self.log.connection, attempt(chunk)).unwrap();
         rows.into_iter().map(|row| (row.disk.cast_unsigned(), row)).collect()
@@ -128,7 +129,8 @@ impl World {
         topology.nodes.values().filter(stays).count() >= 2
     }
 
-    /// Whether chunks survive the loss of what `node` holds of them. More than one fault at a time is not promised to be harmless.
+    /// Whether `chunks` survive the loss of their copies on `node`. Only one fault at a time is guaranteed to be
+    /// harmless.
     fn survives(&self, node: u64, mut chunks: impl Iterator<Item = u64>) -> bool {
         let ordered: BTreeSet<ReplicaId> = self.ordered.values().flatten().copied().collect();
         let is_safe = |(holder, row): &(u64, ReplicaRow)| {
@@ -139,7 +141,7 @@ impl World {
         chunks.all(|chunk| !self.is_named(chunk) || self.rows(chunk).iter().any(is_safe))
     }
 
-    /// Whether the log takes a damaged copy of the chunk for a good one.
+    /// Whether the log counts a damaged copy of the chunk as good.
     fn is_deceived(&self, chunk: u64) -> bool {
         let is_bad = |(node, row): &(u64, ReplicaRow)| {
             row.state == Replica::Stored && self.disks.get(&(*node, row.id())) == Some(&false)
@@ -155,7 +157,7 @@ impl World {
         self.log.apply(C::SuspectReplicas(wire::SuspectReplicas { node_id: node, replicas }));
     }
 
-    /// What an inventory does.
+    /// Simulates an inventory.
     fn compare(&mut self, node: u64) {
         self.suspect(node, |found| found.is_none());
         let topology = ClusterTopology::read(&self.log.connection).unwrap();
@@ -270,7 +272,7 @@ impl World {
         self.log.doom(&[number]);
     }
 
-    /// Every chunk that something names has a good copy somewhere.
+    /// Checks that every chunk that a version names has a good copy.
     fn check(&self, step: Step) {
         for number in (1..=WANTED.len() as u64).filter(|number| self.is_named(*number)) {
             let is_good = |((_, id), is_good): (&(u64, ReplicaId), &bool)| *is_good && id.attempt() == attempt(number);
@@ -278,7 +280,7 @@ impl World {
         }
     }
 
-    /// All nodes return that have not left, and repair does its work as the survey plans it.
+    /// Brings back all nodes that are not retired, and runs repair as the survey would plan it.
     fn come_to_rest(&mut self) {
         let nodes = || (1..=NODES).collect::<Vec<_>>();
         let chunks = || (1..=WANTED.len() as u64).collect::<Vec<_>>();
@@ -313,7 +315,7 @@ impl World {
         }
     }
 
-    /// The copies of a chunk, how many it should have, and how many it can have.
+    /// The copies of a chunk, its replication factor, and the attainable number of copies.
     fn judged(&self, number: u64) -> (Vec<crate::cluster::core::redundancy::Copy>, u32, u32) {
         let topology = ClusterTopology::read(&self.log.connection).unwrap();
         let rows: Vec<ReplicaRow> = self.rows(number).into_iter().map(|(_, row)| row).collect();
