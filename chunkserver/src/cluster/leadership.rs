@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 use super::core::balance::DiskUse;
 use super::core::placement::Candidate;
 use super::core::presence::LastHeartbeat;
-use super::core::redundancy::Standing;
+use super::core::redundancy::ReplicaAvailability;
 use super::core::reported_copies::ReportedCopies;
 use super::core::write_quota::{self, WriteQuota};
 use super::open_uploads::KnownUploads;
@@ -228,7 +228,7 @@ impl Leadership {
 
     /// Returns `topology` with failing and newly returned disks marked as doubtful, according to the nodes' last
     /// reports.
-    pub(crate) fn judged(&self, topology: Arc<ClusterTopology>) -> Arc<ClusterTopology> {
+    pub(crate) fn with_doubtful_disks(&self, topology: Arc<ClusterTopology>) -> Arc<ClusterTopology> {
         let nodes = self.nodes.lock();
         let is_doubtful = |disk: &&DiskRow| {
             let Some(said) = nodes.get(&disk.node) else {
@@ -275,7 +275,7 @@ impl Leadership {
     /// Returns the usage of the disks that can take part in rebalancing.
     pub(crate) fn disk_uses(&self, topology: &ClusterTopology) -> BTreeMap<i64, DiskUse> {
         let nodes = self.nodes.lock();
-        let sound = topology.disks.values().filter(|disk| topology.standing(disk) == Standing::Sound);
+        let sound = topology.disks.values().filter(|disk| topology.availability(disk) == ReplicaAvailability::Sound);
         let uses = sound.filter_map(|row| {
             let said = nodes.get(&row.node)?.disk(row.id)?;
             Some(DiskUse {
@@ -399,23 +399,23 @@ mod tests {
         let (leadership, node, id) = (leadership(), NodeId::new(1), DiskId::new([1; 16]));
         let disk = DiskRow { present: true, ..DiskRow::sample(1, node, id) };
         let topology = Arc::new(ClusterTopology::new(vec![NodeRow::sample(1, Node::Live)], vec![disk]));
-        let standing = || leadership.judged(Arc::clone(&topology)).standing(&disk);
+        let availability = || leadership.with_doubtful_disks(Arc::clone(&topology)).availability(&disk);
         let beat = |ids: &[DiskId]| {
             let reported = |id: &DiskId| DiskStatus { disk_id: id.bytes().to_vec().into(), ..DiskStatus::default() };
             let said = NodeReport { disks: ids.iter().map(reported).collect(), ..NodeReport::default() };
             leadership.record_heartbeat(node, said, Duration::ZERO);
         };
         beat(&[id]);
-        assert_eq!(standing(), Standing::Sound, "a new leader has no earlier report to compare with");
+        assert_eq!(availability(), ReplicaAvailability::Sound, "a new leader has no earlier report to compare with");
         assert!(leadership.compared(node, &BTreeSet::from([id])));
         beat(&[]);
         beat(&[id]);
         beat(&[id]);
-        assert_eq!(standing(), Standing::Doubtful);
+        assert_eq!(availability(), ReplicaAvailability::Doubtful);
         assert!(!leadership.is_all_compared(&topology));
         assert!(!leadership.compared(node, &BTreeSet::new()), "the disk was not among those that were compared");
         assert!(leadership.compared(node, &BTreeSet::from([id])) && leadership.is_all_compared(&topology));
-        assert_eq!(standing(), Standing::Sound);
+        assert_eq!(availability(), ReplicaAvailability::Sound);
     }
 
     #[test]

@@ -11,13 +11,13 @@ pub(crate) mod store;
 
 pub(crate) mod core;
 
+mod admin_orders;
 mod commit;
 mod duties;
 mod growth;
 mod handle;
 mod leadership;
 mod open_uploads;
-mod orders;
 mod query_cache;
 mod supernodes;
 

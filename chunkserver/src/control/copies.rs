@@ -36,9 +36,9 @@ const SHARE_MIN: u64 = 250;
 const DISK_LATENCY_MAX: Duration = Duration::from_millis(500);
 /// Concurrency permits per disk. A copy takes one permit per [`PERMIT_BYTES`], up to 8, so a disk runs 8 large copies
 /// or 64 small ones at once.
-const PLACES: usize = 64;
-const PLACE_BYTES: u64 = 128 << 10;
-const PLACES_EACH_MAX: u64 = 8;
+const PERMITS_PER_DISK: usize = 64;
+const PERMIT_BYTES: u64 = 128 << 10;
+const PERMITS_PER_COPY_MAX: u64 = 8;
 
 pub(crate) struct CopyWorker {
     pub(crate) cluster: Arc<Cluster>,
@@ -61,7 +61,7 @@ struct Work {
 
 pub(crate) async fn run(worker: CopyWorker) {
     let mut pace = worker.cluster.periodic_loop("copies", RENEW_PERIOD);
-    let mut places = BTreeMap::<DiskId, Arc<Semaphore>>::new();
+    let mut permits = BTreeMap::<DiskId, Arc<Semaphore>>::new();
     let (mut work, mut tasks) = (Work::default(), JoinSet::new());
     loop {
         if work.is_empty() {
@@ -69,7 +69,7 @@ pub(crate) async fn run(worker: CopyWorker) {
         }
         let outcome = ask(&worker, &mut work).await.map(|copies| {
             for planned in copies {
-                let of_disk = places.entry(planned.disk).or_insert_with(|| Arc::new(Semaphore::new(PLACES)));
+                let of_disk = permits.entry(planned.disk).or_insert_with(|| Arc::new(Semaphore::new(PERMITS_PER_DISK)));
                 let copying = make(worker.plane.clone(), Arc::clone(of_disk), planned);
                 tasks.spawn_on(copying, &worker.data);
             }
@@ -141,10 +141,10 @@ async fn ask(worker: &CopyWorker, work: &mut Work) -> Result<Vec<PlannedCopy>, R
     Ok(copies)
 }
 
-async fn make(plane: DataPlane, places: Arc<Semaphore>, planned: PlannedCopy) -> (ReplicaId, bool) {
+async fn make(plane: DataPlane, permits: Arc<Semaphore>, planned: PlannedCopy) -> (ReplicaId, bool) {
     let replica = planned.meta.replica;
-    let needed = planned.length.div_ceil(PLACE_BYTES).clamp(1, PLACES_EACH_MAX);
-    let _places = places.acquire_many(u32::try_from(needed).unwrap_or(1)).await;
+    let needed = planned.length.div_ceil(PERMIT_BYTES).clamp(1, PERMITS_PER_COPY_MAX);
+    let _permits = permits.acquire_many(u32::try_from(needed).unwrap_or(1)).await;
     // Run in a child task, which is aborted with this one, so that a panic counts as an ordinary failed copy.
     let mut task = JoinSet::new();
     task.spawn(async move { copy(&plane, &planned).await });

@@ -22,7 +22,7 @@ use tokio::sync::{Notify, watch};
 
 use super::LeaderLink;
 use super::load::LoadView;
-use super::orders::Orders;
+use super::leader_orders::OrderExecutor;
 use super::scrub::ScrubProgress;
 use crate::cluster::Cluster;
 use crate::cluster::api::heartbeat::{E_RIVAL, REPORTS_PER_REQUEST_MAX};
@@ -41,7 +41,7 @@ pub(crate) struct HeartbeatSender {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) link: Arc<LeaderLink>,
     pub(crate) store: Store,
-    pub(crate) orders: Orders,
+    pub(crate) orders: OrderExecutor,
     /// Notified when the leader has copies to make.
     pub(crate) copies_wait: Arc<Notify>,
     /// Notified while the leader wants an inventory.

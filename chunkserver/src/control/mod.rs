@@ -20,7 +20,7 @@ pub(crate) mod heartbeat;
 pub(crate) mod inventory;
 pub(crate) mod load;
 mod network_load;
-pub(crate) mod orders;
+pub(crate) mod leader_orders;
 pub(crate) mod scrub;
 pub(crate) mod small_files;
 pub(crate) mod ticket_rules;

@@ -17,7 +17,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 
 use crate::cluster::{Cluster, ClusterMachine};
-use crate::control::{LeaderLink, copies, heartbeat, inventory, load, orders, scrub, small_files};
+use crate::control::{LeaderLink, copies, heartbeat, inventory, leader_orders, load, scrub, small_files};
 use crate::credentials::Credentials;
 use crate::data_plane::server::{DataPlane, Parts, counters::DataPlaneCounters, serve};
 use crate::metric_sources::NodeSources;
@@ -88,7 +88,7 @@ impl Node {
             copies_wait: waiting,
             inventory_wanted: Arc::clone(&wanted),
             store: store.clone(),
-            orders: orders::Orders::new(store.clone()),
+            orders: leader_orders::OrderExecutor::new(store.clone()),
             load: view,
             scrubbed: progress.clone(),
             in_flight_bytes,

@@ -7,10 +7,10 @@
 
 mod harness;
 
-mod crowd;
 mod faults;
 mod hanging;
 mod limits;
+mod overload;
 mod permits;
 mod slow;
 mod transfers;

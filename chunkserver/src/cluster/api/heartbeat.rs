@@ -37,7 +37,7 @@ pub(crate) const E_RIVAL: &str = "E_SECOND_INCARNATION";
 /// Limit on disks of one node.
 const DISKS_MAX: usize = 256;
 /// Data-plane keys sent to a node: the current and the previous one.
-const KEYS_TOLD: usize = 2;
+const KEYS_SENT: usize = 2;
 
 pub(crate) async fn heartbeat(
     cluster: Arc<Cluster>,
@@ -238,7 +238,7 @@ async fn due_drops(
 }
 
 async fn reply(cluster: &Cluster, leadership: &Leadership, node: NodeId) -> Result<wire::HeartbeatReply, RpcError> {
-    let topology = leadership.judged(cluster.topology.view().await?);
+    let topology = leadership.with_doubtful_disks(cluster.topology.view().await?);
     let orders = due_drops(cluster, leadership, &topology, node).await?;
     let overview = cluster.overview.current().await?;
     let verify = report_copies::to_verify(cluster, leadership, node).await?;
@@ -256,7 +256,7 @@ async fn reply(cluster: &Cluster, leadership: &Leadership, node: NodeId) -> Resu
         keys: overview
             .keys
             .iter()
-            .take(KEYS_TOLD)
+            .take(KEYS_SENT)
             .map(|row| wire::DataPlaneKey { key_id: row.id.get(), key: row.secret.to_vec().into() })
             .collect(),
         drop_replicas: id_list::encode(orders.into_iter().map(ReplicaId::to_bytes)),

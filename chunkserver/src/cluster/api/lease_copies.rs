@@ -22,8 +22,8 @@ use super::heartbeat::check_process;
 use crate::cluster::Cluster;
 use crate::cluster::core::redundancy::{self, Copy};
 use crate::cluster::leadership::Leadership;
-use crate::cluster::repair::chunk_copies::{end_copies, lack, with_copies};
-use crate::cluster::repair::queue::Lack;
+use crate::cluster::repair::chunk_copies::{deficit, end_copies, with_copies};
+use crate::cluster::repair::queue::ReplicaDeficit;
 use crate::cluster::store::chunk::ChunkRow;
 use crate::cluster::store::topology::{ClusterTopology, domain};
 use crate::cluster::store::version;
@@ -33,9 +33,9 @@ use crate::id_list;
 /// Limit on copies in one reply.
 const COPIES_MAX: usize = 256;
 /// Limit on queued chunks examined per request.
-const LOOKED_AT_MAX: usize = 2048;
+const EXAMINED_MAX: usize = 2048;
 /// After this many consecutive failures, a chunk goes to any node that can hold it.
-const FAILURES_OF_THE_BEST: u32 = 3;
+const FAILURES_BEFORE_ANY_TARGET: u32 = 3;
 /// Chunks read at a time.
 const PAGE: usize = 256;
 
@@ -43,7 +43,7 @@ const PAGE: usize = 256;
 struct Pick {
     chunk: ChunkRow,
     copies: Vec<Copy>,
-    lack: Lack,
+    deficit: ReplicaDeficit,
     disk: DiskId,
     /// The cluster's number for the upload that wrote the chunk; 0 if it is forgotten.
     upload: ClusterUploadSeq,
@@ -74,7 +74,7 @@ pub(crate) async fn lease_copies(
         if overview.repair_paused {
             return Ok(wire::LeaseCopiesReply { epoch: leadership.epoch.get(), copies });
         }
-        let topology = leadership.judged(cluster.topology.view().await?);
+        let topology = leadership.with_doubtful_disks(cluster.topology.view().await?);
         let mut picks = pick(&cluster, &leadership, &topology, node, &request).await?;
         if picks.is_empty() && !overview.rebalance_paused && !repairs.queue.lock().has_work(cluster.clock.now()) {
             picks = pick_moves(&cluster, &leadership, &topology, node, &request).await?;
@@ -98,7 +98,7 @@ async fn pick(
     let (repairs, now) = (&leadership.repairs, cluster.clock.now());
     let (mut picks, mut after, mut looked_at) = (Vec::new(), repairs.search_from(node), 0);
     let copies_max = COPIES_MAX.min(request.copies_max as usize);
-    while picks.len() < copies_max && left > 0 && looked_at < LOOKED_AT_MAX {
+    while picks.len() < copies_max && left > 0 && looked_at < EXAMINED_MAX {
         let first = repairs.queue.lock().first(after, PAGE, now);
         let Some(last) = first.last() else {
             after = None;
@@ -114,7 +114,7 @@ async fn pick(
             let domain = |node| topology.nodes.get(&node).map(domain);
             let sets = topology.copy_sets();
             // The best targets may be unable to fetch the chunk.
-            let takes_any = repairs.queue.lock().failures(attempt) >= FAILURES_OF_THE_BEST;
+            let takes_any = repairs.queue.lock().failures(attempt) >= FAILURES_BEFORE_ANY_TARGET;
             let suits = copies.iter().any(Copy::is_source)
                 && (redundancy::suits(node, &copies, chunk.length, &candidates, sets, domain)
                     || takes_any && redundancy::may_hold(&copies, node));
@@ -129,8 +129,8 @@ async fn pick(
             };
             *free -= chunk.length;
             left = left.saturating_sub(chunk.length);
-            let lack = lack(topology, &copies, chunk.copies, chunk.length);
-            picks.push(Pick { disk: *disk, chunk, copies, lack, upload });
+            let deficit = deficit(topology, &copies, chunk.copies, chunk.length);
+            picks.push(Pick { disk: *disk, chunk, copies, deficit, upload });
         }
     }
     repairs.searched(node, after, !picks.is_empty(), now);
@@ -167,8 +167,8 @@ async fn pick_moves(
         *free -= chunk.length;
         left = left.saturating_sub(chunk.length);
         // No replica is missing, so a failed move is not retried.
-        let lack = Lack { missing: 0, ..lack(topology, &copies, chunk.copies, chunk.length) };
-        picks.push(Pick { chunk, copies, lack, disk, upload });
+        let deficit = ReplicaDeficit { missing: 0, ..deficit(topology, &copies, chunk.copies, chunk.length) };
+        picks.push(Pick { chunk, copies, deficit, disk, upload });
     }
     Ok(picks)
 }
@@ -225,7 +225,7 @@ async fn plan(
     let begun = picks.into_iter().zip(begun.generations).filter(|(_, generation)| *generation > 0);
     for (pick, generation) in begun {
         let replica = ReplicaId::new(pick.chunk.attempt, Generation::new(generation));
-        leadership.repairs.queue.lock().lease(replica, node, pick.lack, now);
+        leadership.repairs.queue.lock().lease(replica, node, pick.deficit, now);
         leadership.repairs.moves.lock().taken(replica.attempt());
         leadership.planned(node, pick.chunk.length);
         copies.push(planned_copy(cluster, leadership, node, replica, &pick)?);

@@ -17,7 +17,7 @@ use crate::cluster::store::version::VersionRow;
 /// Chunks per page, and the limit per reply.
 pub(crate) const PAGE_CHUNKS: u32 = 1024;
 /// How long the copy locations in a page are used before they are read again.
-const PLACES_FRESH_FOR: Duration = Duration::from_secs(1);
+const LOCATIONS_FRESH_FOR: Duration = Duration::from_secs(1);
 /// Approximate memory per cached chunk.
 const CHUNK_BYTES: u64 = 192;
 const PAGE_BYTES: u64 = 256;
@@ -56,7 +56,7 @@ impl ManifestCache {
     /// Returns the page if it is cached and its copy locations are fresh.
     pub(crate) fn fresh(&self, version: VersionId, page: u32, now: Instant) -> Option<Arc<Page>> {
         let found = self.pages.get(&(version, page));
-        let fresh = found.filter(|found| now.since(found.as_of) < PLACES_FRESH_FOR);
+        let fresh = found.filter(|found| now.since(found.as_of) < LOCATIONS_FRESH_FOR);
         self.lookups.fetch_add(1, Ordering::Relaxed);
         self.hits.fetch_add(u64::from(fresh.is_some()), Ordering::Relaxed);
         fresh

@@ -21,7 +21,7 @@ use service::group_error::group_error;
 use service::open_uploads::NUMBERS_RESERVED;
 
 use crate::cluster::Cluster;
-use crate::cluster::core::placement::{self, Candidate, Place, Refusal};
+use crate::cluster::core::placement::{self, Candidate, Placement, Refusal};
 use crate::cluster::core::seal::Refusal as SealRefusal;
 use crate::cluster::core::write_quota::{Chunk, Planned, WriteQuota};
 use crate::cluster::leadership::Leadership;
@@ -251,7 +251,7 @@ impl Planner<'_> {
     ) -> Result<Option<Planned>, RpcError> {
         let is_candidate = |node| self.candidates.iter().any(|one| one.domain.node == node);
         let copies_min = self.cluster.copies_min(self.copies);
-        let suits = |place: Place| {
+        let suits = |place: Placement| {
             place.nodes().count() >= copies_min
                 && place.nodes().all(|node| is_candidate(node) && !avoid.contains(&node))
         };
@@ -263,11 +263,11 @@ impl Planner<'_> {
     }
 
     /// Chooses the nodes for the first two copies, or for the only one. Repair makes the others.
-    fn place(&self, length: u64, avoid: &[NodeId]) -> Result<Place, Refusal> {
+    fn place(&self, length: u64, avoid: &[NodeId]) -> Result<Placement, Refusal> {
         let copies_min = self.cluster.copies_min(self.copies);
         let (sets, random) = (self.topology.copy_sets(), &self.cluster.random);
         let place = placement::place(&self.candidates, sets, copies_min, length, avoid, random)?;
-        Ok(Place { delegate: place.delegate.filter(|_| self.copies > 1), ..place })
+        Ok(Placement { delegate: place.delegate.filter(|_| self.copies > 1), ..place })
     }
 
     /// Adds planned bytes to the node's load immediately, so that this and later requests see them.

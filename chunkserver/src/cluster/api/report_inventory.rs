@@ -245,7 +245,7 @@ fn evaluate(
             AttemptVerdict::Keep => judged.settled += u64::from(has_chunk),
             AttemptVerdict::Dead if known.is_none() && replica.attempt().epoch() < certain_from => {}
             AttemptVerdict::Dead => judged.dead.push(*replica),
-            AttemptVerdict::BeyondKnowledge => judged.beyond.push(*replica),
+            AttemptVerdict::NeverPlanned => judged.beyond.push(*replica),
         }
     }
     let row = topology.nodes.get(&part.node);

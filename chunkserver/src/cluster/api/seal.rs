@@ -31,7 +31,7 @@ use crate::cluster::leadership::Leadership;
 use crate::cluster::open_uploads::OpenUpload;
 use crate::cluster::publish::outcome::{self, Content, reply};
 use crate::cluster::publish::unpublished;
-use crate::cluster::repair::chunk_copies::lacks_of;
+use crate::cluster::repair::chunk_copies::deficits_of;
 use crate::cluster::store::{upload, version};
 
 /// Seals of up to this many chunks are checked inline, larger ones on a blocking thread.
@@ -152,11 +152,11 @@ async fn seal_now(
     // Needed even if this ticket has no limit: the quota may have been lifted since the chunks were planned.
     let attempts = command.chunks.iter().filter_map(|chunk| AttemptId::try_from(chunk.attempt.as_ref()).ok());
     let named: BTreeSet<AttemptId> = attempts.collect();
-    let lacks = lacks_of(&topology, &command);
+    let deficits = deficits_of(&topology, &command);
     match cluster.commit(leadership.epoch, log::command::Command::Seal(command)).await? {
         Reply::Sealed(sealed) if sealed.result() == Sealed::Now => {
             cluster.metrics.sealed.inc();
-            leadership.repairs.add(lacks, cluster.clock.now());
+            leadership.repairs.add(deficits, cluster.clock.now());
             let (upload, size) = (content.sealed.version.upload(), content.sealed.size);
             leadership.write_quota.lock().sealed(upload, &named, size, cluster.clock.now());
             Ok((sealed, Some(content)))

@@ -21,7 +21,7 @@ use tracing::{Instrument, Span};
 use crate::cluster::Cluster;
 use crate::cluster::api::status;
 use crate::cluster::leadership::Leadership;
-use crate::cluster::orders;
+use crate::cluster::admin_orders;
 use crate::cluster::store::upload;
 
 /// Limit on uploads, and on releases, in one message and in one command.
@@ -97,7 +97,7 @@ async fn execute(
     };
     let trace = TraceParent::parse(&order.trace_parent).map(|trace| trace.child(&cluster.random));
     let span = trace.map_or_else(Span::none, |trace| trace_span!(INFO, "order", trace));
-    let outcome = orders::execute(cluster, leadership, order).instrument(span).await?;
+    let outcome = admin_orders::execute(cluster, leadership, order).instrument(span).await?;
     *leadership.last_order.lock() = outcome;
     Ok(true)
 }

@@ -10,7 +10,7 @@ use common::ids::{Generation, NodeId};
 use common::lifecycle::Replica;
 
 use super::copy_sets::{CopySets, Domain};
-use super::redundancy::{Copy, Standing, holders, may_hold, surplus};
+use super::redundancy::{Copy, ReplicaAvailability, holders, may_hold, surplus};
 
 /// Two disks are balanced if their used shares differ by at most this, in millionths (5 %).
 const TOLERANCE: u64 = 50_000;
@@ -60,14 +60,14 @@ pub(crate) struct Balance<'a> {
 
 impl Balance<'_> {
     /// Returns the disks that are fuller than some disk of another node by more than the tolerance, fullest first.
-    pub(crate) fn givers(&self) -> Vec<i64> {
-        let is_emptier = |giver: &DiskUse, one: &DiskUse| {
-            one.takes_writes && one.node != giver.node && one.share() + TOLERANCE < giver.share()
+    pub(crate) fn sources(&self) -> Vec<i64> {
+        let is_emptier = |source: &DiskUse, one: &DiskUse| {
+            one.takes_writes && one.node != source.node && one.share() + TOLERANCE < source.share()
         };
-        let is_full = |giver: &&DiskUse| self.disks.values().any(|one| is_emptier(giver, one));
-        let mut givers: Vec<&DiskUse> = self.disks.values().filter(is_full).collect();
-        givers.sort_by_key(|one| (std::cmp::Reverse(one.share()), one.disk));
-        givers.into_iter().map(|one| one.disk).collect()
+        let is_full = |source: &&DiskUse| self.disks.values().any(|one| is_emptier(source, one));
+        let mut sources: Vec<&DiskUse> = self.disks.values().filter(is_full).collect();
+        sources.sort_by_key(|one| (std::cmp::Reverse(one.share()), one.disk));
+        sources.into_iter().map(|one| one.disk).collect()
     }
 
     /// Chooses a copy of the chunk to move and the emptiest eligible target disk, and updates the usage of both disks.
@@ -77,20 +77,20 @@ impl Balance<'_> {
         let is_settled = chunk
             .copies
             .iter()
-            .all(|copy| copy.state == Replica::Leaving || copy.state.counts() && copy.standing == Standing::Sound);
+            .all(|copy| copy.state == Replica::Leaving || copy.state.counts() && copy.availability == ReplicaAvailability::Sound);
         if !is_settled || nodes.len() != chunk.wanted as usize {
             return None;
         }
-        let mut takers: BTreeMap<NodeId, &DiskUse> = BTreeMap::new();
+        let mut targets: BTreeMap<NodeId, &DiskUse> = BTreeMap::new();
         for one in self.disks.values().filter(|one| one.takes_writes && may_hold(chunk.copies, one.node)) {
-            let emptiest = takers.entry(one.node).or_insert(one);
+            let emptiest = targets.entry(one.node).or_insert(one);
             if one.share() < emptiest.share() {
                 *emptiest = one;
             }
         }
-        let mut takers: Vec<&DiskUse> = takers.into_values().collect();
-        takers.sort_by_key(|one| (one.share(), one.disk));
-        let found = takers.into_iter().find_map(|taker| self.relieved_by(taker, &nodes, chunk));
+        let mut targets: Vec<&DiskUse> = targets.into_values().collect();
+        targets.sort_by_key(|one| (one.share(), one.disk));
+        let found = targets.into_iter().find_map(|target| self.plan_move_to(target, &nodes, chunk));
         let (given, taken) = found?;
         self.disks.extend([given, taken].map(|one| (one.disk, one)));
         Some((given.disk, taken.disk))
@@ -99,36 +99,36 @@ impl Balance<'_> {
     /// Checks that a new copy on `target` leaves the chunk on `nodes` equally safe and the disks better balanced. The
     /// rule for surplus copies decides which old copy is dropped. Returns that copy's disk and `target`, with their
     /// usage after the move.
-    fn relieved_by(
+    fn plan_move_to(
         &self,
-        taker: &DiskUse,
+        target: &DiskUse,
         nodes: &BTreeSet<NodeId>,
         chunk: ChunkCopies<'_>,
     ) -> Option<(DiskUse, DiskUse)> {
         let made = Copy {
-            disk: taker.disk,
-            node: taker.node,
+            disk: target.disk,
+            node: target.node,
             generation: Generation::new(u64::MAX),
             state: Replica::Stored,
-            standing: Standing::Sound,
+            availability: ReplicaAvailability::Sound,
         };
         let copies: Vec<Copy> = chunk.copies.iter().copied().chain([made]).collect();
         let domain = |node| self.domains.get(&node).cloned();
         let free_share = |disk| self.disks.get(&disk).map_or(0, free_share);
         let goes = surplus(&copies, chunk.wanted, domain, free_share);
         let [gone] = goes[..] else { return None };
-        let giver = self.disks.get(&gone.disk).filter(|giver| taker.share() + TOLERANCE < giver.share())?;
-        let given = giver.with(giver.bytes.saturating_sub(chunk.length));
-        let taken = taker.with(taker.bytes.saturating_add(chunk.length));
+        let source = self.disks.get(&gone.disk).filter(|source| target.share() + TOLERANCE < source.share())?;
+        let given = source.with(source.bytes.saturating_sub(chunk.length));
+        let taken = target.with(target.bytes.saturating_add(chunk.length));
         let mut after = nodes.clone();
-        after.remove(&giver.node);
-        after.insert(taker.node);
+        after.remove(&source.node);
+        after.insert(target.node);
         let is_better = taken.bytes <= taken.room && taken.share() <= given.share();
-        (is_better && self.strangers(&after) <= self.strangers(nodes)).then_some((given, taken))
+        (is_better && self.pairs_outside_copy_sets(&after) <= self.pairs_outside_copy_sets(nodes)).then_some((given, taken))
     }
 
     /// Counts the pairs of `nodes` that are not in a common copy set.
-    fn strangers(&self, nodes: &BTreeSet<NodeId>) -> usize {
+    fn pairs_outside_copy_sets(&self, nodes: &BTreeSet<NodeId>) -> usize {
         let pairs = nodes.iter().flat_map(|one| nodes.range(..one).map(move |other| (*one, *other)));
         pairs.filter(|(one, other)| !self.sets.are_partners(*one, *other)).count()
     }

@@ -38,7 +38,7 @@ mod tests {
 
     use super::*;
     use crate::cluster::core::copy_sets::Domain;
-    use crate::cluster::core::redundancy::Standing;
+    use crate::cluster::core::redundancy::ReplicaAvailability;
 
     #[test]
     fn two_further_copies_go_to_the_nodes_with_room_and_the_least_load() {
@@ -63,7 +63,7 @@ mod tests {
             node: NodeId::new(disk as u64),
             generation: Generation::FIRST,
             state: Replica::Stored,
-            standing: Standing::of(Node::Live, true),
+            availability: ReplicaAvailability::of(Node::Live, true),
         };
         let mut copies = vec![copy(1), copy(2)];
         while let Some(disk) = place_hot_copy(&copies, 2, &nodes, &disks) {

@@ -41,7 +41,7 @@ pub(crate) enum AttemptVerdict {
     Keep,
     Dead,
     /// Its number was never assigned in this log, or was assigned to another upload: state was lost.
-    BeyondKnowledge,
+    NeverPlanned,
 }
 
 /// Evaluates one item. `has_chunk`: whether the log has a chunk row of this attempt, in any state.
@@ -53,7 +53,7 @@ pub(crate) fn evaluate(
     abandoned_before: ClusterTime,
 ) -> AttemptVerdict {
     if item.number > high_water || known.is_some_and(|known| known.version != item.version) {
-        return AttemptVerdict::BeyondKnowledge;
+        return AttemptVerdict::NeverPlanned;
     }
     if has_chunk {
         return AttemptVerdict::Keep;
@@ -97,12 +97,12 @@ mod tests {
 
     #[test]
     fn lost_state_is_noticed() {
-        assert_eq!(fate(false, None, 4), AttemptVerdict::BeyondKnowledge);
-        assert_eq!(fate(true, None, 4), AttemptVerdict::BeyondKnowledge);
+        assert_eq!(fate(false, None, 4), AttemptVerdict::NeverPlanned);
+        assert_eq!(fate(true, None, 4), AttemptVerdict::NeverPlanned);
         let other = Known { version: VersionId::new(51), state: Upload::Abandoned, since: ClusterTime::default() };
         let high_water = ClusterUploadSeq::new(9);
         let judged = evaluate(ITEM, false, Some(other), high_water, ClusterTime::from_millis(1));
-        assert_eq!(judged, AttemptVerdict::BeyondKnowledge);
+        assert_eq!(judged, AttemptVerdict::NeverPlanned);
     }
 
     #[test]

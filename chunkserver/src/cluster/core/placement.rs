@@ -42,13 +42,13 @@ pub(crate) struct Candidate {
 
 /// The nodes chosen for a chunk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Place {
+pub(crate) struct Placement {
     pub(crate) primary: NodeId,
     /// Stores the second copy.
     pub(crate) delegate: Option<NodeId>,
 }
 
-impl Place {
+impl Placement {
     pub(crate) fn nodes(self) -> impl Iterator<Item = NodeId> {
         [Some(self.primary), self.delegate].into_iter().flatten()
     }
@@ -79,7 +79,7 @@ pub(crate) fn place(
     length: u64,
     avoid: &[NodeId],
     random: &Random,
-) -> Result<Place, Refusal> {
+) -> Result<Placement, Refusal> {
     let allowed: Vec<&Candidate> =
         candidates.iter().filter(|candidate| !avoid.contains(&candidate.domain.node)).collect();
     let roomy: Vec<&Candidate> = allowed.iter().copied().filter(|candidate| candidate.free_bytes >= length).collect();
@@ -99,7 +99,7 @@ pub(crate) fn place(
     };
     let best = others.iter().map(|other| rank(other)).min();
     let delegates: Vec<&Candidate> = others.iter().copied().filter(|other| Some(rank(other)) == best).collect();
-    Ok(Place {
+    Ok(Placement {
         primary: primary.domain.node,
         delegate: choose(&delegates, random).map(|candidate| candidate.domain.node),
     })

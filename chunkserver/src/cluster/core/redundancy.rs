@@ -15,7 +15,7 @@ use super::placement::Candidate;
 
 /// The availability of a replica, derived from the state of its disk and its node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Standing {
+pub(crate) enum ReplicaAvailability {
     /// The copy counts towards the replication factor.
     Sound,
     /// The node has missed heartbeats. The copy counts, but does not justify dropping another copy.
@@ -29,7 +29,7 @@ pub(crate) enum Standing {
     Away,
 }
 
-impl Standing {
+impl ReplicaAvailability {
     /// The availability of a disk whose node is in `state`. `is_present`: the node reports the disk.
     pub(crate) const fn of(state: Node, is_present: bool) -> Self {
         match state {
@@ -54,25 +54,25 @@ pub(crate) struct Copy {
     pub(crate) node: NodeId,
     pub(crate) generation: Generation,
     pub(crate) state: Replica,
-    pub(crate) standing: Standing,
+    pub(crate) availability: ReplicaAvailability,
 }
 
 impl Copy {
     /// Whether this copy counts towards the replication factor.
     pub(crate) fn counts(&self) -> bool {
-        self.state.counts() && self.standing.counts()
+        self.state.counts() && self.availability.counts()
     }
 
     /// Whether the copy is intact, as far as the log knows, and its disk is present.
     pub(crate) fn is_good(&self) -> bool {
-        self.state.counts() && self.standing != Standing::Away
+        self.state.counts() && self.availability != ReplicaAvailability::Away
     }
 
     /// Whether another node may use this copy as a source. The data is verified against the chunk's digest, so a
     /// damaged or leaving copy is worth trying as a last resort.
     pub(crate) fn is_source(&self) -> bool {
         let may_be_whole = matches!(self.state, Replica::Stored | Replica::Suspect | Replica::Leaving);
-        may_be_whole && self.standing != Standing::Away
+        may_be_whole && self.availability != ReplicaAvailability::Away
     }
 }
 
@@ -88,13 +88,13 @@ fn count(nodes: &BTreeSet<NodeId>) -> u32 {
 /// Returns how many more copies are needed to reach `wanted`, in addition to those in progress.
 pub(crate) fn missing(copies: &[Copy], wanted: u32) -> u32 {
     let mut nodes = holders(copies);
-    let is_coming = |copy: &&Copy| copy.state == Replica::Writing && copy.standing.counts();
+    let is_coming = |copy: &&Copy| copy.state == Replica::Writing && copy.availability.counts();
     nodes.extend(copies.iter().filter(is_coming).map(|copy| copy.node));
     wanted.saturating_sub(count(&nodes))
 }
 
 /// Whether `copy`, one of `copies`, may be dropped: enough others count without it.
-pub(crate) fn may_go(copies: &[Copy], copy: &Copy, wanted: u32) -> bool {
+pub(crate) fn may_drop(copies: &[Copy], copy: &Copy, wanted: u32) -> bool {
     let others: Vec<Copy> = copies.iter().filter(|other| *other != copy).copied().collect();
     // A copy in progress is never surplus: its node will report whether it succeeded.
     copy.state.may_be_read() && has_enough(&others, wanted)
@@ -102,7 +102,7 @@ pub(crate) fn may_go(copies: &[Copy], copy: &Copy, wanted: u32) -> bool {
 
 /// Whether the chunk has `wanted` copies on nodes that are known to be up.
 pub(crate) fn has_enough(copies: &[Copy], wanted: u32) -> bool {
-    let sure: Vec<Copy> = copies.iter().filter(|copy| copy.standing == Standing::Sound).copied().collect();
+    let sure: Vec<Copy> = copies.iter().filter(|copy| copy.availability == ReplicaAvailability::Sound).copied().collect();
     count(&holders(&sure)) >= wanted.max(1)
 }
 
@@ -119,7 +119,7 @@ pub(crate) fn surplus(
     let mut surplus = Vec::new();
     loop {
         // Copies on absent disks may be needed again. They are evaluated when the disk returns.
-        let is_free = |copy: &&Copy| copy.standing != Standing::Away && may_go(&left, copy, wanted);
+        let is_free = |copy: &&Copy| copy.availability != ReplicaAvailability::Away && may_drop(&left, copy, wanted);
         let spread_without = |copy: &Copy| {
             let nodes = holders(&left.iter().filter(|other| *other != copy).copied().collect::<Vec<_>>());
             let domains: Vec<Domain> = nodes.into_iter().filter_map(&domain).collect();
@@ -165,7 +165,7 @@ pub(crate) fn suits(
 /// Whether a copy may be made on `node`: it has no good copy and none in progress. A copy on a draining disk may be
 /// replaced on another disk of the same node.
 pub(crate) fn may_hold(copies: &[Copy], node: NodeId) -> bool {
-    let stays = |copy: &&Copy| !matches!(copy.standing, Standing::Away | Standing::Draining);
+    let stays = |copy: &&Copy| !matches!(copy.availability, ReplicaAvailability::Away | ReplicaAvailability::Draining);
     let there = copies.iter().filter(|copy| copy.node == node).filter(stays);
     there.filter(|copy| matches!(copy.state, Replica::Stored | Replica::Writing)).count() == 0
 }

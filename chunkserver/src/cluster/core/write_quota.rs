@@ -23,7 +23,7 @@ use common::time::Instant;
 use common::units::ByteCount;
 use proto::CHUNKS_PER_VERSION_MAX;
 
-use super::placement::Place;
+use super::placement::Placement;
 
 /// Limit on the attempts of one user: twice the chunks of the longest version.
 const ATTEMPTS_PER_USER_MAX: u32 = 2 * CHUNKS_PER_VERSION_MAX;
@@ -74,7 +74,7 @@ struct AccountId {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Planned {
     pub(crate) attempt: AttemptId,
-    pub(crate) place: Place,
+    pub(crate) place: Placement,
     pub(crate) length: u64,
 }
 
@@ -88,7 +88,7 @@ pub(crate) struct Exhausted {
 #[derive(Clone, Copy, Debug)]
 struct Attempt {
     account: AccountId,
-    place: Place,
+    place: Placement,
     length: u64,
     /// It was not the first attempt at its chunk.
     is_repeated: bool,
@@ -155,7 +155,7 @@ impl WriteQuota {
     pub(crate) fn admit(
         &mut self,
         chunk: &Chunk,
-        suits: impl Fn(Place) -> bool,
+        suits: impl Fn(Placement) -> bool,
         now: Instant,
     ) -> Result<Option<Planned>, Exhausted> {
         let account = self.accounts.entry(chunk.account()).or_default();

@@ -34,7 +34,7 @@ use waiters::version_of;
 /// Limit on versions in one request.
 const BATCH_MAX: usize = 1000;
 /// Limit on concurrent requests. A version that is sealed during a request does not wait for its answer.
-const QUESTIONS_MAX: usize = 4;
+const REQUESTS_MAX: usize = 4;
 /// Limit on versions, and on outcomes, that one scan of the tables returns.
 const FOUND_MAX: u32 = 1000;
 /// Limit on answered requests whose outcomes are not committed here yet.
@@ -68,7 +68,7 @@ pub(super) async fn run(cluster: Arc<Cluster>, leadership: Arc<Leadership>) {
 async fn ask_all(cluster: &Arc<Cluster>, leadership: &Leadership, answered: mpsc::Sender<PublishResult>) {
     let mut backoff = RETRY.start();
     let mut looked: Option<Instant> = None;
-    let mut questions = FuturesUnordered::new();
+    let mut requests = FuturesUnordered::new();
     loop {
         let now = cluster.clock.now();
         // Finds versions that this leadership does not know, such as those sealed by an earlier leader.
@@ -80,15 +80,15 @@ async fn ask_all(cluster: &Arc<Cluster>, leadership: &Leadership, answered: mpsc
                 tracing::debug!(%error, "cannot scan for unpublished versions");
             }
         }
-        if questions.len() < QUESTIONS_MAX
-            && let Some(question) = next_question(leadership, look)
+        if requests.len() < REQUESTS_MAX
+            && let Some(request) = next_batch(leadership, look)
         {
-            questions.push(question.ask(cluster, leadership, &answered));
+            requests.push(request.ask(cluster, leadership, &answered));
             continue;
         }
         let period = if cluster.group.is_idle() { IDLE_LOOK_PERIOD } else { LOOK_PERIOD };
         let outcome = tokio::select! {
-            Some(outcome) = questions.next() => outcome,
+            Some(outcome) = requests.next() => outcome,
             _ = cluster.clock.timeout(period, leadership.unpublished.added.notified()) => continue,
         };
         match outcome {
@@ -118,7 +118,7 @@ async fn find_forgotten(cluster: &Cluster, leadership: &Leadership) -> Result<()
 
 /// Builds the next request from sealed versions that are not in a request yet. Recorded outcomes are sent along with
 /// them. If there is no such version, recorded outcomes are sent only if `time` is set.
-fn next_question(leadership: &Leadership, time: bool) -> Option<PublishBatch> {
+fn next_batch(leadership: &Leadership, time: bool) -> Option<PublishBatch> {
     let list = &leadership.unpublished;
     let batch = list.take(BATCH_MAX);
     let acknowledged = match batch.is_empty() && !time {

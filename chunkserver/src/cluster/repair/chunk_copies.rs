@@ -10,9 +10,9 @@ use proto::cluster_log::v1::{command::Command, reply::Reply};
 use proto::error::RpcError;
 use rusqlite::Connection;
 
-use super::queue::Lack;
+use super::queue::ReplicaDeficit;
 use crate::cluster::Cluster;
-use crate::cluster::core::redundancy::{self, Copy, Standing};
+use crate::cluster::core::redundancy::{self, Copy, ReplicaAvailability};
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::chunk::{self, ChunkRow};
 use crate::cluster::store::replica;
@@ -85,11 +85,11 @@ pub(crate) fn with_copies(
 }
 
 /// Returns the deficit of a chunk of `length` bytes with replication factor `wanted`.
-pub(crate) fn lack(topology: &ClusterTopology, copies: &[Copy], wanted: u32, length: u64) -> Lack {
+pub(crate) fn deficit(topology: &ClusterTopology, copies: &[Copy], wanted: u32, length: u64) -> ReplicaDeficit {
     let good: BTreeSet<NodeId> = copies.iter().filter(|copy| copy.is_good()).map(|copy| copy.node).collect();
     let places = topology.staying().filter(|node| redundancy::may_hold(copies, *node)).count();
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-    Lack {
+    ReplicaDeficit {
         copies: count(good.len()),
         has_source: copies.iter().any(Copy::is_source),
         wanted,
@@ -101,18 +101,18 @@ pub(crate) fn lack(topology: &ClusterTopology, copies: &[Copy], wanted: u32, len
 
 /// Returns the deficits of the chunks in `seal`. An upload writes at most two copies, whatever its bucket's replication
 /// factor.
-pub(crate) fn lacks_of(topology: &ClusterTopology, seal: &Seal) -> Vec<(AttemptId, Lack)> {
-    let lack_of = |chunk: &SealedChunk| {
+pub(crate) fn deficits_of(topology: &ClusterTopology, seal: &Seal) -> Vec<(AttemptId, ReplicaDeficit)> {
+    let deficit_of = |chunk: &SealedChunk| {
         let copy = |copy: &log::Copy| Copy {
             disk: 0,
             node: NodeId::new(copy.node_id),
             generation: Generation::FIRST,
             state: Replica::Stored,
-            standing: Standing::Sound,
+            availability: ReplicaAvailability::Sound,
         };
         let copies: Vec<Copy> = chunk.copies.iter().map(copy).collect();
-        let lack = lack(topology, &copies, seal.copies, chunk.length);
-        (lack.missing > 0).then_some((AttemptId::try_from(chunk.attempt.as_ref()).ok()?, lack))
+        let deficit = deficit(topology, &copies, seal.copies, chunk.length);
+        (deficit.missing > 0).then_some((AttemptId::try_from(chunk.attempt.as_ref()).ok()?, deficit))
     };
-    seal.chunks.iter().filter_map(lack_of).collect()
+    seal.chunks.iter().filter_map(deficit_of).collect()
 }

@@ -59,7 +59,7 @@ impl HotChunks {
 
     /// Returns the chunks that `node` may copy now, and the disk for each.
     pub(super) fn waiting_for(&self, node: NodeId) -> impl Iterator<Item = (AttemptId, i64)> {
-        let own = self.waiting.iter().filter(move |(_, (taker, _))| *taker == node);
+        let own = self.waiting.iter().filter(move |(_, (target, _))| *target == node);
         own.map(|(attempt, (_, disk))| (*attempt, *disk))
     }
 }

@@ -27,7 +27,7 @@ pub(crate) async fn plan((cluster, leadership): (Arc<Cluster>, Arc<Leadership>))
     let is_repairing = repairs.queue.lock().has_work(now) || repairs.findings.lock().held_because.is_some();
     let mut waiting = BTreeMap::<AttemptId, _>::new();
     if !hot.is_empty() && !is_repairing && !cluster.overview.current().await?.rebalance_paused {
-        let topology = leadership.judged(cluster.topology.view().await?);
+        let topology = leadership.with_doubtful_disks(cluster.topology.view().await?);
         let (nodes, disks) = (leadership.candidates(&topology), leadership.disk_uses(&topology));
         for (chunk, copies) in read(&cluster, &topology, move |_| Ok(hot)).await?.chunks {
             if let Some(disk) = place_hot_copy(&copies, chunk.copies, &nodes, &disks) {

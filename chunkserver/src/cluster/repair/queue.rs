@@ -28,7 +28,7 @@ const RETRIES_OF_DAMAGED: u32 = 5;
 const RATE_WINDOW: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Lack {
+pub(crate) struct ReplicaDeficit {
     /// Good copies that can be read now.
     pub(crate) copies: u32,
     /// Whether there is any source to copy from, even a damaged one.
@@ -46,7 +46,7 @@ pub(crate) struct Lack {
 struct Lease {
     node: NodeId,
     until: Instant,
-    lack: Lack,
+    deficit: ReplicaDeficit,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -58,7 +58,7 @@ struct Failures {
 
 #[derive(Debug, Default)]
 pub(crate) struct RepairQueue {
-    waiting: BTreeMap<AttemptId, Lack>,
+    waiting: BTreeMap<AttemptId, ReplicaDeficit>,
     /// Chunks that may be copied now, in priority order.
     order: BTreeSet<(u32, AttemptId)>,
     /// Chunks that wait after a failure, ordered by the end of the delay.
@@ -66,7 +66,7 @@ pub(crate) struct RepairQueue {
     failures: BTreeMap<AttemptId, Failures>,
     /// Chunks that currently have no readable source or no eligible target. The survey finds them again when disks
     /// return or nodes join, so entries beyond the limit can be omitted.
-    stuck: BTreeMap<AttemptId, Lack>,
+    stuck: BTreeMap<AttemptId, ReplicaDeficit>,
     leases: BTreeMap<ReplicaId, Lease>,
     /// Copies that have ended since [`RepairQueue::begin_adoption`]. Rows read in the meantime may still show them as
     /// in progress.
@@ -127,27 +127,27 @@ impl RepairQueue {
     }
 
     /// Adds a chunk, or updates its deficit.
-    pub(crate) fn add(&mut self, attempt: AttemptId, lack: Lack, now: Instant) {
+    pub(crate) fn add(&mut self, attempt: AttemptId, deficit: ReplicaDeficit, now: Instant) {
         self.remove(attempt);
-        let is_given_up = lack.copies == 0 && self.failures(attempt) >= RETRIES_OF_DAMAGED;
-        if !lack.has_source || lack.places == 0 || is_given_up {
+        let is_given_up = deficit.copies == 0 && self.failures(attempt) >= RETRIES_OF_DAMAGED;
+        if !deficit.has_source || deficit.places == 0 || is_given_up {
             if self.stuck.len() < WAITING_MAX {
-                self.stuck.insert(attempt, lack);
+                self.stuck.insert(attempt, deficit);
             }
             return;
         }
-        self.waiting.insert(attempt, lack);
+        self.waiting.insert(attempt, deficit);
         match self.failures.get(&attempt).filter(|failures| failures.until > now) {
             Some(failures) => self.delayed.insert((failures.until, attempt)),
-            None => self.order.insert((lack.copies, attempt)),
+            None => self.order.insert((deficit.copies, attempt)),
         };
     }
 
     /// Removes a chunk that is fully replicated again, or that a node has leased.
     pub(crate) fn remove(&mut self, attempt: AttemptId) {
         self.stuck.remove(&attempt);
-        if let Some(lack) = self.waiting.remove(&attempt) {
-            self.order.remove(&(lack.copies, attempt));
+        if let Some(deficit) = self.waiting.remove(&attempt) {
+            self.order.remove(&(deficit.copies, attempt));
             if let Some(failures) = self.failures.get(&attempt) {
                 self.delayed.remove(&(failures.until, attempt));
             }
@@ -174,7 +174,7 @@ impl RepairQueue {
 
     /// The chunks that currently have no readable copy, sorted.
     pub(crate) fn unreadable(&self) -> Vec<AttemptId> {
-        let is_unreadable = |(_, lack): &(&AttemptId, &Lack)| lack.copies == 0;
+        let is_unreadable = |(_, deficit): &(&AttemptId, &ReplicaDeficit)| deficit.copies == 0;
         self.stuck.iter().filter(is_unreadable).map(|(attempt, _)| *attempt).collect()
     }
 
@@ -184,9 +184,9 @@ impl RepairQueue {
     }
 
     /// Records that `node` is making a copy.
-    pub(crate) fn lease(&mut self, copy: ReplicaId, node: NodeId, lack: Lack, now: Instant) {
+    pub(crate) fn lease(&mut self, copy: ReplicaId, node: NodeId, deficit: ReplicaDeficit, now: Instant) {
         self.remove(copy.attempt());
-        self.leases.insert(copy, Lease { node, until: now + LEASE, lack });
+        self.leases.insert(copy, Lease { node, until: now + LEASE, deficit });
     }
 
     /// Must be called before the copies to adopt are read from the tables.
@@ -196,9 +196,9 @@ impl RepairQueue {
 
     /// Leases a copy that an earlier leader planned, unless it is already leased or has ended. `deficit` counts it as
     /// in progress.
-    pub(crate) fn adopt(&mut self, copy: ReplicaId, node: NodeId, lack: Lack, now: Instant) {
+    pub(crate) fn adopt(&mut self, copy: ReplicaId, node: NodeId, deficit: ReplicaDeficit, now: Instant) {
         if !self.leases.contains_key(&copy) && !self.just_ended.contains(&copy) {
-            self.lease(copy, node, Lack { missing: lack.missing + 1, places: lack.places + 1, ..lack }, now);
+            self.lease(copy, node, ReplicaDeficit { missing: deficit.missing + 1, places: deficit.places + 1, ..deficit }, now);
         }
     }
 
@@ -216,21 +216,21 @@ impl RepairQueue {
     pub(crate) fn ended(&mut self, copy: ReplicaId, is_stored: bool, now: Instant) {
         let attempt = copy.attempt();
         self.just_ended.insert(copy);
-        let Some(Lease { mut lack, .. }) = self.leases.remove(&copy) else {
+        let Some(Lease { mut deficit, .. }) = self.leases.remove(&copy) else {
             return;
         };
         if is_stored {
-            (lack.copies, lack.missing) = (lack.copies + 1, lack.missing.saturating_sub(1));
-            lack.places = lack.places.saturating_sub(1);
+            (deficit.copies, deficit.missing) = (deficit.copies + 1, deficit.missing.saturating_sub(1));
+            deficit.places = deficit.places.saturating_sub(1);
             self.failures.remove(&attempt);
-            self.recent.push_back((now, lack.length));
-        } else if lack.missing > 0 {
+            self.recent.push_back((now, deficit.length));
+        } else if deficit.missing > 0 {
             let count = self.failures(attempt).saturating_add(1);
             let until = now + RETRY_FIRST * 2_u32.pow((count - 1).min(RETRIES_GROWING));
             self.failures.insert(attempt, Failures { count, until });
         }
-        if lack.missing > 0 {
-            self.add(attempt, lack, now);
+        if deficit.missing > 0 {
+            self.add(attempt, deficit, now);
         }
     }
 
@@ -241,7 +241,7 @@ impl RepairQueue {
 
     /// Returns the copies in progress by node: all of them, or only the rebalancing moves.
     pub(crate) fn leased(&self, only_moves: bool) -> BTreeMap<NodeId, Vec<ReplicaId>> {
-        self.leases_by_node(|lease| !only_moves || lease.lack.missing == 0)
+        self.leases_by_node(|lease| !only_moves || lease.deficit.missing == 0)
     }
 
     fn leases_by_node(&self, is_meant: impl Fn(&Lease) -> bool) -> BTreeMap<NodeId, Vec<ReplicaId>> {
@@ -254,15 +254,15 @@ impl RepairQueue {
 
     /// Groups the chunks by urgency, in the order in which they are copied. Those that cannot be copied come last.
     pub(crate) fn plan(&self) -> Vec<PlanStep> {
-        let leased = self.leases.values().map(|lease| &lease.lack).filter(|lack| lack.missing > 0);
-        let possible = self.waiting.values().chain(leased).map(|lack| (false, lack));
+        let leased = self.leases.values().map(|lease| &lease.deficit).filter(|deficit| deficit.missing > 0);
+        let possible = self.waiting.values().chain(leased).map(|deficit| (false, deficit));
         let mut steps = BTreeMap::new();
-        for (is_blocked, lack) in possible.chain(self.stuck.values().map(|lack| (true, lack))) {
-            let Lack { copies, wanted, .. } = *lack;
+        for (is_blocked, deficit) in possible.chain(self.stuck.values().map(|deficit| (true, deficit))) {
+            let ReplicaDeficit { copies, wanted, .. } = *deficit;
             let empty = PlanStep { copies, wanted, chunks: 0, bytes: 0, is_blocked };
             let step = steps.entry((is_blocked, copies, wanted)).or_insert(empty);
             step.chunks += 1;
-            step.bytes += lack.length * u64::from(lack.missing);
+            step.bytes += deficit.length * u64::from(deficit.missing);
         }
         steps.into_values().collect()
     }
@@ -270,14 +270,14 @@ impl RepairQueue {
     pub(crate) fn backlog(&mut self, now: Instant) -> Backlog {
         self.recent.retain(|(at, _)| now.since(*at) <= RATE_WINDOW);
         let rate = self.recent.iter().map(|(_, bytes)| bytes).sum::<u64>() / RATE_WINDOW.as_secs();
-        let leased = || self.leases.values().map(|lease| &lease.lack).filter(|lack| lack.missing > 0);
+        let leased = || self.leases.values().map(|lease| &lease.deficit).filter(|deficit| deficit.missing > 0);
         let mut sum = Backlog { copying: leased().count() as u64, rate, ..Backlog::default() };
-        for lack in self.waiting.values().chain(self.stuck.values()).chain(leased()) {
-            sum.chunks += u64::from(lack.copies < lack.wanted);
-            sum.at_risk += u64::from(lack.copies < lack.wanted.min(2));
-            let needs_nodes = lack.copies > 0 && lack.places == 0;
+        for deficit in self.waiting.values().chain(self.stuck.values()).chain(leased()) {
+            sum.chunks += u64::from(deficit.copies < deficit.wanted);
+            sum.at_risk += u64::from(deficit.copies < deficit.wanted.min(2));
+            let needs_nodes = deficit.copies > 0 && deficit.places == 0;
             sum.needs_nodes |= needs_nodes;
-            sum.bytes += if needs_nodes { 0 } else { lack.length };
+            sum.bytes += if needs_nodes { 0 } else { deficit.length };
         }
         sum
     }
@@ -288,8 +288,8 @@ impl RepairQueue {
             && until <= now
         {
             self.delayed.pop_first();
-            if let Some(lack) = self.waiting.get(&attempt) {
-                self.order.insert((lack.copies, attempt));
+            if let Some(deficit) = self.waiting.get(&attempt) {
+                self.order.insert((deficit.copies, attempt));
             }
         }
     }
@@ -301,7 +301,7 @@ mod tests {
 
     use super::*;
 
-    const LACK: Lack = Lack { copies: 1, has_source: true, wanted: 2, missing: 1, places: 1, length: 10 };
+    const DEFICIT: ReplicaDeficit = ReplicaDeficit { copies: 1, has_source: true, wanted: 2, missing: 1, places: 1, length: 10 };
 
     fn attempt(sequence: u64) -> AttemptId {
         AttemptId::new(Epoch::new(1), sequence)
@@ -319,10 +319,10 @@ mod tests {
     fn the_fewest_copies_come_first_then_the_oldest() {
         let (mut queue, now) = (RepairQueue::default(), Instant::default());
         for (sequence, copies) in [(1, 2), (2, 1), (3, 0), (4, 1)] {
-            queue.add(attempt(sequence), Lack { copies, has_source: copies > 0, ..LACK }, now);
+            queue.add(attempt(sequence), ReplicaDeficit { copies, has_source: copies > 0, ..DEFICIT }, now);
         }
         assert_eq!(order(&mut queue, now), [2, 4, 1], "unreadable chunks must not block others");
-        queue.add(attempt(2), Lack { copies: 2, ..LACK }, now);
+        queue.add(attempt(2), ReplicaDeficit { copies: 2, ..DEFICIT }, now);
         assert_eq!(order(&mut queue, now), [4, 1, 2]);
         let backlog = queue.backlog(now);
         assert_eq!(backlog, Backlog { chunks: 2, at_risk: 2, bytes: 40, ..Backlog::default() });
@@ -338,8 +338,8 @@ mod tests {
         let (node, start) = (NodeId::new(1), Instant::default());
         let mut queue = RepairQueue::default();
         for sequence in 1..=3 {
-            queue.add(attempt(sequence), LACK, start);
-            queue.lease(copy(sequence), node, LACK, start);
+            queue.add(attempt(sequence), DEFICIT, start);
+            queue.lease(copy(sequence), node, DEFICIT, start);
         }
         assert!(!queue.has_work(start) && !queue.is_empty());
         let later = start + LEASE / 2;
@@ -360,9 +360,9 @@ mod tests {
     fn damaged_copies_are_tried_and_given_up() {
         let (node, mut now) = (NodeId::new(1), Instant::default());
         let mut queue = RepairQueue::default();
-        let damaged = Lack { copies: 0, missing: 2, ..LACK };
+        let damaged = ReplicaDeficit { copies: 0, missing: 2, ..DEFICIT };
         queue.add(attempt(1), damaged, now);
-        queue.add(attempt(2), LACK, now);
+        queue.add(attempt(2), DEFICIT, now);
         assert_eq!(order(&mut queue, now), [1, 2]);
         queue.remove(attempt(2));
         for _ in 0..RETRIES_OF_DAMAGED {
@@ -372,7 +372,7 @@ mod tests {
             now = now + Duration::from_secs(60);
         }
         assert!(queue.is_empty() && queue.backlog(now).at_risk == 1);
-        queue.add(attempt(1), LACK, now);
+        queue.add(attempt(1), DEFICIT, now);
         assert_eq!(order(&mut queue, now), [1], "a good copy has returned");
     }
 
@@ -380,10 +380,10 @@ mod tests {
     fn a_chunk_that_needs_more_nodes_than_there_are_keeps_nobody_busy() {
         let (node, now) = (NodeId::new(1), Instant::default());
         let mut queue = RepairQueue::default();
-        let lack = Lack { copies: 2, wanted: 5, missing: 3, ..LACK };
-        queue.add(attempt(1), lack, now);
+        let deficit = ReplicaDeficit { copies: 2, wanted: 5, missing: 3, ..DEFICIT };
+        queue.add(attempt(1), deficit, now);
         assert!(queue.has_work(now) && !queue.backlog(now).needs_nodes);
-        queue.lease(copy(1), node, lack, now);
+        queue.lease(copy(1), node, deficit, now);
         queue.ended(copy(1), true, now);
         assert!(!queue.has_work(now) && queue.is_empty(), "every node has a copy");
         let backlog = queue.backlog(now);
@@ -394,16 +394,16 @@ mod tests {
     fn a_chunk_waits_longer_after_each_failure() {
         let (node, mut now) = (NodeId::new(1), Instant::default());
         let mut queue = RepairQueue::default();
-        queue.add(attempt(1), LACK, now);
+        queue.add(attempt(1), DEFICIT, now);
         for wait in [1, 2, 4] {
             assert_eq!(order(&mut queue, now), [1]);
-            queue.lease(copy(1), node, LACK, now);
+            queue.lease(copy(1), node, DEFICIT, now);
             queue.ended(copy(1), false, now);
             assert!(!queue.has_work(now + Duration::from_millis(wait * 1000 - 1)) && !queue.is_empty());
             now = now + Duration::from_secs(wait);
         }
         assert_eq!((order(&mut queue, now), queue.failures(attempt(1))), (vec![1], 3));
-        queue.lease(copy(1), node, LACK, now);
+        queue.lease(copy(1), node, DEFICIT, now);
         queue.ended(copy(1), true, now);
         assert!(queue.is_empty() && queue.failures(attempt(1)) == 0);
     }
@@ -412,11 +412,11 @@ mod tests {
     fn a_copy_that_ends_while_the_tables_are_read_is_not_adopted() {
         let (mut queue, node, now) = (RepairQueue::default(), NodeId::new(1), Instant::default());
         let copy = ReplicaId::first(AttemptId::MIN);
-        let lack = Lack { copies: 1, has_source: true, wanted: 2, missing: 1, places: 1, length: 9 };
-        queue.lease(copy, node, lack, now);
+        let deficit = ReplicaDeficit { copies: 1, has_source: true, wanted: 2, missing: 1, places: 1, length: 9 };
+        queue.lease(copy, node, deficit, now);
         queue.begin_adoption();
         queue.ended(copy, true, now);
-        queue.adopt(copy, node, Lack { missing: 0, ..lack }, now);
+        queue.adopt(copy, node, ReplicaDeficit { missing: 0, ..deficit }, now);
         assert!(queue.is_empty());
     }
 }

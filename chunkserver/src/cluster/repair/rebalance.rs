@@ -21,7 +21,7 @@ use super::moves::{Evenness, Move};
 use super::survey::{Page, Pass, read};
 use crate::cluster::Cluster;
 use crate::cluster::core::balance::{self, Balance, ChunkCopies, DiskUse};
-use crate::cluster::core::redundancy::{Copy, Standing};
+use crate::cluster::core::redundancy::{Copy, ReplicaAvailability};
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::replica;
 use crate::cluster::store::topology::{ClusterTopology, domain};
@@ -55,7 +55,7 @@ pub(crate) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) 
 impl Walks {
     async fn step(&mut self, cluster: &Cluster, leadership: &Leadership) -> Result<Step, RpcError> {
         // Use the current topology, so that moves that have just ended are included.
-        let topology = leadership.judged(cluster.topology.current().await?);
+        let topology = leadership.with_doubtful_disks(cluster.topology.current().await?);
         let is_paused = cluster.overview.current().await?.rebalance_paused;
         let (disks, repairs) = (leadership.disk_uses(&topology), &leadership.repairs);
         repairs.moves.lock().evenness = evenness(&disks, is_paused);
@@ -83,7 +83,7 @@ impl Walks {
         }
         let domains = topology.nodes.iter().map(|(node, row)| (*node, domain(row))).collect();
         let mut balance = Balance { disks, sets: topology.copy_sets(), domains: &domains };
-        let next = balance.givers().into_iter().find_map(|disk| {
+        let next = balance.sources().into_iter().find_map(|disk| {
             match self.by_disk.get(&disk).copied().unwrap_or(Pass::START) {
                 Pass::After(after) => Some((disk, after)),
                 Pass::Done => None,
@@ -184,7 +184,7 @@ fn progress(copies: &[Copy], planned: &Move) -> Progress {
     match (at(planned.from), at(planned.to)) {
         (Some(_), None) if !planned.is_taken => Progress::Waits,
         (Some(_), Some(new)) if new.state == Replica::Writing => Progress::Copying,
-        (Some(old), Some(new)) if new.state.counts() && new.standing == Standing::Sound => Progress::Copied(*old),
+        (Some(old), Some(new)) if new.state.counts() && new.availability == ReplicaAvailability::Sound => Progress::Copied(*old),
         _ => Progress::Ended,
     }
 }

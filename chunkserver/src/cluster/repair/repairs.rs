@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::hot_chunks::HotChunks;
 use super::moves::Moves;
-use super::queue::{Lack, RepairQueue};
+use super::queue::{ReplicaDeficit, RepairQueue};
 
 /// Soft state of a leader.
 #[derive(Debug, Default)]
@@ -60,14 +60,14 @@ const IDLE: Duration = Duration::from_secs(5);
 
 impl Repairs {
     /// Adds under-replicated chunks. If the queue is full, the survey finds them later.
-    pub(crate) fn add(&self, lacks: Vec<(AttemptId, Lack)>, now: Instant) {
+    pub(crate) fn add(&self, deficits: Vec<(AttemptId, ReplicaDeficit)>, now: Instant) {
         let mut queue = self.queue.lock();
-        for (attempt, lack) in lacks {
+        for (attempt, deficit) in deficits {
             if !queue.has_room() {
                 self.changed.notify_one();
                 return;
             }
-            queue.add(attempt, lack, now);
+            queue.add(attempt, deficit, now);
         }
     }
 
@@ -75,8 +75,8 @@ impl Repairs {
     pub(crate) fn has_work_for(&self, node: NodeId, now: Instant) -> bool {
         let is_idle =
             self.searches.lock().get(&node).and_then(|search| search.idle_until).is_some_and(|until| now < until);
-        let has_lacks = self.queue.lock().has_work(now);
-        has_lacks && !is_idle || !has_lacks && !self.optional_copies_for(node).is_empty()
+        let has_deficits = self.queue.lock().has_work(now);
+        has_deficits && !is_idle || !has_deficits && !self.optional_copies_for(node).is_empty()
     }
 
     /// Returns the rebalancing moves and extra copies of hot chunks that `node` may make, with the target disk of each.

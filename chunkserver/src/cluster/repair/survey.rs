@@ -15,11 +15,11 @@ use proto::error::RpcError;
 use rusqlite::Connection;
 use service::background::Step;
 
-use super::chunk_copies::{drop_surplus, end_copies, lack, with_copies};
+use super::chunk_copies::{drop_surplus, end_copies, deficit, with_copies};
 use crate::cluster::Cluster;
 use crate::cluster::core::balance::free_share;
 use crate::cluster::core::outage::outage;
-use crate::cluster::core::redundancy::{self, Copy, Standing};
+use crate::cluster::core::redundancy::{self, Copy, ReplicaAvailability};
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::chunk::{self, ChunkRow};
 use crate::cluster::store::topology::{ClusterTopology, domain};
@@ -162,7 +162,7 @@ pub(crate) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) 
 
 impl Survey {
     async fn step(&mut self, cluster: &Cluster, leadership: &Leadership) -> Result<Step, RpcError> {
-        let topology = leadership.judged(cluster.topology.view().await?);
+        let topology = leadership.with_doubtful_disks(cluster.topology.view().await?);
         self.follow(&topology, leadership, cluster.clock.now());
         if settle_leases(cluster, leadership, &topology).await? {
             self.short = Walks::short();
@@ -189,7 +189,7 @@ impl Survey {
             let unseen = if self.short.current().is_none() { 0 } else { short.saturating_sub(known) };
             findings.unseen = self.unseen_replicas(&topology) + unseen;
         }
-        let more = self.find_lacks(cluster, leadership, &topology).await?;
+        let more = self.find_under_replicated(cluster, leadership, &topology).await?;
         if more {
             return Ok(Step::More);
         }
@@ -218,10 +218,10 @@ impl Survey {
     fn follow(&mut self, topology: &ClusterTopology, leadership: &Leadership, now: Instant) {
         let mut lost = BTreeMap::new();
         for disk in topology.disks.values().filter(|disk| disk.replicas > 0) {
-            let is_draining = match topology.standing(disk) {
-                Standing::Away | Standing::Doubtful => false,
-                Standing::Draining => true,
-                Standing::Sound | Standing::Silent => continue,
+            let is_draining = match topology.availability(disk) {
+                ReplicaAvailability::Away | ReplicaAvailability::Doubtful => false,
+                ReplicaAvailability::Draining => true,
+                ReplicaAvailability::Sound | ReplicaAvailability::Silent => continue,
             };
             let known = self.lost.remove(&disk.disk).filter(|known| known.is_draining == is_draining);
             let begun = LostDisk { since: now, is_draining, walk: Pass::START };
@@ -250,7 +250,7 @@ impl Survey {
     }
 
     /// Examines the next page of chunks that may be under-replicated. Returns whether there are more.
-    async fn find_lacks(
+    async fn find_under_replicated(
         &mut self,
         cluster: &Cluster,
         leadership: &Leadership,
@@ -362,7 +362,7 @@ async fn settle_leases(
             queue.adopt(
                 ReplicaId::new(chunk.attempt, copy.generation),
                 copy.node,
-                lack(topology, &copies, chunk.copies, chunk.length),
+                deficit(topology, &copies, chunk.copies, chunk.length),
                 now,
             );
         }
@@ -380,9 +380,9 @@ async fn look(
     let page = read(cluster, topology, page).await?;
     let (mut queue, now) = (leadership.repairs.queue.lock(), cluster.clock.now());
     for (chunk, copies) in &page.chunks {
-        let lack = lack(topology, copies, chunk.copies, chunk.length);
-        if lack.missing > 0 {
-            queue.add(chunk.attempt, lack, now);
+        let deficit = deficit(topology, copies, chunk.copies, chunk.length);
+        if deficit.missing > 0 {
+            queue.add(chunk.attempt, deficit, now);
         }
     }
     Ok(page.next)

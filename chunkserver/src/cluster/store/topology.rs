@@ -12,7 +12,7 @@ use super::disk::{self, DiskRow};
 use super::node::{self, NodeRow};
 use super::replica::ReplicaRow;
 use crate::cluster::core::copy_sets::{CopySets, Domain};
-use crate::cluster::core::redundancy::{self, Copy, Standing};
+use crate::cluster::core::redundancy::{self, Copy, ReplicaAvailability};
 
 #[derive(Debug, Default)]
 pub(crate) struct ClusterTopology {
@@ -45,13 +45,13 @@ impl ClusterTopology {
     }
 
     /// The availability of replicas on `disk`.
-    pub(crate) fn standing(&self, disk: &DiskRow) -> Standing {
+    pub(crate) fn availability(&self, disk: &DiskRow) -> ReplicaAvailability {
         let node = self.nodes.get(&disk.node);
         let is_to_empty = disk.drain_ordered || node.is_some_and(|node| node.drain_ordered);
-        match node.map_or(Standing::Away, |node| Standing::of(node.state, disk.present)) {
-            Standing::Sound | Standing::Silent if is_to_empty => Standing::Draining,
-            Standing::Sound | Standing::Silent if self.doubtful.contains(&disk.disk) => Standing::Doubtful,
-            standing => standing,
+        match node.map_or(ReplicaAvailability::Away, |node| ReplicaAvailability::of(node.state, disk.present)) {
+            ReplicaAvailability::Sound | ReplicaAvailability::Silent if is_to_empty => ReplicaAvailability::Draining,
+            ReplicaAvailability::Sound | ReplicaAvailability::Silent if self.doubtful.contains(&disk.disk) => ReplicaAvailability::Doubtful,
+            availability => availability,
         }
     }
 
@@ -69,8 +69,8 @@ impl ClusterTopology {
     pub(crate) fn copies(&self, rows: &[ReplicaRow]) -> Vec<Copy> {
         let copy = |row: &ReplicaRow| {
             let disk = self.disks.get(&row.disk)?;
-            let (generation, state, standing) = (row.generation, row.state, self.standing(disk));
-            Some(Copy { disk: row.disk, node: disk.node, generation, state, standing })
+            let (generation, state, availability) = (row.generation, row.state, self.availability(disk));
+            Some(Copy { disk: row.disk, node: disk.node, generation, state, availability })
         };
         rows.iter().filter_map(copy).collect()
     }

@@ -19,7 +19,7 @@ use super::support::{Member, until};
 use crate::cluster::store::replica;
 use crate::control::heartbeat::{self, HeartbeatSender};
 use crate::control::inventory::{self, Reporter};
-use crate::control::orders::Orders;
+use crate::control::leader_orders::OrderExecutor;
 use crate::control::scrub::ScrubProgress;
 use crate::control::{LeaderLink, load::LoadView};
 use chunkstore::Store;
@@ -49,7 +49,7 @@ fn beat(member: &Member, store: &Store) -> HeartbeatSender {
         cluster: Arc::clone(&member.cluster),
         link: link(member),
         store: store.clone(),
-        orders: Orders::new(store.clone()),
+        orders: OrderExecutor::new(store.clone()),
         load: LoadView::default(),
         scrubbed: ScrubProgress::default(),
         in_flight_bytes: prometheus::IntGauge::new("in_flight", "test").unwrap(),

@@ -1,12 +1,12 @@
 //! Tests of the file layer through its RPCs: a real group of one member, with a names layer in memory.
 
 mod access;
+mod admin_orders;
 mod api;
 mod bounds;
 mod epochs;
 mod heartbeat;
 mod inventory;
 mod names;
-mod orders;
 mod repair;
 mod support;

@@ -9,7 +9,7 @@ use proto::nodes::v1::{LeaseCopiesRequest, PlannedCopy};
 use proto::registry::v1::{ClusterOrder, RepairOrder, cluster_order::Order};
 
 use super::support::{self, DISK, Member, until};
-use crate::cluster::orders;
+use crate::cluster::admin_orders;
 use crate::cluster::repair::chunk_copies::suspect_copies;
 use crate::data_plane::copy;
 use crate::id_list;
@@ -34,7 +34,7 @@ async fn chunks_that_the_queue_has_missed_are_found() {
 
 async fn order(member: &Member, repair: RepairOrder) {
     let order = ClusterOrder { number: 1, order: Some(Order::Repair(repair)), ..ClusterOrder::default() };
-    let outcome = orders::execute(&member.cluster, &member.cluster.lead().unwrap(), order).await;
+    let outcome = admin_orders::execute(&member.cluster, &member.cluster.lead().unwrap(), order).await;
     assert_eq!(outcome.unwrap().refused, None);
 }
 

@@ -23,7 +23,7 @@ fn sound(disk: &DiskUse) -> Copy {
         node: disk.node,
         generation: Generation::FIRST,
         state: Replica::Stored,
-        standing: Standing::Sound,
+        availability: ReplicaAvailability::Sound,
     }
 }
 
@@ -48,7 +48,7 @@ fn settle(balance: &mut Balance<'_>, chunks: &mut [Chunk], mut check: impl FnMut
     let mut moves = 0;
     loop {
         let before = moves;
-        for from in balance.givers() {
+        for from in balance.sources() {
             for chunk in chunks.iter_mut() {
                 if !chunk.copies.iter().any(|copy| copy.disk == from) {
                     continue;

@@ -9,18 +9,18 @@ use super::*;
 
 const LENGTH: u64 = 100;
 
-fn copy(node: u64, generation: u64, state: Replica, standing: Standing) -> Copy {
+fn copy(node: u64, generation: u64, state: Replica, availability: ReplicaAvailability) -> Copy {
     Copy {
         disk: i64::try_from(node).unwrap(),
         node: NodeId::new(node),
         generation: Generation::new(generation),
         state,
-        standing,
+        availability,
     }
 }
 
 fn sound(node: u64) -> Copy {
-    copy(node, 1, Replica::Stored, Standing::Sound)
+    copy(node, 1, Replica::Stored, ReplicaAvailability::Sound)
 }
 
 fn domain(node: u64, zone: u64, host: u64) -> Domain {
@@ -41,43 +41,43 @@ fn candidate(domain: &Domain, free_bytes: u64) -> Candidate {
 
 #[test]
 fn a_damaged_copy_counts_for_nothing_and_goes_once_it_is_replaced() {
-    let damaged = copy(2, 1, Replica::Suspect, Standing::Sound);
+    let damaged = copy(2, 1, Replica::Suspect, ReplicaAvailability::Sound);
     let copies = [sound(1), damaged];
     assert_eq!(missing(&copies, 2), 1);
-    assert!(!may_go(&copies, &damaged, 2));
+    assert!(!may_drop(&copies, &damaged, 2));
     assert!(may_hold(&copies, NodeId::new(2)), "its node may hold a newer generation");
-    let copies = [sound(1), damaged, copy(2, 2, Replica::Stored, Standing::Sound)];
+    let copies = [sound(1), damaged, copy(2, 2, Replica::Stored, ReplicaAvailability::Sound)];
     assert_eq!(missing(&copies, 2), 0);
     assert_eq!(surplus(&copies, 2, |_| None, |_| 0), [damaged]);
 }
 
 #[test]
 fn what_is_being_written_is_not_planned_again_and_replaces_nothing() {
-    let coming = copy(3, 2, Replica::Writing, Standing::Sound);
-    let copies = [sound(1), copy(2, 1, Replica::Stored, Standing::Draining), coming];
+    let coming = copy(3, 2, Replica::Writing, ReplicaAvailability::Sound);
+    let copies = [sound(1), copy(2, 1, Replica::Stored, ReplicaAvailability::Draining), coming];
     assert_eq!(missing(&copies, 2), 0);
     assert_eq!(surplus(&copies, 2, |_| None, |_| 0), []);
-    assert!(!may_go(&copies, &coming, 1));
+    assert!(!may_drop(&copies, &coming, 1));
 }
 
 #[test]
 fn a_node_that_fell_silent_lets_no_other_copy_go() {
-    let copies = [sound(1), sound(2), copy(3, 1, Replica::Stored, Standing::Silent)];
+    let copies = [sound(1), sound(2), copy(3, 1, Replica::Stored, ReplicaAvailability::Silent)];
     assert_eq!(missing(&copies, 3), 0);
-    assert!(!may_go(&copies, &copies[0], 2));
-    assert!(may_go(&copies, &copies[2], 2));
+    assert!(!may_drop(&copies, &copies[0], 2));
+    assert!(may_drop(&copies, &copies[2], 2));
 }
 
 #[test]
 fn a_drained_place_keeps_no_copy_that_nobody_else_can_hold() {
-    let drained = copy(3, 1, Replica::Stored, Standing::Draining);
+    let drained = copy(3, 1, Replica::Stored, ReplicaAvailability::Draining);
     let copies = [sound(1), sound(2), drained];
-    assert!(!may_go(&copies, &drained, attainable(3, 3)), "a third node could have one");
+    assert!(!may_drop(&copies, &drained, attainable(3, 3)), "a third node could have one");
     assert_eq!(surplus(&copies, attainable(3, 2), |_| None, |_| 0), [drained]);
-    assert!(!may_go(&copies[1..], &drained, attainable(3, 1)), "never the second copy");
-    assert!(may_go(&copies[1..], &drained, attainable(1, 1)), "one copy is all that is wanted");
+    assert!(!may_drop(&copies[1..], &drained, attainable(3, 1)), "never the second copy");
+    assert!(may_drop(&copies[1..], &drained, attainable(1, 1)), "one copy is all that is wanted");
     assert!(may_hold(&[drained], drained.node), "on another disk of the node");
-    let failing = copy(3, 1, Replica::Stored, Standing::Doubtful);
+    let failing = copy(3, 1, Replica::Stored, ReplicaAvailability::Doubtful);
     assert!(!may_hold(&[failing], failing.node), "the log does not know that the disk fails, and would refuse it");
     assert_eq!(missing(&[sound(1), failing], 2), 1);
 }
@@ -93,7 +93,7 @@ fn what_stays_is_spread() {
 
 /// A node, and its initial copy of the chunk.
 #[derive(Clone, Debug)]
-struct Place {
+struct NodeSetup {
     zone: u64,
     host: u64,
     state: Node,
@@ -102,7 +102,7 @@ struct Place {
     copy: Option<Replica>,
 }
 
-fn place() -> impl Strategy<Value = Place> {
+fn place() -> impl Strategy<Value = NodeSetup> {
     let states = [Node::Live, Node::Live, Node::Live, Node::Suspect, Node::Dead, Node::Draining, Node::Joining];
     let copies = [None, None, Some(Replica::Stored), Some(Replica::Stored), Some(Replica::Suspect)];
     (
@@ -113,7 +113,7 @@ fn place() -> impl Strategy<Value = Place> {
         0..6_u8,
         proptest::sample::select(copies.to_vec()),
     )
-        .prop_map(|(zone, host, state, disk, room, copy)| Place {
+        .prop_map(|(zone, host, state, disk, room, copy)| NodeSetup {
             zone,
             host,
             state,
@@ -136,7 +136,7 @@ proptest! {
         let of = |node: NodeId| domains.get(&node).cloned();
         let sets = CopySets::new(&domains.values().cloned().collect::<Vec<_>>());
         let placed = (1..).zip(&places).filter_map(|(node, place)| {
-            Some(copy(node, 1, place.copy?, Standing::of(place.state, place.has_disk)))
+            Some(copy(node, 1, place.copy?, ReplicaAvailability::of(place.state, place.has_disk)))
         });
         let mut copies: Vec<Copy> = placed.collect();
         let candidates: Vec<Candidate> = (1..)
@@ -162,7 +162,7 @@ proptest! {
             let Some(target) = suiting.first() else { break };
             prop_assert!(!holders(&copies).contains(target), "two copies on one node");
             generation += 1;
-            copies.push(copy(target.get(), generation, Replica::Stored, Standing::Sound));
+            copies.push(copy(target.get(), generation, Replica::Stored, ReplicaAvailability::Sound));
         }
         let has_source = copies.iter().any(Copy::is_source);
         let expected = if has_source { wanted.min(began_with + possible) } else { 0 };
@@ -170,7 +170,7 @@ proptest! {
 
         let whole = count(&holders(&copies));
         for gone in surplus(&copies, wanted, of, |_| 0) {
-            prop_assert!(may_go(&copies, &gone, wanted));
+            prop_assert!(may_drop(&copies, &gone, wanted));
             copies.retain(|copy| *copy != gone);
             prop_assert!(count(&holders(&copies)) >= wanted.min(whole));
         }

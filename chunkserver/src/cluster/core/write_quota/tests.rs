@@ -32,7 +32,7 @@ impl World {
             self.attempts += 1;
             let attempt = AttemptId::new(Epoch::new(1), self.attempts);
             let (primary, other) = if self.attempts.is_multiple_of(2) { (2, 1) } else { (1, 2) };
-            let place = Place { primary: node(primary), delegate: Some(node(other)) };
+            let place = Placement { primary: node(primary), delegate: Some(node(other)) };
             let planned = Planned { attempt, place, length };
             self.quota.charge(&chunk, &planned);
             planned

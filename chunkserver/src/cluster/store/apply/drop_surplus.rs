@@ -7,7 +7,7 @@ use common::lifecycle::ReplicaEvent;
 use proto::cluster_log::v1 as log;
 
 use super::ApplyContext;
-use crate::cluster::core::redundancy::{Copy, may_go};
+use crate::cluster::core::redundancy::{Copy, may_drop};
 use crate::cluster::store::drop_order::Reason;
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::{chunk, drop_order, node, replica};
@@ -29,9 +29,9 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::DropSurplus) -> rusqlit
         let copies = topology.copies(&replica::of(at.tables, row.attempt)?);
         let is_named = |copy: &&Copy| copy.disk == row.disk && copy.generation == row.generation;
         let named = copies.iter().find(is_named);
-        let may_go =
-            chunk.zip(named).is_some_and(|(chunk, copy)| may_go(&copies, copy, topology.attainable(chunk.copies)));
-        if may_go && chunk::move_replica(at.tables, &row, ReplicaEvent::Leave)?.is_some() {
+        let may_drop =
+            chunk.zip(named).is_some_and(|(chunk, copy)| may_drop(&copies, copy, topology.attainable(chunk.copies)));
+        if may_drop && chunk::move_replica(at.tables, &row, ReplicaEvent::Leave)?.is_some() {
             drop_order::add(at.tables, &row, Reason::Surplus, due)?;
             dropped += 1;
         }

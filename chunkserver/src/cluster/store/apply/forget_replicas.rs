@@ -13,7 +13,7 @@ use rusqlite::Connection;
 
 use super::ApplyContext;
 use super::chunks_dropped::delete_if_no_replica;
-use crate::cluster::core::redundancy::{Copy, Standing, has_enough};
+use crate::cluster::core::redundancy::{Copy, ReplicaAvailability, has_enough};
 use crate::cluster::store::replica::ReplicaRow;
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::{chunk, disk, node, replica};
@@ -66,7 +66,7 @@ fn forget_useless(
 /// Whether the disk of `row` is absent, and its chunk has enough other copies or is named by no version.
 pub(crate) fn is_useless(tables: &Connection, topology: &ClusterTopology, row: &ReplicaRow) -> rusqlite::Result<bool> {
     let copies = topology.copies(&replica::of(tables, row.attempt)?);
-    let is_away = |copy: &Copy| copy.disk == row.disk && copy.standing == Standing::Away;
+    let is_away = |copy: &Copy| copy.disk == row.disk && copy.availability == ReplicaAvailability::Away;
     let chunk = chunk::find(tables, row.attempt)?.filter(|chunk| chunk.state.may_be_named());
     Ok(copies.iter().any(is_away) && chunk.is_none_or(|chunk| has_enough(&copies, topology.attainable(chunk.copies))))
 }

@@ -7,7 +7,7 @@ use wire::command::Command as C;
 use wire::reply::Reply;
 
 use super::log::{Log, attempt, attempt_bytes, chunk as sealed_chunk, replica, replica_bytes, seal_wanting};
-use crate::cluster::repair::chunk_copies::{lack, with_copies};
+use crate::cluster::repair::chunk_copies::{deficit, with_copies};
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::{chunk, counter, disk, replica as replicas};
 
@@ -91,8 +91,8 @@ fn a_surplus_copy_stays_while_it_is_needed_and_others_are_made_from_it() {
     assert!(log.orders(3).is_empty(), "it is the only copy");
     let topology = ClusterTopology::read(&log.connection).unwrap();
     let (chunk, found) = with_copies(&log.connection, &topology, attempt(1)).unwrap().unwrap();
-    let lack = lack(&topology, &found, chunk.copies, chunk.length);
-    assert!(lack.copies == 0 && lack.has_source && lack.missing == 2, "{lack:?}");
+    let deficit = deficit(&topology, &found, chunk.copies, chunk.length);
+    assert!(deficit.copies == 0 && deficit.has_source && deficit.missing == 2, "{deficit:?}");
     let again = begin(&mut log, 3, 1);
     end(&mut log, 3, copy(1, again), true);
     assert!(log.orders(3).is_empty(), "one copy is not enough");

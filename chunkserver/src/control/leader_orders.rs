@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use chunkstore::Store;
 
 #[derive(Clone)]
-pub(crate) struct Orders(Arc<Inner>);
+pub(crate) struct OrderExecutor(Arc<Inner>);
 
 struct Inner {
     store: Store,
@@ -61,7 +61,7 @@ impl Drop for WorkPermit {
     }
 }
 
-impl Orders {
+impl OrderExecutor {
     pub(crate) fn new(store: Store) -> Self {
         Self(Arc::new(Inner { store, state: Mutex::default(), progress: Notify::new() }))
     }

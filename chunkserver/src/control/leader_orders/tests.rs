@@ -97,7 +97,7 @@ async fn a_disk_that_hangs_delays_neither_the_caller_nor_another_disk() {
     let lab = Lab::open(2).await;
     let replicas = lab.fill().await;
     let parts = lab.store.split_drops(&replicas).by_disk;
-    let orders = Orders::new(lab.store.clone());
+    let orders = OrderExecutor::new(lab.store.clone());
     orders.persist_epoch(EPOCH);
     eventually("the epoch is durable", || lab.store.epoch() == EPOCH).await;
     lab.hang(0);
@@ -122,7 +122,7 @@ async fn a_disk_that_hangs_keeps_no_other_from_being_verified() {
     let replicas = lab.fill().await;
     let unknown = ReplicaId::first(AttemptId::new(EPOCH, 1_000));
     let parts = lab.store.split_drops(&replicas).by_disk;
-    let orders = Orders::new(lab.store.clone());
+    let orders = OrderExecutor::new(lab.store.clone());
     lab.hang(0);
     let hung = lab.store.usage()[0].disk;
     let expected: Vec<ReplicaId> =
@@ -138,7 +138,7 @@ async fn a_disk_that_hangs_keeps_no_other_from_being_verified() {
 #[tokio::test]
 async fn an_epoch_is_durable_once_one_disk_has_it() {
     let lab = Lab::open(2).await;
-    let orders = Orders::new(lab.store.clone());
+    let orders = OrderExecutor::new(lab.store.clone());
     let durable = || lab.store.epoch();
     lab.hang(1);
     orders.persist_epoch(Epoch::new(4));
@@ -155,7 +155,7 @@ async fn an_epoch_is_durable_once_one_disk_has_it() {
 #[tokio::test]
 async fn a_task_that_panics_keeps_no_disk_busy() {
     let lab = Lab::open(1).await;
-    let orders = Orders::new(lab.store.clone());
+    let orders = OrderExecutor::new(lab.store.clone());
     for work in [Work::PersistEpoch, Work::DropOn(lab.store.usage()[0].disk)] {
         let permit = orders.0.begin(work).unwrap();
         assert!(orders.0.begin(work).is_none(), "one task at a time");
