@@ -1,9 +1,9 @@
-//! `LeaseCopies`: a node with capacity asks for copies to make, and reports those that have ended (work stealing).
-//! Chunks that lack copies come first. Only while none waits, nodes get those that move to emptier disks.
+//! `LeaseCopies`: a node with spare capacity asks for chunks to copy and reports finished copies (work stealing).
+//! Under-replicated chunks come first. Rebalancing moves are handed out only while no repair is waiting.
 //!
-//! Invariants: the log knows a copy, and its generation, before its node hears of it (P7). A node gets only chunks for
-//! which it is among the best places, so that asking often does not draw copies into one zone (P1). The sources are told to
-//! serve this node alone.
+//! Invariants: a copy and its generation are committed before the node learns of it (P7). A node gets only chunks for
+//! which it is one of the best targets, so that frequent requests do not concentrate copies in one zone (P1). The
+//! grants for the sources are valid for this node only.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,8 +22,8 @@ use super::heartbeat::check_process;
 use crate::cluster::Cluster;
 use crate::cluster::core::redundancy::{self, Copy};
 use crate::cluster::leadership::Leadership;
-use crate::cluster::repair::chunk_copies::{end_copies, lack, with_copies};
-use crate::cluster::repair::queue::Lack;
+use crate::cluster::repair::chunk_copies::{deficit, end_copies, with_copies};
+use crate::cluster::repair::queue::ReplicaDeficit;
 use crate::cluster::store::chunk::ChunkRow;
 use crate::cluster::store::topology::{ClusterTopology, domain};
 use crate::cluster::store::version;
@@ -32,18 +32,18 @@ use crate::id_list;
 
 /// Limit on copies in one reply.
 const COPIES_MAX: usize = 256;
-/// Chunks of the queue that are looked at for one request.
-const LOOKED_AT_MAX: usize = 2048;
-/// After this many failures in a row a chunk goes to any node that can hold it.
-const FAILURES_OF_THE_BEST: u32 = 3;
+/// Limit on queued chunks examined per request.
+const EXAMINED_MAX: usize = 2048;
+/// After this many consecutive failures, a chunk goes to any node that can hold it.
+const FAILURES_BEFORE_ANY_TARGET: u32 = 3;
 /// Chunks read at a time.
 const PAGE: usize = 256;
 
-/// A chunk that the node may copy, and the disk for it.
+/// A chunk that the node may copy, and the target disk.
 struct Pick {
     chunk: ChunkRow,
     copies: Vec<Copy>,
-    lack: Lack,
+    deficit: ReplicaDeficit,
     disk: DiskId,
     /// The cluster's number for the upload that wrote the chunk; 0 if it is forgotten.
     upload: ClusterUploadSeq,
@@ -67,14 +67,14 @@ pub(crate) async fn lease_copies(
     repairs.queue.lock().renew(node, &running, cluster.clock.now());
     let mut copies = Vec::new();
     if request.copies_max > 0 && repairs.findings.lock().held_because.is_none() {
-        // Two nodes that pick at the same time would pick the same.
+        // Without this lock, concurrent requests would pick the same chunks.
         let _picking = repairs.picking.lock().await;
-        // The loops learn of a pause only at their next step.
+        // Check for a pause here: the background loops notice it only at their next step.
         let overview = cluster.overview.current().await?;
         if overview.repair_paused {
             return Ok(wire::LeaseCopiesReply { epoch: leadership.epoch.get(), copies });
         }
-        let topology = leadership.judged(cluster.topology.view().await?);
+        let topology = leadership.with_doubtful_disks(cluster.topology.view().await?);
         let mut picks = pick(&cluster, &leadership, &topology, node, &request).await?;
         if picks.is_empty() && !overview.rebalance_paused && !repairs.queue.lock().has_work(cluster.clock.now()) {
             picks = pick_moves(&cluster, &leadership, &topology, node, &request).await?;
@@ -84,7 +84,7 @@ pub(crate) async fn lease_copies(
     Ok(wire::LeaseCopiesReply { epoch: leadership.epoch.get(), copies })
 }
 
-/// Picks the most urgent chunks for which `node` is among the best places.
+/// Picks the most urgent chunks for which `node` is one of the best targets.
 async fn pick(
     cluster: &Cluster,
     leadership: &Leadership,
@@ -98,7 +98,7 @@ async fn pick(
     let (repairs, now) = (&leadership.repairs, cluster.clock.now());
     let (mut picks, mut after, mut looked_at) = (Vec::new(), repairs.search_from(node), 0);
     let copies_max = COPIES_MAX.min(request.copies_max as usize);
-    while picks.len() < copies_max && left > 0 && looked_at < LOOKED_AT_MAX {
+    while picks.len() < copies_max && left > 0 && looked_at < EXAMINED_MAX {
         let first = repairs.queue.lock().first(after, PAGE, now);
         let Some(last) = first.last() else {
             after = None;
@@ -113,12 +113,12 @@ async fn pick(
             };
             let domain = |node| topology.nodes.get(&node).map(domain);
             let sets = topology.copy_sets();
-            // The best places may be unable to fetch it.
-            let takes_any = repairs.queue.lock().failures(attempt) >= FAILURES_OF_THE_BEST;
+            // The best targets may be unable to fetch the chunk.
+            let takes_any = repairs.queue.lock().failures(attempt) >= FAILURES_BEFORE_ANY_TARGET;
             let suits = copies.iter().any(Copy::is_source)
                 && (redundancy::suits(node, &copies, chunk.length, &candidates, sets, domain)
                     || takes_any && redundancy::may_hold(&copies, node));
-            // The first one may exceed what is left, so that a large chunk is copied at all.
+            // The first chunk may exceed the byte budget; otherwise a large chunk would never be copied.
             let fits = chunk.length <= left || picks.is_empty();
             if !suits || !fits || picks.len() >= copies_max {
                 continue;
@@ -129,15 +129,15 @@ async fn pick(
             };
             *free -= chunk.length;
             left = left.saturating_sub(chunk.length);
-            let lack = lack(topology, &copies, chunk.copies, chunk.length);
-            picks.push(Pick { disk: *disk, chunk, copies, lack, upload });
+            let deficit = deficit(topology, &copies, chunk.copies, chunk.length);
+            picks.push(Pick { disk: *disk, chunk, copies, deficit, upload });
         }
     }
     repairs.searched(node, after, !picks.is_empty(), now);
     Ok(picks)
 }
 
-/// Picks chunks that move to the disks of `node`, or that are hot.
+/// Picks rebalancing moves and extra copies of hot chunks that are planned for the disks of `node`.
 async fn pick_moves(
     cluster: &Cluster,
     leadership: &Leadership,
@@ -160,15 +160,15 @@ async fn pick_moves(
         let Some((disk, free)) = free.filter(|(_, free)| **free >= chunk.length) else {
             continue;
         };
-        // The first one may exceed what is left, so that a large chunk moves at all.
+        // The first chunk may exceed the byte budget; otherwise a large chunk would never move.
         if chunk.length > left && !picks.is_empty() {
             break;
         }
         *free -= chunk.length;
         left = left.saturating_sub(chunk.length);
-        // The chunk lacks nothing, so that nobody needs to try again if this fails.
-        let lack = Lack { missing: 0, ..lack(topology, &copies, chunk.copies, chunk.length) };
-        picks.push(Pick { chunk, copies, lack, disk, upload });
+        // No replica is missing, so a failed move is not retried.
+        let deficit = ReplicaDeficit { missing: 0, ..deficit(topology, &copies, chunk.copies, chunk.length) };
+        picks.push(Pick { chunk, copies, deficit, disk, upload });
     }
     Ok(picks)
 }
@@ -191,7 +191,7 @@ async fn read(
     cluster.scan_local(move |tables| chunks.into_iter().map(|(_, attempt)| one(tables, attempt)).collect()).await
 }
 
-/// The disks of `node` that accept new data and are not to be emptied, with their free bytes.
+/// The disks of `node` that accept new data and are not draining, with their free bytes.
 fn writable_disks(leadership: &Leadership, topology: &ClusterTopology, node: NodeId) -> BTreeMap<DiskId, u64> {
     let disks = leadership.node_report(node).map(|said| said.disks).unwrap_or_default();
     let writable = disks.into_iter().filter(|disk| disk.refuses_because.is_empty());
@@ -201,7 +201,7 @@ fn writable_disks(leadership: &Leadership, topology: &ClusterTopology, node: Nod
         .collect()
 }
 
-/// Commits the copies, and returns what the node needs to make them.
+/// Commits the planned copies and returns the sources and grants that the node needs to make them.
 async fn plan(
     cluster: &Cluster,
     leadership: &Leadership,
@@ -221,11 +221,11 @@ async fn plan(
     };
     let now = cluster.clock.now();
     let mut copies = Vec::with_capacity(picks.len());
-    // What the log refused has changed since the leader read it; it is looked at again later.
+    // Generation 0 means that the chunk changed after the leader read it. It is examined again later.
     let begun = picks.into_iter().zip(begun.generations).filter(|(_, generation)| *generation > 0);
     for (pick, generation) in begun {
         let replica = ReplicaId::new(pick.chunk.attempt, Generation::new(generation));
-        leadership.repairs.queue.lock().lease(replica, node, pick.lack, now);
+        leadership.repairs.queue.lock().lease(replica, node, pick.deficit, now);
         leadership.repairs.moves.lock().taken(replica.attempt());
         leadership.planned(node, pick.chunk.length);
         copies.push(planned_copy(cluster, leadership, node, replica, &pick)?);
@@ -244,11 +244,12 @@ fn planned_copy(
     let starting = || RpcError::new(Kind::Retry, ErrorCode::Starting, "the cluster has no data-plane key yet");
     let key = keys.current().ok_or_else(starting)?;
     let chunk = &pick.chunk;
-    // Good copies first, those on another disk of the node last. Which of them is read is random, so that many nodes share the
-    // work.
+    // Healthy sources come first, and sources on another disk of the same node last. Ties are broken at random to
+    // spread the load.
     let mut sources: Vec<&Copy> = pick.copies.iter().filter(|copy| copy.is_source()).collect();
     sources.sort_by_cached_key(|source| (!source.is_good(), source.node == node, cluster.random.number()));
-    // A copy cannot renew its grant as a reader does. No drop waits for this long: a copy whose source is dropped uses the next one.
+    // Unlike a reader, a copy cannot renew its grant. Drops do not wait for this longer lifetime: if a source is
+    // dropped, the copy uses the next one.
     let lifetime = cluster.config.timings.grant_lifetime.get() + copy::duration_max(chunk.length);
     let grant = |source: &Copy| Grant {
         operation: Operation::Copy { peer: node },

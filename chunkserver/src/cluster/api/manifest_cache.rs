@@ -1,5 +1,5 @@
-//! Caches pages of manifests. Manifests are immutable, so a cached page is always right. Where the copies are is only
-//! a hint, which is read again after `PLACES_FRESH_FOR`.
+//! Caches pages of manifests. Manifests are immutable, so a cached page is always correct. Replica locations are only a
+//! hint and are read again after `LOCATIONS_FRESH_FOR`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +17,7 @@ use crate::cluster::store::version::VersionRow;
 /// Chunks per page, and the limit per reply.
 pub(crate) const PAGE_CHUNKS: u32 = 1024;
 /// How long the copy locations in a page are used before they are read again.
-const PLACES_FRESH_FOR: Duration = Duration::from_secs(1);
+const LOCATIONS_FRESH_FOR: Duration = Duration::from_secs(1);
 /// Approximate memory per cached chunk.
 const CHUNK_BYTES: u64 = 192;
 const PAGE_BYTES: u64 = 256;
@@ -56,7 +56,7 @@ impl ManifestCache {
     /// Returns the page if it is cached and its copy locations are fresh.
     pub(crate) fn fresh(&self, version: VersionId, page: u32, now: Instant) -> Option<Arc<Page>> {
         let found = self.pages.get(&(version, page));
-        let fresh = found.filter(|found| now.since(found.as_of) < PLACES_FRESH_FOR);
+        let fresh = found.filter(|found| now.since(found.as_of) < LOCATIONS_FRESH_FOR);
         self.lookups.fetch_add(1, Ordering::Relaxed);
         self.hits.fetch_add(u64::from(fresh.is_some()), Ordering::Relaxed);
         fresh
@@ -75,7 +75,7 @@ impl ManifestCache {
         self.pages.remove(&(version, page));
     }
 
-    /// Approximate memory of what is cached.
+    /// Approximate memory use of the cache.
     pub(crate) fn bytes(&self) -> u64 {
         self.pages.weight()
     }

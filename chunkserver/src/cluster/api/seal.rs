@@ -31,7 +31,7 @@ use crate::cluster::leadership::Leadership;
 use crate::cluster::open_uploads::OpenUpload;
 use crate::cluster::publish::outcome::{self, Content, reply};
 use crate::cluster::publish::unpublished;
-use crate::cluster::repair::chunk_copies::lacks_of;
+use crate::cluster::repair::chunk_copies::deficits_of;
 use crate::cluster::store::{upload, version};
 
 /// Seals of up to this many chunks are checked inline, larger ones on a blocking thread.
@@ -85,7 +85,7 @@ pub(crate) async fn seal(
         }
         Sealed::NeedChunks => Ok(reply(Outcome::Need(wire::NeedChunks { indices: sealed.need }))),
         Sealed::Unknown | Sealed::Malformed | Sealed::Unspecified => {
-            let message = format!("upload {upload} could not be sealed: the log knows it otherwise");
+            let message = format!("upload {upload} could not be sealed: the request contradicts the upload's recorded state");
             Err(RpcError::new(Kind::Fatal, ErrorCode::Seal, message))
         }
     }
@@ -102,7 +102,7 @@ async fn check_content(cluster: &Cluster, request: &wire::SealRequest) -> Result
 }
 
 fn sealed_with_other_content(upload: UploadId) -> RpcError {
-    let message = format!("upload {upload} was sealed before with other content, which stands");
+    let message = format!("upload {upload} was already sealed with different content");
     RpcError::new(Kind::Conflict, ErrorCode::UploadEnded, message).hint("ask for its outcome")
 }
 
@@ -140,7 +140,7 @@ async fn seal_now(
     let judged = if chunks <= CHUNKS_INLINE_MAX {
         work()?
     } else {
-        // Verifying two MACs per chunk takes a while, and this thread carries heartbeats, too.
+        // Verifying two MACs per chunk is slow, and this thread also handles heartbeats.
         let panicked = |error: JoinError| RpcError::new(Kind::Fatal, ErrorCode::Panic, error.to_string());
         tokio::task::spawn_blocking(work).await.map_err(panicked)??
     };
@@ -149,14 +149,14 @@ async fn seal_now(
         Err(need) => return Ok((log::SealedReply { result: Sealed::NeedChunks.into(), need }, None)),
     };
     let content = content(&command)?;
-    // Also if this ticket has no limit: the quota may have been lifted since the chunks were planned.
+    // Needed even if this ticket has no limit: the quota may have been lifted since the chunks were planned.
     let attempts = command.chunks.iter().filter_map(|chunk| AttemptId::try_from(chunk.attempt.as_ref()).ok());
     let named: BTreeSet<AttemptId> = attempts.collect();
-    let lacks = lacks_of(&topology, &command);
+    let deficits = deficits_of(&topology, &command);
     match cluster.commit(leadership.epoch, log::command::Command::Seal(command)).await? {
         Reply::Sealed(sealed) if sealed.result() == Sealed::Now => {
             cluster.metrics.sealed.inc();
-            leadership.repairs.add(lacks, cluster.clock.now());
+            leadership.repairs.add(deficits, cluster.clock.now());
             let (upload, size) = (content.sealed.version.upload(), content.sealed.size);
             leadership.write_quota.lock().sealed(upload, &named, size, cluster.clock.now());
             Ok((sealed, Some(content)))
@@ -166,7 +166,7 @@ async fn seal_now(
     }
 }
 
-/// Extracts from `command` what the reply to the client needs.
+/// Extracts from `command` the fields needed for the reply to the client.
 fn content(command: &log::Seal) -> Result<Content, RpcError> {
     let digest = Digest::try_from(command.digest.as_ref())
         .map_err(|error| RpcError::new(Kind::Invalid, ErrorCode::Invalid, error.to_string()))?;

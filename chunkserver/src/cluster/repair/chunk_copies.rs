@@ -1,4 +1,4 @@
-//! The copies of single chunks: what they lack, how making one ends, and the loss of one.
+//! Operations on the copies of individual chunks: computing the deficit, ending a copy, and recording a lost copy.
 
 use std::collections::BTreeSet;
 
@@ -10,16 +10,16 @@ use proto::cluster_log::v1::{command::Command, reply::Reply};
 use proto::error::RpcError;
 use rusqlite::Connection;
 
-use super::queue::Lack;
+use super::queue::ReplicaDeficit;
 use crate::cluster::Cluster;
-use crate::cluster::core::redundancy::{self, Copy, Standing};
+use crate::cluster::core::redundancy::{self, Copy, ReplicaAvailability};
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::chunk::{self, ChunkRow};
 use crate::cluster::store::replica;
 use crate::cluster::store::topology::ClusterTopology;
 use crate::id_list;
 
-/// Commits that `node` has made or given up copies.
+/// Commits which copies `node` has completed and which have failed.
 pub(crate) async fn end_copies(
     cluster: &Cluster,
     leadership: &Leadership,
@@ -72,7 +72,7 @@ pub(crate) async fn suspect_copies(
     Ok(lost)
 }
 
-/// Returns a chunk with its copies, or `None` if nothing names it any more.
+/// Returns a chunk with its copies, or `None` if it is doomed or deleted.
 pub(crate) fn with_copies(
     tables: &Connection,
     topology: &ClusterTopology,
@@ -84,12 +84,12 @@ pub(crate) fn with_copies(
     }
 }
 
-/// What a chunk of `length` bytes lacks to have `wanted` copies.
-pub(crate) fn lack(topology: &ClusterTopology, copies: &[Copy], wanted: u32, length: u64) -> Lack {
+/// Returns the deficit of a chunk of `length` bytes with replication factor `wanted`.
+pub(crate) fn deficit(topology: &ClusterTopology, copies: &[Copy], wanted: u32, length: u64) -> ReplicaDeficit {
     let good: BTreeSet<NodeId> = copies.iter().filter(|copy| copy.is_good()).map(|copy| copy.node).collect();
     let places = topology.staying().filter(|node| redundancy::may_hold(copies, *node)).count();
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-    Lack {
+    ReplicaDeficit {
         copies: count(good.len()),
         has_source: copies.iter().any(Copy::is_source),
         wanted,
@@ -99,19 +99,20 @@ pub(crate) fn lack(topology: &ClusterTopology, copies: &[Copy], wanted: u32, len
     }
 }
 
-/// Returns what the chunks lack that `seal` records: an upload ends with two copies, whatever its bucket wants.
-pub(crate) fn lacks_of(topology: &ClusterTopology, seal: &Seal) -> Vec<(AttemptId, Lack)> {
-    let lack_of = |chunk: &SealedChunk| {
+/// Returns the deficits of the chunks in `seal`. An upload writes at most two copies, whatever its bucket's replication
+/// factor.
+pub(crate) fn deficits_of(topology: &ClusterTopology, seal: &Seal) -> Vec<(AttemptId, ReplicaDeficit)> {
+    let deficit_of = |chunk: &SealedChunk| {
         let copy = |copy: &log::Copy| Copy {
             disk: 0,
             node: NodeId::new(copy.node_id),
             generation: Generation::FIRST,
             state: Replica::Stored,
-            standing: Standing::Sound,
+            availability: ReplicaAvailability::Sound,
         };
         let copies: Vec<Copy> = chunk.copies.iter().map(copy).collect();
-        let lack = lack(topology, &copies, seal.copies, chunk.length);
-        (lack.missing > 0).then_some((AttemptId::try_from(chunk.attempt.as_ref()).ok()?, lack))
+        let deficit = deficit(topology, &copies, seal.copies, chunk.length);
+        (deficit.missing > 0).then_some((AttemptId::try_from(chunk.attempt.as_ref()).ok()?, deficit))
     };
-    seal.chunks.iter().filter_map(lack_of).collect()
+    seal.chunks.iter().filter_map(deficit_of).collect()
 }

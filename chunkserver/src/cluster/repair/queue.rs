@@ -1,13 +1,13 @@
-//! The chunks that lack copies, and the copies that nodes are making: soft state of a leader.
+//! Under-replicated chunks and copies in progress. Soft state of a leader.
 //!
-//! The chunk with the fewest copies comes first, then the oldest. Nodes take work when they have capacity for it (work
-//! stealing), as a lease: a node that neither ends nor renews a copy in time loses it, and the chunk waits again, longer after
-//! each failure. A copy is committed as being written before its node hears of it, so the next leader finds the leases of this
-//! one in the log.
+//! The chunk with the fewest copies comes first, then the oldest. Nodes lease work when they have capacity (work
+//! stealing). If a node neither ends nor renews a lease in time, the chunk is queued again, with a delay that grows
+//! after each failure. A copy is committed as `Writing` before its node learns of it, so the next leader finds the
+//! current leases in the log.
 //!
-//! Invariants: the number of chunks that wait is bounded, and the survey continues where it stopped once there is room (P10).
-//! Chunks that cannot be copied at present keep no others waiting: those without any copy to read, and those that should have
-//! more copies than there are nodes to hold them.
+//! Invariants: the queue is bounded, and the survey continues where it stopped once there is room (P10). Chunks that
+//! cannot currently be copied do not block others. These are chunks without a readable copy, and chunks whose
+//! replication factor exceeds the number of eligible nodes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -16,29 +16,28 @@ use common::ids::{AttemptId, NodeId, ReplicaId};
 use common::time::Instant;
 
 const WAITING_MAX: usize = 100_000;
-/// How long a node may be silent about a copy that it makes.
+/// How long a lease lasts without renewal.
 pub(crate) const LEASE: Duration = Duration::from_secs(20);
-/// How long a chunk waits after its first failure; twice as long after each further one.
+/// Retry delay after a chunk's first failure. It doubles with each further failure.
 const RETRY_FIRST: Duration = Duration::from_secs(1);
-/// Failures after which the wait grows no more.
+/// Limit on the doublings of the retry delay.
 const RETRIES_GROWING: u32 = 6;
-/// Failures after which a chunk without any good copy is given up until one returns.
+/// After this many failures, a chunk without a good copy is not retried until a good copy returns.
 const RETRIES_OF_DAMAGED: u32 = 5;
 /// The time over which the rate of copying is measured.
 const RATE_WINDOW: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Lack {
+pub(crate) struct ReplicaDeficit {
     /// Good copies that can be read now.
     pub(crate) copies: u32,
-    /// Whether there is anything to copy from, be it damaged.
+    /// Whether there is any source to copy from, even a damaged one.
     pub(crate) has_source: bool,
-    /// Copies that the chunk should have.
+    /// The replication factor.
     pub(crate) wanted: u32,
-    /// Copies to make. More than the difference of the two if a copy is on a node that is being emptied; none for a copy that
-    /// moves to an emptier disk.
+    /// Copies to make. This exceeds `wanted - copies` if a copy is on a draining node. It is 0 for a rebalancing move.
     pub(crate) missing: u32,
-    /// Nodes that may hold a further copy.
+    /// Nodes that may hold another copy.
     pub(crate) places: u32,
     pub(crate) length: u64,
 }
@@ -47,7 +46,7 @@ pub(crate) struct Lack {
 struct Lease {
     node: NodeId,
     until: Instant,
-    lack: Lack,
+    deficit: ReplicaDeficit,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -59,23 +58,24 @@ struct Failures {
 
 #[derive(Debug, Default)]
 pub(crate) struct RepairQueue {
-    waiting: BTreeMap<AttemptId, Lack>,
-    /// Those that may be copied now, in the order in which they are.
+    waiting: BTreeMap<AttemptId, ReplicaDeficit>,
+    /// Chunks that may be copied now, in priority order.
     order: BTreeSet<(u32, AttemptId)>,
-    /// Those that wait after a failure, by the end of the wait.
+    /// Chunks that wait after a failure, ordered by the end of the delay.
     delayed: BTreeSet<(Instant, AttemptId)>,
     failures: BTreeMap<AttemptId, Failures>,
-    /// Chunks that no node can be read from at present, or that no further node can hold. The survey finds them again when
-    /// disks return or nodes join, so that those beyond the limit may be left out.
-    stuck: BTreeMap<AttemptId, Lack>,
+    /// Chunks that currently have no readable source or no eligible target. The survey finds them again when disks
+    /// return or nodes join, so entries beyond the limit can be omitted.
+    stuck: BTreeMap<AttemptId, ReplicaDeficit>,
     leases: BTreeMap<ReplicaId, Lease>,
-    /// Copies that have ended since [`RepairQueue::begin_adoption`]: the rows that were read meanwhile may not say so.
+    /// Copies that have ended since [`RepairQueue::begin_adoption`]. Rows read in the meantime may still show them as
+    /// in progress.
     just_ended: BTreeSet<ReplicaId>,
     /// When copies were made, and their bytes, for the rate.
     recent: VecDeque<(Instant, u64)>,
 }
 
-/// Sums over the chunks that lack copies.
+/// Totals over the under-replicated chunks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Backlog {
     /// Chunks with fewer readable copies than they should have.
@@ -86,36 +86,36 @@ pub(crate) struct Backlog {
     pub(crate) bytes: u64,
     /// Copies that are being made.
     pub(crate) copying: u64,
-    /// Bytes copied per second of late.
+    /// Recent copy rate in bytes per second.
     pub(crate) rate: u64,
-    /// Whether chunks have a copy on every node that could hold one, and still too few.
+    /// Whether some chunk is under-replicated although every eligible node has a copy.
     pub(crate) needs_nodes: bool,
 }
 
-/// Chunks that have the same number of copies, and should have the same.
+/// A group of chunks with the same number of copies and the same replication factor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct PlanStep {
     pub(crate) copies: u32,
     pub(crate) wanted: u32,
     pub(crate) chunks: u64,
-    /// Of all copies that are to be made.
+    /// Total bytes of the copies to make.
     pub(crate) bytes: u64,
     /// No copy can be read, or no node can hold another.
     pub(crate) is_blocked: bool,
 }
 
 impl RepairQueue {
-    /// Whether the queue takes more chunks.
+    /// Whether the queue accepts more chunks.
     pub(crate) fn has_room(&self) -> bool {
         self.waiting.len() < WAITING_MAX
     }
 
-    /// How many chunks are known to lack copies.
+    /// The number of chunks known to be under-replicated.
     pub(crate) fn len(&self) -> usize {
         self.waiting.len() + self.stuck.len() + self.leases.len()
     }
 
-    /// Whether no copy can be made that is missing.
+    /// Whether no chunk is waiting or being copied. Stuck chunks do not count.
     pub(crate) fn is_empty(&self) -> bool {
         self.waiting.is_empty() && self.leases.is_empty()
     }
@@ -126,40 +126,40 @@ impl RepairQueue {
         !self.order.is_empty()
     }
 
-    /// Adds a chunk, or updates what is known of it.
-    pub(crate) fn add(&mut self, attempt: AttemptId, lack: Lack, now: Instant) {
+    /// Adds a chunk, or updates its deficit.
+    pub(crate) fn add(&mut self, attempt: AttemptId, deficit: ReplicaDeficit, now: Instant) {
         self.remove(attempt);
-        let is_given_up = lack.copies == 0 && self.failures(attempt) >= RETRIES_OF_DAMAGED;
-        if !lack.has_source || lack.places == 0 || is_given_up {
+        let is_given_up = deficit.copies == 0 && self.failures(attempt) >= RETRIES_OF_DAMAGED;
+        if !deficit.has_source || deficit.places == 0 || is_given_up {
             if self.stuck.len() < WAITING_MAX {
-                self.stuck.insert(attempt, lack);
+                self.stuck.insert(attempt, deficit);
             }
             return;
         }
-        self.waiting.insert(attempt, lack);
+        self.waiting.insert(attempt, deficit);
         match self.failures.get(&attempt).filter(|failures| failures.until > now) {
             Some(failures) => self.delayed.insert((failures.until, attempt)),
-            None => self.order.insert((lack.copies, attempt)),
+            None => self.order.insert((deficit.copies, attempt)),
         };
     }
 
-    /// Removes a chunk that lacks nothing any more, or that a node has taken.
+    /// Removes a chunk that is fully replicated again, or that a node has leased.
     pub(crate) fn remove(&mut self, attempt: AttemptId) {
         self.stuck.remove(&attempt);
-        if let Some(lack) = self.waiting.remove(&attempt) {
-            self.order.remove(&(lack.copies, attempt));
+        if let Some(deficit) = self.waiting.remove(&attempt) {
+            self.order.remove(&(deficit.copies, attempt));
             if let Some(failures) = self.failures.get(&attempt) {
                 self.delayed.remove(&(failures.until, attempt));
             }
         }
     }
 
-    /// Forgets the chunks that could not be copied: a disk has returned or a node joined, and they are looked at again.
+    /// Forgets the stuck chunks after a disk has returned or a node has joined. The survey examines them again.
     pub(crate) fn forget_stuck(&mut self) {
         self.stuck.clear();
     }
 
-    /// Returns the first `limit` chunks after `after` that can be copied now, in the order in which they are.
+    /// Returns the first `limit` chunks after `after` that can be copied now, in priority order.
     pub(crate) fn first(
         &mut self,
         after: Option<(u32, AttemptId)>,
@@ -172,32 +172,33 @@ impl RepairQueue {
         self.order.range((from, Unbounded)).take(limit).copied().collect()
     }
 
-    /// The chunks that no node can be read from at present, in order.
+    /// The chunks that currently have no readable copy, sorted.
     pub(crate) fn unreadable(&self) -> Vec<AttemptId> {
-        let is_unreadable = |(_, lack): &(&AttemptId, &Lack)| lack.copies == 0;
+        let is_unreadable = |(_, deficit): &(&AttemptId, &ReplicaDeficit)| deficit.copies == 0;
         self.stuck.iter().filter(is_unreadable).map(|(attempt, _)| *attempt).collect()
     }
 
-    /// How often copies of a chunk have failed in a row.
+    /// The number of consecutive failures to copy a chunk.
     pub(crate) fn failures(&self, attempt: AttemptId) -> u32 {
         self.failures.get(&attempt).map_or(0, |failures| failures.count)
     }
 
-    /// Records that `node` makes a copy.
-    pub(crate) fn lease(&mut self, copy: ReplicaId, node: NodeId, lack: Lack, now: Instant) {
+    /// Records that `node` is making a copy.
+    pub(crate) fn lease(&mut self, copy: ReplicaId, node: NodeId, deficit: ReplicaDeficit, now: Instant) {
         self.remove(copy.attempt());
-        self.leases.insert(copy, Lease { node, until: now + LEASE, lack });
+        self.leases.insert(copy, Lease { node, until: now + LEASE, deficit });
     }
 
-    /// Call it before the copies to adopt are read from the tables.
+    /// Must be called before the copies to adopt are read from the tables.
     pub(crate) fn begin_adoption(&mut self) {
         self.just_ended.clear();
     }
 
-    /// Leases a copy that an earlier leader planned, unless it is leased already or has ended. `lack` counts it as being made.
-    pub(crate) fn adopt(&mut self, copy: ReplicaId, node: NodeId, lack: Lack, now: Instant) {
+    /// Leases a copy that an earlier leader planned, unless it is already leased or has ended. `deficit` counts it as
+    /// in progress.
+    pub(crate) fn adopt(&mut self, copy: ReplicaId, node: NodeId, deficit: ReplicaDeficit, now: Instant) {
         if !self.leases.contains_key(&copy) && !self.just_ended.contains(&copy) {
-            self.lease(copy, node, Lack { missing: lack.missing + 1, places: lack.places + 1, ..lack }, now);
+            self.lease(copy, node, ReplicaDeficit { missing: deficit.missing + 1, places: deficit.places + 1, ..deficit }, now);
         }
     }
 
@@ -210,25 +211,26 @@ impl RepairQueue {
         }
     }
 
-    /// Records that a copy was made, or failed; the log must say so already. A failed one waits again.
+    /// Records that a copy succeeded or failed, which must already be committed. After a failure the chunk is queued
+    /// again.
     pub(crate) fn ended(&mut self, copy: ReplicaId, is_stored: bool, now: Instant) {
         let attempt = copy.attempt();
         self.just_ended.insert(copy);
-        let Some(Lease { mut lack, .. }) = self.leases.remove(&copy) else {
+        let Some(Lease { mut deficit, .. }) = self.leases.remove(&copy) else {
             return;
         };
         if is_stored {
-            (lack.copies, lack.missing) = (lack.copies + 1, lack.missing.saturating_sub(1));
-            lack.places = lack.places.saturating_sub(1);
+            (deficit.copies, deficit.missing) = (deficit.copies + 1, deficit.missing.saturating_sub(1));
+            deficit.places = deficit.places.saturating_sub(1);
             self.failures.remove(&attempt);
-            self.recent.push_back((now, lack.length));
-        } else if lack.missing > 0 {
+            self.recent.push_back((now, deficit.length));
+        } else if deficit.missing > 0 {
             let count = self.failures(attempt).saturating_add(1);
             let until = now + RETRY_FIRST * 2_u32.pow((count - 1).min(RETRIES_GROWING));
             self.failures.insert(attempt, Failures { count, until });
         }
-        if lack.missing > 0 {
-            self.add(attempt, lack, now);
+        if deficit.missing > 0 {
+            self.add(attempt, deficit, now);
         }
     }
 
@@ -237,9 +239,9 @@ impl RepairQueue {
         self.leases_by_node(|lease| lease.until <= now)
     }
 
-    /// Returns the copies that are being made, by node: all, or only those that move to emptier disks.
+    /// Returns the copies in progress by node: all of them, or only the rebalancing moves.
     pub(crate) fn leased(&self, only_moves: bool) -> BTreeMap<NodeId, Vec<ReplicaId>> {
-        self.leases_by_node(|lease| !only_moves || lease.lack.missing == 0)
+        self.leases_by_node(|lease| !only_moves || lease.deficit.missing == 0)
     }
 
     fn leases_by_node(&self, is_meant: impl Fn(&Lease) -> bool) -> BTreeMap<NodeId, Vec<ReplicaId>> {
@@ -252,15 +254,15 @@ impl RepairQueue {
 
     /// Groups the chunks by urgency, in the order in which they are copied. Those that cannot be copied come last.
     pub(crate) fn plan(&self) -> Vec<PlanStep> {
-        let leased = self.leases.values().map(|lease| &lease.lack).filter(|lack| lack.missing > 0);
-        let possible = self.waiting.values().chain(leased).map(|lack| (false, lack));
+        let leased = self.leases.values().map(|lease| &lease.deficit).filter(|deficit| deficit.missing > 0);
+        let possible = self.waiting.values().chain(leased).map(|deficit| (false, deficit));
         let mut steps = BTreeMap::new();
-        for (is_blocked, lack) in possible.chain(self.stuck.values().map(|lack| (true, lack))) {
-            let Lack { copies, wanted, .. } = *lack;
+        for (is_blocked, deficit) in possible.chain(self.stuck.values().map(|deficit| (true, deficit))) {
+            let ReplicaDeficit { copies, wanted, .. } = *deficit;
             let empty = PlanStep { copies, wanted, chunks: 0, bytes: 0, is_blocked };
             let step = steps.entry((is_blocked, copies, wanted)).or_insert(empty);
             step.chunks += 1;
-            step.bytes += lack.length * u64::from(lack.missing);
+            step.bytes += deficit.length * u64::from(deficit.missing);
         }
         steps.into_values().collect()
     }
@@ -268,26 +270,26 @@ impl RepairQueue {
     pub(crate) fn backlog(&mut self, now: Instant) -> Backlog {
         self.recent.retain(|(at, _)| now.since(*at) <= RATE_WINDOW);
         let rate = self.recent.iter().map(|(_, bytes)| bytes).sum::<u64>() / RATE_WINDOW.as_secs();
-        let leased = || self.leases.values().map(|lease| &lease.lack).filter(|lack| lack.missing > 0);
+        let leased = || self.leases.values().map(|lease| &lease.deficit).filter(|deficit| deficit.missing > 0);
         let mut sum = Backlog { copying: leased().count() as u64, rate, ..Backlog::default() };
-        for lack in self.waiting.values().chain(self.stuck.values()).chain(leased()) {
-            sum.chunks += u64::from(lack.copies < lack.wanted);
-            sum.at_risk += u64::from(lack.copies < lack.wanted.min(2));
-            let needs_nodes = lack.copies > 0 && lack.places == 0;
+        for deficit in self.waiting.values().chain(self.stuck.values()).chain(leased()) {
+            sum.chunks += u64::from(deficit.copies < deficit.wanted);
+            sum.at_risk += u64::from(deficit.copies < deficit.wanted.min(2));
+            let needs_nodes = deficit.copies > 0 && deficit.places == 0;
             sum.needs_nodes |= needs_nodes;
-            sum.bytes += if needs_nodes { 0 } else { lack.length };
+            sum.bytes += if needs_nodes { 0 } else { deficit.length };
         }
         sum
     }
 
-    /// Puts the chunks back whose wait after a failure is over.
+    /// Requeues the chunks whose retry delay has passed.
     fn end_delays(&mut self, now: Instant) {
         while let Some((until, attempt)) = self.delayed.first().copied()
             && until <= now
         {
             self.delayed.pop_first();
-            if let Some(lack) = self.waiting.get(&attempt) {
-                self.order.insert((lack.copies, attempt));
+            if let Some(deficit) = self.waiting.get(&attempt) {
+                self.order.insert((deficit.copies, attempt));
             }
         }
     }
@@ -299,7 +301,7 @@ mod tests {
 
     use super::*;
 
-    const LACK: Lack = Lack { copies: 1, has_source: true, wanted: 2, missing: 1, places: 1, length: 10 };
+    const DEFICIT: ReplicaDeficit = ReplicaDeficit { copies: 1, has_source: true, wanted: 2, missing: 1, places: 1, length: 10 };
 
     fn attempt(sequence: u64) -> AttemptId {
         AttemptId::new(Epoch::new(1), sequence)
@@ -317,10 +319,10 @@ mod tests {
     fn the_fewest_copies_come_first_then_the_oldest() {
         let (mut queue, now) = (RepairQueue::default(), Instant::default());
         for (sequence, copies) in [(1, 2), (2, 1), (3, 0), (4, 1)] {
-            queue.add(attempt(sequence), Lack { copies, has_source: copies > 0, ..LACK }, now);
+            queue.add(attempt(sequence), ReplicaDeficit { copies, has_source: copies > 0, ..DEFICIT }, now);
         }
-        assert_eq!(order(&mut queue, now), [2, 4, 1], "what cannot be read keeps no others waiting");
-        queue.add(attempt(2), Lack { copies: 2, ..LACK }, now);
+        assert_eq!(order(&mut queue, now), [2, 4, 1], "unreadable chunks must not block others");
+        queue.add(attempt(2), ReplicaDeficit { copies: 2, ..DEFICIT }, now);
         assert_eq!(order(&mut queue, now), [4, 1, 2]);
         let backlog = queue.backlog(now);
         assert_eq!(backlog, Backlog { chunks: 2, at_risk: 2, bytes: 40, ..Backlog::default() });
@@ -336,8 +338,8 @@ mod tests {
         let (node, start) = (NodeId::new(1), Instant::default());
         let mut queue = RepairQueue::default();
         for sequence in 1..=3 {
-            queue.add(attempt(sequence), LACK, start);
-            queue.lease(copy(sequence), node, LACK, start);
+            queue.add(attempt(sequence), DEFICIT, start);
+            queue.lease(copy(sequence), node, DEFICIT, start);
         }
         assert!(!queue.has_work(start) && !queue.is_empty());
         let later = start + LEASE / 2;
@@ -358,9 +360,9 @@ mod tests {
     fn damaged_copies_are_tried_and_given_up() {
         let (node, mut now) = (NodeId::new(1), Instant::default());
         let mut queue = RepairQueue::default();
-        let damaged = Lack { copies: 0, missing: 2, ..LACK };
+        let damaged = ReplicaDeficit { copies: 0, missing: 2, ..DEFICIT };
         queue.add(attempt(1), damaged, now);
-        queue.add(attempt(2), LACK, now);
+        queue.add(attempt(2), DEFICIT, now);
         assert_eq!(order(&mut queue, now), [1, 2]);
         queue.remove(attempt(2));
         for _ in 0..RETRIES_OF_DAMAGED {
@@ -370,7 +372,7 @@ mod tests {
             now = now + Duration::from_secs(60);
         }
         assert!(queue.is_empty() && queue.backlog(now).at_risk == 1);
-        queue.add(attempt(1), LACK, now);
+        queue.add(attempt(1), DEFICIT, now);
         assert_eq!(order(&mut queue, now), [1], "a good copy has returned");
     }
 
@@ -378,10 +380,10 @@ mod tests {
     fn a_chunk_that_needs_more_nodes_than_there_are_keeps_nobody_busy() {
         let (node, now) = (NodeId::new(1), Instant::default());
         let mut queue = RepairQueue::default();
-        let lack = Lack { copies: 2, wanted: 5, missing: 3, ..LACK };
-        queue.add(attempt(1), lack, now);
+        let deficit = ReplicaDeficit { copies: 2, wanted: 5, missing: 3, ..DEFICIT };
+        queue.add(attempt(1), deficit, now);
         assert!(queue.has_work(now) && !queue.backlog(now).needs_nodes);
-        queue.lease(copy(1), node, lack, now);
+        queue.lease(copy(1), node, deficit, now);
         queue.ended(copy(1), true, now);
         assert!(!queue.has_work(now) && queue.is_empty(), "every node has a copy");
         let backlog = queue.backlog(now);
@@ -392,16 +394,16 @@ mod tests {
     fn a_chunk_waits_longer_after_each_failure() {
         let (node, mut now) = (NodeId::new(1), Instant::default());
         let mut queue = RepairQueue::default();
-        queue.add(attempt(1), LACK, now);
+        queue.add(attempt(1), DEFICIT, now);
         for wait in [1, 2, 4] {
             assert_eq!(order(&mut queue, now), [1]);
-            queue.lease(copy(1), node, LACK, now);
+            queue.lease(copy(1), node, DEFICIT, now);
             queue.ended(copy(1), false, now);
             assert!(!queue.has_work(now + Duration::from_millis(wait * 1000 - 1)) && !queue.is_empty());
             now = now + Duration::from_secs(wait);
         }
         assert_eq!((order(&mut queue, now), queue.failures(attempt(1))), (vec![1], 3));
-        queue.lease(copy(1), node, LACK, now);
+        queue.lease(copy(1), node, DEFICIT, now);
         queue.ended(copy(1), true, now);
         assert!(queue.is_empty() && queue.failures(attempt(1)) == 0);
     }
@@ -410,11 +412,11 @@ mod tests {
     fn a_copy_that_ends_while_the_tables_are_read_is_not_adopted() {
         let (mut queue, node, now) = (RepairQueue::default(), NodeId::new(1), Instant::default());
         let copy = ReplicaId::first(AttemptId::MIN);
-        let lack = Lack { copies: 1, has_source: true, wanted: 2, missing: 1, places: 1, length: 9 };
-        queue.lease(copy, node, lack, now);
+        let deficit = ReplicaDeficit { copies: 1, has_source: true, wanted: 2, missing: 1, places: 1, length: 9 };
+        queue.lease(copy, node, deficit, now);
         queue.begin_adoption();
         queue.ended(copy, true, now);
-        queue.adopt(copy, node, Lack { missing: 0, ..lack }, now);
+        queue.adopt(copy, node, ReplicaDeficit { missing: 0, ..deficit }, now);
         assert!(queue.is_empty());
     }
 }

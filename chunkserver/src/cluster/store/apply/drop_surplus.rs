@@ -1,19 +1,19 @@
 //! Orders a node to drop copies that their chunks do not need.
 //!
-//! Invariant (P6): whether enough other copies count is judged here again, by the states that the log has now.
+//! Invariant (P6): the check that enough other copies count is repeated here against the current state.
 
 use common::ids::NodeId;
 use common::lifecycle::ReplicaEvent;
 use proto::cluster_log::v1 as log;
 
 use super::ApplyContext;
-use crate::cluster::core::redundancy::{Copy, may_go};
+use crate::cluster::core::redundancy::{Copy, may_drop};
 use crate::cluster::store::drop_order::Reason;
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::{chunk, drop_order, node, replica};
 use crate::id_list;
 
-/// Returns how many copies go.
+/// Returns the number of copies ordered to be dropped.
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::DropSurplus) -> rusqlite::Result<u32> {
     let (node, due) = (NodeId::new(command.node_id), at.later(command.drop_delay_millis));
     if node::is_reclaim_held(at.tables, Some(node))? {
@@ -29,9 +29,9 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::DropSurplus) -> rusqlit
         let copies = topology.copies(&replica::of(at.tables, row.attempt)?);
         let is_named = |copy: &&Copy| copy.disk == row.disk && copy.generation == row.generation;
         let named = copies.iter().find(is_named);
-        let may_go =
-            chunk.zip(named).is_some_and(|(chunk, copy)| may_go(&copies, copy, topology.attainable(chunk.copies)));
-        if may_go && chunk::move_replica(at.tables, &row, ReplicaEvent::Leave)?.is_some() {
+        let may_drop =
+            chunk.zip(named).is_some_and(|(chunk, copy)| may_drop(&copies, copy, topology.attainable(chunk.copies)));
+        if may_drop && chunk::move_replica(at.tables, &row, ReplicaEvent::Leave)?.is_some() {
             drop_order::add(at.tables, &row, Reason::Surplus, due)?;
             dropped += 1;
         }
