@@ -1,5 +1,5 @@
-//! Tells whether several users are active at this supernode. Then each gets a smaller share of the log's queue, in which the commands
-//! and reads of the others wait (P10).
+//! Detects whether several users are active at this supernode. If so, each gets a smaller share of the log's queue,
+//! which limits the delay that one user causes for the commands and reads of others (P10).
 
 use std::time::Duration;
 
@@ -7,10 +7,11 @@ use common::ids::UserId;
 use common::time::Instant;
 use parking_lot::Mutex;
 
-/// A user is active for this long after a request: between the requests of one operation, and not between two polls of a status.
+/// How long a user counts as active after a request. Longer than the gap between the requests of one operation, and
+/// shorter than the gap between two status polls.
 const ACTIVE_FOR: Duration = Duration::from_millis(250);
 
-/// Guards the last requests of the two users who were active last, the latest first.
+/// The last request times of the two most recently active users, most recent first.
 #[derive(Debug, Default)]
 pub(crate) struct ActiveUsers(Mutex<[Option<(UserId, Instant)>; 2]>);
 

@@ -1,7 +1,8 @@
-//! What administrators order of clusters, until each cluster has carried it out.
+//! Administrators' orders that clusters have not executed yet.
 //!
-//! Soft state of the names leader: the replies to a cluster's heartbeats carry its order. Invariant (P7): an order waits no
-//! longer than the administrator who gave it, so that none is carried out after it was reported as failed.
+//! This is soft state of the names leader, which delivers each order in its heartbeat replies. Invariant (P7): an order
+//! is withdrawn when the administrator's request stops waiting, so that no order is executed after it was reported as
+//! failed.
 
 use std::collections::BTreeMap;
 
@@ -12,18 +13,18 @@ use tokio::sync::oneshot;
 
 #[derive(Debug, Default)]
 pub(crate) struct ClusterOrders {
-    /// The order that waits for each cluster.
+    /// The pending order of each cluster.
     waiting: Mutex<BTreeMap<ClusterId, WaitingOrder>>,
 }
 
 #[derive(Debug)]
 struct WaitingOrder {
     order: ClusterOrder,
-    /// Tells its administrator. Dropped if another order takes its place.
+    /// Delivers the outcome to the administrator's request. Dropped if another order supersedes this one.
     ended: oneshot::Sender<OrderOutcome>,
 }
 
-/// Takes the order back when it is dropped.
+/// Withdraws the order when dropped.
 struct Withdrawal<'a> {
     orders: &'a ClusterOrders,
     cluster: ClusterId,
@@ -37,7 +38,7 @@ impl Drop for Withdrawal<'_> {
 }
 
 impl ClusterOrders {
-    /// Gives an order, and returns what the cluster says of it: `None` if another order took its place.
+    /// Queues an order and returns the outcome that the cluster reports, or `None` if another order superseded it.
     pub(crate) async fn execute(&self, cluster: ClusterId, order: ClusterOrder) -> Option<OrderOutcome> {
         let (ended, outcome) = oneshot::channel();
         let number = order.number;
@@ -46,16 +47,16 @@ impl ClusterOrders {
         outcome.await.ok()
     }
 
-    /// Returns the order that waits for `cluster`, whose last order ended with `last`.
+    /// Delivers `last`, the outcome of the previous order, and returns the pending order of `cluster`.
     pub(crate) fn next(&self, cluster: ClusterId, last: OrderOutcome) -> Option<ClusterOrder> {
         if let Some(done) = self.take(cluster, last.number) {
-            // Nobody listens if the administrator has given up meanwhile.
+            // The receiver is gone if the administrator's request has timed out.
             let _ = done.ended.send(last);
         }
         self.waiting.lock().get(&cluster).map(|waiting| waiting.order.clone())
     }
 
-    /// Removes the order `number`, if it still waits.
+    /// Removes the order `number` if it is still pending.
     fn take(&self, cluster: ClusterId, number: u64) -> Option<WaitingOrder> {
         let mut waiting = self.waiting.lock();
         let is_it = waiting.get(&cluster).is_some_and(|waiting| waiting.order.number == number);

@@ -1,11 +1,13 @@
 //! The last report of every cluster: soft state of the names leader, which a new leader rebuilds within one
 //! heartbeat.
 //!
-//! Invariants: a report from an earlier epoch of a cluster does not replace one from a later epoch. But a leader that has
-//! been replaced stops reporting. If reports from both go on, somebody lies, and both are accepted: nobody shuts out a
-//! cluster by naming an epoch that it never reaches. Choosing a cluster and adding the file to its in-flight bytes is one
-//! atomic step, so that many uploads opened between two heartbeats spread over the clusters. Reports received in another
-//! epoch of the names group are discarded.
+//! Invariants:
+//! - A report from an earlier epoch of a cluster does not replace one from a later epoch. There is one exception. A
+//!   deposed leader stops reporting, so if reports from both epochs continue, one sender is lying and both are
+//!   accepted. This keeps a process from locking out a cluster by claiming an epoch that the cluster never reaches.
+//! - Choosing a cluster and adding the file to its in-flight bytes is one atomic step, so that many uploads opened
+//!   between two heartbeats spread over the clusters.
+//! - Reports received in another epoch of the names group are discarded.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +31,7 @@ pub(crate) struct ClusterReports {
     received: Mutex<EpochReports>,
 }
 
-/// After this silence a leader of a cluster is forgotten. A leader that was replaced reports for less time than this.
+/// A cluster's leader is forgotten after this much silence. A deposed leader stops reporting in less time than this.
 const LEADER_SILENCE_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
@@ -40,7 +42,7 @@ struct EpochReports {
     contests: BTreeMap<ClusterId, Contest>,
 }
 
-/// Reports from an earlier epoch of a cluster that arrive although a later leader reports.
+/// Tracks reports from an earlier epoch of a cluster that keep arriving while a later leader also reports.
 #[derive(Clone, Copy, Debug)]
 struct Contest {
     since: Instant,
@@ -111,9 +113,8 @@ impl ClusterReports {
         Ok(())
     }
 
-    /// Checks that the cluster has not reported in a later epoch than `epoch`, as far as is known in our epoch
-    /// `ours`.
-    /// Errors: `Stale`: it has.
+    /// Checks that the cluster has not reported an epoch later than `epoch` during our epoch `ours`.
+    /// Errors: `Stale`: the cluster has reported a later epoch.
     pub(crate) fn check_epoch(&self, ours: Epoch, id: ClusterId, epoch: Epoch) -> Result<(), Refusal> {
         self.current(ours).check_epoch(id, epoch, self.clock.now())
     }
@@ -146,7 +147,7 @@ impl ClusterReports {
         Ok(chosen)
     }
 
-    /// Whether the cluster `id` has reported lately, accepts files and has room.
+    /// Whether the cluster `id` has reported recently, accepts files and has free space.
     pub(crate) fn takes_files(&self, id: ClusterId, policy: Policy) -> bool {
         let candidate = self.received.lock().reports.get(&id).map(|report| report.candidate(id, self.clock.now()));
         candidate.is_some_and(|candidate| refuses_because(&candidate, policy).is_none())
@@ -167,10 +168,12 @@ impl ClusterReports {
         let view = |(id, report): (&ClusterId, &Report)| {
             let reason = refuses_because(&report.candidate(*id, now), policy);
             let own = report.status.refuses_because.as_str();
+            // The cluster's own reason is more specific, unless its report is outdated.
+            let use_own = !own.is_empty() && now.since(report.received) <= policy.silence_max;
             let shown = ReportView {
                 status: Arc::clone(&report.status),
                 age: now.since(report.received),
-                refuses_because: reason.map(|reason| if own.is_empty() { reason } else { format!("{reason}: {own}") }),
+                refuses_because: reason.map(|reason| if use_own { own.to_owned() } else { reason }),
             };
             (*id, shown)
         };
@@ -193,8 +196,8 @@ impl ClusterReports {
 }
 
 impl EpochReports {
-    /// Checks that the cluster has no later leader than that of `epoch`.
-    /// Errors: `Stale`: it has.
+    /// Checks that the cluster has no leader with an epoch later than `epoch`.
+    /// Errors: `Stale`: a later leader has reported.
     fn check_epoch(&mut self, id: ClusterId, epoch: Epoch, now: Instant) -> Result<(), Refusal> {
         let is_over = |then: Instant| now.since(then) > LEADER_SILENCE_MAX;
         let later = self.reports.get(&id).filter(|last| last.epoch > epoch && !is_over(last.received));
@@ -350,6 +353,17 @@ mod tests {
         }
         let refusal = reports.assign(OURS, Some(100 << 20), POLICY, &random).unwrap_err();
         assert_eq!(refusal.code(), "E_NO_SPACE");
+    }
+
+    #[test]
+    fn a_refusing_cluster_is_shown_with_its_own_reason_alone() {
+        let time = ManualTime::default();
+        let reports = ClusterReports::new(time.clock());
+        let full = ClusterStatus { accepts_files: false, refuses_because: "it is full".to_owned(), ..status(1) };
+        reports.record_report(OURS, Epoch::new(1), full, row(1)).unwrap();
+        assert_eq!(reports.all(POLICY)[&id(1)].refuses_because.as_deref(), Some("it is full"));
+        time.advance(Duration::from_secs(6));
+        assert_eq!(reports.all(POLICY)[&id(1)].refuses_because.as_deref(), Some("no heartbeat for 6 s"));
     }
 
     #[test]

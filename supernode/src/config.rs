@@ -59,9 +59,9 @@ common::settings! {
     #[serde(default, deny_unknown_fields)]
     pub struct Timings {
         pub token_lifetime: Span = Span::seconds(12 * 3600),
-        /// Of a ticket for an upload; the client renews it before it expires.
+        /// Lifetime of an upload ticket. The client renews the ticket before it expires.
         pub upload_ticket_lifetime: Span = Span::seconds(3600),
-        /// Of a ticket for reading a version.
+        /// Lifetime of a ticket for reading a version.
         pub read_ticket_lifetime: Span = Span::seconds(3600),
         /// How long a retry is recognized by its idempotency key (P4).
         pub dedupe_window: Span = Span::seconds(24 * 3600),
@@ -81,9 +81,9 @@ common::settings! {
     #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
     #[serde(default, deny_unknown_fields)]
     pub struct Placement {
-        /// A cluster that uses more of its disk space, in percent, receives no new files.
+        /// A cluster that uses more than this percentage of its disk space receives no new files.
         pub high_water_percent: u32 = 90,
-        /// A cluster whose last report is older receives no new files.
+        /// A cluster whose last report is older than this receives no new files.
         pub cluster_silence_max: Span = Span::seconds(5),
     }
 }
@@ -101,9 +101,9 @@ common::settings! {
         pub queue_wait_max: Span = Span::seconds(2),
         /// Concurrent requests of clusters. They have permits of their own, so that clients cannot starve them.
         pub cluster_requests_in_flight_max: u32 = 256,
-        /// How long a caller waits for an admitted request; the request itself runs to its end.
+        /// How long a caller waits for an admitted request. The request itself runs to completion.
         pub request_time_max: Span = Span::seconds(30),
-        /// Concurrent password checks; each takes 19 MiB and a core for some 30 ms.
+        /// Concurrent password checks; each takes 19 MiB and one core for about 30 ms.
         pub password_checks_max: u32 = 2,
         /// Password checks that wait for a permit; further ones fail with Busy.
         pub password_checks_queued_max: u32 = 64,
@@ -117,13 +117,13 @@ common::settings! {
         /// Refused or aborted uploads of one user that still have a row; at this limit the user can open no further
         /// upload.
         pub uploads_failed_per_user_max: u32 = 10_000,
-        /// Files and directories of one user, the trash included. Each KiB of their metadata counts as another one.
+        /// Files and directories per user, including the trash. Each KiB of metadata counts as one more entry.
         pub entries_per_user_max: u64 = 10_000_000,
-        /// The supernodes keep the content of files up to this size themselves. 0: of none. A group of fewer than three voters
-        /// keeps none.
+        /// Files up to this size are stored inline on the supernodes. 0 disables inline storage. A group of fewer than
+        /// three voters stores no files inline.
         pub inline_file_bytes_max: ByteCount = ByteCount::new(16 << 10),
-        /// So many bytes of such content in all. Above nine tenths of it the oldest files move to the clusters; at the limit new
-        /// ones go there directly.
+        /// Total size of inline files. Above 90 % of this limit the oldest files move to clusters. At the limit, new
+        /// files go to clusters directly.
         pub inline_total_bytes_max: ByteCount = ByteCount::mib(4 << 10),
         /// Disk space kept free under `data_dir`, so that deletions still commit on a full disk. While any voter has
         /// less, the group refuses commands that add data.
@@ -131,12 +131,12 @@ common::settings! {
     }
 }
 
-/// Smallest limit of rows per page: enough to resolve the longest path and still return entries.
+/// Lower bound of `page_rows_max`: enough to resolve the longest path and still return entries.
 const PAGE_ROWS_MIN: u32 = 5000;
 /// Largest number of concurrent password checks.
 const PASSWORD_CHECKS_MAX: u32 = 64;
 
-/// Largest file whose content the supernodes may keep.
+/// Upper bound of `inline_file_bytes_max`.
 const INLINE_FILE_BYTES_LIMIT: ByteCount = ByteCount::new(32 << 10);
 
 impl Config {
@@ -184,12 +184,12 @@ impl Config {
             ("placement.cluster_silence_max", self.placement.cluster_silence_max),
             ("limits.request_time_max", self.limits.request_time_max),
         ] {
-            SECTION.require(!span.get().is_zero(), key, "write a span above zero")?;
+            SECTION.require(!span.get().is_zero(), key, "write a duration above zero")?;
         }
         SECTION.require(
             timings.session_idle_max >= timings.upload_ticket_lifetime,
             "timings.session_idle_max",
-            "write at least timings.upload_ticket_lifetime: a client asks for a fresh ticket only when one ends",
+            "write at least timings.upload_ticket_lifetime: a client renews its ticket only when it is about to expire",
         )?;
         let longest = [timings.token_lifetime, timings.upload_ticket_lifetime, timings.read_ticket_lifetime];
         SECTION.require(
@@ -218,7 +218,7 @@ impl Config {
         SECTION.require(
             limits.inline_file_bytes_max <= INLINE_FILE_BYTES_LIMIT,
             "limits.inline_file_bytes_max",
-            "write at most 32KiB: a request of a client has at most twice as much",
+            "write at most 32KiB: client requests are limited to 64KiB",
         )?;
         SECTION.require(limits.page_rows_max >= PAGE_ROWS_MIN, "limits.page_rows_max", "write at least 5000")?;
         SECTION.require(

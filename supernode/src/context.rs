@@ -50,12 +50,12 @@ pub(crate) struct Context {
     pub(crate) passwords: Passwords,
     pub(crate) logins: LoginLimits,
     pub(crate) dispatcher: Dispatcher,
-    /// Limits concurrent requests of clients that may take long.
+    /// Limits concurrent client requests that may be slow.
     pub(crate) clients: Admission,
-    /// Limits concurrent requests of clients that read a few rows. Users take turns, so that many requests of one delay those
-    /// of the others little.
+    /// Limits concurrent client requests that read a few rows. Users are served round-robin, so that one busy user
+    /// barely delays the others.
     pub(crate) lookups: Admission,
-    /// The same for requests that commit one command.
+    /// Like `lookups`, for requests that commit one command.
     pub(crate) changes: Admission,
     pub(crate) active_users: ActiveUsers,
     /// Limits concurrent requests of clusters.
@@ -67,7 +67,7 @@ pub(crate) struct Context {
     pub(crate) metrics: Metrics,
     /// Guards the last count of files and users.
     pub(crate) census: Mutex<Option<Census>>,
-    /// Wakes the trash expiry loop when an item becomes due before its time.
+    /// Wakes the trash expiry loop when an item is expired early.
     pub(crate) trash_due: Arc<tokio::sync::Notify>,
 }
 
@@ -106,18 +106,18 @@ impl Context {
         }
     }
 
-    /// The largest file whose content this group keeps itself; 0 while it keeps none.
+    /// The largest file that this group stores inline; 0 while inline storage is unavailable.
     pub(crate) fn inline_file_bytes_max(&self) -> ByteCount {
         let keeps = self.group.level() >= schema::SECOND && self.group.copies() >= 2;
         if keeps { self.config.limits.inline_file_bytes_max } else { ByteCount::new(0) }
     }
 
-    /// The oldest small files move to clusters while the group keeps more bytes than this, which leaves room for new ones.
+    /// While inline files exceed this many bytes, the oldest move to clusters to make room for new ones.
     pub(crate) fn inline_kept_bytes_max(&self) -> u64 {
         self.config.limits.inline_total_bytes_max.get() / 10 * 9
     }
 
-    /// Whether small files have to move, and the cluster `id` takes new files.
+    /// Whether inline files need to move and the cluster `id` accepts new files.
     pub(crate) async fn has_moves_for(&self, id: ClusterId) -> Result<bool, RpcError> {
         if self.group.level() < schema::THIRD || !self.reports.takes_files(id, self.policy()) {
             return Ok(false);
@@ -125,7 +125,7 @@ impl Context {
         Ok(self.read_local(|tables| Ok(counter::INLINE_BYTES.get(tables)?)).await? > self.inline_kept_bytes_max())
     }
 
-    /// The row of a cluster: as cached with its last report in epoch `ours`, if there is one, or from the local tables.
+    /// Returns the row of a cluster, from the cache of reports in epoch `ours` or else from the local tables.
     pub(crate) async fn registered(&self, ours: Epoch, id: ClusterId) -> Result<Arc<Cluster>, RpcError> {
         match self.reports.registered(ours, id) {
             Some(registered) => Ok(registered),

@@ -1,4 +1,4 @@
-//! The fuzz targets of this crate: what clients send back.
+//! Fuzz targets for opaque values that clients send back.
 
 use dbfs_tests::fuzz::{Target, run};
 

@@ -1,5 +1,5 @@
-//! Classifies each command by its effect on the disks of the names group (P11). With a nearly full disk the group
-//! still accepts commands that free space, and commands that end uploads up to half of the disk reserve.
+//! Classifies each command by its effect on the disks of the names group (P11). With a nearly full disk the group still
+//! accepts commands that free space. Commands that complete uploads may use up to half of the disk reserve.
 
 use consensus::SpaceUse;
 use proto::names_log::v1 as log;
@@ -16,12 +16,12 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         | Command::PutFile(_)
         | Command::RecordUploads(_)
         | Command::MakeDirectory(_)
-        // They keep data that would be freed otherwise, under paths that may be longer.
+        // These keep data that would otherwise be freed, possibly under longer paths.
         | Command::Rename(_)
         | Command::RestoreTrash(_) => SpaceUse::Adds,
         // Without items it only reports which outcomes the cluster has recorded, so that sessions can be deleted.
         Command::Publish(log::Publish { items, .. }) if items.is_empty() => SpaceUse::Frees,
-        // Moves add a few rows, and then free those of content.
+        // A move adds a few rows and then frees the rows that hold the content.
         Command::Publish(_) | Command::BeginMoves(_) => SpaceUse::Concludes,
         Command::AbortUpload(_)
         | Command::AbandonedUploads(_)

@@ -14,13 +14,13 @@ use proto::ticket::{self, Body, Principal, Purpose, SigningKey, TicketVerifier, 
 
 use crate::store::key::Seed;
 
-/// Tickets whose signature is verified once and then cached: the login tokens of active users.
+/// Size of the cache of verified tickets, which holds the login tokens of active users.
 const TICKETS_REMEMBERED: usize = 4096;
 
 /// A cloneable handle to the keys.
 #[derive(Clone)]
 pub(crate) struct Keyring {
-    /// Guards the keys of one load together.
+    /// One lock, so that all keys are replaced atomically.
     keys: Arc<RwLock<Keys>>,
     checker: Arc<TicketVerifier>,
 }

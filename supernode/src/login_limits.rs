@@ -1,21 +1,22 @@
-//! Limits on password guesses: how many logins are checked, and how long the next one waits after wrong passwords.
+//! Limits password guessing: how many logins are checked, and how long the next one waits after failed attempts.
 //!
-//! What others try must not keep the owner of an account out. So a login counts for one of these:
+//! Other people's attempts must not lock the owner out of an account. Failures are therefore counted separately:
 //!
-//! | the login | its wrong passwords count for |
+//! | the login | failures are counted against |
 //! |---|---|
-//! | shows an earlier token of the account | that token |
+//! | presents an earlier token of the account | that token |
 //! | comes from an address from which the account has logged in | the account at that address |
-//! | is any other | the account as a whole, and the address |
+//! | any other | the account as a whole, and the address |
 //!
-//! Nobody gets more than five wrong passwords for an account checked within a minute. Then one more is checked at a time,
-//! after delays that grow for strangers, and never exceed a minute for the others.
+//! Each of these callers gets at most five failed attempts per account and minute. After that, attempts are checked one
+//! at a time. The delay between them grows for unknown callers, and never exceeds one minute for known ones.
 //!
-//! A connection that retries before the time that it was told waits longer each time, so that callers who wait as told
-//! are served first.
+//! A connection that retries before its retry-after time waits longer each time, so that well-behaved callers are
+//! served first.
 //!
-//! Invariants: nothing here knows which accounts exist, so that answers do not reveal it (P9); the tables have a limit
-//! (P10). Only the leader checks passwords, so one process counts. A new leader begins with empty tables.
+//! Invariants: this module does not know which accounts exist, so its answers cannot reveal that (P9). The tables are
+//! bounded (P10). Only the leader checks passwords, so one process does all the counting. A new leader starts with
+//! empty tables.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
@@ -29,28 +30,29 @@ use parking_lot::Mutex;
 use proto::error::RpcError;
 use service::admission::busy;
 
-/// After this time without a wrong password a counter begins anew.
+/// A counter resets after this long without a wrong password.
 const MEMORY: Duration = Duration::from_secs(15 * 60);
-/// The time in which a [`Rule`] counts wrong passwords. Also the first delay after more of them, which doubles each time.
+/// The window in which a [`Rule`] counts wrong passwords. Also the first delay once the limit is exceeded; the delay
+/// doubles with each further failure.
 const WINDOW: Duration = Duration::from_secs(60);
 const DELAY_MAX: Duration = MEMORY;
-/// Added to what callers are told to wait, so that a rounded time is not too short.
+/// Added to the retry-after time, so that rounding does not make it too short.
 const ROUNDING: Duration = Duration::from_millis(50);
-/// The most entries of one table.
+/// Maximum number of entries per table.
 const ENTRIES_MAX: usize = 8192;
 
 #[derive(Clone, Copy)]
 struct Rule {
-    /// The most wrong passwords within any [`WINDOW`]. Also limits the logins that are checked at the same time.
+    /// Maximum number of wrong passwords within any [`WINDOW`]. Also limits concurrent checks.
     per_window: usize,
-    /// The longest delay after further ones.
+    /// The longest delay after further wrong passwords.
     delay_max: Duration,
 }
 
 /// For a token, or an address from which the account has logged in: the owner never waits long.
 const OWNER: Rule = Rule { per_window: 5, delay_max: Duration::ZERO };
 const ACCOUNT: Rule = Rule { per_window: 5, delay_max: DELAY_MAX };
-/// An address may stand for many users.
+/// Many users may share one address.
 const ADDRESS: Rule = Rule { per_window: 30, delay_max: WINDOW };
 
 /// A login before its password is checked.
@@ -69,7 +71,7 @@ pub(crate) struct LoginLimits(Arc<Inner>);
 
 struct Inner {
     clock: Clock,
-    /// Makes keys of a fixed size from names of any length, which callers cannot predict.
+    /// Hashes names of any length to fixed-size keys that callers cannot predict.
     keys: RandomState,
     tables: Mutex<Tables>,
 }
@@ -79,14 +81,14 @@ struct Tables {
     counters: HashMap<u64, Counter>,
     /// Pairs of account and address that have logged in, with the time of the last login.
     familiar: HashMap<u64, Instant>,
-    /// Connections that were told to wait, and until when.
+    /// The retry-after deadline of each delayed connection.
     told: HashMap<u64, Instant>,
 }
 
 #[derive(Default)]
 struct Counter {
     wrong: usize,
-    /// When the last wrong passwords were given, as many as the rule allows within a window.
+    /// Times of the most recent wrong passwords, at most `per_window` of them.
     latest: VecDeque<Instant>,
     /// Logins that are being checked.
     running: usize,
@@ -140,7 +142,7 @@ impl LoginLimits {
     }
 }
 
-/// A login whose password is being checked. Dropped without a result, it does not count.
+/// A login whose password is being checked. If dropped without a result, it is not counted.
 pub(crate) struct PasswordCheck {
     limits: LoginLimits,
     counted: Vec<(u64, Rule)>,
@@ -149,7 +151,7 @@ pub(crate) struct PasswordCheck {
 }
 
 impl PasswordCheck {
-    /// Whether the account has logged in from there before.
+    /// Whether the caller has logged in to this account before.
     pub(crate) const fn is_familiar(&self) -> bool {
         self.is_familiar
     }
@@ -199,7 +201,7 @@ impl Drop for PasswordCheck {
 
 impl Tables {
     fn counter(&mut self, key: u64, now: Instant) -> &mut Counter {
-        // Those that delay logins the longest stay, and those with logins under way.
+        // Eviction spares counters with checks in progress, and prefers those whose delay ends first.
         make_room(&mut self.counters, key, |counter| (counter.running == 0).then_some(counter.until));
         let counter = self.counters.entry(key).or_default();
         if now.since(counter.until) > MEMORY {
@@ -262,7 +264,7 @@ mod tests {
             time.advance(wait);
         }
         assert_eq!(waits, [60, 60, 120, 240, 480, 900, 900, 900, 900, 900]);
-        // Other accounts are not delayed, and a quiet time ends it.
+        // Other accounts are not delayed, and a quiet period resets the counter.
         limits.admit(from("bob", "10.0.0.1:6")).unwrap().record_success();
         time.advance(MEMORY * 2);
         assert_eq!(guess(&limits, from("ada", "10.0.0.1:7")).0, 5);
@@ -278,7 +280,7 @@ mod tests {
         for origin in [stranger, from("ada", "10.0.0.1:6"), Origin { token: Some("t"), ..stranger }] {
             let mut checked = Vec::new();
             for second in 0..1200 {
-                // The first ones are not all at once, so that their window slides.
+                // Spread out the first guesses, so that the window slides.
                 while (second % 20 == 19 || checked.len() > 3)
                     && let Ok(guess) = limits.admit(Origin { peer: &format!("{}{second}", origin.peer), ..origin })
                 {

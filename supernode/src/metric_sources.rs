@@ -1,5 +1,4 @@
-//! Sets the metrics that are read when somebody asks for them. The leader alone knows the clusters and the users; others show
-//! neither.
+//! Computes the metrics that are evaluated at scrape time. Only the leader exports the metrics of clusters and users.
 
 use std::sync::Arc;
 
@@ -10,7 +9,7 @@ use crate::context::Context;
 use crate::metrics::{CensusMetrics, ClusterMetrics};
 use crate::store::read::totals::Census;
 
-/// Shows what is read when the metrics are.
+/// Registers the scrape-time metrics.
 pub(crate) fn register(registry: &Registry, context: &Arc<Context>) -> Result<(), PrometheusError> {
     let lanes = [
         ("client_requests", &context.clients),

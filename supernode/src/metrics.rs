@@ -1,9 +1,9 @@
-//! The metrics that only supernodes have. `metric_sources.rs` sets those that are read.
+//! Supernode metrics. `metric_sources.rs` computes those that are evaluated at scrape time.
 
 use prometheus::{IntCounter, IntCounterVec, IntGauge};
 use service::metrics::{LoopMetrics, ReadGauge, RequestMetrics, Section, section};
 
-/// The tables of this crate.
+/// The metric tables of this crate.
 pub fn sections() -> Vec<Section> {
     vec![section::<Metrics>(), section::<ClusterMetrics>(), section::<CensusMetrics>()]
 }
@@ -17,7 +17,7 @@ service::metrics! {
         logins: IntCounterVec = "dbfs_logins_total" ["outcome"],
         /// Look-ups in the shared cache that clients have reported, by outcome: `hit`, `miss`, `wrong` or `unavailable`.
         shared_cache_lookups: IntCounterVec = "dbfs_shared_cache_lookups_total" ["outcome"],
-        /// Versions that the process, as leader, released from the trash.
+        /// Versions that this process released from the trash as leader.
         versions_released: IntCounter = "dbfs_versions_released_total",
         /// 1 while searches use the search index, 0 while it is being built.
         search_index_ready: IntGauge = "dbfs_search_index_ready",
@@ -25,23 +25,23 @@ service::metrics! {
 }
 
 service::metrics! {
-    /// Clusters, as the leader of the supernodes sees them: by this load it chooses one for a new file
+    /// Clusters, as reported to the supernode leader, which places new files by this load
     pub(crate) struct ClusterMetrics {
         /// Time since the last report of the cluster.
         report_age: ReadGauge = "dbfs_cluster_report_age_seconds" ["cluster"],
         /// 1 while the cluster gets new files, otherwise 0.
         accepts_files: ReadGauge = "dbfs_cluster_accepts_files" ["cluster"],
-        /// Busy share of the processors, averaged over the nodes of the cluster.
+        /// CPU utilization, averaged over the nodes of the cluster.
         cpu: ReadGauge = "dbfs_cluster_cpu_ratio" ["cluster"],
-        /// Used share of the memory, averaged over the nodes of the cluster.
+        /// Memory utilization, averaged over the nodes of the cluster.
         memory: ReadGauge = "dbfs_cluster_memory_ratio" ["cluster"],
         /// Size of all disks.
         capacity: ReadGauge = "dbfs_cluster_capacity_bytes" ["cluster"],
         /// Bytes stored on all disks.
         used: ReadGauge = "dbfs_cluster_used_bytes" ["cluster"],
-        /// Bytes that new chunks can take.
+        /// Bytes available for new chunks.
         free: ReadGauge = "dbfs_cluster_free_bytes" ["cluster"],
-        /// Memory of the nodes for chunks that are being received.
+        /// Node memory used by chunks that are being received.
         in_flight: ReadGauge = "dbfs_cluster_in_flight_bytes" ["cluster"],
     }
 }
@@ -49,11 +49,11 @@ service::metrics! {
 service::metrics! {
     /// Files and users, as the leader of the supernodes counts them
     pub(crate) struct CensusMetrics {
-        /// Files that paths name.
+        /// Files in the namespace, excluding the trash.
         files: ReadGauge = "dbfs_files",
-        /// Bytes of all files, those in the trash included, each counted once however many copies it has.
+        /// Logical bytes of all files, including the trash. Replicas are not counted.
         file_bytes: ReadGauge = "dbfs_file_bytes",
-        /// Bytes of small files that the supernodes keep themselves, those in the trash included.
+        /// Bytes of small files stored inline on the supernodes, including the trash.
         inline_bytes: ReadGauge = "dbfs_inline_bytes",
         /// Uploads that are open.
         uploads_open: ReadGauge = "dbfs_uploads_open",
@@ -61,9 +61,9 @@ service::metrics! {
         users: ReadGauge = "dbfs_users",
         /// Users who have used more than 90 % of their quota.
         near_quota: ReadGauge = "dbfs_users_near_quota",
-        /// What a user stores; only the 20 users who store most are shown.
+        /// Bytes stored by a user. Only the 20 largest users are shown.
         used: ReadGauge = "dbfs_user_used_bytes" ["user"],
-        /// The quota of a user, if there is one; as above.
+        /// The quota of a user who has one. Only the 20 largest users are shown.
         quota: ReadGauge = "dbfs_user_quota_bytes" ["user"],
     }
 }

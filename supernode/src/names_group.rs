@@ -44,7 +44,7 @@ impl NamesGroup {
         })
     }
 
-    /// Waits until this supernode does not lead, and returns the error of [`NamesGroup::leading`].
+    /// Waits until this supernode is no longer the leader, and returns the error of [`NamesGroup::leading`].
     pub(crate) async fn leadership_lost(&self) -> RpcError {
         let mut status = self.group.watch();
         loop {
@@ -91,8 +91,8 @@ impl NamesGroup {
         result(self.group.scan_local(move |tables| split_refusal(query(tables))).await)
     }
 
-    /// Runs `query` on tables that may lack the commands applied last. Only for checks that are repeated when the
-    /// command is applied.
+    /// Runs `query` on a snapshot that may miss the most recently applied commands. Use it only for checks that are
+    /// repeated when the command is applied.
     pub(crate) async fn read_lagging<T: Send + 'static>(
         &self,
         query: impl FnOnce(&Connection) -> Result<T, ApplyError> + Send + 'static,
@@ -107,8 +107,8 @@ impl NamesGroup {
         Ok(found.ok_or_else(Refusal::unknown_cluster)?)
     }
 
-    /// Commits `body` and returns the reply of its application.
-    /// Errors: the refusal of the command, or an error of the group: the outcome may be unknown.
+    /// Commits `body` and returns the state machine's reply.
+    /// Errors: the command was refused, or the group failed, in which case the outcome may be unknown.
     pub(crate) async fn propose(&self, body: Command, dedupe: Option<log::Dedupe>) -> Result<Reply, RpcError> {
         let entries_per_user_max = Some(self.entries_per_user_max);
         let command = log::Command { dedupe, entries_per_user_max, body: Some(body) };
@@ -145,9 +145,9 @@ pub(crate) fn body_of(reply: log::Reply) -> Result<Reply, RpcError> {
     }
 }
 
-/// The error for a reply whose type does not belong to the command.
+/// The error for a reply whose type does not match the command.
 pub(crate) fn unexpected() -> RpcError {
-    RpcError::new(Kind::Fatal, "E_INTERNAL", "the reply of the names group does not belong to the command")
+    RpcError::new(Kind::Fatal, "E_INTERNAL", "the reply of the names group does not match the command")
 }
 
 impl From<Refusal> for RpcError {

@@ -1,12 +1,12 @@
 //! Upload sessions that exist only in the leader's memory.
 //!
-//! A client that can repeat its whole upload gets such a session, because opening it costs no commit. Its number
-//! comes from a block that an earlier commit has reserved. Its row is inserted by the command that ends the session
-//! or, if the session lasts, by `background/persist_sessions.rs`. The sessions are lost when their leader fails: the
-//! first command of the next leader records their numbers as lost, and the clients open their uploads again.
+//! A client that can repeat its whole upload gets such a session, because opening it costs no commit. The session's
+//! number comes from a block that an earlier commit reserved. Its row is inserted by the command that ends the session
+//! or, for a long-lived session, by `background/persist_sessions.rs`. The sessions are lost if the leader fails: the
+//! next leader's first command records their numbers as lost, and the clients reopen their uploads.
 //!
-//! Invariants: a number belongs to one session; a session without a row is kept here, so that every command about it
-//! can carry its opening; no session here outlives its epoch (P7).
+//! Invariants: a number belongs to one session. Every session without a row is kept here, so that any command about it
+//! can include its opening. No session here outlives its epoch (P7).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -26,9 +26,10 @@ use crate::names_group::{NamesGroup, group_error, unexpected};
 use crate::store::session::UploadTerms;
 use crate::store::user::Opener;
 
-/// Most sessions kept here; further ones get their rows at once.
+/// Maximum number of in-memory sessions. Further sessions get a row immediately.
 const SESSIONS_MAX: usize = 4096;
-/// Keys remembered after their sessions got rows: more than are recorded during the lag of a lagging read.
+/// How many keys are remembered after their sessions got rows. Must exceed the number of rows that a lagging read can
+/// miss.
 const KEYS_RECORDED_MAX: usize = 1024;
 
 /// The in-memory sessions of one epoch.
@@ -47,7 +48,7 @@ struct Known {
     numbers: ReservedNumbers,
     sessions: OpenUploads<Arc<OpenSession>>,
     keys: BTreeMap<(UserId, IdempotencyKey), UploadId>,
-    /// Keys of the sessions that got their rows last, in order: a lagging read may not show these rows yet.
+    /// Keys of the sessions that most recently got rows, in order. A lagging read may not show these rows yet.
     recorded: VecDeque<(UserId, IdempotencyKey)>,
 }
 
@@ -80,7 +81,7 @@ impl OpenSession {
         self.upload().map_or(&[], |upload| &upload.cluster_id)
     }
 
-    /// The session as the reply to the command that opens one.
+    /// The reply that an `OpenUpload` command would have returned for this session.
     pub(crate) fn reply(&self) -> log::UploadState {
         log::UploadState {
             upload_id: self.opening.upload_id,
@@ -118,7 +119,8 @@ impl OpenSessions {
         if self.known.lock().begun != Some(ours) {
             let close = Command::CloseUploads(log::CloseUploads {});
             while let Reply::Worked(log::Worked { more: true, .. }) = names.propose_in(ours, close.clone()).await? {}
-            // Lagging reads show the settings of buckets as they were when the epoch began, or later ones.
+            // After this read, lagging reads show bucket settings that are at least as recent as the start of the
+            // epoch.
             names.read_local(|_| Ok(())).await?;
             *self.known.lock() = Known { begun: Some(ours), ..Known::default() };
         }
@@ -159,7 +161,7 @@ impl OpenSessions {
         self.known.lock().of(ours)?.sessions.get(id).cloned()
     }
 
-    /// Binds an open session to the login of `caller`, who has asked for it again. Its row will name that login.
+    /// Binds an open session to the login of `caller`, who has requested it again. Its row will record that login.
     pub(crate) fn bind(&self, ours: Epoch, id: UploadId, caller: log::Caller) {
         let mut known = self.known.lock();
         if known.begun == Some(ours)
@@ -176,8 +178,8 @@ impl OpenSessions {
         known.sessions.get(*known.keys.get(&(user, key))?).cloned()
     }
 
-    /// How many sessions `user` has here. `None` if none can be opened here with `key`: there are too many sessions,
-    /// the key's session got its row a moment ago, or epoch `ours` has ended.
+    /// Returns how many in-memory sessions `user` has, or `None` if no session can be opened in memory with `key`. That
+    /// is the case if there are too many sessions, the key's session just got its row, or epoch `ours` has ended.
     pub(crate) fn room(&self, ours: Epoch, user: UserId, key: IdempotencyKey) -> Option<u64> {
         let known = self.known.lock();
         let known = known.of(ours)?;
@@ -226,9 +228,9 @@ impl OpenSessions {
         lasting.take(limit).map(|(_, session)| Arc::clone(session)).collect()
     }
 
-    /// Returns the number up to which every session has a row or was never opened; 0 if that is unknown now. `last`
-    /// must have been reserved before the call. Drops the reserved numbers that are not assigned, so that they do not
-    /// hold the result back.
+    /// Returns the number up to which every session either has a row or was never opened; 0 if that is currently
+    /// unknown. `last` must have been reserved before the call. Discards unassigned reserved numbers, which would
+    /// otherwise lower the result.
     pub(crate) async fn close(&self, ours: Epoch, last: u64) -> u64 {
         let Some(numbers) = self.numbers(ours) else { return 0 };
         let mut numbers = numbers.lock().await;
@@ -244,7 +246,8 @@ impl OpenSessions {
         if numbers.reserving { 0 } else { self.below_lowest(ours, numbers).unwrap_or(0) }
     }
 
-    /// The number below the lowest that has an open session without a row, or that may still be assigned; 0 if the epoch has ended.
+    /// Finds the lowest number that belongs to an in-memory session or may still be assigned, and returns it minus 1.
+    /// Returns 0 if the epoch has ended.
     fn below_lowest(&self, ours: Epoch, numbers: &FreeNumbers) -> Option<u64> {
         let known = self.known.lock();
         let Some(known) = known.of(ours) else { return Some(0) };
@@ -275,7 +278,7 @@ mod tests {
     const USER: UserId = UserId::new(2);
     const KEY: IdempotencyKey = IdempotencyKey::new([7; 16]);
 
-    /// Sessions of an epoch that has begun and has session 7 open.
+    /// Returns the sessions of a started epoch in which session 7 is open.
     async fn sessions() -> OpenSessions {
         let sessions = OpenSessions::default();
         sessions.known.lock().begun = Some(OURS);

@@ -1,10 +1,12 @@
-//! Password hashing: argon2id, a few at a time (each check takes 19 MiB and a core), on threads of their own.
+//! Password hashing with argon2id, on dedicated threads and only a few at a time (each check takes 19 MiB and a core).
 //!
-//! Invariants: a login with an unknown name costs as much as one with a wrong password, so that timing does not reveal
-//! which names exist (P9). Checks reuse their memory, so that there are never more blocks of 19 MiB than concurrent
-//! checks (P10): allocators keep what a thread has freed, and each check may run on another thread. Checks take turns
-//! between their sources, and those for accounts that have logged in from there before have a place of their own, so that
-//! no crowd of strangers and no user keeps the others from logging in.
+//! Invariants:
+//! - A login with an unknown name costs as much as one with a wrong password, so that timing does not reveal which
+//!   names exist (P9).
+//! - Checks reuse their memory, so that there are never more 19 MiB blocks than concurrent checks (P10). Without reuse,
+//!   the allocator would retain freed memory for each thread that ran a check.
+//! - Checks are scheduled round-robin between sources, and callers that have logged in before have a separate slot.
+//!   Neither a flood of unauthenticated clients nor a single user can keep others from logging in.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,26 +27,26 @@ use zeroize::Zeroizing;
 const SALT_BYTES: usize = 16;
 /// How long a check waits for a permit.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// By how much the threads that check passwords of strangers are nicer than the others. While the processors are busy, they get a
-/// third of what the others get: a login then takes longer, but never for ever.
+/// Nice increment of threads that check passwords of unknown callers. When the processors are busy, these threads get a
+/// third of the CPU time of other threads, so logins slow down but never starve.
 const STRANGERS_NICENESS: i32 = 5;
 
 #[derive(Clone)]
 pub(crate) struct Passwords {
-    /// For strangers, in turns between their networks.
+    /// For unknown callers, round-robin between their networks.
     checks: Admission,
-    /// For accounts that have logged in before, in turns between them.
+    /// For callers that have logged in before, round-robin between accounts.
     familiar: Admission,
-    /// For new passwords, in turns between those who set them.
+    /// For hashing new passwords, round-robin between the users who set them.
     changes: Admission,
     random: Random,
-    /// The memory that no check uses at the moment.
+    /// Hashing buffers that are not in use.
     idle: Arc<Mutex<Vec<Vec<Block>>>>,
 }
 
 impl Passwords {
-    /// Allows `checks_max` concurrent checks for strangers, but none on more than half of the processors, and `waiting_max` more
-    /// that wait.
+    /// Allows `checks_max` concurrent checks for unknown callers, capped at half of the processors, and queues up to
+    /// `waiting_max` more.
     pub(crate) fn new(checks_max: u32, waiting_max: u32, clock: Clock, random: Random) -> Self {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let checks_max = checks_max.min(u32::try_from(processors / 2).unwrap_or(u32::MAX)).max(1);
@@ -62,7 +64,7 @@ impl Passwords {
     }
 
     /// Whether `password` matches the hash `known`. For `None` it does the same work and returns false. `from` is the
-    /// account if it has logged in from there before, and otherwise the network of the caller.
+    /// account if the caller has logged in to it before, otherwise the caller's network.
     /// Errors: `Busy`, or hashing failed.
     pub(crate) async fn check(
         &self,
@@ -95,13 +97,14 @@ impl Passwords {
         let idle = Arc::clone(&self.idle);
         let (report, hashed) = oneshot::channel();
         let job = move || {
-            // Without it the hash is made just the same. No thread can take it back, so each ends with its hash.
+            // A failure here is harmless. A thread cannot lower its nice value again, so each thread computes one hash
+            // and exits.
             let _ = rustix::process::nice(niceness);
             let mut memory = idle.lock().pop().unwrap_or_default();
             let made = Salt::new(&fresh)
                 .ok()
                 .and_then(|fresh| hash(password.as_bytes(), salt.unwrap_or(fresh), params, &mut memory));
-            // Returned before the place, so that the next check finds it.
+            // Return the buffer before the permit, so that the next check finds it.
             idle.lock().push(memory);
             drop(place);
             // The caller may have gone.

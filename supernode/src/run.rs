@@ -1,4 +1,4 @@
-//! The supernode process: what it is made of, in the order in which that starts. `service::process` runs and stops it.
+//! Builds the parts of a supernode in startup order. `service::process` runs and stops them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,11 +39,11 @@ use crate::store::NamesMachine;
 /// Largest request of a cluster: a full batch of publications, or a report of a cluster with many nodes.
 const CLUSTER_REQUEST_BYTES_MAX: usize = 8 << 20;
 
-/// Requests that read a few rows at the same time, for each processor. More would only wait for each other.
+/// Concurrent requests that read a few rows, per processor. More would only wait for each other.
 const LOOKUPS_PER_PROCESSOR: u32 = 4;
-/// Requests that commit a command at the same time: enough for full batches.
+/// Concurrent requests that commit a command: enough to fill batches.
 const CHANGES_MAX: u32 = 64;
-/// Requests that read many rows at the same time. The group's state machine has room for one more, of a background loop.
+/// Concurrent requests that read many rows. The state machine allows one more scan, for a background loop.
 const SCANS_MAX: u32 = 2;
 /// How long a request waits for its turn to read many rows.
 const SCAN_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -100,7 +100,7 @@ fn settings(config: &Config, seams: &Seams, identity: Identity, bound: &str) -> 
         clock: seams.clock.clone(),
         random: seams.random.clone(),
         network: seams.network.clone(),
-        // `Process` shuts the member down, before the rest.
+        // `Process` shuts down the group member before everything else.
         shutdown: Shutdown::new(),
     })
 }

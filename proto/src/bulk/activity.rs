@@ -1,8 +1,8 @@
 //! Counts the bytes that move on a connection, to tell a slow link from a dead one.
 //!
 //! The data plane has no deadline for a whole frame, because a slow link may miss it. A wait times out only when no
-//! byte moved for its limit. Bytes that this side handed to the operating system say little about the peer. The
-//! receiver of payload therefore sends PROGRESS frames from time to time, which the sender counts as activity.
+//! byte has moved for the whole timeout. Handing bytes to the operating system says little about the peer, so the
+//! receiver of payload periodically sends PROGRESS frames, which the sender counts as activity.
 //!
 //! Invariant: only payload triggers PROGRESS. Two sides that wait for each other therefore receive nothing, and time
 //! out.
@@ -132,7 +132,7 @@ mod tests {
         let clock = time.clock();
         let activity = Activity::default();
         let limit = Duration::from_secs(1);
-        // Ten bytes, one in 0.9 s each: nine times the limit in all.
+        // Ten bytes, one every 0.9 s: nine times the limit in total.
         let trickle = async {
             for _ in 0..10 {
                 clock.sleep(Duration::from_millis(900)).await;

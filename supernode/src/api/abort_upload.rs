@@ -1,4 +1,4 @@
-//! Commits that an open upload will never be published.
+//! Aborts an open upload, so that it can never be published.
 
 use common::ids::UploadId;
 use common::lifecycle::{Session as State, SessionEvent};
@@ -21,7 +21,7 @@ pub(super) async fn handle(call: Call, request: wire::AbortUploadRequest) -> Res
     let id = UploadId::new(show::number(request.upload_id)?);
     let unrecorded = context.sessions.find(ours, id);
     let opener = unrecorded.as_ref().map(|session| session.opener());
-    // Only an upload that is still open costs a commit.
+    // Skip the commit if the upload is no longer open.
     let known = context
         .read(move |tables| match (session.holder(tables)?, opener) {
             (holder, Some(_)) => Ok(holder.check_upload(id, opener).map(|()| None)?),

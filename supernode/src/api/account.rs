@@ -1,6 +1,6 @@
 //! Finds the account that a request is about.
 //!
-//! The request may end the login that it carries. If its reply is lost, it is repeated, and needs no valid login then.
+//! The request may revoke the login that it carries. A retry after a lost reply therefore needs no valid login.
 
 use common::ids::UserId;
 use proto::error::RpcError;
@@ -16,14 +16,14 @@ use crate::store::user;
 pub(super) struct Account {
     pub(super) id: UserId,
     pub(super) name: String,
-    /// The same request was answered before. Its command changes nothing, and returns the reply.
+    /// The request is a retry of one that was already applied. Its command only returns the stored reply.
     pub(super) is_answered: bool,
 }
 
-/// The account named `asked`, or the caller's own if that is empty. `command` is the request's command for a user;
-/// `administer` says what only administrators may do.
-/// Errors: `Denied`: the caller may not change the account, whether or not it exists (P9). `Conflict`: the idempotency key was
-/// used for another request. `NotLeader`: this supernode does not lead.
+/// Finds the account named `asked`, or the caller's own if `asked` is empty. `command` builds the request's command for
+/// a user. `administer` names the action if it is restricted to administrators.
+/// Errors: `Denied`: the caller may not change the account, whether or not it exists (P9). `Conflict`: the idempotency
+/// key was used for another request. `NotLeader`: this supernode is not the leader.
 pub(super) async fn find(
     call: &Call,
     session: LoginSession,

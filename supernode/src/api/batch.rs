@@ -1,4 +1,4 @@
-//! What requests with several items have in common: each item has an outcome of its own.
+//! Shared code for batch requests, in which each item has its own outcome.
 
 use common::error::Kind;
 use proto::ITEMS_PER_REQUEST_MAX;
@@ -11,11 +11,11 @@ pub(super) fn check_count<T>(items: &[T]) -> Result<(), Refusal> {
     if (1..=ITEMS_PER_REQUEST_MAX).contains(&items.len()) {
         return Ok(());
     }
-    Err(Refusal::invalid("E_INVALID", format!("a request has 1 to {ITEMS_PER_REQUEST_MAX} items, not {}", items.len())))
+    Err(Refusal::invalid("E_INVALID", format!("a request must have 1 to {ITEMS_PER_REQUEST_MAX} items, not {}", items.len())))
 }
 
-/// The reply to an item, or its refusal.
-/// Errors: one that may pass fails the whole request, which the client repeats.
+/// Splits the result of an item into a reply or a refusal.
+/// Errors: a transient or fatal error fails the whole request. The client retries transient errors.
 pub(super) fn outcome<R>(result: Result<R, RpcError>) -> Result<(Option<R>, Option<wire::Refusal>), RpcError> {
     match result {
         Ok(reply) => Ok((Some(reply), None)),

@@ -1,4 +1,4 @@
-//! Deletes several paths, each by a command and under a key of its own. The commands share log entries.
+//! Deletes several paths, each with its own command and idempotency key. The commands share log entries.
 
 use futures::future::try_join_all;
 use proto::error::RpcError;

@@ -1,4 +1,4 @@
-//! Gives a cluster's leader a batch of the oldest small files to store, with their content.
+//! Sends a cluster's leader a batch of the oldest inline files, with their content, for the cluster to store.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::show;
 use crate::names_group::unexpected;
 use crate::store::content;
 
-/// After this time a file is given out again: the reply was lost, or the cluster's leader has failed.
+/// After this time a file is assigned again, in case the reply was lost or the cluster's leader failed.
 const LEASE: Duration = Duration::from_secs(10);
 
 pub(super) async fn handle(call: Call, request: wire::BeginMovesRequest) -> Result<wire::BeginMovesReply, RpcError> {
@@ -36,7 +36,7 @@ pub(super) async fn handle(call: Call, request: wire::BeginMovesRequest) -> Resu
     let read = move |tables: &rusqlite::Connection| {
         let mut moves = Vec::new();
         for log::Move { upload_id, version, copies } in begun.moves {
-            // Without content the file was released a moment ago, and its session expires.
+            // Missing content means that the file was just released. Its session will expire.
             let content = content::find(tables, VersionId::new(version))?;
             moves.extend(content.map(|content| wire::Move { upload_id, copies, content: content.into() }));
         }

@@ -1,4 +1,4 @@
-//! Gives an administrator's order to a cluster, and waits until it was carried out or refused.
+//! Sends an administrator's order to a cluster, and waits until the cluster has executed or refused it.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ use crate::store::cluster;
 /// How long the cluster may take: a few of its heartbeats.
 const CARRIED_OUT_WITHIN: Duration = Duration::from_secs(8);
 
-/// Has the cluster `name` carry out `order`. `what` says for whom it is refused who is no administrator. Returns how votes and
-/// leadership change by it.
+/// Makes the cluster `name` execute `order`. `what` names the action in the error for non-administrators. Returns a
+/// description of the resulting changes to voters and leadership.
 pub(super) async fn give(call: &Call, name: &str, order: Order, what: &'static str) -> Result<String, RpcError> {
     let context = &call.context;
     let session = LoginSession::of(call).await?;
@@ -31,7 +31,7 @@ pub(super) async fn give(call: &Call, name: &str, order: Order, what: &'static s
     let execution = context.clock.timeout(CARRIED_OUT_WITHIN, context.cluster_orders.execute(id, order));
     let ended = tokio::select! {
         ended = execution => ended,
-        // The cluster reports to the next leader from now on. The client gives the order again there.
+        // The cluster now reports to the next leader, where the client retries the order.
         error = context.leadership_lost() => return Err(error),
     };
     let Some(ended) = ended else {
@@ -40,7 +40,7 @@ pub(super) async fn give(call: &Call, name: &str, order: Order, what: &'static s
         return Err(silent.hint("`dbfs status` shows its state"));
     };
     let Some(outcome) = ended else {
-        let message = "another administrator has given another order meanwhile";
+        let message = "the order was superseded by another administrator's order";
         return Err(RpcError::new(Kind::Conflict, "E_ORDER_REPLACED", message));
     };
     outcome.refused.map_or(Ok(outcome.plan), |refused| Err(refused.into()))

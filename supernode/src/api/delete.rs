@@ -1,5 +1,5 @@
-//! Moves a file, or a directory with its content, to the trash. With `permanent` it is due at once, and the trash
-//! expiry loop releases it.
+//! Moves a file, or a directory with its content, to the trash. With `permanent` the trash item expires immediately,
+//! and the trash expiry loop releases it.
 
 use common::error::Kind;
 use common::lifecycle::VersionEvent;
@@ -27,12 +27,12 @@ pub(super) async fn handle(call: Call, request: wire::DeleteRequest) -> Result<w
     commit(context, session, &request, call.key, total).await
 }
 
-/// What `request` would delete.
+/// Counts the files and bytes that `request` would delete.
 pub(super) fn count(tables: &Connection, caller: Caller, request: &wire::DeleteRequest) -> Result<Total, ApplyError> {
     below(tables, caller, &show::path(&request.path)?)
 }
 
-/// Commits a deletion. `total` is the outcome of [`count`], for which the login was checked.
+/// Commits a deletion. `total` is the result of [`count`]; the login was checked in the same read.
 pub(super) async fn commit(
     context: &Context,
     session: LoginSession,

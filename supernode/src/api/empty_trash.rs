@@ -1,4 +1,4 @@
-//! Makes all trash items at or below a path due now, or only one of them; the trash expiry loop then releases them.
+//! Expires one trash item, or all items at or below a path. The trash expiry loop then releases them.
 
 use common::path::RemotePath;
 use proto::error::RpcError;
@@ -51,7 +51,7 @@ pub(super) async fn handle(call: Call, request: wire::EmptyRequest) -> Result<wi
     Ok(wire::EmptyReply { items })
 }
 
-/// Makes one item due now.
+/// Expires one item immediately.
 async fn one(
     call: &Call,
     session: LoginSession,

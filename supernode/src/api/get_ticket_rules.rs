@@ -1,9 +1,9 @@
-//! Tells a chunkserver what it needs to verify tickets and grants on its own: the time, the keys, and which logins have
-//! ended.
+//! Returns the data that a chunkserver needs to verify tickets and grants locally: the time, the keys and the revoked
+//! logins.
 //!
-//! Invariant (P9): the reply contains every login that ended before the request was sent, no matter which supernode answers.
-//! The caller may therefore rely on it for a time that begins with its request. It also contains the current keys, which
-//! a supernode that has just started does not have in memory yet.
+//! Invariant (P9): the reply contains every login that was revoked before the request was sent, whichever supernode
+//! answers. The caller may therefore measure the reply's validity from the time it sent the request. The keys are read
+//! from the tables, because a supernode that has just started does not have them in memory yet.
 
 use proto::error::RpcError;
 use proto::registry::v1 as wire;

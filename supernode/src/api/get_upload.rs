@@ -1,4 +1,4 @@
-//! Returns the state of an upload. Waits for its outcome for as long as the caller asks, within limits.
+//! Returns the state of an upload, optionally waiting a limited time for its outcome.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::store::read::uploads::get;
 /// First pause between two reads of a session while a caller waits for its outcome.
 const PAUSE_FIRST: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// Part of a request's time limit that is reserved for everything but waiting.
+/// The part of a request's time limit that is not available for waiting.
 const TIME_RESERVED: Duration = Duration::from_secs(2);
 
 pub(super) async fn handle(call: Call, request: wire::GetUploadRequest) -> Result<wire::UploadStatus, RpcError> {

@@ -1,9 +1,9 @@
-//! A cluster's report. The leader keeps presence and load in memory and commits the changes. The reply carries
-//! releases and aborted uploads.
+//! Handles a cluster's heartbeat. The leader keeps liveness and load in memory, and commits all other changes. The
+//! reply carries releases and aborted uploads.
 //!
-//! Invariant: nothing is acknowledged before it is committed here, and everything is sent again until the cluster
-//! reports that it is committed there. If the recorded releases or the abandoned uploads cannot be committed, the
-//! other parts of the report still count, and the cluster still gets its reply.
+//! Invariant: nothing is acknowledged before it is committed here, and everything is resent until the cluster reports
+//! that it has committed it. If the recorded releases or the abandoned uploads cannot be committed, the rest of the
+//! report is still processed and the cluster still gets its reply.
 
 use common::error::Kind;
 use common::ids::{ClusterGeneration, ClusterId, Epoch};
@@ -65,7 +65,7 @@ pub(super) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
     Ok(wire::HeartbeatReply { order, ..reply(&call, id, abandoned).await? })
 }
 
-/// Registers the cluster, or commits what changed about it. Returns its row.
+/// Registers the cluster, or commits changes to its registration. Returns its row.
 async fn register(call: &Call, ours: Epoch, id: ClusterId, status: &ClusterStatus) -> Result<Cluster, RpcError> {
     let context = &call.context;
     let known = context.read_local(move |tables| Ok(cluster::by_id(tables, id)?)).await?;
@@ -75,7 +75,7 @@ async fn register(call: &Call, ours: Epoch, id: ClusterId, status: &ClusterStatu
     }
     if let Some(known) = &known {
         call.require_member(ours, known)?;
-        // Nothing rebuilds a cluster yet, and a generation that was once believed shuts out all lower ones.
+        // Clusters cannot be rebuilt yet, and accepting a higher generation would lock out all lower ones.
         let reported = ClusterGeneration::new(status.generation);
         if reported > known.generation {
             return Err(Refusal::stale_generation(&known.name, known.generation, reported).into());
@@ -129,7 +129,7 @@ async fn record_abandoned(call: &Call, id: ClusterId, upload_ids: Vec<u64>) -> R
     }
 }
 
-/// What the cluster has not recorded yet.
+/// Releases and aborted uploads that the cluster has not recorded yet.
 struct Unrecorded {
     releases: Vec<wire::Release>,
     aborted: Vec<u64>,

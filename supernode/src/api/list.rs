@@ -36,12 +36,12 @@ pub(super) async fn handle(call: Call, request: wire::ListRequest) -> Result<wir
     Ok(wire::ListReply { entries: page.entries.into_iter().map(show::entry).collect(), next_page_token: page.token })
 }
 
-/// Entries per page: as many as the caller asks for, up to the configured limit.
-/// Errors: `Invalid`: a page without entries would never make progress.
+/// Returns the page size: the requested one, capped at the configured limit.
+/// Errors: `Invalid`: the requested size is 0, so the listing would never make progress.
 pub(super) fn page_limit(context: &Context, asked: Option<u32>) -> Result<usize, RpcError> {
     let most = context.config.limits.page_entries_max;
     match asked {
-        Some(0) => Err(Refusal::invalid("E_LIMIT", "a page has at least one entry").into()),
+        Some(0) => Err(Refusal::invalid("E_LIMIT", "the page size must be at least 1").into()),
         Some(asked) => Ok(asked.min(most) as usize),
         None => Ok(most as usize),
     }

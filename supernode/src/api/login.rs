@@ -17,8 +17,8 @@ use crate::core::user_name::PASSWORD_BYTES_MAX;
 use crate::login_limits::Origin;
 use crate::store::user::{self, User};
 
-/// How long the answer to a refused login waits (as `pam_faildelay` does). A caller that retries at once then causes four handshakes a
-/// second, and not hundreds.
+/// Delay before a refused login is answered (like `pam_faildelay`). It limits a caller that retries immediately to 4
+/// handshakes per second instead of hundreds.
 const REFUSAL_DELAY: Duration = Duration::from_millis(250);
 
 pub(super) async fn delay_refusal(context: &Context, answer: &Result<Response<wire::LoginReply>, Status>) {
@@ -29,7 +29,7 @@ pub(super) async fn delay_refusal(context: &Context, answer: &Result<Response<wi
 
 pub(super) async fn handle(call: Call, request: wire::LoginRequest) -> Result<wire::LoginReply, RpcError> {
     let context = &call.context;
-    // One process counts the wrong passwords.
+    // Only the leader handles logins, so that failed attempts are counted in one place.
     context.leading()?;
     let (name, password) = (request.user, Zeroizing::new(request.password));
     let token = session::earlier_token(&call, &name);
@@ -40,7 +40,7 @@ pub(super) async fn handle(call: Call, request: wire::LoginRequest) -> Result<wi
         .read(move |tables| Ok((user::by_name(tables, &asked)?, user::an_administrator_exists(tables)?)))
         .await?;
     if !is_founded {
-        return Err(RpcError::new(Kind::Retry, "E_STARTING", "the first administrator is not created yet"));
+        return Err(RpcError::new(Kind::Retry, "E_STARTING", "the first administrator has not been created yet"));
     }
     let known = found.as_ref().map(|user| user.password_hash.clone());
     let known = known.filter(|_| password.len() <= PASSWORD_BYTES_MAX);

@@ -83,7 +83,8 @@ pub(crate) struct TrashService(pub(crate) Arc<Context>);
 pub(crate) struct RegistryService(pub(crate) Arc<Context>);
 
 /// Implements a service: each call is counted under its name, admitted to a lane, and answered by `handle` of a module.
-/// It takes one permit of the lane, or as many as `$weight` says of its request. `$finish` runs once the permits are free again.
+/// A call takes one permit of the lane, or the number that `$weight` computes from the request. `$finish` runs after
+/// the permits are released.
 macro_rules! calls {
     ($service:ident for $server:ident {
         $($call:ident($request:ty) -> $reply:ty = $name:literal $module:ident in $lane:ident $(* $weight:path)? $(, then $finish:path)?;)+

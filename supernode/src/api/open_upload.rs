@@ -92,7 +92,7 @@ async fn open_in_memory(
     let foreseen = context
         .read_lagging(move |tables| {
             match precheck_upload(ApplyContext { tables, now, entries_max }, &upload) {
-                // The tables may lag, so that the refusal may no longer hold: the command decides.
+                // The tables may be stale, so the refusal may be wrong. Let the log decide.
                 Err(ApplyError::Refused(_)) => Ok(None),
                 foreseen => Ok(foreseen?.map(|terms| (upload, terms))),
             }
@@ -127,7 +127,7 @@ async fn choose(
     }
 }
 
-/// The upload that `request` asks for, without a cluster.
+/// Builds the `OpenUpload` command for `request`, without choosing a cluster.
 pub(super) fn upload_of(
     context: &Context,
     session: LoginSession,
@@ -157,7 +157,7 @@ pub(super) fn upload_of(
     })
 }
 
-/// The reply for a session: with a ticket, and with the addresses of its cluster.
+/// Builds the reply for a session, including a ticket and the addresses of its cluster.
 async fn reply(
     context: &Context,
     epoch: Epoch,
@@ -206,13 +206,13 @@ async fn reply(
     })
 }
 
-/// How the upload `id` of `user` stands.
+/// Returns the status of the upload `id` of `user`.
 pub(super) async fn status_of(context: &Context, user: UserId, id: UploadId) -> Result<wire::UploadStatus, RpcError> {
     let owner = Caller { id: user, admin: false };
     Ok(show::upload(context.read_local(move |tables| uploads::get(tables, owner, id)).await?))
 }
 
-/// The end of the path. With it, people who inspect a chunk see to which file it belongs.
+/// Returns the end of the path, which lets an operator who inspects a chunk identify its file.
 fn hint(path: &str) -> String {
     let excess = path.len().saturating_sub(PATH_HINT_BYTES_MAX);
     let from = (excess..=path.len()).find(|at| path.is_char_boundary(*at));

@@ -1,4 +1,4 @@
-//! Has a cluster, or the group of the supernodes, drain, keep or retire a member, or move votes and leadership.
+//! Drains, undrains or retires a member of a cluster or of the names group, or changes voters and leadership.
 
 use common::error::Kind;
 use common::ids::NodeId;
@@ -15,7 +15,7 @@ use super::serve::Call;
 use super::session::LoginSession;
 use crate::names_group::group_error;
 
-/// What those are refused who are no administrators.
+/// The action named in the error for non-administrators.
 const ACTION: &str = "drain and retire nodes";
 
 pub(super) async fn handle(call: Call, request: wire::OrderNodeRequest) -> Result<wire::OrderNodeReply, RpcError> {
@@ -49,15 +49,15 @@ async fn order_supernode(call: &Call, request: &wire::OrderNodeRequest) -> Resul
         NodeVerb::AddVoter => Some(MemberOrder::AddVoter),
         NodeVerb::RemoveVoter => Some(MemberOrder::RemoveVoter),
         NodeVerb::Lead => Some(MemberOrder::Lead),
-        // Without its directory a supernode has nothing to bring back: it joins as a new one.
+        // A supernode that lost its directory has no data to recover, so it joins as a new node.
         NodeVerb::AcceptKey | NodeVerb::Unspecified => None,
     };
-    let unknown = || RpcError::new(Kind::Invalid, "E_INVALID", "supernodes do not know the order");
+    let unknown = || RpcError::new(Kind::Invalid, "E_INVALID", "this operation is not supported for supernodes");
     let order = order.ok_or_else(unknown)?;
     let node = NodeId::new(request.node_id);
     let plan = context.group.order_member(node, order, request.dry_run).await.map_err(group_error)?;
     if !request.dry_run {
-        tracing::info!(%node, ?order, plan, "an administrator has ordered a supernode");
+        tracing::info!(%node, ?order, plan, "executed an administrator's order for a supernode");
     }
     Ok(wire::OrderNodeReply { plan })
 }

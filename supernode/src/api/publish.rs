@@ -65,7 +65,7 @@ pub(super) async fn handle(call: Call, request: wire::PublishRequest) -> Result<
     Ok(wire::PublishReply { outcomes: all.outcomes.into_iter().map(outcome).collect() })
 }
 
-/// The publication of each item, in the trace of the client's request to seal it.
+/// Creates a span for each item, in the trace of the client's seal request.
 fn steps(context: &Context, items: &[wire::PublishItem]) -> Vec<Span> {
     let step = |item: &wire::PublishItem| {
         let trace = TraceParent::parse(&item.trace_parent).map(|sealing| sealing.child(&context.random));
@@ -86,7 +86,7 @@ fn fail_points(side: fn(&str), published: bool, refused: bool) {
     }
 }
 
-/// Converts the items for the log. A session that exists only in this leader's memory brings its opening along.
+/// Converts the items for the log. If a session exists only in this leader's memory, its item includes the opening.
 fn items(context: &Context, ours: Epoch, items: Vec<wire::PublishItem>, cluster_id: &[u8]) -> Vec<log::PublishItem> {
     let item = |item: wire::PublishItem| {
         let session = context.sessions.find(ours, UploadId::new(item.upload_id));

@@ -54,10 +54,10 @@ async fn put(
 ) -> Result<wire::UploadStatus, RpcError> {
     let size = ByteCount::new(file.content.len() as u64);
     if size > bytes_max {
-        return Err(Refusal::not_inline("it is larger than what the supernodes keep").into());
+        return Err(Refusal::not_inline("it exceeds the size limit for inline files").into());
     }
     if blake3::hash(&file.content).as_bytes() != file.digest.as_ref() {
-        return Err(Refusal::invalid("E_DIGEST", "the content does not have the digest that the request states").into());
+        return Err(Refusal::invalid("E_DIGEST", "the content does not match the digest in the request").into());
     }
     let path = show::path(&file.path)?;
     IdempotencyKey::try_from(file.idempotency_key.as_ref()).map_err(|error| Refusal::invalid("E_KEY", error))?;
@@ -85,7 +85,7 @@ async fn put(
             state: wire::UploadState::Published.into(),
             ..wire::UploadStatus::default()
         }),
-        // The key came before: with this request, or with another that opened an upload.
+        // The key was used before, by this request or by one that opened an upload.
         Reply::Upload(known) => status_of(context, session.user_id(), UploadId::new(known.upload_id)).await,
         _ => Err(unexpected()),
     }
@@ -100,7 +100,7 @@ fn place(member: &Member) -> wire::GroupPlace {
     }
 }
 
-/// On how many different `places` any `copies` of the voters are at least.
+/// Returns the smallest number of distinct `places` (hosts or zones) that any `copies` voters span.
 fn least_spread<'a>(places: impl Iterator<Item = &'a String>, copies: usize) -> u32 {
     let mut voters: BTreeMap<&String, usize> = BTreeMap::new();
     places.for_each(|place| *voters.entry(place).or_default() += 1);

@@ -1,4 +1,4 @@
-//! Adds a client's look-ups in the shared cache to the metrics: clients have no metrics port.
+//! Adds a client's shared-cache lookups to this supernode's metrics, because clients have no metrics port.
 
 use proto::error::RpcError;
 use proto::names::v1 as wire;

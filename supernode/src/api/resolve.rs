@@ -45,7 +45,7 @@ pub(super) fn reply(
             return Ok(wire::ResolveReply { entry, content: Some(content.into()), ..wire::ResolveReply::default() });
         }
         Holder::Names(_) => {
-            let message = "the supernodes keep this file themselves, and this client cannot read it from them";
+            let message = "this file is stored inline on the supernodes, which this client version does not support";
             return Err(RpcError::new(Kind::Invalid, "E_CLIENT_VERSION", message).hint("upgrade the client"));
         }
     };

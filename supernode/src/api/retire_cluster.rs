@@ -1,4 +1,4 @@
-//! Retires a cluster that is lost for good.
+//! Retires a cluster that is permanently lost.
 
 use common::error::Kind;
 use proto::error::RpcError;

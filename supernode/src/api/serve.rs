@@ -1,5 +1,5 @@
-//! What a handler knows of its call besides the message: the caller's token, idempotency key and certificate.
-//! `service::dispatch` admits the call, counts it and limits its time.
+//! The context of a call: the caller's token, idempotency key and certificate. `service::dispatch` admits the call,
+//! counts it and limits its time.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ impl RequestKey {
         Ok(Self { key: IdempotencyKey::try_from(key).map_err(|error| Refusal::invalid("E_KEY", error))?, born_millis })
     }
 
-    /// The key as `command` of `user` carries it.
+    /// Builds the deduplication record for `command` of `user`.
     pub(super) fn dedupe(self, user: UserId, command: &Command) -> log::Dedupe {
         log::Dedupe {
             user_id: user.get(),
@@ -73,8 +73,8 @@ impl Call {
         })
     }
 
-    /// As [`NamesGroup::scan`](crate::names_group::NamesGroup::scan), in turns between users, so that the searches of one keep
-    /// nobody else waiting.
+    /// Like [`NamesGroup::scan`](crate::names_group::NamesGroup::scan), but scheduled round-robin between users, so
+    /// that one user's searches do not block others.
     pub(super) async fn scan<T: Send + 'static>(
         &self,
         query: impl FnOnce(&Connection) -> Result<T, ApplyError> + Send + 'static,
@@ -83,7 +83,7 @@ impl Call {
         self.context.scan(query).await
     }
 
-    /// Waits until the caller may read many rows.
+    /// Waits for a permit to run a scan.
     pub(super) async fn turn_to_scan(&self) -> Result<RequestPermit, RpcError> {
         self.context.scans.admit_for(self.peer.as_ref().map(Peer::holder)).await
     }
@@ -124,7 +124,7 @@ impl Call {
         Err(RpcError::new(
             Kind::Denied,
             "E_CERTIFICATE",
-            format!("the connection's certificate is not one of cluster '{cluster}'"),
+            format!("the connection's certificate does not belong to cluster '{cluster}'"),
         ))
     }
 
@@ -145,15 +145,15 @@ impl Call {
         tracing::error!(
             cluster = cluster.name,
             from,
-            "refused a process that speaks for a cluster without the key of a member: find out who uses its certificate"
+            "refused a process that has a cluster's certificate but no member key: find out who uses the certificate"
         );
         let message = format!("the caller does not have the key of a member of cluster '{}'", cluster.name);
         Err(RpcError::new(Kind::Denied, "E_CERTIFICATE", message))
     }
 }
 
-/// After this silence of all members that a cluster has reported, their keys may have changed, and another process with a
-/// certificate of the cluster is believed.
+/// If all known members of a cluster are silent for this long, their keys may have changed. Any process with a
+/// certificate of the cluster is then accepted.
 const MEMBERS_SILENCE_MAX: Duration = Duration::from_secs(600);
 
 /// Serves one call named `name` with `handle`, after `lane` has admitted it.

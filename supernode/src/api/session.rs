@@ -1,5 +1,5 @@
-//! Authenticates callers by their login token. Its signature is verified here; whether it was revoked is checked
-//! against the user's row, where the request is answered or applied.
+//! Authenticates callers by their login token. The signature is verified here. Revocation is checked against the user's
+//! row when the request is answered or applied.
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -84,7 +84,7 @@ impl LoginSession {
         user::caller(tables, Some(self.claim()))
     }
 
-    /// As [`LoginSession::user`], as the permission check needs it.
+    /// Like [`LoginSession::user`], but returns the form that the permission check takes.
     pub(super) fn caller(self, tables: &Connection) -> Result<Caller, ApplyError> {
         Ok(self.user(tables)?.caller())
     }
@@ -105,8 +105,8 @@ impl LoginSession {
         }
     }
 
-    /// Checks on the leader that the user is an administrator. `action` says what only administrators may do.
-    /// Errors: `Denied`: the user is none. `NotLeader`: this supernode does not lead.
+    /// Checks on the leader that the user is an administrator. `action` names the restricted action in the error.
+    /// Errors: `Denied`: the user is not an administrator. `NotLeader`: this supernode is not the leader.
     pub(super) async fn require_admin(self, context: &Context, action: &'static str) -> Result<(), RpcError> {
         context.leading()?;
         context.read_local(move |tables| Ok(check(self.caller(tables)?, Action::Administer(action))?)).await
@@ -118,9 +118,9 @@ impl LoginSession {
         user::holder(tables, self.claim())
     }
 
-    /// Checks that the login has not ended. Requests that commit something check it first, so that an ended login costs no
+    /// Checks that the login has not ended. Requests call this before they commit, so that an ended login causes no
     /// commit.
-    /// Errors: `Denied`: it has.
+    /// Errors: `Denied`: the login has ended.
     pub(super) async fn check(self, context: &Context) -> Result<(), RpcError> {
         match context.read_lagging(move |tables| self.user(tables)).await {
             Ok(_) => Ok(()),
@@ -129,9 +129,11 @@ impl LoginSession {
         }
     }
 
-    /// Commits a command of the user, only once if the caller sent an idempotency key. A login that has ended causes no
-    /// commit: it only gets the reply to a request that was answered before, which may have ended it.
-    /// Errors: `Denied`: the login has ended. Otherwise as [`NamesGroup::propose`](crate::names_group::NamesGroup::propose).
+    /// Commits a command of the user, at most once if the caller sent an idempotency key. An ended login causes no
+    /// commit. It can still get the stored reply to a retried request, because that request may be the one that ended
+    /// the login.
+    /// Errors: `Denied`: the login has ended. Otherwise as
+    /// [`NamesGroup::propose`](crate::names_group::NamesGroup::propose).
     pub(super) async fn propose(self, call: &Call, command: Command) -> Result<Reply, RpcError> {
         let context = &call.context;
         let dedupe = call.key.map(|key| key.dedupe(self.user_id(), &command));
@@ -146,8 +148,8 @@ impl LoginSession {
         context.propose(command, dedupe).await
     }
 
-    /// The kept reply to the request `asked`.
-    /// Errors: `Denied`: there is none, and the login has ended.
+    /// Returns the stored reply to the request `asked`.
+    /// Errors: `Denied`: no reply is stored and the login has ended.
     fn kept_reply(self, tables: &Connection, asked: Option<&log::Dedupe>) -> Result<Option<log::Reply>, ApplyError> {
         match asked.map(|asked| kept_reply(tables, asked)) {
             Some(Ok(Some(reply))) => Ok(Some(reply)),
@@ -156,15 +158,15 @@ impl LoginSession {
         }
     }
 
-    /// The session as commands carry it. It is checked again when they are applied.
+    /// The caller as recorded in commands. The login is checked again when a command is applied.
     pub(super) const fn claim(self) -> log::Caller {
         let Principal { user, generation, login } = self.principal;
         log::Caller { user_id: user.get(), token_generation: generation, login_id: login }
     }
 }
 
-/// The token of `call` if this installation issued it to the user `name`, even if it has expired or was revoked: its
-/// holder has logged in before.
+/// Returns the token of `call` if this installation issued it to the user `name`, even if it has expired or was
+/// revoked. Such a token proves that its holder has logged in before.
 pub(super) fn earlier_token<'a>(call: &'a Call, name: &str) -> Option<&'a str> {
     let bytes = BASE64_URL_SAFE_NO_PAD.decode(&call.token).ok()?;
     // At time zero no token has expired.
@@ -183,7 +185,7 @@ pub(super) fn issue(context: &Context, user: &User) -> Result<String, RpcError> 
     let principal = Principal {
         user: user.id,
         generation: user.token_generation,
-        // The tables hold no larger numbers.
+        // The tables cannot store larger numbers.
         login: context.random.number() & NUMBER_MAX,
     };
     let lifetime = context.config.timings.token_lifetime.get();

@@ -1,4 +1,4 @@
-//! Sets how many copies the chunks have of what is uploaded to a bucket from now on.
+//! Sets the replication factor for new uploads to a bucket.
 
 use proto::error::RpcError;
 use proto::names::v1 as wire;
@@ -18,8 +18,8 @@ pub(super) async fn handle(call: Call, request: wire::SetBucketRequest) -> Resul
     let (name, copies) = (request.name, request.copies);
     let command = log::SetBucket { caller: Some(session.claim()), name: name.clone(), copies };
     session.propose(&call, Command::SetBucket(command)).await?;
-    tracing::info!(bucket = name, copies, "copies of a bucket set");
-    // This read also shows the change to the lagging reads by which later uploads are opened.
+    tracing::info!(bucket = name, copies, "bucket replication factor set");
+    // This read also makes the change visible to the lagging reads that open later uploads.
     let find = move |tables: &rusqlite::Connection| -> Result<Option<wire::Bucket>, ApplyError> {
         let Some(bucket) = bucket::by_name(tables, &name)? else {
             return Ok(None);

@@ -19,12 +19,12 @@ pub(super) async fn handle(call: Call, request: wire::SetPasswordRequest) -> Res
     let command = move |user: UserId, password_hash: String| {
         Command::SetPassword(log::SetPassword { caller: Some(session.claim()), user_id: user.get(), password_hash })
     };
-    // The digest of a request leaves the hash out.
+    // The request digest excludes the hash.
     let without_hash = move |user| command(user, String::new());
     let account = account::find(&call, session, request.user, None, without_hash).await?;
     let password = Zeroizing::new(request.password);
     check_password(&password)?;
-    // Only a request that will be applied costs the work of hashing.
+    // Skip hashing for a retry that was already applied.
     let hash = match account.is_answered {
         true => String::new(),
         false => context.passwords.hash(password, Some(session.user_id())).await?,

@@ -1,4 +1,4 @@
-//! Pauses, stops or resumes the repair of a cluster, its rebalancing, or the verification of its disks.
+//! Pauses, stops or resumes a cluster's repair, rebalancing or scrubbing.
 
 use proto::error::RpcError;
 use proto::names::v1 as wire;

@@ -23,7 +23,7 @@ pub(super) fn path(text: &str) -> Result<RemotePath, Refusal> {
     text.parse().map_err(|error| Refusal::invalid("E_PATH", error))
 }
 
-/// Reads the id of a cluster that calls.
+/// Parses the id that a calling cluster sent.
 /// Errors: `Invalid`, with the reason.
 pub(super) fn cluster_id(bytes: &[u8]) -> Result<ClusterId, RpcError> {
     Ok(ClusterId::try_from(bytes).map_err(|error| Refusal::invalid("E_CLUSTER_ID", error))?)
@@ -38,7 +38,7 @@ pub(super) fn number(number: u64) -> Result<u64, Refusal> {
     }
 }
 
-/// Leaves the password hash out.
+/// Converts a user, omitting the password hash.
 pub(super) fn user(user: &User) -> wire::User {
     let role = if user.admin { wire::UserRole::Admin } else { wire::UserRole::User };
     wire::User {
@@ -53,7 +53,7 @@ pub(super) fn user(user: &User) -> wire::User {
     }
 }
 
-/// A bucket with the quota and the use of its owner.
+/// Converts a bucket, adding its owner's quota and usage.
 pub(super) fn bucket(bucket: &Bucket, owner: &User) -> wire::Bucket {
     wire::Bucket {
         name: bucket.name.clone(),
@@ -111,7 +111,7 @@ pub(super) const fn state(state: State) -> wire::UploadState {
     }
 }
 
-/// The addresses of a cluster's members. Marks the leader that the cluster's last report to this supernode named.
+/// The addresses of a cluster's members. The leader is marked according to the cluster's last report to this supernode.
 pub(super) fn cluster(cluster: &Cluster, reports: &ClusterReports) -> wire::ClusterLocation {
     let leader = reports.leader_of(cluster.id);
     let endpoint = |member: &log::Member| wire::Endpoint {

@@ -1,8 +1,8 @@
 //! Status of the whole installation: groups, leaders, nodes, space. Only the leader has the reports of the clusters.
 //! A follower redirects callers to it, and answers by itself only when there is no leader.
 //!
-//! Every user sees the health of the installation and what it stores for that user. Only administrators see amounts of
-//! others, and the load and disks of nodes, which change with every upload (P9).
+//! Every user sees the health of the installation and their own usage. Only administrators see the usage of other
+//! users, and the load and disks of nodes, which change with every upload (P9).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,18 +27,19 @@ use crate::store::{bucket, moves, subtree_totals};
 
 struct StatusRows {
     clusters: Vec<Cluster>,
-    /// Of the installation for an administrator, otherwise of the caller.
+    /// Totals of the whole installation for an administrator, otherwise of the caller.
     total: Total,
-    /// The uploads that are open; `None` if the caller is no administrator.
+    /// The number of open uploads; `None` if the caller is not an administrator.
     uploads_open: Option<u64>,
-    /// As for `total`.
+    /// Has the same scope as `total`.
     buckets_with_one_copy: u64,
 }
 
 pub(super) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::StatusReply, RpcError> {
     let context = &call.context;
     let session = LoginSession::of(&call).await?;
-    // A leader that has been silent for long may be gone, and the quorum with it. Then this supernode answers.
+    // Redirect only while there is a quorum. A leader that has long been silent may be gone, so this supernode answers
+    // instead.
     if let Err(error) = context.leading()
         && error.leader.is_some()
         && context.group.sees_quorum()
@@ -70,7 +71,8 @@ pub(super) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
     })
 }
 
-/// Clusters report a damaged file that has moved to them under the number of its move. Replaces that by its version.
+/// Replaces move numbers with version ids. A cluster knows a moved inline file only by the number of its move, and
+/// reports damage under that number.
 async fn name_moved_versions(
     context: &Context,
     mut clusters: Vec<wire::ClusterStatus>,
@@ -122,7 +124,7 @@ fn show(cluster: &Cluster, reports: &mut BTreeMap<ClusterId, ReportView>, sees_a
     if !sees_all {
         (status.load, status.chunks, status.uploads_open) = (None, 0, 0);
         (status.repair, status.balance) = (None, None);
-        // Whether there are any, not how many.
+        // Reveal only whether there are any, not how many.
         status.under_replicated_chunks = status.under_replicated_chunks.min(1);
         for node in &mut status.nodes {
             (node.load, node.disks, node.copies) = (None, Vec::new(), 0);
@@ -148,7 +150,7 @@ fn without_report(cluster: &Cluster) -> wire::ClusterStatus {
         generation: cluster.generation.get(),
         nodes: cluster.members.0.members.iter().map(node).collect(),
         report_age_millis: None,
-        refuses_because: "the supernode that answers has no report of it yet".to_owned(),
+        refuses_because: "the answering supernode has no report from it yet".to_owned(),
         site: cluster.site.clone(),
         ..wire::ClusterStatus::default()
     }
@@ -186,7 +188,7 @@ fn group(context: &Context) -> wire::GroupStatus {
     }
 }
 
-/// Why the machine of a supernode that is to have no vote may not be switched off yet; empty if it may.
+/// Why a supernode that is meant to be a non-voter cannot be switched off yet; empty if it can.
 fn needed_because(context: &Context, node: NodeId) -> String {
     let reason = match context.group.epoch() {
         Some(_) => context.group.needed_because(node),

@@ -1,11 +1,12 @@
-//! How many permits of its lane a request takes, where that is more than one (P10).
+//! Weights of requests that take more than one permit of their lane (P10).
 
 use proto::ITEMS_PER_REQUEST_MAX;
 use proto::names::v1 as wire;
 
-/// A full batch of look-ups takes the permits of one processor.
+/// Chosen so that a full batch of lookups takes the permits of one processor.
 const LOOKUPS_PER_PERMIT: usize = 16;
-/// One user has at most three full batches of changes in the log's queue, where the commands of others wait behind them.
+/// Chosen so that one user has at most three full batches of changes in the log's queue, ahead of other users'
+/// commands.
 const CHANGES_PER_PERMIT: usize = 4;
 
 pub(super) fn batch_stat(request: &wire::BatchStatRequest) -> u64 {
@@ -24,8 +25,8 @@ pub(super) fn put_files(request: &wire::PutFilesRequest) -> u64 {
     of_batch(request.files.len(), CHANGES_PER_PERMIT)
 }
 
-/// Honest users abort few uploads. A loop that opens and aborts them stores nothing, so that no quota ends it: it gets a small
-/// share of the commits.
+/// Normal clients rarely abort uploads. A loop that opens and aborts uploads stores nothing, so no quota stops it. The
+/// high weight limits it to a small share of the commits.
 pub(super) const fn abort_upload(_: &wire::AbortUploadRequest) -> u64 {
     12
 }

@@ -1,4 +1,4 @@
-//! Watches which clusters report, logs when one falls silent or comes back.
+//! Logs when a cluster stops or resumes reporting.
 
 use std::collections::BTreeSet;
 use std::future::pending;

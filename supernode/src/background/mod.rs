@@ -1,4 +1,4 @@
-//! The background loops of a supernode, one file each; [`start`] is their table. Only the leader's change the names
+//! The background loops of a supernode, one per file; [`start`] lists them. Only the leader's loops change the names
 //! group, and their proposals are refused once the leader's epoch has ended.
 
 use std::sync::Arc;
@@ -19,7 +19,7 @@ mod session_expiry;
 mod signing_keys;
 mod trash_expiry;
 
-/// Starts every loop: its name, its period, what else triggers it, and its step.
+/// Starts every loop with its name, period, additional trigger and step function.
 pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     let every = |period, name| context.periodic_loop(name, period);
     let second = Duration::from_secs(1);
@@ -44,7 +44,7 @@ async fn leading<F>(context: Arc<Context>, step: fn(Arc<Context>, Epoch) -> F) -
 where
     F: Future<Output = Result<Step, RpcError>>,
 {
-    // Fails only when the member has ended.
+    // Fails only if the group member has shut down.
     let _ = context.group.watch().wait_for(|status| status.epoch.is_some()).await;
     match context.group.epoch() {
         Some(epoch) => step(context, epoch).await,

@@ -1,4 +1,4 @@
-//! Inserts rows for in-memory sessions that last, so that they survive a failure of their leader.
+//! Commits long-lived in-memory sessions to the log, so that they survive a leader failure.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,8 @@ use service::background::Step;
 
 use crate::context::Context;
 
-/// How long a session may exist only in its leader's memory: if the leader fails, the client repeats what it sent.
+/// How long a session may exist only in the leader's memory. If the leader fails during this time, the client resends
+/// its data.
 const LASTING: Duration = Duration::from_secs(1);
 const SESSIONS_MAX: usize = 500;
 

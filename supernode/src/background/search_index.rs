@@ -1,4 +1,4 @@
-//! Has the search index follow the tables, on every supernode.
+//! Keeps the search index up to date with the tables, on every supernode.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::search_index::{Error, Progress};
 use crate::store::schema;
 
 pub(super) async fn update(context: Arc<Context>) -> Result<Step, RpcError> {
-    // The reserve of the disk is for the log (P11).
+    // The disk reserve is for the log only (P11).
     if context.group.level() < schema::SECOND || context.group.check_space().is_err() {
         return Ok(Step::Idle);
     }
@@ -26,6 +26,6 @@ pub(super) async fn update(context: Arc<Context>) -> Result<Step, RpcError> {
     match outcome {
         Ok(Progress::Building | Progress::Behind) => Ok(Step::More),
         Ok(Progress::Current) => Ok(Step::Idle),
-        Err(error) => Err(RpcError::new(Kind::Retry, "E_INTERNAL", format!("{error}; building it anew"))),
+        Err(error) => Err(RpcError::new(Kind::Retry, "E_INTERNAL", format!("{error}; rebuilding it"))),
     }
 }

@@ -1,5 +1,5 @@
-//! Frees the reservations of idle sessions, later aborts them, and deletes the sessions and replies whose idempotency
-//! keys are refused by now (P8).
+//! Frees the reservations of idle sessions and later aborts them. Deletes sessions and stored replies whose idempotency
+//! keys have expired (P8).
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use crate::store::{cluster, session};
 
 /// Most sessions or replies that one command ends or deletes.
 const ROWS_PER_STEP: u32 = 500;
-/// How often within a dedupe window an idle leader commits which keys are refused.
+/// How many times per dedupe window an idle leader commits a new expiry bound for keys.
 const LAGS_PER_WINDOW: u32 = 16;
 
 pub(super) async fn expire(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
@@ -35,7 +35,7 @@ pub(super) async fn expire(context: Arc<Context>, epoch: Epoch) -> Result<Step, 
 async fn abort_idle(context: &Context, epoch: Epoch) -> Result<(), RpcError> {
     let timings = &context.config.timings;
     let idle_millis = timings.session_idle_max.as_millis();
-    // An upload whose client works renews its ticket before it expires, and touches its session with that.
+    // An active client renews its ticket before it expires, which also touches the session.
     let reserving_millis = timings.upload_ticket_lifetime.as_millis();
     let now = context.now().as_millis();
     let ago = |millis| ClusterTime::from_millis(now.saturating_sub(millis));
@@ -62,7 +62,7 @@ async fn abort_idle(context: &Context, epoch: Epoch) -> Result<(), RpcError> {
     Ok(())
 }
 
-/// Drops the releases and the outcomes of uploads that wait for retired clusters.
+/// Drops the pending releases and upload outcomes of retired clusters.
 async fn settle_retired(context: &Context, epoch: Epoch) -> Result<(), RpcError> {
     let any = context
         .read_local(move |tables| {
@@ -98,8 +98,8 @@ async fn forget(context: &Context, epoch: Epoch) -> Result<(), RpcError> {
                 Ok((sessions, replies, raised, counter::UPLOAD.get(tables)?))
             })
             .await?;
-        // With nothing to delete, the committed bound may lag: a key that is still accepted finds what was done under
-        // it.
+        // If there is nothing to delete, the committed bound may lag. That is safe: the records of every key that is
+        // still accepted still exist.
         let lags = wanted > raised + window / LAGS_PER_WINDOW;
         if sessions.is_empty() && !replies && !lags {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Releases the items in the trash that are due, in bounded steps.
+//! Releases expired trash items in bounded steps.
 
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
 //! Decides which idempotency keys are accepted (P4).
 //!
-//! Invariant: an accepted key finds everything that was done under it. Keys created before a committed bound are
-//! refused. The bound only rises, and what was done under a key is deleted only when the key is refused
-//! ([`may_forget`]). Leaders choose how far to raise the bound (`dedupe_window`); nothing else depends on their
-//! configurations. All times are cluster time of the names group.
+//! Invariant: as long as a key is accepted, all records written under it exist. Keys created before a committed bound
+//! are refused. The bound only rises, and a key's records are deleted only once the key is refused ([`may_forget`]).
+//! Leaders choose how far to raise the bound (`dedupe_window`); nothing else depends on their configurations. All times
+//! are cluster time of the names group.
 
 use std::time::Duration;
 
@@ -15,9 +15,9 @@ use super::refusal::Refusal;
 /// How far in the future a key's creation time may lie: clients extrapolate the cluster time from an earlier reply.
 pub(crate) const BIRTH_SLACK: Duration = Duration::from_secs(60);
 
-/// Checks whether an unknown key may start something at `now`. The key was created at `born`; keys created before
+/// Checks whether an unknown key may start an operation at `now`. The key was created at `born`; keys created before
 /// `refused_before` are refused.
-/// Errors: `Invalid`: the key is so old that what was done under it may be deleted, or it was created in the future.
+/// Errors: `Invalid`: the key is so old that its records may have been deleted, or it was created in the future.
 pub(crate) fn admit(born: ClusterTime, now: ClusterTime, refused_before: ClusterTime) -> Result<(), Refusal> {
     if born > now + BIRTH_SLACK {
         return Err(Refusal::invalid("E_KEY_FROM_FUTURE", "the creation time of the idempotency key is in the future")
@@ -34,14 +34,14 @@ pub(crate) fn admit(born: ClusterTime, now: ClusterTime, refused_before: Cluster
     Ok(())
 }
 
-/// Whether a record that ended at `ended`, under a key created at `born`, may be deleted. The end counts as well, so
-/// that callers who ask without the key find the record for the same time after its end.
+/// Whether a record that ended at `ended`, under a key created at `born`, may be deleted. The end time also counts, so
+/// that a caller without the key can find the record for a full window after it ended.
 pub(crate) fn may_forget(born: ClusterTime, ended: ClusterTime, refused_before: ClusterTime) -> bool {
     born.max(ended) < refused_before
 }
 
-/// The bound that a leader with this `window` proposes. It does not pass `open`, the creation time of the oldest key
-/// in use.
+/// The bound that a leader with this `window` proposes. It is never later than `open`, the creation time of the oldest
+/// key in use.
 pub(crate) fn wanted(now: ClusterTime, window: Duration, open: Option<ClusterTime>) -> ClusterTime {
     let window = u64::try_from(window.as_millis()).unwrap_or(u64::MAX);
     let wanted = ClusterTime::from_millis(now.as_millis().saturating_sub(window));
@@ -75,7 +75,7 @@ mod tests {
                 assert!(!forgotten || refused, "born at {born}, refused before {from}");
             }
         }
-        assert!(!may_forget(at(1), at(9), at(9)), "it ended too lately");
+        assert!(!may_forget(at(1), at(9), at(9)), "it ended too recently");
     }
 
     #[test]

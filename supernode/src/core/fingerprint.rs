@@ -1,4 +1,4 @@
-//! Digests of requests, so that a key is answered only for the command that it came with (P4).
+//! Request digests, which ensure that a stored reply is returned only for the command that first used the key (P4).
 //!
 //! The proposer computes the digest and the log carries it: members compare bytes, and need not agree on how a
 //! command is encoded. Values that the proposer added are left out, because a retry may go through another supernode.
@@ -42,8 +42,8 @@ pub(crate) fn of_request(body: &Command) -> Bytes {
         }
         Command::Delete(command) => {
             forget_token(&mut command.caller);
-            // The time in the trash is configured. Only whether it is zero, a permanent deletion, is the caller's
-            // choice.
+            // The trash retention comes from the configuration. The caller only chooses whether it is zero (permanent
+            // deletion).
             command.trash_keep_millis = command.trash_keep_millis.min(1);
         }
         Command::RestoreTrash(command) => {
@@ -56,8 +56,8 @@ pub(crate) fn of_request(body: &Command) -> Bytes {
     digest(&command)
 }
 
-/// The digest of a request to open an upload. The expected size is left out: it is a hint, and a resumed upload may
-/// know it better.
+/// The digest of a request to open an upload. It excludes the expected size, which is only a hint and may change when
+/// the upload is resumed.
 pub(crate) fn of_upload(path: &str, condition: Option<log::Condition>, metadata: &[log::Metadata]) -> Bytes {
     digest(&log::OpenUpload {
         path: path.to_owned(),

@@ -6,15 +6,15 @@ use proto::names_log::v1 as log;
 
 use super::refusal::Refusal;
 
-/// The most entries of one version.
+/// Maximum number of entries per version.
 pub(crate) const METADATA_ENTRIES_MAX: usize = 64;
 /// The longest key, in bytes.
 pub(crate) const METADATA_KEY_BYTES_MAX: usize = 128;
 /// All keys and values of one version together, in bytes.
 pub(crate) const METADATA_BYTES_MAX: usize = 8 << 10;
 
-/// How many entries a file or directory counts as: one, and another one for each KiB of its metadata. So the limit on a
-/// user's entries also limits the disk space that they take.
+/// How many entries a file or directory counts as: one, plus one per KiB of metadata. The limit on a user's entries
+/// therefore also limits their disk space.
 pub(crate) const fn entry_weight(metadata_bytes: u64) -> u64 {
     1 + metadata_bytes / 1024
 }
@@ -37,7 +37,7 @@ impl Metadata {
             |key: &&String| key.is_empty() || key.len() > METADATA_KEY_BYTES_MAX || key.chars().any(char::is_control);
         if let Some(key) = all.keys().find(bad_key) {
             return refuse(format!(
-                "{key:?} cannot be a metadata key: 1 to {METADATA_KEY_BYTES_MAX} bytes without control characters"
+                "{key:?} cannot be a metadata key: use 1 to {METADATA_KEY_BYTES_MAX} bytes without control characters"
             ));
         }
         if let Some((key, value)) = all.iter().find(|(key, value)| !proto::metadata::is_allowed(key, value)) {

@@ -1,7 +1,7 @@
 //! Page tokens: the position after which the next page begins, in opaque form.
 //!
-//! A position is a text that sorts like the listed entries, so that a page continues correctly whatever was added or
-//! removed in between. A token grants no rights: the permission check runs again for every page.
+//! A position is a string that sorts like the listed entries, so that a listing continues correctly even if entries
+//! were added or removed between pages. A token grants no rights: the permission check runs again for every page.
 
 use super::refusal::Refusal;
 
@@ -37,7 +37,7 @@ pub(crate) fn position(token: &str) -> Result<Option<String>, Refusal> {
 /// The error for a token that was not issued for this listing.
 pub(crate) fn not_a_token() -> Refusal {
     Refusal::invalid("E_PAGE_TOKEN", "the page token does not come from this installation")
-        .hint("begin again with an empty token")
+        .hint("restart the listing with an empty token")
 }
 
 #[cfg(test)]

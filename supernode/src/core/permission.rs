@@ -37,12 +37,12 @@ pub(crate) enum Action<'a> {
         name: &'a str,
         id: Option<UserId>,
     },
-    /// To do something that only administrators may do, in a few words: `create users`.
+    /// An action restricted to administrators, with a short description such as `create users`.
     Administer(&'a str),
 }
 
-/// Checks whether `caller` may do what `ask` says.
-/// Errors: `NotFound` if the caller may not know whether the thing exists, `Denied` if knowing that reveals nothing.
+/// Checks whether `caller` may perform the action `ask`.
+/// Errors: `NotFound` if the caller may not know whether the object exists, otherwise `Denied`.
 pub(crate) fn check(caller: Caller, ask: Action<'_>) -> Result<(), Refusal> {
     match ask {
         Action::Path { path, owner } => match owner {

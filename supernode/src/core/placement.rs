@@ -13,13 +13,13 @@ use common::units::ByteCount;
 
 use super::refusal::Refusal;
 
-/// Bytes that a file of unknown size counts in the load.
+/// The size assumed for a file of unknown size when computing load.
 pub(crate) const ASSUMED_BYTES: u64 = 64 << 20;
-/// Least bytes that a file counts in the load: even an empty file costs a seal and a publication.
+/// The minimum size that a file adds to the load: even an empty file costs a seal and a publication.
 pub(crate) const FILE_BYTES_MIN: u64 = 1 << 20;
 
-/// What a processor or memory that is fully used counts as idle. Both are measured over a moment, and a busy cluster still works
-/// off what it gets: an idle one gets four times as much, and not all.
+/// Lower bound of the idle fraction of CPU or memory. Both are brief samples, and a busy cluster still makes progress.
+/// An idle cluster therefore gets four times as many bytes as a busy one, rather than all of them.
 const IDLE_MIN: f64 = 0.25;
 /// Lower limit of a cluster's strength, so that the load is always a finite number.
 const STRENGTH_MIN: f64 = 0.01;
@@ -32,32 +32,32 @@ pub(crate) struct Candidate<Id> {
     pub(crate) silent_for: Duration,
     /// Whether the cluster itself accepts new files.
     pub(crate) accepts_files: bool,
-    /// Busy part of its CPU, in thousandths.
+    /// CPU utilization, in thousandths.
     pub(crate) cpu_permille: u32,
-    /// Used part of its memory, in thousandths.
+    /// Memory utilization, in thousandths.
     pub(crate) memory_permille: u32,
     /// Total disk space.
     pub(crate) capacity_bytes: u64,
     /// Disk space left for new data.
     pub(crate) free_bytes: u64,
-    /// Bytes in flight to it: by its own count, plus assignments that it does not know of yet.
+    /// Bytes in flight to the cluster: its own count, plus assignments that it does not know about yet.
     pub(crate) in_flight_bytes: u64,
-    /// The part of them that comes from known sizes. Only this part needs free space, so that an assumed size never
-    /// causes a refusal.
+    /// The part of `in_flight_bytes` that comes from known sizes. Only this part needs free space, so that an assumed
+    /// size never causes a refusal.
     pub(crate) known_in_flight_bytes: u64,
 }
 
 /// The rules by which clusters are chosen.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Policy {
-    /// A cluster that has been silent for longer is left out.
+    /// A cluster that has been silent for longer than this is skipped.
     pub(crate) silence_max: Duration,
-    /// A cluster with a larger part of its disk space in use gets no new files, in thousandths.
+    /// Disk usage, in thousandths, above which a cluster gets no new files.
     pub(crate) high_water_permille: u32,
 }
 
 /// Chooses one of `candidates` for a file of `size_hint` bytes (`None`: unknown).
-/// Errors: `Retry`: no cluster reports and accepts files. `Full`: none of those that do has room.
+/// Errors: `Retry`: no cluster is available. `Full`: no available cluster has room.
 pub(crate) fn choose<Id: Copy>(
     candidates: &[Candidate<Id>],
     size_hint: Option<u64>,
@@ -74,14 +74,14 @@ pub(crate) fn choose<Id: Copy>(
     Ok(if second.load(bytes) < first.load(bytes) { second.id } else { first.id })
 }
 
-/// Why a cluster gets no new files, not even small ones; `None` if it does. Every user sees it, so it names no amounts:
-/// they change with the uploads of others (P9).
+/// Why a cluster gets no new files, not even small ones; `None` if it gets them. Every user sees the reason, so it
+/// contains no amounts, which would reveal other users' uploads (P9).
 pub(crate) fn refuses_because<Id>(candidate: &Candidate<Id>, policy: Policy) -> Option<String> {
     if candidate.silent_for > policy.silence_max {
         return Some(format!("no heartbeat for {} s", candidate.silent_for.as_secs()));
     }
     if !candidate.accepts_files {
-        return Some("the cluster accepts no new files".to_owned());
+        return Some("it reported no reason".to_owned());
     }
     if candidate.capacity_bytes == 0 {
         return Some("its nodes have not reported their disks yet".to_owned());
@@ -93,7 +93,7 @@ pub(crate) fn refuses_because<Id>(candidate: &Candidate<Id>, policy: Policy) -> 
     })
 }
 
-/// Bytes that a file of `size_hint` bytes counts in the load.
+/// The bytes that a file of `size_hint` bytes adds to the load.
 pub(crate) fn load_bytes(size_hint: Option<u64>) -> u64 {
     size_hint.map_or(ASSUMED_BYTES, |size| size.max(FILE_BYTES_MIN))
 }
@@ -118,7 +118,7 @@ fn draw_two<'a, T>(from: &[&'a T], random: &Random) -> Option<(&'a T, &'a T)> {
 }
 
 impl<Id> Candidate<Id> {
-    /// A cluster of which no disk is known is starting, and not full.
+    /// A cluster with no known disks is still starting. It counts as unavailable, not as full.
     fn is_available(&self, policy: Policy) -> bool {
         self.accepts_files && self.silent_for <= policy.silence_max && self.capacity_bytes > 0
     }

@@ -1,6 +1,6 @@
-//! Decides whether a version may become the current one of its path. It is decided when the publication is applied,
-//! and checked once before, when the upload is opened, so that no client sends gigabytes for a condition that already
-//! fails.
+//! Decides whether a version may become the current version of its path. The decision is made when the publication is
+//! applied. The same check also runs when the upload is opened, so that a client does not send gigabytes for a
+//! condition that already fails.
 
 use common::error::Kind;
 use common::ids::VersionId;
@@ -8,7 +8,7 @@ use common::ids::VersionId;
 use super::quota::Quota;
 use super::refusal::Refusal;
 
-/// What the client requires of the path at the moment of publication.
+/// The client's precondition on the path, checked at publication.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Condition {
     /// The path must have no file.
@@ -26,7 +26,7 @@ impl Condition {
     }
 }
 
-/// What is at the path when the publication is decided.
+/// The entry at the path when the publication is decided.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
     File(VersionId),
@@ -46,7 +46,7 @@ pub(crate) struct Publication<'a> {
     pub(crate) condition: Condition,
     /// Size of the new version; when the upload is opened, its expected size.
     pub(crate) size_bytes: u64,
-    /// Quota of the bucket's owner, without the bytes that this upload itself has reserved.
+    /// Quota of the bucket's owner, excluding this upload's own reservation.
     pub(crate) quota: Quota,
 }
 

@@ -26,8 +26,8 @@ impl Quota {
         Some(limit.saturating_sub(self.used).saturating_sub(self.reserved))
     }
 
-    /// Names the reserved bytes, which no listing shows. They are freed when their uploads end, or no client has asked
-    /// about them for `upload_ticket_lifetime`, an hour by default.
+    /// Describes the reserved bytes, which no listing shows. They are freed when their upload ends, or when no client
+    /// has asked about the upload for `upload_ticket_lifetime` (one hour by default).
     fn reservation_note(self) -> String {
         match self.reserved {
             0 => String::new(),

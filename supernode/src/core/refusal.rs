@@ -49,12 +49,12 @@ impl Refusal {
         &self.hint
     }
 
-    /// There is nothing at `path`, or the caller may not know that there is: deliberately the same answer (P9).
+    /// `path` does not exist, or the caller may not see it. The answer is deliberately the same (P9).
     pub(crate) fn no_path(path: &RemotePath) -> Self {
         Self::new(Kind::NotFound, "E_NOT_FOUND", format!("there is nothing at {path}"))
     }
 
-    /// The caller may see what is at `path`, but neither the path nor the trash has that version of it.
+    /// The caller may see `path`, but the version is neither current nor in the trash.
     pub(crate) fn no_version(path: &RemotePath, version: VersionId) -> Self {
         Self::new(Kind::NotFound, "E_NOT_FOUND", format!("{path} has no version {version}"))
     }
@@ -70,7 +70,7 @@ impl Refusal {
         Self::new(Kind::NotFound, "E_UPLOAD_NOT_FOUND", format!("there is no upload {id}"))
     }
 
-    /// There is no such item in the trash, it belongs to another user, or it is due already (P9).
+    /// The trash item does not exist, belongs to another user, or has expired (P9).
     pub(crate) fn no_trash(id: u64) -> Self {
         Self::new(Kind::NotFound, "E_NOT_FOUND", format!("there is no item {id} in the trash"))
     }
@@ -102,7 +102,7 @@ impl Refusal {
         )
     }
 
-    /// A user with `entries` files and directories may have at most `max`.
+    /// The user has `entries` files and directories, and the limit is `max`.
     pub(crate) fn too_many_entries(entries: u64, max: u64) -> Self {
         let message =
             format!("the owner of the bucket has {entries} files and directories, and at most {max} are allowed");
@@ -112,12 +112,12 @@ impl Refusal {
 
     pub(crate) fn no_available_cluster() -> Self {
         Self::new(Kind::Retry, "E_NO_CLUSTER", "no cluster accepts new files at the moment")
-            .hint("`dbfs status` shows the reason for each of them")
+            .hint("`dbfs status` shows the reason for each cluster")
     }
 
-    /// The names group does not keep the content of this file itself. The client opens an ordinary upload instead.
+    /// The file cannot be stored inline. The client opens an ordinary upload instead.
     pub(crate) fn not_inline(why: &str) -> Self {
-        Self::new(Kind::Full, "E_NOT_INLINE", format!("the file has to go to a cluster: {why}"))
+        Self::new(Kind::Full, "E_NOT_INLINE", format!("the file must be stored in a cluster: {why}"))
     }
 
     /// The cluster has not registered yet.
@@ -129,12 +129,12 @@ impl Refusal {
         )
     }
 
-    /// The cluster was retired for good.
+    /// The cluster was permanently retired.
     pub(crate) fn retired(name: &str) -> Self {
         Self::new(
             Kind::Stale,
             "E_CLUSTER_RETIRED",
-            format!("cluster {name} was retired: the supernodes accept nothing from it any more"),
+            format!("cluster {name} was retired: the supernodes refuse its requests"),
         )
         .hint("found a new cluster under another name")
     }
@@ -153,9 +153,9 @@ impl Refusal {
         Self::new(
             Kind::Conflict,
             "E_PATH",
-            format!("something below {path}... cannot be listed: its path is too long for any request"),
+            format!("an entry below {path}... cannot be listed: its path is too long for any request"),
         )
-        .hint("move a directory above it nearer to the bucket")
+        .hint("move one of its parent directories closer to the bucket's root")
     }
 
     /// A number is larger than the tables can hold.

@@ -1,10 +1,10 @@
 //! The search index: finds the ranges of file names that may contain a text (decision 0025).
 //!
-//! Each supernode derives its own from its tables, behind the log and in a database of its own. Searches only get faster by it: while
-//! it is missing, damaged or being built, they walk the tree.
+//! Each supernode derives its index from its tables, asynchronously and in a separate database. The index only speeds
+//! up searches: while it is missing, damaged or being built, they walk the tree.
 //!
-//! Invariant: every file is in a block that has all n-grams of its name, or its name has changed after the position of the index.
-//! Blocks may promise more than there is.
+//! Invariant: every file is in a block that has all n-grams of its name, or its name changed after the index's
+//! position. Blocks may yield false positives.
 //!
 //! Read `schema.rs` first, then `terms.rs`, `update.rs` and `lookup.rs`. This file owns the database's file.
 
@@ -35,9 +35,9 @@ pub(crate) struct SearchIndex {
     path: PathBuf,
     /// Guards the connection that updates the index, and the existence of the file.
     writer: Mutex<Option<Connection>>,
-    /// Guards the connection of searches, which is open while the writer is.
+    /// Guards the connection for searches, which is open whenever the writer is open.
     reader: Mutex<Option<Connection>>,
-    /// Whether the next update has to begin anew.
+    /// Whether the next update must rebuild the index.
     unusable: AtomicBool,
 }
 
@@ -48,7 +48,8 @@ impl SearchIndex {
         Self { path, writer: Mutex::default(), reader: Mutex::default(), unusable: AtomicBool::new(false) }
     }
 
-    /// Brings the index a bounded step nearer to `tables`. Blocks. After any error but [`Error::Tables`] it is built anew.
+    /// Advances the index by one bounded step toward `tables`. This call blocks. Any error other than [`Error::Tables`]
+    /// causes a rebuild.
     pub(crate) fn update(&self, tables: &Connection) -> Result<Progress, Error> {
         let outcome = self.open_and_update(tables);
         if !matches!(outcome, Ok(_) | Err(Error::Tables(_))) {
@@ -78,8 +79,8 @@ impl SearchIndex {
         Ok(progress)
     }
 
-    /// Ranges that hold every file of `buckets` in `tables` whose name contains all of `texts`. Returns `None` if the index cannot
-    /// tell, or if there are too many. Blocks.
+    /// Returns ranges that cover every file of `buckets` whose name contains all of `texts`. Returns `None` if the
+    /// index is not usable for this search, or if there are too many ranges. This call blocks.
     /// Errors: `tables` cannot be read.
     pub(crate) fn ranges(
         &self,
@@ -97,7 +98,7 @@ impl SearchIndex {
             Err(Error::Tables(error)) => Err(error),
             Err(error) => {
                 if !self.unusable.swap(true, Ordering::SeqCst) {
-                    tracing::warn!(%error, "a search could not read the search index; building it anew");
+                    tracing::warn!(%error, "a search could not read the search index; rebuilding it");
                 }
                 Ok(None)
             }

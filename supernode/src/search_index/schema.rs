@@ -1,4 +1,4 @@
-//! The tables of the search index. They need no migrations: an index of another version is built anew.
+//! The tables of the search index. They need no migrations: an index with a different version is rebuilt.
 
 use common::ids::DirectoryId;
 use rusqlite::Connection;
@@ -10,7 +10,7 @@ const VERSION: u32 = 1;
 
 /// Most names in a block when it is written.
 pub(super) const BLOCK_NAMES_MAX: usize = if cfg!(test) { 6 } else { 64 };
-/// The documents of a block have the row ids from its id times this on.
+/// The row ids of a block's documents start at the block id times this constant.
 pub(super) const DOCUMENTS_PER_BLOCK_MAX: u64 = 32;
 
 pub(crate) const TABLES: &str = "
@@ -41,10 +41,10 @@ CREATE TABLE position (
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    /// The state machine failed, and not the index.
+    /// The error came from the state machine, not from the index.
     #[error("cannot read the names: {0}")]
     Tables(rusqlite::Error),
-    #[error("the search index is of another version or history, or too far behind")]
+    #[error("the search index has a different version or history, or is too far behind")]
     Outdated,
     #[error("cannot use the search index: {0}")]
     Index(#[from] rusqlite::Error),
@@ -59,24 +59,25 @@ service::row! {
         pub(super) directory: DirectoryId = directory_id,
         pub(super) first: String,
         pub(super) last: String,
-        /// How many names it had when it was written.
+        /// Number of names when the block was written.
         pub(super) names: u64,
-        /// How many were added or removed since.
+        /// Number of names added or removed since.
         pub(super) changes: u64,
     }
 }
 
 service::row! {
-    /// How far the index is.
+    /// The progress of the index.
     #[derive(Clone, Debug)]
     pub(super) struct Position in position {
-        /// The last change that the index includes. Its name tells this history from that of a restored backup.
+        /// The last change that the index includes. Its name distinguishes this history from that of a restored backup.
         pub(super) sequence: u64,
         pub(super) directory: DirectoryId = directory_id,
         pub(super) name: String,
-        /// The last change of the tables from which blocks were written: they may lack names that were removed up to it.
+        /// The last change in the tables when blocks were last written. Blocks may lack names that were removed up to
+        /// this change.
         pub(super) sequence_read: u64,
-        /// The last file that the first build has reached; no directory once that is complete.
+        /// The last file that the initial build has reached. The directory is `None` once the build is complete.
         pub(super) built_directory: Option<DirectoryId> = built_directory_id,
         pub(super) built_name: String,
     }
@@ -92,7 +93,7 @@ impl Position {
         self.insert(index)
     }
 
-    /// Whether the index and the changes that `tables` keep account for all files in `tables`, as far as it is built.
+    /// Whether the part of the index built so far, together with the change log in `tables`, accounts for all files.
     pub(super) fn leads_to(&self, tables: &Connection) -> rusqlite::Result<bool> {
         let change = NameChange { sequence: self.sequence, directory: self.directory, name: self.name.clone() };
         Ok(name_change::is_kept(tables, &change)? && self.sequence_read <= name_change::last(tables)?.sequence)
@@ -100,7 +101,8 @@ impl Position {
 }
 
 impl Block {
-    /// The block to which a name belongs: the last one of its directory that does not begin after it, or else the first one.
+    /// The block to which a name belongs: the directory's last block that starts at or before the name, or else its
+    /// first block.
     pub(super) fn nearest(index: &Connection, directory: DirectoryId, name: &str) -> rusqlite::Result<Option<Self>> {
         let before = "SELECT * FROM blocks WHERE directory_id = ?1 AND first <= ?2 ORDER BY first DESC LIMIT 1";
         let first = "SELECT * FROM blocks WHERE directory_id = ?1 ORDER BY first LIMIT 1";

@@ -1,13 +1,13 @@
 //! The terms of the inverted index: sequences of one to three bytes of a name, as in Russ Cox's code search.
 //!
-//! Each bucket has terms of its own, so that the names of others change neither the pages of a search nor its cost (P9).
+//! Each bucket has its own terms, so that other users' names affect neither the pages of a search nor its cost (P9).
 
 use std::fmt::Write;
 
 use common::ids::BucketId;
 
 const GRAM_BYTES_MAX: usize = 3;
-/// Most terms of a query. Further ones exclude few blocks more.
+/// Maximum number of terms in a query. Further terms would exclude few additional blocks.
 const QUERY_TERMS_MAX: usize = 32;
 
 /// The terms of a document with these `names`.
@@ -22,7 +22,7 @@ pub(super) fn of_query(bucket: BucketId, texts: &[String]) -> String {
     spell(bucket, grams, QUERY_TERMS_MAX)
 }
 
-/// Writes each different n-gram as a word of letters and digits, which means nothing else to FTS5.
+/// Encodes each distinct n-gram as an alphanumeric word, which has no special meaning in FTS5.
 fn spell<'a>(bucket: BucketId, grams: impl Iterator<Item = &'a [u8]>, terms_max: usize) -> String {
     let number = |gram: &[u8]| gram.iter().fold(0, |number, byte| number << 8 | u32::from(*byte));
     let mut numbers: Vec<u32> = grams.map(number).collect();

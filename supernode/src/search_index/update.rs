@@ -1,9 +1,10 @@
-//! Builds the search index, and follows the changes of names, in bounded steps of one transaction each.
+//! Builds the search index and applies name changes to it, in bounded steps of one transaction each.
 //!
-//! A few changes of a block add a small document to it. Once they amount to a third of its names, its range is read and written
-//! again. So a change costs about as much as four names, wherever it falls, and removed names leave the index in the end.
+//! A few changes to a block add a small document to it. Once the changes amount to a third of the block's names, its
+//! range is reread and rewritten. A change therefore costs about as much as indexing four names, wherever it occurs,
+//! and removed names eventually leave the index.
 //!
-//! The first build goes through all files in the order of their table. Changes of files that it has not reached are skipped.
+//! The initial build reads all files in table order. It skips changes to files that it has not reached yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,9 +16,9 @@ use super::schema::{BLOCK_NAMES_MAX, Block, DOCUMENTS_PER_BLOCK_MAX, Error, Posi
 use super::terms;
 use crate::store::name_change::{self, NameChange};
 
-/// Most changes, and most files of the first build, in one step.
+/// Maximum number of changes per step, and of files per step of the initial build.
 const NAMES_PER_STEP_MAX: u32 = if cfg!(test) { 20 } else { 8192 };
-/// A block takes one change for so many of its names before it is written again.
+/// A block is rewritten once it has more than one change per this many names.
 const NAMES_PER_CHANGE: u64 = 3;
 const _: () = assert!(BLOCK_NAMES_MAX as u64 / NAMES_PER_CHANGE < DOCUMENTS_PER_BLOCK_MAX);
 
@@ -26,7 +27,7 @@ const _: () = assert!(BLOCK_NAMES_MAX as u64 / NAMES_PER_CHANGE < DOCUMENTS_PER_
 pub(crate) enum Progress {
     /// Searches cannot use it yet.
     Building,
-    /// More changes wait.
+    /// More changes are pending.
     Behind,
     Current,
 }
@@ -59,7 +60,8 @@ pub(super) fn step(index: &Connection, tables: &Connection) -> Result<Progress, 
     })
 }
 
-/// The work of one step. Documents are written last and in order, because FTS5 begins a new segment whenever a row id falls.
+/// The work of one step. Documents are written last and in row id order, because FTS5 starts a new segment whenever the
+/// row id decreases.
 struct Batch<'a> {
     index: &'a Connection,
     tables: &'a Connection,
@@ -132,7 +134,8 @@ impl Batch<'_> {
         Ok(())
     }
 
-    /// Writes the row of `block`, and gives it a further document with `names`. Drops the block if its directory is gone.
+    /// Writes the row of `block` and adds a document with `names` to it. Drops the block if its directory no longer
+    /// exists.
     fn add_block(&mut self, block: &Block, names: Vec<String>) -> Result<(), Error> {
         let query = "SELECT bucket_id FROM directories WHERE directory_id = ?1";
         let Some(bucket) = row::first(self.tables, query, [sql(block.directory)]).map_err(Error::Tables)? else {

@@ -19,7 +19,7 @@ service::row! {
         /// The bucket's content counts against the quota of this user.
         pub(crate) owner: UserId,
         pub(crate) directory: DirectoryId = directory_id,
-        /// Copies that the chunks should have of what is uploaded from now on.
+        /// The replication factor for new uploads.
         pub(crate) copies: u32,
     }
 }
@@ -38,7 +38,7 @@ pub(crate) fn all(connection: &Connection, limit: u32) -> rusqlite::Result<Vec<B
     row::all(connection, "SELECT * FROM buckets ORDER BY name LIMIT ?1", [limit])
 }
 
-/// How many buckets have a single copy of what is uploaded to them.
+/// Counts the buckets with replication factor 1.
 pub(crate) fn count_with_one_copy(connection: &Connection) -> rusqlite::Result<u64> {
     row::one(connection, "SELECT count(*) FROM buckets WHERE copies = 1", [])
 }
@@ -47,13 +47,13 @@ pub(crate) fn set_copies(connection: &Connection, bucket: BucketId, copies: u32)
     row::execute(connection, "UPDATE buckets SET copies = ?2 WHERE bucket_id = ?1", (sql(bucket), copies))
 }
 
-/// The copies that the chunks of an upload to `path` should have. A path whose bucket is gone gets those of a new bucket.
+/// The replication factor for an upload to `path`; the default if the bucket no longer exists.
 pub(crate) fn copies_at(connection: &Connection, path: &str) -> rusqlite::Result<u32> {
     let name = path.trim_start_matches('/').split('/').next().unwrap_or_default();
     Ok(by_name(connection, name)?.map_or(COPIES_DEFAULT, |bucket| bucket.copies))
 }
 
-/// The copies that the bucket of `version` wants now.
+/// The current replication factor of the bucket that holds `version`.
 pub(crate) fn copies_of(connection: &Connection, version: VersionId) -> rusqlite::Result<u32> {
     let query = "SELECT copies FROM versions JOIN buckets USING (bucket_id) WHERE version_id = ?1";
     row::one(connection, query, [sql(version)])

@@ -11,7 +11,7 @@ use service::row::{self, Column, Encoded, sql};
 pub(crate) struct ClusterNumber(u64);
 
 impl ClusterNumber {
-    /// In the place of a cluster: the names group keeps the content itself.
+    /// No cluster: the content is stored inline in the names group.
     pub(crate) const NONE: Self = Self(0);
 
     /// Wraps a number that a committed command has assigned.
@@ -46,7 +46,7 @@ service::row! {
         pub(crate) releases_made: u64,
         /// Sequence number of the last release that its log has recorded.
         pub(crate) releases_recorded: u64,
-        /// Retired for good: it receives nothing, and its requests are refused.
+        /// Permanently retired: it receives nothing, and its requests are refused.
         pub(crate) retired: bool,
     }
 }

@@ -1,8 +1,8 @@
-//! The content of small files, which the names group keeps itself (HopsFS and Lustre do the same: such a file is smaller than its
-//! own metadata in a cluster).
+//! The content of small files, stored inline in the names group. HopsFS and Lustre do the same: such a file is smaller
+//! than the metadata that it would need in a cluster.
 //!
-//! Invariant: a version has a row here exactly if its cluster is [`ClusterNumber::NONE`]. `counter::INLINE_BYTES` is the length of
-//! all content.
+//! Invariant: a version has a row here if and only if its cluster is [`ClusterNumber::NONE`]. `counter::INLINE_BYTES`
+//! is the total length of all content.
 
 use common::ids::VersionId;
 use rusqlite::Connection;
@@ -30,7 +30,7 @@ pub(crate) fn sizes_after(
     row::all(connection, query, (sql(after), limit))
 }
 
-/// The content of a version of `size_bytes`, which the names group keeps.
+/// Reads the content of an inline version, and checks that its length is `size_bytes`.
 pub(crate) fn of(connection: &Connection, version: VersionId, size_bytes: u64) -> rusqlite::Result<Vec<u8>> {
     let content = find(connection, version)?.ok_or_else(|| unreadable(format!("version {version} has no content")))?;
     if content.len() as u64 == size_bytes {

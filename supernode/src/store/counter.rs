@@ -15,7 +15,7 @@ pub(crate) const KEYS_REFUSED_BEFORE: Counter = Counter("keys_refused_before");
 pub(crate) const TRASH: Counter = Counter("trash");
 /// Assigns nothing. Bytes of content in the table `contents`.
 pub(crate) const INLINE_BYTES: Counter = Counter("inline_bytes");
-/// Assigns nothing. The content of small files up to this version has been given to clusters.
+/// Assigns nothing. Moves to clusters have begun for the inline files up to this version.
 pub(crate) const MOVED_UP_TO: Counter = Counter("moved_up_to");
 /// Cluster numbers in the tables.
 pub(crate) const CLUSTER: Counter = Counter("cluster");

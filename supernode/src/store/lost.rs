@@ -1,7 +1,7 @@
 //! Numbers of lost sessions: they existed only in the memory of a former leader, and never become versions.
 //!
-//! A cluster that has sealed such an upload learns that it is lost when it next asks, usually within seconds. For one that
-//! was cut off for longer than [`KEPT`], the upload stays undecided.
+//! A cluster that has sealed such an upload learns that it is lost when it next asks, usually within seconds. If the
+//! cluster was cut off for longer than [`KEPT`], the upload stays undecided.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
-//! Rows of small files whose content moves to a cluster, or has moved.
+//! Rows for inline files whose content is moving, or has moved, to a cluster.
 //!
-//! Invariant: a version has at most one row, which names its latest move. The cluster knows the content under the number of
-//! that upload, and not under the version's own. The table exists from feature level 3 on; no version has a row before
-//! `counter::MOVED_UP_TO` has reached it.
+//! Invariant: a version has at most one row, which refers to its latest move. The cluster knows the content by the
+//! number of that upload, not by the version's number. The table exists from feature level 3 on. A version has no row
+//! until `counter::MOVED_UP_TO` has reached it.
 
 use common::ids::{UploadId, VersionId};
 use rusqlite::Connection;
@@ -18,7 +18,7 @@ pub(crate) struct Unfinished {
     pub(crate) size_bytes: u64,
 }
 
-/// Records that `upload` takes the content of `version` to its cluster, in place of an earlier one.
+/// Records that `upload` moves the content of `version` to a cluster. Replaces any earlier move.
 pub(crate) fn begin(connection: &Connection, version: VersionId, upload: UploadId) -> rusqlite::Result<()> {
     let statement = "INSERT INTO moves (version_id, upload_id, finished) VALUES (?1, ?2, 0)
                      ON CONFLICT (version_id) DO UPDATE SET upload_id = excluded.upload_id";
@@ -45,7 +45,7 @@ pub(crate) fn version_of(connection: &Connection, upload: UploadId) -> rusqlite:
     row::first(connection, "SELECT version_id FROM moves WHERE upload_id = ?1", [sql(upload)])
 }
 
-/// The number under which its cluster knows `version`, if that has moved there.
+/// The number by which the cluster knows `version`, if the version was moved there.
 pub(crate) fn stored_as(connection: &Connection, version: VersionId) -> rusqlite::Result<Option<VersionId>> {
     if !may_have_row(connection, version)? {
         return Ok(None);
@@ -55,7 +55,7 @@ pub(crate) fn stored_as(connection: &Connection, version: VersionId) -> rusqlite
     Ok(found.filter(|(_, finished)| *finished).map(|(upload, _)| upload.version()))
 }
 
-/// Deletes the row of a released version. A move that is under way will be refused.
+/// Deletes the row of a released version. A move in progress will be refused.
 pub(crate) fn remove(connection: &Connection, version: VersionId) -> rusqlite::Result<()> {
     if !may_have_row(connection, version)? {
         return Ok(());

@@ -8,7 +8,7 @@ service::row! {
     /// A file of this name was added to the directory, or removed from it.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub(crate) struct NameChange in name_changes {
-        /// Counts without gaps, and alike on all members.
+        /// Consecutive, and the same on all members.
         pub(crate) sequence: u64,
         pub(crate) directory: DirectoryId = directory_id,
         pub(crate) name: String,

@@ -1,5 +1,4 @@
-//! Tests what statements and commands cost: none scans a table that grows, and none costs more when there is more
-//! data.
+//! Cost tests for statements and commands: none may scan a growing table, and none may cost more as the data grows.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,7 +16,8 @@ use crate::core::fingerprint;
 /// Tables with a row per cluster, key or counter, and the ancestors of a directory.
 /// The plans of the inverted index `documents` say `SCAN` for every look-up.
 const SMALL: [&str; 7] = ["clusters", "signing_keys", "counters", "names_schema", "up", "position", "documents"];
-/// Statements for reports to people and for metrics. They read a row per user, and only administrators create users.
+/// Statements for status reports and metrics. They read one row per user, which is acceptable because only
+/// administrators create users.
 const OF_ALL_USERS: [&str; 6] = [
     "SELECT count(*) FROM users",
     "SELECT count(*) FROM users WHERE quota_bytes > 0 AND used_bytes > quota_bytes / 10 * 9",

@@ -7,7 +7,7 @@ use service::row::{self, NUMBER_MAX, TableRow, sql};
 
 use super::counter;
 
-/// Most logins of one user that can end one by one. At this number, all logins of the user end together.
+/// Maximum number of individually revoked logins per user. At this limit, all logins of the user are revoked at once.
 const LOGINS_PER_USER_MAX: u32 = 1000;
 /// Most expired rows that one command deletes.
 const EXPIRED_PER_COMMAND_MAX: u32 = 100;
@@ -20,7 +20,7 @@ service::row! {
         /// `None`: all logins of the user of a lower generation.
         pub(crate) login: Option<u64> = login_id,
         pub(crate) generation: u64,
-        /// When nothing that was issued to the logins can be valid any more.
+        /// The time after which all tokens and tickets of these logins have expired.
         pub(crate) expires: ClusterTime = expires_millis,
     }
 }
@@ -33,7 +33,7 @@ pub(crate) fn end_all(tables: &Connection, user: UserId) -> rusqlite::Result<()>
         [sql(user)],
     )?;
     row::execute(tables, "DELETE FROM revocations WHERE user_id = ?1", [sql(user)])?;
-    // Kept for ever: the lifetimes that were configured for tickets in the past are not known.
+    // Kept forever, because the ticket lifetimes configured in the past are unknown.
     let expires = ClusterTime::from_millis(NUMBER_MAX);
     let sequence = counter::REVOCATION.next(tables)?;
     Revocation { sequence, user, login: None, generation, expires }.insert(tables)
@@ -62,7 +62,7 @@ pub(crate) fn end_login(
     Revocation { sequence, user, login: Some(login), generation: 0, expires }.insert(tables)
 }
 
-/// Whether this login of `user` ended by itself.
+/// Whether this login of `user` was revoked individually.
 pub(crate) fn has_ended(tables: &Connection, user: UserId, login: u64) -> rusqlite::Result<bool> {
     let query = "SELECT EXISTS (SELECT 1 FROM revocations WHERE user_id = ?1 AND login_id = ?2)";
     row::one(tables, query, (sql(user), sql(login)))

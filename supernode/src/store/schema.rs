@@ -1,14 +1,15 @@
 //! The tables of the names group, and the reasons for their design.
 //!
 //! Tables are STRICT and have as few indices as the requests need, because every publication pays for every index.
-//! Times that order decisions are cluster time; columns named `*_wall_millis` are for people. States are the codes of
-//! `common::lifecycle`. Nothing here holds a map or a float, because members compare their tables byte by byte.
+//! Times that affect decisions are cluster time; columns named `*_wall_millis` are for display only. States are the
+//! codes of `common::lifecycle`. No column holds a map or a float, because members compare their tables byte by byte.
 
 use consensus::FeatureLevel;
 use rusqlite::Connection;
 use service::row::{sql, unreadable};
 
-/// The version of the tables of the first feature level, stored in the database (P12). Later ones have levels instead.
+/// The schema version of the first feature level, stored in the database (P12). Later changes are identified by feature
+/// levels.
 pub(crate) const SCHEMA_VERSION: i64 = 8;
 
 /// The parent of every bucket's directory.
@@ -210,7 +211,7 @@ CREATE TABLE uploads_lost (
 ) STRICT;
 ";
 
-/// What the feature level [`SECOND`] adds: the content of versions that are in no cluster.
+/// Added by feature level [`SECOND`]: the content of inline files.
 const CONTENTS: &str = "
 CREATE TABLE contents (
     version_id INTEGER PRIMARY KEY,
@@ -218,10 +219,11 @@ CREATE TABLE contents (
 ) STRICT;
 ";
 
-/// How many changes of names are kept. A search index that is further behind is built anew.
+/// How many name changes are kept. A search index that is further behind is rebuilt.
 pub(crate) const NAME_CHANGES_KEPT: u32 = if cfg!(test) { 256 } else { 1 << 16 };
 
-/// What the feature level [`SECOND`] adds for search indexes: the latest changes of `files`, whose rows are never updated.
+/// Added by feature level [`SECOND`] for the search index: a log of recent changes to `files`. Rows of `files` are only
+/// inserted and deleted, never updated.
 fn create_name_changes(connection: &Connection) -> rusqlite::Result<()> {
     connection.execute_batch(
         "CREATE TABLE name_changes (
@@ -245,7 +247,7 @@ fn create_name_changes(connection: &Connection) -> rusqlite::Result<()> {
 /// user can be changed.
 pub(crate) const SECOND: FeatureLevel = FeatureLevel::new(2);
 
-/// What the feature level [`THIRD`] adds: the uploads that take content from `contents` to clusters.
+/// Added by feature level [`THIRD`]: the uploads that move content from `contents` to clusters.
 const MOVES: &str = "
 CREATE TABLE moves (
     version_id INTEGER PRIMARY KEY,
@@ -258,7 +260,7 @@ CREATE INDEX moves_unfinished ON moves (version_id) WHERE finished = 0;
 /// From this feature level on, the content of small files can move to clusters.
 pub(crate) const THIRD: FeatureLevel = FeatureLevel::new(3);
 
-/// Changes the tables of the level below `to` into those of `to`.
+/// Migrates the tables from the previous level to `to`.
 pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Result<()> {
     match to {
         SECOND => connection.execute_batch(CONTENTS).and_then(|()| create_name_changes(connection)),
@@ -292,7 +294,7 @@ pub(crate) fn check(connection: &Connection) -> rusqlite::Result<()> {
         return Ok(());
     }
     Err(unreadable(format!(
-        "the names tables are of version {version}; this build knows only version {SCHEMA_VERSION}"
+        "the names tables have version {version}; this build supports only version {SCHEMA_VERSION}"
     )))
 }
 

@@ -30,11 +30,11 @@ service::row! {
         /// The user's login that opened the session, or asked for it last while it was open.
         pub(crate) login: u64 = login_id,
         pub(crate) key: IdempotencyKey = idempotency_key,
-        /// When the client created the key, in cluster time, as the client says.
+        /// When the client created the key, in cluster time, as reported by the client.
         pub(crate) key_born: ClusterTime = key_born_millis,
         /// Digest of the client's request under the key.
         pub(crate) command_digest: Vec<u8>,
-        /// The cluster that receives the data; [`ClusterNumber::NONE`] for a small file that the names group keeps.
+        /// The cluster that receives the data; [`ClusterNumber::NONE`] for an inline file.
         pub(crate) cluster: ClusterNumber,
         /// The generation of the cluster when the session was opened.
         pub(crate) generation: ClusterGeneration,
@@ -43,7 +43,7 @@ service::row! {
         /// Owner of the bucket: the reservation counts against their quota.
         pub(crate) charged_to: UserId,
         pub(crate) reserved_bytes: u64,
-        /// With the next two, the [`Condition`] that is checked at publication.
+        /// This field and the next two form the [`Condition`] that is checked at publication.
         pub(crate) if_absent: bool,
         pub(crate) if_version: Option<VersionId>,
         pub(crate) if_present: bool,
@@ -62,17 +62,17 @@ service::row! {
     }
 }
 
-/// What an upload may store, and how.
+/// The size limit and replication factor of an upload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct UploadTerms {
-    /// Bytes that the quota leaves for it; `None` for no limit.
+    /// Remaining quota in bytes; `None` for no limit.
     pub(crate) size_max: Option<u64>,
-    /// Copies that its chunks should have.
+    /// The replication factor of its chunks.
     pub(crate) copies: u32,
 }
 
 impl UploadSession {
-    /// Whether it takes the content of a small file to its cluster, and makes no version.
+    /// Whether this upload moves an inline file to a cluster instead of creating a version.
     pub(crate) fn is_move(&self) -> bool {
         self.user == Principal::NOBODY.user
     }
@@ -85,7 +85,7 @@ impl UploadSession {
         Condition { if_absent: self.if_absent, if_version: self.if_version, if_present: self.if_present }
     }
 
-    /// The session as a command's reply carries it, with the id of its cluster, if it has one, and its terms.
+    /// Converts the session to a command's reply, adding its terms and the id of its cluster, if any.
     pub(crate) fn reply(&self, cluster: Option<ClusterId>, terms: UploadTerms, made: bool) -> log::UploadState {
         log::UploadState {
             upload_id: self.id.get(),
@@ -154,7 +154,7 @@ pub(crate) fn touch(connection: &Connection, id: UploadId, login: u64, now: Clus
 /// How a session ends.
 #[derive(Clone, Debug)]
 pub(crate) enum End {
-    /// The path points at its version; `recorded` if no cluster's log has to know that.
+    /// The path points at its version. `recorded` is true if no cluster needs to record the outcome.
     Published { recorded: bool },
     /// It may not be published.
     Refused(Refusal),
@@ -185,7 +185,8 @@ impl End {
 }
 
 /// Ends an open session: sets its state, frees its reservation, and lowers the user's count of open sessions.
-/// Errors: SQLite failed, or the session has ended before. Callers check that first, so that it means damaged state.
+/// Errors: SQLite failed, or the session has already ended. Callers check the latter first, so it indicates damaged
+/// state.
 pub(crate) fn end(
     connection: &Connection,
     session: &UploadSession,
@@ -241,7 +242,7 @@ pub(crate) fn idle_reserving(
     )
 }
 
-/// Gives back the bytes that an open session reserves. Its publication then needs room in the quota.
+/// Frees the reservation of an open session. Its publication then needs room in the quota.
 pub(crate) fn free_reservation(connection: &Connection, session: &UploadSession) -> rusqlite::Result<()> {
     row::execute(connection, "UPDATE uploads SET reserved_bytes = 0 WHERE upload_id = ?1", [sql(session.id)])?;
     let reserved = -amount(session.reserved_bytes)?;

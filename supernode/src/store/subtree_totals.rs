@@ -1,11 +1,11 @@
-//! Totals of everything below a directory, stored in its row: the number of files, their bytes, and limits on how
-//! long and how deep their paths are.
+//! Totals of everything below a directory, stored in its row: the number of files, their bytes, and upper bounds on the
+//! length and depth of their paths.
 //!
-//! Invariants: `files` and `bytes` equal what a walk would count, in the trash as well. They change together with the
-//! row of a file or directory, in all directories above it, so that counting, deleting and moving a tree cost its depth
-//! and not its size. `longest` and `deepest` are upper bounds: they grow with additions and do not shrink with removals.
-//! They are computed again when a move would be refused for them ([`check_move`]), so that no move creates a path that
-//! is too long for a request, and none is refused for a path that is gone.
+//! Invariants: `files` and `bytes` equal what a walk would count, also in the trash. Every change to a file or
+//! directory updates them in all ancestors, so the cost of counting, deleting or moving a tree depends on its depth,
+//! not its size. `longest` and `deepest` are upper bounds: they grow with additions but do not shrink with removals.
+//! They are recomputed when they would cause a move to be refused ([`check_move`]). So no move creates a path that is
+//! too long for a request, and none is refused because of a path that no longer exists.
 
 use common::ids::DirectoryId;
 use common::path::{COMPONENT_BYTES_MAX, PATH_BYTES_MAX, RemotePath};
@@ -14,14 +14,14 @@ use service::row::{self, amount, sql};
 
 use crate::core::refusal::Refusal;
 
-/// Most components of a path: each may need a row to be written.
+/// Maximum number of components in a path. Each may require writing a row.
 pub(crate) const PATH_DEPTH_MAX: usize = 255;
 
-/// Directories, and files, that a move may read to compute bounds again.
+/// How many directories, and how many files, a move may read to recompute bounds.
 const ROWS_PER_MOVE_MAX: usize = if cfg!(test) { 100 } else { 10_000 };
 
-/// What a move may still read. Without room for all directories the old bounds decide. Where there is none for all files,
-/// one of them counts as having the longest name that is allowed.
+/// The remaining read budget of a move. If it does not cover all directories, the old bounds decide. If it does not
+/// cover all files, one file is assumed to have the longest allowed name.
 struct RowsLeft {
     directories: usize,
     files: usize,
@@ -54,7 +54,7 @@ impl SubtreeTotals {
     pub(crate) const NOTHING: Self = Self { files: 0, bytes: 0, longest: 0, deepest: 0 };
 
     /// Checks that every path below stays within the limits if the directory is at `path`.
-    /// Errors: `Invalid`: one may not.
+    /// Errors: `Invalid`: a path may exceed them.
     fn fits_at(&self, path: &RemotePath) -> Result<(), Refusal> {
         let bytes = path.as_str().len() as u64 + self.longest;
         let depth = path.components().count() as u64 + self.deepest;
@@ -95,8 +95,8 @@ pub(crate) fn check_move(
     Ok(of(connection, directory)?.fits_at(path))
 }
 
-/// Computes the bounds of `directory` again, if they exceed `room` (bytes and components), and those of the directories
-/// below it that are the reason. Returns `false` if there are more of these than `rows` permits.
+/// Recomputes the bounds of `directory` if they exceed `room` (bytes and components), and those of the subdirectories
+/// that cause the excess. Returns `false` if there are more such directories than `rows` permits.
 fn compute_bounds(
     connection: &Connection,
     directory: DirectoryId,
@@ -155,7 +155,8 @@ pub(super) fn subtract(connection: &Connection, directory: DirectoryId, less: Su
     change(connection, directory, (-files, -bytes), (0, 0))
 }
 
-/// Two statements for each directory are faster than a recursive one for all: SQLite would build three tables for it.
+/// Two statements per directory are faster than one recursive statement, for which SQLite would build three temporary
+/// tables.
 fn change(
     connection: &Connection,
     mut directory: DirectoryId,

@@ -27,7 +27,7 @@ service::row! {
         pub(crate) directory: DirectoryId = directory_id,
         /// Its name in that directory.
         pub(crate) name: String,
-        /// Its full path; empty for a directory that came with its parent, which cannot be restored by itself.
+        /// Its full path. Empty for a directory that was trashed with its parent and cannot be restored separately.
         pub(crate) path: String,
         pub(crate) trashed: ClusterTime = trashed_millis,
     }
@@ -69,7 +69,7 @@ pub(crate) struct Origin<'a> {
     pub(crate) directory: DirectoryId,
     /// Its name in that directory.
     pub(crate) name: &'a str,
-    /// Its full path; empty for a directory that came with its parent.
+    /// Its full path; empty for a directory that was trashed with its parent.
     pub(crate) path: &'a str,
 }
 
@@ -77,11 +77,11 @@ pub(crate) struct Origin<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TrashRetention {
     pub(crate) now: ClusterTime,
-    /// Zero: due at once.
+    /// Zero: it expires immediately.
     pub(crate) keep: Duration,
 }
 
-/// Moves a published version, which no path names any more, to the trash.
+/// Moves a published version to the trash. No path may refer to it any more.
 pub(crate) fn put_version(
     connection: &Connection,
     id: VersionId,

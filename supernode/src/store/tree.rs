@@ -19,7 +19,7 @@ use crate::core::publication::Target;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum PathLookup {
-    /// A directory, or the bucket's own.
+    /// A directory, possibly the bucket's root.
     Directory(DirectoryId),
     /// A file: its directory and its current version.
     File { directory: DirectoryId, version: VersionId },
@@ -43,7 +43,7 @@ impl PathLookup {
         }
     }
 
-    /// The result as a publication needs it.
+    /// Converts the result for the publication check.
     pub(crate) fn target(&self) -> Target {
         match self {
             PathLookup::Directory(_) => Target::Directory,
@@ -128,14 +128,14 @@ pub(crate) fn make(
     Ok(current)
 }
 
-/// Adds `entries` to those of the bucket's owner.
+/// Adds `entries` to the entry count of the bucket's owner.
 fn count(connection: &Connection, bucket: BucketId, entries: i64) -> rusqlite::Result<()> {
     let owner = bucket::owner(connection, bucket)?;
     user::change(connection, owner, Change { entries, ..Change::default() })
 }
 
-/// Inserts one directory's row, without metadata: its id, its bucket and its parent. Leaves the totals above it and
-/// its owner's entries unchanged.
+/// Inserts the row of one directory, without metadata. Does not update the totals of its ancestors or its owner's entry
+/// count.
 pub(crate) fn insert(
     connection: &Connection,
     (id, bucket, parent): (DirectoryId, BucketId, DirectoryId),
@@ -163,7 +163,7 @@ pub(crate) fn set_metadata(
     row::execute(connection, statement, (sql(directory), sql(Encoded(metadata))))
 }
 
-/// The bucket of a directory, and as how many entries the directory counts.
+/// The bucket of a directory, and the directory's entry weight.
 pub(crate) fn bucket_and_weight(connection: &Connection, directory: DirectoryId) -> rusqlite::Result<(BucketId, u64)> {
     let query = "SELECT bucket_id, length(metadata) FROM directories WHERE directory_id = ?1";
     let (bucket, metadata_bytes) = row::one(connection, query, [sql(directory)])?;
@@ -194,7 +194,7 @@ pub(crate) fn remove(connection: &Connection, directory: DirectoryId) -> rusqlit
     count(connection, bucket, -amount(entry_weight(metadata_bytes))?)
 }
 
-/// Makes `name` in `directory`, where nothing is yet, point at `version`.
+/// Creates the file `name` in `directory`, pointing at `version`. The name must be unused.
 pub(crate) fn link(
     connection: &Connection,
     directory: DirectoryId,

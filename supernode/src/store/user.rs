@@ -41,7 +41,7 @@ service::row! {
         pub(crate) uploads_failed: u64,
         /// Files and directories in their buckets, the trash included, each with its [`entry_weight`].
         pub(crate) entries: u64,
-        /// What the kept replies to this user's requests take, in bytes.
+        /// Size of the stored replies to this user's requests, in bytes.
         pub(crate) replies_bytes: u64,
         /// Idempotency keys of this user that were created earlier are refused.
         pub(crate) keys_refused_before: ClusterTime = keys_refused_before_millis,
@@ -50,13 +50,12 @@ service::row! {
 }
 
 impl User {
-    /// The user's quota. `own_reservation` bytes of the reserved ones belong to the upload that asks, and do not
-    /// count.
+    /// The user's quota, excluding the `own_reservation` bytes that the requesting upload has reserved.
     pub(crate) const fn quota(&self, own_reservation: u64) -> Quota {
         Quota::new(self.quota_bytes, self.used_bytes, self.reserved_bytes.saturating_sub(own_reservation))
     }
 
-    /// The user as the permission check needs it.
+    /// The user in the form that the permission check takes.
     pub(crate) const fn caller(&self) -> Caller {
         Caller { id: self.id, admin: self.admin }
     }
@@ -94,15 +93,15 @@ pub(crate) fn caller(connection: &Connection, claimed: Option<log::Caller>) -> R
     }
 }
 
-/// Who opened an upload.
+/// The user and login that opened an upload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Opener {
     pub(crate) user: UserId,
     pub(crate) login: u64,
 }
 
-/// Who holds a token that may be revoked. A revoked one is good for the uploads of its own login and for nothing else, so
-/// that a user who is disabled during an upload still learns how it ended.
+/// The holder of a possibly revoked token. A revoked token is valid only for the uploads of its own login, so that a
+/// user who is disabled during an upload can still learn its outcome.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Holder {
     caller: Caller,
@@ -111,7 +110,7 @@ pub(crate) struct Holder {
 }
 
 impl Holder {
-    /// Checks whether the holder may see and abort the upload `id` of `opener`; `None` if there is no such upload.
+    /// Checks whether the holder may see and abort the upload `id`. `opener` is `None` if there is no such upload.
     /// Errors: the token is revoked, or the user may not know whether the upload exists.
     pub(crate) fn check_upload(self, id: UploadId, opener: Option<Opener>) -> Result<(), Refusal> {
         if self.ended_login.is_some() && self.ended_login != opener.map(|opener| opener.login) {
@@ -135,7 +134,7 @@ pub(crate) fn holder(connection: &Connection, claimed: log::Caller) -> Result<Ho
     Ok(Holder { caller: Caller { id: user.id, admin: user.admin && is_good }, ended_login })
 }
 
-/// The user of a token, and whether the token is good: the user is enabled, and the login has not ended.
+/// The user of a token, and whether the token is valid: the user is enabled, and the login has not ended.
 fn of_token(connection: &Connection, claimed: log::Caller) -> rusqlite::Result<Option<(User, bool)>> {
     let Some(user) = by_id(connection, UserId::new(claimed.user_id))? else {
         return Ok(None);
@@ -168,7 +167,7 @@ pub(crate) struct Change {
     pub(crate) uploads_failed: i64,
     /// Added to the number of files and directories.
     pub(crate) entries: i64,
-    /// Bytes, added to what the kept replies take.
+    /// Bytes, added to `replies_bytes`.
     pub(crate) replies: i64,
 }
 

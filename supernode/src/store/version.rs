@@ -19,7 +19,7 @@ service::row! {
         pub(crate) state: State,
         pub(crate) bucket: BucketId = bucket_id,
         pub(crate) user: UserId = user_id,
-        /// [`ClusterNumber::NONE`]: the names group keeps its content.
+        /// [`ClusterNumber::NONE`] if the content is stored inline.
         pub(crate) cluster: ClusterNumber,
         pub(crate) size_bytes: u64,
         /// BLAKE3 of its content.
@@ -37,7 +37,7 @@ pub(crate) fn by_id(connection: &Connection, id: VersionId) -> rusqlite::Result<
 }
 
 impl Version {
-    /// What the version adds to the totals of the bucket's owner.
+    /// The version's contribution to the totals of the bucket's owner.
     pub(crate) fn totals(&self) -> rusqlite::Result<Change> {
         let entries = amount(entry_weight(self.metadata.0.encoded_len() as u64))?;
         Ok(Change { used: amount(self.size_bytes)?, entries, ..Change::default() })
@@ -51,7 +51,7 @@ fn referenced(connection: &Connection, id: VersionId) -> rusqlite::Result<Versio
         .ok_or_else(|| unreadable(format!("a file or the trash refers to version {id}, which has no row")))
 }
 
-/// Moves the version along `event`. `trash_id` is its row in the trash from now on, or 0.
+/// Applies the lifecycle `event` to the version. `trash_id` is its new row in the trash, or 0.
 pub(crate) fn transition(
     connection: &Connection,
     id: VersionId,
@@ -70,9 +70,9 @@ pub(crate) fn set_cluster(connection: &Connection, id: VersionId, cluster: Clust
     row::execute(connection, "UPDATE versions SET cluster = ?2 WHERE version_id = ?1", (sql(id), sql(cluster)))
 }
 
-/// Releases a version from the trash: deletes its row and the content that the names group keeps, or adds it to its cluster's
-/// outbox until the cluster has recorded the release. This cannot be undone (P6: the intent was committed before, and the version has waited in
-/// the trash). Returns its size in bytes.
+/// Releases a version from the trash and deletes its row. Inline content is deleted too; otherwise the release stays in
+/// the cluster's outbox until the cluster has recorded it. This cannot be undone (P6: the intent was committed earlier,
+/// and the version has waited in the trash). Returns the version's size in bytes.
 pub(crate) fn release(connection: &Connection, id: VersionId) -> rusqlite::Result<u64> {
     let version = referenced(connection, id)?;
     version.state.next(VersionEvent::Release).map_err(unreadable)?;

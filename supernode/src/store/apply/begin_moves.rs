@@ -1,7 +1,7 @@
-//! Opens uploads that take the content of the oldest small files to a cluster (`docs/decisions/0035`).
+//! Opens uploads that move the content of the oldest inline files to a cluster (`docs/decisions/0035`).
 //!
-//! A move is an ordinary upload of no user, so that it ends, is reported and is reclaimed like any other. Only its publication
-//! differs (`finish_move.rs`). Until then the names group keeps the content.
+//! A move is an ordinary upload without a user, so it ends, is reported and is reclaimed like any other. Only its
+//! publication differs (`finish_move.rs`). Until then the names group keeps the content.
 
 use std::time::Duration;
 
@@ -20,11 +20,11 @@ use crate::store::{bucket, content, counter};
 
 /// Most moves that one command begins.
 const MOVES_PER_COMMAND_MAX: usize = 64;
-/// Most unfinished moves. Clusters that fail repeat these, and begin no others.
+/// Maximum number of unfinished moves. At this limit, failed moves are retried but no new ones begin.
 const UNFINISHED_MAX: usize = 1024;
-/// Most rows of content that one command reads. Empty files are among them, and stay.
+/// Most rows of content that one command reads. Empty files count toward the limit, but are not moved.
 const ROWS_PER_COMMAND_MAX: u32 = 1000;
-/// The names group has acknowledged two copies at least, also in a bucket that asks for one.
+/// The names group acknowledged at least two copies, even in a bucket with replication factor 1.
 const COPIES_MIN: u32 = 2;
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::BeginMoves) -> Result<log::Moves, ApplyError> {
@@ -71,7 +71,7 @@ fn end_if_late(at: ApplyContext<'_>, earlier: Unfinished, lease: Duration) -> ru
 
 fn begin(at: ApplyContext<'_>, cluster: &Cluster, version: VersionId) -> rusqlite::Result<log::Move> {
     let id = next_id(at)?;
-    // Nobody asks for the session by its key, which only has to be unique.
+    // The session is never looked up by its key, so the key only has to be unique.
     let key = IdempotencyKey::new(u128::from(id.get()).to_be_bytes());
     let place = (cluster.number, cluster.generation);
     let session = new_session(at, id, Principal::NOBODY.user, key, place, &log::OpenUpload::default());

@@ -1,4 +1,4 @@
-//! What every command of the names log is applied with, and how its outcome becomes a reply.
+//! The context in which commands of the names log are applied, and the conversion of their outcomes to replies.
 
 use common::time::ClusterTime;
 use proto::names_log::v1 as log;

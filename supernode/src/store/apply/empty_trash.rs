@@ -1,4 +1,4 @@
-//! Makes items in the trash due now, if they were at or below a path.
+//! Immediately expires the given trash items, if they were at or below a path.
 
 use proto::names_log::v1 as log;
 
@@ -12,7 +12,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::EmptyTrash) -> Result<l
     let (path, bucket) = path_in_bucket(at, command.caller, &command.path)?;
     let mut count = 0;
     for id in command.trash_ids.iter().take(ITEMS_PER_COMMAND_MAX) {
-        // Skips items that have been restored since, or that are due already.
+        // Skip items that have been restored or have expired in the meantime.
         let Some(item) = trash::restorable(at.tables, *id, at.now)? else {
             continue;
         };

@@ -1,4 +1,4 @@
-//! Releases the items in the trash that are due, in bounded steps.
+//! Releases expired trash items in bounded steps.
 //!
 //! A directory is emptied a few rows at a time: its files are released, and its subdirectories become rows of the
 //! trash. So the cost of a step depends neither on the depth nor on the size of the tree.
@@ -57,7 +57,8 @@ impl Work {
         )?;
         for (name, version) in files {
             tree::unlink(at.tables, directory, &name)?;
-            // A file in a trashed directory still names it: it enters the trash and is released at once.
+            // The version of a file in a trashed directory is still in the published state. Trash it first, then
+            // release it.
             version::transition(at.tables, version, VersionEvent::Trash, 0)?;
             self.release(at, version)?;
         }
@@ -68,7 +69,7 @@ impl Work {
         )?;
         for (name, child) in children {
             let origin = Origin { bucket: item.bucket, directory, name: &name, path: "" };
-            // Due at the same time as its parent, so that it comes next.
+            // It expires at the same time as its parent, so that it is processed next.
             let retention = TrashRetention { now: item.due, keep: Duration::ZERO };
             trash::put_directory(at.tables, child, &origin, retention)?;
             self.left = self.left.saturating_sub(1);

@@ -12,7 +12,7 @@ use crate::store::cluster::{Cluster, by_id};
 use crate::store::subtree_totals::PATH_DEPTH_MAX;
 use crate::store::user;
 
-/// The user who made a command ([`user::caller`]), as the permission check needs it.
+/// The user who made a command ([`user::caller`]), in the form that the permission check takes.
 pub(super) fn caller(at: ApplyContext<'_>, claimed: Option<log::Caller>) -> Result<Caller, ApplyError> {
     Ok(user::caller(at.tables, claimed)?.caller())
 }
@@ -43,7 +43,7 @@ pub(super) fn check_entries(at: ApplyContext<'_>, owner: UserId, more: usize) ->
     check_more_entries(at, user::by_id(at.tables, owner)?.map_or(0, |owner| owner.entries), more)
 }
 
-/// As [`check_entries`], for an owner who has so many `entries`.
+/// Like [`check_entries`], given the owner's current number of `entries`.
 pub(super) fn check_more_entries(at: ApplyContext<'_>, entries: u64, more: usize) -> Result<(), ApplyError> {
     if more == 0 || entries.saturating_add(more as u64) <= at.entries_max {
         return Ok(());

@@ -1,4 +1,5 @@
-//! Publishes the upload of a move: the version's content is in the cluster from now on, and the names group drops its own.
+//! Publishes the upload of a move. From now on the cluster holds the version's content, and the names group drops its
+//! copy.
 //!
 //! Invariant (P1, P2): one command swaps the locations, after the cluster has sealed the same bytes. No path changes, so that a
 //! move can never undo an overwrite or a deletion.

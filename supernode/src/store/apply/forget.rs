@@ -1,10 +1,10 @@
-//! Raises the committed bound below which keys are refused, and deletes sessions and replies that only such keys can
-//! ask for, and numbers that were lost long ago (P4, P8).
+//! Raises the committed bound below which keys are refused. Deletes the sessions and replies that only refused keys
+//! could ask for, and old records of lost upload numbers (P4, P8).
 //!
 //! Invariant: a session's row is deleted only after the cluster's log has recorded the outcome, so that no answer is
-//! ever derived from a missing row. (The tempting alternative is to answer "refused" for every unknown upload. It
-//! fails when the question is a late duplicate, and the version was published and has been released since;
-//! `tests/model` shows it.)
+//! ever derived from a missing row. The tempting alternative is to answer "refused" for every unknown upload. That is
+//! wrong for a late duplicate request about a version that was published and has since been released; see
+//! `tests/model`.
 
 use common::ids::UploadId;
 use common::lifecycle::Session as State;

@@ -1,4 +1,4 @@
-//! Creates a directory and its missing parents. An existing directory is no error: its metadata is replaced if the
+//! Creates a directory and its missing parents. An existing directory is not an error: its metadata is replaced if the
 //! command has any.
 
 use prost::Message;

@@ -1,10 +1,10 @@
 //! The commands of the names log, one file each, and their dispatch.
 //!
-//! Invariant: a command is applied in full or not at all. It makes all checks first, and returns
-//! [`ApplyError::Refused`] if one fails; it writes only after them. An error of SQLite stops the member, because its
-//! state may no longer equal that of the others.
+//! Invariant: a command is applied in full or not at all. It runs all checks before it writes, and returns
+//! [`ApplyError::Refused`] if one fails. An SQLite error stops the member, because its state may now differ from that
+//! of the others.
 //!
-//! | command | file | moves |
+//! | command | file | state transitions |
 //! |---|---|---|
 //! | CreateUser, SetPassword, SetUserEnabled, Logout | `create_user` `set_password` `set_user_enabled` `logout` | |
 //! | SetQuota, SetBucket | `set_quota` `set_bucket` | |

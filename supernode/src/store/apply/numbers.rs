@@ -26,8 +26,8 @@ pub(super) fn check(command: &log::Command) -> Result<(), Refusal> {
     }
 }
 
-/// The largest number found. Windows and limits are left out: they are compared, or bounded where they are used, but
-/// never stored.
+/// The largest number found. Windows and limits are excluded because they are never stored: they are only compared, or
+/// clamped where they are used.
 #[derive(Default)]
 struct Largest(u64);
 
@@ -70,13 +70,13 @@ impl Largest {
             cluster_id: _,
             generation,
             items,
-            // Each one is looked up by itself.
+            // Each is checked individually before it is looked up.
             outcomes_recorded: _,
             trash_keep_millis: _,
         } = publish;
         self.see(None, &[*generation]);
         for item in items {
-            // Each item is checked by itself.
+            // Each item is checked individually.
             let log::PublishItem { upload_id: _, size: _, digest: _, modified_wall_millis: _, opening } = item;
             self.opening(opening.as_ref());
         }
@@ -131,7 +131,7 @@ impl Largest {
             | Command::SettleRetired(log::SettleRetired { limit: _ })
             | Command::AbandonedUploads(log::AbandonedUploads {
                 cluster_id: _,
-                // Each one is looked up by itself.
+                // Each is checked individually before it is looked up.
                 upload_ids: _,
             }) => {}
             Command::RetireCluster(log::RetireCluster { caller, name: _ }) => self.see(*caller, &[]),

@@ -1,7 +1,7 @@
 //! Opens an upload session, or finds the one that the key has opened.
 //!
-//! Invariant (P4): a key leads to one session. An unknown key is accepted only if it is not too old ([`dedupe`]). A
-//! known session is returned to the same command however old its key is, because returning it applies nothing.
+//! Invariant (P4): a key maps to one session. An unknown key is accepted only if it is not too old ([`dedupe`]). A
+//! retry with a known key gets its session regardless of the key's age, because returning it applies nothing.
 
 use common::error::Kind;
 use common::ids::{ClusterGeneration, IdempotencyKey, UploadId, UserId, VersionId};
@@ -51,8 +51,8 @@ pub(super) fn next_id(at: ApplyContext<'_>) -> rusqlite::Result<UploadId> {
     Ok(id)
 }
 
-/// The open session that `upload` asks for, without a reservation. `cluster` is the cluster that receives the data,
-/// with its generation.
+/// Builds the open session that `upload` requests, without a reservation. `cluster` is the cluster that receives the
+/// data, with its generation.
 pub(super) fn new_session(
     at: ApplyContext<'_>,
     id: UploadId,
@@ -88,7 +88,7 @@ pub(super) fn new_session(
     }
 }
 
-/// The terms of an upload to `path` that may use what `quota` leaves.
+/// The terms of an upload to `path`, limited to the remaining space in `quota`.
 fn terms(at: ApplyContext<'_>, path: &str, quota: Quota) -> rusqlite::Result<UploadTerms> {
     Ok(UploadTerms { size_max: quota.room(), copies: bucket::copies_at(at.tables, path)? })
 }
@@ -139,7 +139,7 @@ fn check_opening(at: ApplyContext<'_>, caller: &User, command: &log::OpenUpload)
     }
     let condition = condition(command);
     if condition.contradicts_itself() {
-        return Err(Refusal::invalid("E_CONDITION", "no path can have a file and have none").into());
+        return Err(Refusal::invalid("E_CONDITION", "the conditions contradict each other: the file must both exist and not exist").into());
     }
     let owner = if bucket.owner == caller.id {
         caller.clone()
@@ -175,7 +175,7 @@ fn chosen_cluster(at: ApplyContext<'_>, command: &log::OpenUpload) -> Result<Clu
     Ok(found.filter(|cluster| !cluster.retired).ok_or_else(Refusal::no_available_cluster)?)
 }
 
-/// The reply to a command whose key has opened `found` before.
+/// The reply to a retry whose key has already opened the session `found`.
 pub(super) fn repeat(
     at: ApplyContext<'_>,
     found: &UploadSession,

@@ -1,8 +1,8 @@
-//! Sessions whose row is inserted after their opening, and the numbers that each epoch reserves for them.
+//! Sessions that get their row after they were opened, and the numbers that each epoch reserves for them.
 //!
-//! Invariant: an assigned number has a row, is lost, or is known only to the current leader. A number that is lost or
-//! has a row stays so, whatever opening a late command carries. The first command of every epoch is `CloseUploads`:
-//! it records the sessions that only earlier leaders knew as lost (P4).
+//! Invariant: an assigned number has a row, is lost, or is known only to the current leader. The first two states are
+//! final, whatever opening a late command carries. The first command of every epoch is `CloseUploads`: it marks the
+//! sessions that only earlier leaders knew as lost (P4).
 
 use common::ids::{ClusterGeneration, UploadId, UserId};
 use proto::names_log::v1 as log;
@@ -22,7 +22,7 @@ pub(super) enum Found {
     Recorded(UploadSession),
     /// It has no row, but the command carries the opening from which the row can be made.
     Unrecorded(UploadSession),
-    /// It has no row, and its key has opened another session since, or may have.
+    /// It has no row, and its key has or may have opened another session since.
     KeyTaken,
     Lost,
     /// It was never opened, or its row was deleted.
@@ -45,7 +45,7 @@ pub(super) fn find(at: ApplyContext<'_>, id: UploadId, opening: Option<&log::Ope
     };
     let user = UserId::new(upload.caller.unwrap_or_default().user_id);
     let key = key(&upload.idempotency_key)?;
-    // The session that a refused key has opened may be deleted already.
+    // If the key has expired, a session that it opened may already be deleted.
     if open_upload::admit_key(at, upload)?.is_err() || session::by_key(at.tables, user, key)?.is_some() {
         return Ok(Found::KeyTaken);
     }
@@ -57,7 +57,7 @@ pub(super) fn find(at: ApplyContext<'_>, id: UploadId, opening: Option<&log::Ope
     Ok(Found::Unrecorded(session))
 }
 
-/// Inserts rows for sessions that last, with their reservations.
+/// Inserts rows for long-lived sessions, with their reservations.
 pub(super) fn record(at: ApplyContext<'_>, command: &log::RecordUploads) -> Result<log::Done, ApplyError> {
     for opening in &command.openings {
         let id = UploadId::new(opening.upload_id);
@@ -88,7 +88,7 @@ fn owner(at: ApplyContext<'_>, session: &UploadSession) -> Result<UserId, ApplyE
     }
 }
 
-/// Closes the numbers of earlier epochs. If many are not closed, it takes several commands.
+/// Closes the numbers of earlier epochs. A large backlog takes several commands.
 pub(super) fn close(at: ApplyContext<'_>) -> Result<log::Worked, ApplyError> {
     let more = lost::close(at.tables, NUMBERS_PER_COMMAND_MAX, at.now)?;
     Ok(log::Worked { count: 0, more, bytes: 0 })

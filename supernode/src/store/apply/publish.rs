@@ -1,4 +1,4 @@
-//! Makes paths point at sealed versions: the only moment of visibility (P2).
+//! Makes paths point at sealed versions. This is the only step that makes a version visible (P2).
 //!
 //! Invariant: an upload has one outcome. It is decided here, once, from the state at this position of the log, and
 //! every later request gets the same answer. The uploads of a batch are independent: one that is refused or cannot be
@@ -50,7 +50,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Publish) -> Result<log:
     Ok(log::PublishOutcomes { outcomes: outcomes? })
 }
 
-/// As far as these tables know, the upload was never opened: they are not the state that opened it.
+/// The error for an upload number that these tables never assigned, which means that they have lost state.
 fn state_lost(upload: u64, last: u64) -> Refusal {
     Refusal::new(
         Kind::Retry,
@@ -60,8 +60,8 @@ fn state_lost(upload: u64, last: u64) -> Refusal {
     .hint("restore the data of the names group")
 }
 
-/// The cluster's log has recorded the outcome of this upload, otherwise its row would exist: the request is a late
-/// duplicate. It is never answered with "refused", because the version may have been published and released since.
+/// The error for a late duplicate request. The row is gone, so the cluster's log must have recorded the outcome. The
+/// answer is never "refused", because the version may have been published and released since.
 fn forgotten(id: UploadId) -> Refusal {
     Refusal::new(
         Kind::Stale,
@@ -144,7 +144,7 @@ fn decide(
     }
 }
 
-/// What an accepted publication will write.
+/// The changes that an accepted publication will write.
 pub(super) struct Plan {
     pub(super) bucket: Bucket,
     path: RemotePath,
@@ -256,7 +256,7 @@ fn published(upload_id: u64) -> log::PublishOutcome {
     log::PublishOutcome { upload_id, published: true, ..log::PublishOutcome::default() }
 }
 
-/// Nothing is decided yet, and the cluster must conclude nothing.
+/// An outcome that decides nothing. The cluster must not act on it.
 fn undecided(id: UploadId, why: &Refusal) -> log::PublishOutcome {
     log::PublishOutcome { undecided: true, ..refused(id.get(), why.code(), why.message()) }
 }

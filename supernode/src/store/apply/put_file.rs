@@ -1,7 +1,7 @@
 //! Stores a small file with its content: opens and publishes an upload in one command.
 //!
-//! Invariant (P4): the key leads to one session, as with `open_upload.rs`. A refused file leaves nothing under its key, so that the
-//! client can open an ordinary upload with it.
+//! Invariant (P4): a key maps to one session, as in `open_upload.rs`. A refused file stores nothing under its key, so
+//! that the client can reuse the key for an ordinary upload.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::store::trash::TrashRetention;
 use crate::store::{content, counter, user};
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::PutFile) -> Result<log::UploadState, ApplyError> {
-    let upload = command.upload.as_ref().ok_or_else(|| Refusal::invalid("E_KEY", "a file without an upload"))?;
+    let upload = command.upload.as_ref().ok_or_else(|| Refusal::invalid("E_KEY", "the command has no upload"))?;
     let caller = user::caller(at.tables, upload.caller)?;
     let key = key(&upload.idempotency_key)?;
     if let Some(found) = session::by_key(at.tables, caller.id, key)? {
@@ -46,14 +46,14 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::PutFile) -> Result<log:
     Ok(log::UploadState { state: u32::from(State::Published.code()), ..session.reply(None, terms, true) })
 }
 
-/// Checks whether the names group may keep the content itself, in a bucket that wants so many `copies`.
+/// Checks whether the file may be stored inline in a bucket with replication factor `copies`.
 fn check_inline(at: ApplyContext<'_>, command: &log::PutFile, copies: u32) -> Result<(), ApplyError> {
     if copies > command.copies {
-        return Err(Refusal::not_inline("the bucket wants more copies than the supernodes are sure to have").into());
+        return Err(Refusal::not_inline("the bucket needs more copies than the supernodes guarantee").into());
     }
     let kept = counter::INLINE_BYTES.get(at.tables)?;
     if kept.saturating_add(command.content.len() as u64) > command.inline_bytes_max {
-        return Err(Refusal::not_inline("the supernodes keep as many bytes of small files as they may").into());
+        return Err(Refusal::not_inline("the supernodes' inline storage is full").into());
     }
     Ok(())
 }

@@ -17,11 +17,12 @@ use crate::store::counter;
 
 /// Most members whose addresses are stored.
 const MEMBERS_MAX: usize = 256;
-/// Most keys that are stored, the newest left out: whoever reports many keys does not displace those of the members.
+/// Maximum number of stored keys. The newest are dropped, so that a report with many keys cannot displace the members'
+/// keys.
 const KEYS_MAX: usize = 1024;
 const KEY_BYTES: usize = 32;
-/// How long a key counts after a report has left it out. A member that reports a false list, with a stolen key for
-/// instance, does not shut out the others: the cluster's leader corrects the list with its next report.
+/// How long a key stays valid after a report omits it. A member that reports a false list, for example with a stolen
+/// key, thus cannot lock out the others: the cluster's leader corrects the list in its next report.
 const FORMER_KEY_LIFETIME: Duration = Duration::from_secs(600);
 
 pub(super) fn apply(at: ApplyContext<'_>, command: log::RegisterCluster) -> Result<log::Done, ApplyError> {
@@ -57,7 +58,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: log::RegisterCluster) -> Resu
     Ok(log::Done {})
 }
 
-/// The keys of `members`, and those of `known` that still count at `now`.
+/// The keys of `members`, and the keys in `known` that are still valid at `now`.
 fn keys(known: &[log::MemberKey], members: &[log::Member], now: ClusterTime) -> Vec<log::MemberKey> {
     let mut reported: BTreeSet<&Bytes> = members.iter().flat_map(|member| &member.public_keys).collect();
     reported.retain(|key| key.len() == KEY_BYTES);

@@ -1,4 +1,5 @@
-//! Moves a file or directory within one bucket: one row, whatever the directory contains. Creates missing parents.
+//! Moves a file or directory within one bucket, and creates missing parents. Only one row moves, whatever the directory
+//! contains.
 
 use std::time::Duration;
 

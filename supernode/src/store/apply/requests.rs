@@ -1,4 +1,4 @@
-//! Applies requests other than uploads once per key (P4): stores the first reply, and returns it again to the same
+//! Deduplicates requests other than uploads by key (P4): stores the first reply, and returns it for retries of the same
 //! command.
 
 use common::ids::{IdempotencyKey, UserId};
@@ -15,7 +15,7 @@ use crate::store::counter;
 use crate::store::user::{self, Change};
 
 service::row! {
-    /// A request with the reply that it got.
+    /// A request with its stored reply.
     pub(super) struct Request in requests {
         user: UserId = user_id,
         key: IdempotencyKey = idempotency_key,
@@ -26,11 +26,11 @@ service::row! {
     }
 }
 
-/// Disk space that the kept replies to one user's requests may take: tens of thousands of them. Beyond it the user's oldest
-/// replies are deleted before their time, and the keys that could ask for them are refused. So nobody fills the disks with
-/// requests, and nobody who makes many is stopped.
+/// Disk space for one user's stored replies, enough for tens of thousands. Beyond it, the user's oldest replies are
+/// deleted early and their keys are refused. This keeps a user from filling the disks with requests, without blocking a
+/// user who makes many.
 const REPLIES_BYTES_MAX: u64 = if cfg!(test) { 200 << 10 } else { 16 << 20 };
-/// What a reply takes besides itself, in bytes: its row and three entries of indices.
+/// Overhead of a stored reply in bytes: its row and three index entries.
 const REPLY_ROW_BYTES: u64 = 200;
 
 /// Runs `work` unless it ran before under the same key. A key that is too old is refused, never applied.
@@ -64,7 +64,7 @@ pub(super) fn apply_once(
     Ok(request.reply.0)
 }
 
-/// Deletes the oldest replies to `user` until the others take no more than [`REPLIES_BYTES_MAX`].
+/// Deletes the oldest replies to `user` until the rest fit in [`REPLIES_BYTES_MAX`].
 fn forget_excess(tables: &Connection, user: UserId) -> rusqlite::Result<()> {
     while user::by_id(tables, user)?.is_some_and(|user| user.replies_bytes > REPLIES_BYTES_MAX) {
         let (latest, bytes): (ClusterTime, u64) = row::one(
@@ -94,7 +94,7 @@ pub(crate) fn keys_refused_before(tables: &Connection) -> rusqlite::Result<Clust
     counter::KEYS_REFUSED_BEFORE.get(tables).map(ClusterTime::from_millis)
 }
 
-/// The reply that this very request got before, if it is still kept.
+/// Returns the stored reply to this request, if there is one.
 /// Errors: the key is invalid, or was used for another request.
 pub(crate) fn kept_reply(tables: &Connection, asked: &log::Dedupe) -> Result<Option<log::Reply>, ApplyError> {
     match find(tables, UserId::new(asked.user_id), key(&asked.key)?)? {

@@ -1,6 +1,6 @@
-//! Retires a cluster that is lost for good, and drops in bounded steps what waits for it (P8).
+//! Retires a permanently lost cluster, and drops its pending releases and outcomes in bounded steps (P8).
 //!
-//! Everything that the cluster has not recorded counts as recorded: the cluster is fenced from now on, and cannot ask
+//! Everything that the cluster has not recorded counts as recorded, because the cluster is now fenced and cannot ask
 //! again.
 
 use proto::names_log::v1 as log;
@@ -21,7 +21,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::RetireCluster) -> Resul
     Ok(log::Done {})
 }
 
-/// Drops the releases and the outcomes of uploads that wait for retired clusters.
+/// Drops the pending releases and upload outcomes of retired clusters.
 pub(super) fn clear(at: ApplyContext<'_>, command: &log::SettleRetired) -> Result<log::Worked, ApplyError> {
     let limit = command.limit.clamp(1, ROWS_PER_COMMAND_MAX);
     let mut left = limit;

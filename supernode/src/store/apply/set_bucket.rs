@@ -1,7 +1,7 @@
-//! Sets how many copies the chunks have of what is uploaded to a bucket from now on.
+//! Sets the replication factor for new uploads to a bucket.
 //!
-//! Only administrators may: quotas count the bytes of files and not their copies, so that more copies take space that nobody
-//! is charged for, and a single copy gives up a promise of the installation (P1).
+//! Only administrators may do this. Quotas count logical bytes, so extra copies use space that nobody is charged for,
+//! and a single copy gives up the durability guarantee (P1).
 
 use common::error::Kind;
 use proto::COPIES_MAX;

@@ -1,4 +1,4 @@
-//! Sets how much a user may store. What the user stores already stays, also where it is more.
+//! Sets a user's quota. Existing files are kept even if they exceed it.
 
 use common::ids::UserId;
 use proto::names_log::v1 as log;

@@ -1,4 +1,5 @@
-//! Sets the role of a user. All logins end of one who is no administrator any more, and with them what they were shown of others.
+//! Sets the role of a user. Demoting an administrator ends all their logins, and with them any tickets for other users'
+//! data.
 
 use common::ids::UserId;
 use proto::names_log::v1 as log;

@@ -27,7 +27,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::SetUserEnabled) -> Resu
     Ok(log::Done {})
 }
 
-/// Refuses to take the last enabled administrator from the installation.
+/// Refuses to disable or demote the last enabled administrator.
 pub(super) fn check_others_administer(at: ApplyContext<'_>, target: &User) -> Result<(), ApplyError> {
     if !target.admin || !target.enabled || enabled_administrators(at)? > 1 {
         return Ok(());
@@ -37,7 +37,7 @@ pub(super) fn check_others_administer(at: ApplyContext<'_>, target: &User) -> Re
     Err(refusal.hint("create or enable another administrator first").into())
 }
 
-/// Their number, counted up to 2.
+/// Counts enabled administrators, up to 2.
 fn enabled_administrators(at: ApplyContext<'_>) -> rusqlite::Result<u64> {
     let query = "SELECT count(*) FROM (SELECT 1 FROM users WHERE admin = 1 AND enabled = 1 LIMIT 2)";
     row::one(at.tables, query, [])

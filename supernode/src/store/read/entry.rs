@@ -1,4 +1,4 @@
-//! What a path shows: a file with its current version, a directory, or a bucket.
+//! The entry at a path: a file with its current version, a directory, or a bucket.
 
 use common::ids::{Digest, DirectoryId, VersionId};
 use common::path::RemotePath;
@@ -24,9 +24,9 @@ pub(crate) enum Kind {
 pub(crate) struct Entry {
     pub(crate) kind: Kind,
     pub(crate) path: String,
-    /// Who uploaded the file, or owns the bucket.
+    /// The user who uploaded the file, or who owns the bucket.
     pub(crate) owner: String,
-    /// When the file was modified, or the directory was created. For people.
+    /// When the file was modified, or the directory was created. For display only.
     pub(crate) modified_wall_millis: u64,
     /// In order of key.
     pub(crate) metadata: Vec<log::Metadata>,
@@ -40,7 +40,7 @@ pub(crate) struct File {
     pub(crate) size_bytes: u64,
     /// BLAKE3 of its content.
     pub(crate) digest: Digest,
-    /// Name of the cluster that holds it; `None` if the names group keeps its content.
+    /// Name of the cluster that holds it; `None` if it is stored inline.
     pub(crate) cluster: Option<String>,
 }
 
@@ -74,7 +74,7 @@ impl FromRow for Entry {
     }
 }
 
-/// Size of an entry without its texts, in bytes.
+/// Size of an entry without its strings, in bytes.
 const ENTRY_BYTES: usize = 128;
 
 impl Entry {
@@ -123,8 +123,8 @@ pub(crate) fn of_version(connection: &Connection, path: String, version: Version
         .optional()
 }
 
-/// The entry at `path`, as `caller` may see it.
-/// Errors: `NotFound`: nothing is there, or nothing that the caller may see.
+/// The entry at `path`.
+/// Errors: `NotFound`: the path does not exist, or `caller` may not see it.
 pub(crate) fn stat(connection: &Connection, caller: Caller, path: &RemotePath) -> Result<Entry, ApplyError> {
     if path.is_root() {
         return Ok(Entry::of_root());

@@ -59,8 +59,8 @@ impl Page {
     }
 }
 
-/// Where a listing of `path` begins, if `caller` may see it.
-/// Errors: `NotFound`: nothing is there, or nothing that the caller may see. `Conflict`: a file is there.
+/// Returns the starting point for a listing of `path`.
+/// Errors: `NotFound`: the path does not exist, or `caller` may not see it. `Conflict`: the path is a file.
 pub(super) fn start(connection: &Connection, caller: Caller, path: &RemotePath) -> Result<Start, ApplyError> {
     if path.is_root() {
         return Ok(match caller.admin {
@@ -83,8 +83,8 @@ pub(crate) fn recursive(connection: &Connection, caller: Caller, asked: &Listing
     Ok(page.continued_after(position.as_deref()))
 }
 
-/// Adds the files of a walk for which `matches` returns true to `page`. It gets their paths below `start`. Returns the position of
-/// the walk, unless that has ended.
+/// Walks from `start` and adds the files that `matches` accepts to `page`. `matches` sees paths relative to `start`.
+/// Returns the position of the walk, or `None` if the walk has ended.
 pub(super) fn walk_into(
     page: &mut Page,
     connection: &Connection,
@@ -126,7 +126,7 @@ pub(crate) fn flat(connection: &Connection, caller: Caller, asked: &Listing<'_>)
     let start = start(connection, caller, asked.path)?;
     let bound = Bound::new(asked.prefix, asked.position);
     let wanted = asked.limit as u64 + 1;
-    // Until they are on the page, the paths of the entries are only their names.
+    // An entry's path holds only its name until the entry is added to the page.
     let mut entries = directories(connection, start, &bound, wanted)?;
     if let Start::Directory(id) = start {
         entries.extend(walk::files(connection, id, &bound, wanted)?);

@@ -1,8 +1,9 @@
-//! Walks over the files in some ranges of names, in order of their whole paths: a search reads only these if the search index
-//! says that all of its results are there.
+//! Walks the files in a set of name ranges, in order of their full paths. A search uses this when the search index has
+//! narrowed its results down to these ranges.
 //!
-//! Invariant: order and positions are those of `walk.rs`, so that each page of a search may come from either. Ranges may overlap,
-//! be empty, or lie outside of the search: the tables alone say what exists and who may see it (P9).
+//! Invariant: order and positions match those of `walk.rs`, so that each page of a search may come from either. Ranges
+//! may overlap, be empty, or lie outside the search. Only the tables determine which files exist and who may see them
+//! (P9).
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
@@ -16,7 +17,7 @@ use super::walk::{Bound, Budget};
 
 /// Memory for the paths of the ranges and of the directories above them.
 const PATHS_BYTES_MAX: usize = 8 << 20;
-/// What a path takes besides its text.
+/// Memory overhead per path.
 const PATH_OVERHEAD_BYTES: usize = 128;
 
 /// The names from `first` to `last`, both included, in one directory.
@@ -27,13 +28,13 @@ pub(crate) struct NameRange {
     pub(crate) last: String,
 }
 
-/// What a search covers: everything of `buckets` below `directory`.
+/// The extent of a search: everything in `buckets` below `directory`.
 pub(super) struct Scope {
     pub(super) directory: DirectoryId,
     pub(super) buckets: Vec<BucketId>,
 }
 
-/// Merges the ranges, and reads each only when its turn has come.
+/// Merges the ranges, reading each one lazily.
 pub(super) struct RangeWalk<'a> {
     connection: &'a Connection,
     /// Files without this text in their names are skipped.
@@ -94,7 +95,7 @@ impl<'a> RangeWalk<'a> {
         {
             let (path, version) = (cursor.path.clone(), cursor.version);
             self.advance(cursor)?;
-            // Of the cursors at one path, one with the file comes last.
+            // Among cursors at the same path, one that has the file sorts last.
             let comes_again = self.cursors.peek().is_some_and(|Reverse(next)| next.path == path);
             if comes_again || path <= self.position {
                 continue;
@@ -134,7 +135,8 @@ struct DirectoryPaths<'a> {
 }
 
 impl DirectoryPaths<'_> {
-    /// The path of `directory` within the scope, with its slash; `None` if it is elsewhere, in the trash, or gone.
+    /// The path of `directory` within the scope, with a trailing slash; `None` if it is outside the scope, in the
+    /// trash, or deleted.
     fn of(&mut self, directory: DirectoryId) -> rusqlite::Result<Option<Rc<str>>> {
         if let Some(known) = self.known.get(&directory) {
             return Ok(known.clone());

@@ -15,23 +15,23 @@ use crate::store::{bucket, content, moves, trash, version};
 /// A version that the caller may read.
 #[derive(Clone, Debug)]
 pub(crate) struct Resolved {
-    /// The path with the content of this version.
+    /// The entry for this version at the path.
     pub(crate) entry: Entry,
     pub(crate) version: VersionId,
     pub(crate) holder: Holder,
 }
 
-/// Who holds the content of a version.
+/// Where the content of a version is stored.
 #[derive(Clone, Debug)]
 pub(crate) enum Holder {
-    /// `stored_as`: the number under which the cluster knows the version, if that has moved there.
+    /// In a cluster. `stored_as` is the number by which the cluster knows the version, if it was moved there.
     Cluster { cluster: Cluster, stored_as: Option<VersionId> },
-    /// The names group keeps it itself: this is the content.
+    /// Inline in the names group. Holds the content.
     Names(Vec<u8>),
 }
 
-/// Resolves `path` to its current version, or to the version `wanted` of it.
-/// Errors: `NotFound`: nothing is there, or nothing that the caller may see. `Conflict`: a directory is there.
+/// Resolves `path` to its current version, or to the version `wanted`.
+/// Errors: `NotFound`: the path does not exist, or the caller may not see it. `Conflict`: the path is a directory.
 pub(crate) fn resolve(
     connection: &Connection,
     caller: Caller,

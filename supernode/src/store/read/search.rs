@@ -1,8 +1,8 @@
 //! Finds files whose name or path matches a pattern. A page reads a bounded number of rows. So it may be short, or
 //! even empty, and still have a next page.
 //!
-//! A page begins with a short walk, which is enough for a small tree or a common pattern. It continues in the ranges that the search
-//! index names, or else with a longer walk.
+//! A page begins with a short walk, which is enough for a small tree or a common pattern. It continues in the ranges
+//! that the search index returns, or else with a longer walk.
 
 use common::glob::Pattern;
 use common::ids::{BucketId, DirectoryId};
@@ -20,7 +20,7 @@ use crate::store::{bucket, tree};
 
 /// Rows of the walk with which a page begins.
 const FIRST_WALK_ROWS: u32 = if cfg!(test) { 1 } else { 1200 };
-/// Most buckets for which the index is asked, one after the other.
+/// Maximum number of buckets for an indexed search. The index is queried once per bucket.
 const INDEXED_BUCKETS_MAX: u32 = 1000;
 
 #[derive(Clone, Debug)]
@@ -45,8 +45,8 @@ impl Filter<'_> {
     }
 }
 
-/// Returns the files of a recursive listing that `filter` matches. `index` returns the ranges with all names of some buckets that
-/// contain some texts, if it can.
+/// Returns the files of a recursive listing that `filter` matches. Given buckets and texts, `index` returns ranges that
+/// cover all names containing the texts, or `None` if it cannot.
 pub(crate) fn search(
     connection: &Connection,
     caller: Caller,
@@ -80,7 +80,7 @@ pub(crate) fn search(
     Ok(page.continued_after(position.as_deref()))
 }
 
-/// What a walk from `start` covers; `None` if that is too many buckets.
+/// The scope of a walk from `start`; `None` if it has too many buckets.
 fn scope(connection: &Connection, start: Start) -> rusqlite::Result<Option<Scope>> {
     let (root, limit) = (DirectoryId::new(ROOT), INDEXED_BUCKETS_MAX + 1);
     let (directory, buckets) = match start {

@@ -14,7 +14,7 @@ use crate::store::{bucket, counter, subtree_totals, version};
 
 /// Open uploads are counted up to this number.
 pub(crate) const UPLOADS_COUNTED_MAX: u64 = 100_000;
-/// How many users the metrics name.
+/// How many users get their own metrics.
 const LARGEST_USERS: u32 = 20;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub(crate) struct Total {
     pub(crate) bytes: u64,
 }
 
-/// The totals over all users: files that paths name, and stored bytes with those in the trash.
+/// Totals over all users: files excluding the trash, and stored bytes including the trash.
 pub(crate) fn installation(connection: &Connection) -> rusqlite::Result<Total> {
     let bytes = row::one(connection, "SELECT coalesce(sum(used_bytes), 0) FROM users", [])?;
     let files = row::one(
@@ -34,21 +34,21 @@ pub(crate) fn installation(connection: &Connection) -> rusqlite::Result<Total> {
     Ok(Total { files, bytes })
 }
 
-/// What the metrics show of files and users.
+/// Counts of files and users for the metrics.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Census {
     pub(crate) total: Total,
-    /// Of small files that the names group keeps itself.
+    /// Bytes of inline files.
     pub(crate) inline_bytes: u64,
     pub(crate) uploads_open: u64,
     pub(crate) users: u64,
-    /// Those who have used more than 90 % of their quota.
+    /// Users who have used more than 90 % of their quota.
     pub(crate) users_near_quota: u64,
     /// The users who store most.
     pub(crate) largest: Vec<User>,
 }
 
-/// Counts all users and files, and open uploads up to some number.
+/// Counts all users and files, and open uploads up to [`UPLOADS_COUNTED_MAX`].
 pub(crate) fn census(connection: &Connection) -> rusqlite::Result<Census> {
     let near_quota = "SELECT count(*) FROM users WHERE quota_bytes > 0 AND used_bytes > quota_bytes / 10 * 9";
     Ok(Census {

@@ -24,7 +24,7 @@ pub(crate) struct Listing<'a> {
     pub(crate) rows_max: u32,
 }
 
-/// An item, with its version and the size of it if it is a file.
+/// A trash item, with its version and size if it is a file.
 #[derive(Clone, Debug)]
 pub(crate) struct ListedItem {
     pub(crate) item: Item,

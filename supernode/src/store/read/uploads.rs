@@ -33,8 +33,8 @@ pub(crate) fn get(connection: &Connection, holder: impl Into<Holder>, id: Upload
     Ok(Upload { session, entry })
 }
 
-/// Sessions that no caller could need if keys created before `refused_before` were refused, the earliest end first.
-/// Checks at most `limit` sessions.
+/// Sessions that could be deleted if keys created before `refused_before` were refused, in order of end time. Checks at
+/// most `limit` sessions.
 pub(crate) fn forgettable(
     connection: &Connection,
     refused_before: ClusterTime,

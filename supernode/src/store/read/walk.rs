@@ -7,7 +7,7 @@
 //! In every directory, the files (by name) and the subdirectories (by name and slash) are merged. This gives path
 //! order, because the path of everything in a directory begins with its name and a slash.
 //!
-//! Not owned: permissions. Only [`Start::Buckets`] limits a walk to the buckets of one owner (P9).
+//! This module does not check permissions. Only [`Start::Buckets`] limits a walk to the buckets of one owner (P9).
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -36,7 +36,7 @@ pub(crate) enum Start {
     Buckets(UserId),
 }
 
-/// Longest duration of one scan. Then it returns its position, because other scans wait for their turn.
+/// Time limit of one scan. The scan then returns its position, so that waiting scans can run.
 const SCAN_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// The rows and the time that a walk may use.
@@ -60,18 +60,18 @@ impl Budget {
         Self { rows, deadline: Some((clock.clone(), clock.now() + SCAN_TIME_MAX)) }
     }
 
-    /// Its time is over from the beginning.
+    /// A budget whose deadline has already passed.
     #[cfg(test)]
     pub(crate) fn expired() -> Self {
         Self { rows: u32::MAX, deadline: Some((Clock::real(), Instant::default())) }
     }
 
-    /// The same time, and no more than `rows` rows.
+    /// A budget with the same deadline and at most `rows` rows.
     pub(super) fn at_most(&self, rows: u32) -> Self {
         Self { rows: self.rows.min(rows), deadline: self.deadline.clone() }
     }
 
-    /// Charges one row. Returns whether there was room and time for it.
+    /// Charges one row. Returns whether the budget had a row and time left.
     pub(super) fn take_row(&mut self) -> bool {
         let had_room = self.rows > 0;
         self.rows = self.rows.saturating_sub(1);
@@ -91,8 +91,7 @@ pub(crate) enum Step {
     File(Box<Entry>),
     /// A directory, returned before its content; only if directories are asked for.
     Directory(String, DirectoryId),
-    /// Something here cannot be shown, because its path is too long for any request. Carries the beginning of the
-    /// path.
+    /// An entry cannot be listed, because its path is too long for any request. Carries the beginning of the path.
     Unnameable(String),
     /// The budget is used up: continue from [`Walk::position`].
     Paused,
@@ -116,10 +115,10 @@ struct Frame {
     source: Start,
     /// Path of this directory relative to the start, with its slash; empty for the start itself.
     base: String,
-    /// Their paths are only their names.
+    /// The paths of these entries hold only their names.
     files: VecDeque<Entry>,
     directories: VecDeque<(String, DirectoryId)>,
-    /// Where the names that are not fetched yet begin; `None` if all are fetched.
+    /// Where the next fetch begins; `None` if all names are fetched.
     files_after: Option<Bound>,
     directories_after: Option<Bound>,
 }
@@ -191,7 +190,7 @@ impl<'c> Walk<'c> {
         &self.position
     }
 
-    /// Builds the frames down to the position at which the walk continues, without reading what comes before it.
+    /// Builds the frames down to the position at which the walk continues, without reading earlier entries.
     fn descend(&mut self, start: Start, from: &Bound) -> rusqlite::Result<()> {
         let mut source = start;
         let mut base = String::new();
@@ -335,7 +334,7 @@ impl<'c> Walk<'c> {
     }
 }
 
-/// The files in `directory`, in order of name, at most `limit`. Their paths are only their names.
+/// The files in `directory`, in order of name, at most `limit`. Each entry's path holds only its name.
 pub(super) fn files(
     connection: &Connection,
     directory: DirectoryId,
