@@ -15,16 +15,16 @@ generated!(pub, "error");
 
 /// The code of errors that come from the transport, and not from a DBFS server.
 pub(crate) const E_TRANSPORT: &str = "E_TRANSPORT";
-/// The code of errors because a process does not have the certificate of the one that was called.
+/// The code for a process that does not have the expected certificate.
 pub const E_UNTRUSTED: &str = "E_UNTRUSTED";
 
-/// The code for an upload of more bytes than the quota left when it began.
+/// The code for an upload that exceeds the quota that remained when it began.
 pub const E_OVER_RESERVATION: &str = "E_OVER_RESERVATION";
-/// The code of a node whose disk could not be read or written.
+/// The code for a disk read or write failure on a node.
 pub const E_DISK_FAILED: &str = "E_DISK_FAILED";
-/// The code of a cluster that cannot judge a ticket at the moment, because it does not know the ticket's key.
+/// The code for a cluster that cannot verify a ticket at the moment, because it does not know the ticket's key.
 pub const E_TICKET_KEY: &str = "E_TICKET_KEY";
-/// The server did not finish the request in time, though its group works. It may still be carried out.
+/// The server did not finish the request in time, although its group works. The request may still be executed.
 pub const E_DEADLINE: &str = "E_DEADLINE";
 
 /// An error that crosses a process boundary.
@@ -90,7 +90,7 @@ impl RpcError {
     /// The error of a member that is not the leader; `leader` is the control address of the leader, if known.
     pub fn not_leader(leader: Option<String>) -> Self {
         let message = match &leader {
-            Some(address) => format!("this member does not lead; {address} does"),
+            Some(address) => format!("this member is not the leader; the leader is {address}"),
             None => "there is no leader at the moment".to_owned(),
         };
         Self { leader, ..Self::new(Kind::NotLeader, "E_NO_LEADER", message) }
@@ -163,12 +163,12 @@ impl From<RpcError> for Status {
     }
 }
 
-/// The error of a connection attempt that ended with the peer's certificate.
+/// Returns the error for a connection attempt that failed because of the peer's certificate.
 fn untrusted(status: &Status) -> Option<RpcError> {
     let mut source = std::error::Error::source(status);
     while let Some(error) = source {
         if let Some(untrusted) = error.downcast_ref::<Untrusted>() {
-            let hint = "another installation or somebody else answers there: compare the output of `dbfs cert \
+            let hint = "another installation or an impostor answers at this address: compare the output of `dbfs cert \
                         fingerprint` on a server before you log in again";
             return Some(RpcError::new(Kind::Denied, E_UNTRUSTED, untrusted.to_string()).hint(hint));
         }

@@ -1,4 +1,4 @@
-//! The fuzz targets of this crate: what peers send.
+//! Fuzz targets for the data that peers send.
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -25,7 +25,7 @@ use crate::ticket::{self, SigningKey, TicketVerifier};
 use crate::trace::TraceParent;
 
 const ATTEMPT: AttemptId = AttemptId::new(Epoch::new(1), 2);
-/// What a request may take beyond what was measured: a map begins with a block of this size.
+/// Allowance beyond the predicted size: a map's first allocation is this large.
 const SMALL_BYTES: usize = 1 << 10;
 
 fn body<B: Body + PartialEq + Debug + 'static>(example: B) -> Target {
@@ -140,7 +140,7 @@ fn whatever_was_changed_is_not_authentic() {
     let key = SigningKey::from_seed(KeyId::new(1), &[9; 32]).unwrap();
     let (verifier, accepted) = (TicketVerifier::new(10), [key.verifying_key()]);
     let ticket = ticket::Body { user_id: 7, expires_millis: 1000, ..ticket::Body::default() };
-    // Nobody without the key can correct a signature, so nothing is sealed again.
+    // A signature cannot be recomputed without the key, so mutated inputs are not resealed.
     run(&[
         Target::protected(
             "grant",
@@ -166,7 +166,7 @@ fn whatever_was_changed_is_not_authentic() {
     ]);
 }
 
-/// The request at `path`: what it takes in memory is known before it is decoded.
+/// The target for the request at `path`. It checks that the decoded size stays within the prediction.
 pub(crate) fn request<T: Message + PartialEq + Default + Debug + 'static>(path: &'static str) -> Target {
     let examples = [0, 1, 9].map(|count| T::decode(example(path, count).as_slice()).unwrap());
     Target::new(path, examples, T::encode_to_vec, move |bytes| {
@@ -175,7 +175,7 @@ pub(crate) fn request<T: Message + PartialEq + Default + Debug + 'static>(path: 
         let before = allocated();
         let decoded = T::decode(message).ok();
         let taken = allocated() - before;
-        // A text of one byte, which takes three in the message, takes eight.
+        // A one-byte string takes 3 bytes on the wire and 8 in memory.
         let bytes_max = measured + 3 * bytes.len() + SMALL_BYTES;
         assert!(taken <= bytes_max, "{taken} bytes, at most {bytes_max} were expected");
         decoded

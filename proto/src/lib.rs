@@ -3,7 +3,8 @@
 //! issues and another verifies.
 //!
 //! **Owns**: every byte format on the wire. `proto/*.proto` has one file per arrow between processes.
-//!
+//! **Owns**: every byte format on the wire. `proto/*.proto` has one file per direction of communication between
+//! processes.
 //! **Never knows**: how a request is decided. Generated types are used only at the edges (`api/` folders and RPC
 //! clients).
 //!
@@ -33,7 +34,7 @@ macro_rules! generated {
     };
 }
 
-/// The name of the supernodes' own group in orders. No cluster has it.
+/// The name that selects the names group in administrators' orders. No cluster may have this name.
 pub const SUPERNODES: &str = "supernodes";
 
 pub mod error;
@@ -100,7 +101,7 @@ pub mod names_log {
 
 /// Implemented by the request message of every call, from the `idempotency_level` that its `.proto` file states.
 pub trait Idempotency {
-    /// Whether the call can be repeated without harm even if the caller sent no idempotency key.
+    /// Whether the call is safe to retry even if the caller sent no idempotency key.
     const IS_IDEMPOTENT: bool;
 }
 
@@ -116,21 +117,21 @@ pub const PROTOCOL_VERSION_MIN: u32 = 3;
 
 /// Metadata key of a client's token. The value is `Bearer TOKEN`.
 pub const AUTHORIZATION_HEADER: &str = "authorization";
-/// Metadata key of the idempotency key of a request that must not be applied twice if its answer is lost (deletions,
-/// moves, changes of users): 32 hexadecimal digits, chosen once and reused for retries (P4). Uploads carry theirs in
-/// `OpenUpload`.
+/// Metadata key that carries the idempotency key of a request that must not be applied twice (deletions, renames,
+/// changes to users). The value is 32 hexadecimal digits, chosen once and reused for retries (P4). Uploads carry their
+/// key in `OpenUpload`.
 pub const IDEMPOTENCY_KEY_HEADER: &str = "dbfs-idempotency-key";
-/// Metadata key of the time at which the key of [`IDEMPOTENCY_KEY_HEADER`] was chosen, in decimal milliseconds of the
-/// time in `HelloReply`. A key older than the dedupe window is refused.
+/// Metadata key that carries the creation time of the idempotency key ([`IDEMPOTENCY_KEY_HEADER`]), in decimal
+/// milliseconds on the clock of `HelloReply`. A key older than the dedupe window is refused.
 pub const IDEMPOTENCY_BORN_HEADER: &str = "dbfs-idempotency-born-millis";
 
-/// The most items in one [`PutFilesRequest`](names::v1::PutFilesRequest), and in the other requests that carry several.
+/// Maximum number of items in a [`PutFilesRequest`](names::v1::PutFilesRequest) or any other batch request.
 pub const ITEMS_PER_REQUEST_MAX: usize = 64;
 /// The largest gRPC message of the control plane. A seal of the largest version fits.
 pub const CONTROL_MESSAGE_BYTES_MAX: usize = 32 << 20;
-/// The most chunks a version may have: 4 TiB of whole chunks.
+/// Maximum number of chunks in a version: 4 TiB with full chunks.
 pub const CHUNKS_PER_VERSION_MAX: u32 = 65_536;
-/// The most copies that the chunks of a bucket may have. The least is one.
+/// The highest replication factor of a bucket. The lowest is 1.
 pub const COPIES_MAX: u32 = 5;
-/// Copies of each chunk in a new bucket.
+/// The replication factor of a new bucket.
 pub const COPIES_DEFAULT: u32 = 2;

@@ -1,8 +1,9 @@
 //! Tickets: short-lived statements that the names layer signs with Ed25519, so that any holder of the public key can
 //! verify them offline. A cluster can verify a ticket but never issue one (P9).
 //!
-//! Tickets expire by the names group's replicated time, never by a wall clock (P7). A ticket also ends with the login
-//! for which it was issued ([`Principal`]). Chunkservers learn time, keys and ended logins from the supernodes.
+//! Tickets expire by the names group's replicated time, never by a wall clock (P7). A ticket is also revoked when the
+//! login for which it was issued ends ([`Principal`]). Chunkservers get the time, the keys and the revoked logins from
+//! the supernodes.
 
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 use common::error::Kind;
@@ -21,19 +22,19 @@ pub const TICKET_BYTES_MAX: usize = 4096;
 
 const CONTEXT: &[u8] = b"dbfs-ticket-1:";
 
-/// A user as authenticated by one login. Tickets and grants carry it, so that they end with the login.
+/// A user as authenticated by one login. Tickets and grants carry it, so that they can be revoked with the login.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Principal {
     /// The user.
     pub user: UserId,
-    /// Grows when all logins of the user end.
+    /// Increases when all logins of the user end.
     pub generation: u64,
     /// The login, unique among those of the user.
     pub login: u64,
 }
 
 impl Principal {
-    /// Nobody: for what nodes do among themselves, which ends with no login.
+    /// No user: the principal of node-to-node operations, which are not tied to any login.
     pub const NOBODY: Self = Self { user: UserId::new(0), generation: 0, login: 0 };
 }
 

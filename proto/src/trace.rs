@@ -1,6 +1,5 @@
-//! The trace of an operation: its id, which a client sends with each of its requests, under which servers log them, and which
-//! they pass on to each other. In the form of a W3C Trace Context (<https://www.w3.org/TR/trace-context/>), so that callers can
-//! bring one of their own.
+//! The trace id of an operation. A client sends it with each request; servers log it and pass it on to each other. It
+//! uses the W3C Trace Context format (<https://www.w3.org/TR/trace-context/>), so that callers can supply their own.
 
 use std::future::Future;
 
@@ -19,7 +18,7 @@ tokio::task_local! {
     static HANDLED: TraceParent;
 }
 
-/// A step of a trace. The next process gets it as `00-TRACE-SPAN-FLAGS`, in lower-case hexadecimal digits.
+/// One span of a trace. It is sent to the next process as `00-TRACE-SPAN-FLAGS`, in lower-case hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TraceParent {
     id: RequestId,
@@ -35,7 +34,7 @@ impl TraceParent {
         Self { id: RequestId::new(random.bytes()), span: span_id(random), flags: 1, parent: None }
     }
 
-    /// Reads a value of the header. `None` if it is invalid, or of a later version of the standard.
+    /// Parses a header value. Returns `None` if it is invalid or uses a later version of the standard.
     pub fn parse(text: &str) -> Option<Self> {
         let fields: Vec<&str> = text.split('-').collect();
         let &["00", trace, span, flags] = fields.as_slice() else { return None };
@@ -48,7 +47,7 @@ impl TraceParent {
         Some(Self { id, span, flags: u8::from_str_radix(flags, 16).ok()?, parent: None })
     }
 
-    /// The step that this process takes on behalf of its caller, which sent `self`.
+    /// Creates this process's span as a child of `self`, which the caller sent.
     #[must_use]
     pub fn child(self, random: &Random) -> Self {
         Self { span: span_id(random), parent: Some(self.span), ..self }
@@ -59,17 +58,17 @@ impl TraceParent {
         self.id
     }
 
-    /// The id of this step.
+    /// The id of this span.
     pub const fn span(self) -> u64 {
         self.span
     }
 
-    /// The id of the caller's step, if this one is that of a callee.
+    /// The id of the caller's span, if this is a child span.
     pub const fn parent(self) -> Option<u64> {
         self.parent
     }
 
-    /// Whether a tracing system may want this trace.
+    /// Whether the trace is marked as sampled.
     pub const fn is_sampled(self) -> bool {
         self.flags & 1 == 1
     }
@@ -79,7 +78,7 @@ impl TraceParent {
         self.to_string().parse().expect("digits and hyphens are valid in a header")
     }
 
-    /// Runs `work`, which handles the request of this trace: [`TraceParent::handled`] returns it there.
+    /// Runs `work` as the handler of this trace's request. Inside `work`, [`TraceParent::handled`] returns this value.
     pub fn handle<F: Future>(self, work: F) -> TaskLocalFuture<Self, F> {
         HANDLED.scope(self, work)
     }
@@ -101,8 +100,8 @@ fn span_id(random: &Random) -> u64 {
     random.number() | 1
 }
 
-/// Opens a span for a step of a trace: `trace_span!(DEBUG, "put", trace, attempt = ...)`. The log shows its id, and only exporters the
-/// fields that begin with `trace.`.
+/// Opens a `tracing` span within a trace: `trace_span!(DEBUG, "put", trace, attempt = ...)`. The log shows the trace
+/// id. Only exporters see the fields that begin with `trace.`.
 #[macro_export]
 macro_rules! trace_span {
     ($level:ident, $name:literal, $trace:expr $(, $($field:tt)+)?) => {

@@ -39,12 +39,12 @@ struct EpochReports {
     epoch: Option<Epoch>,
     since: Instant,
     reports: BTreeMap<ClusterId, Report>,
-    contests: BTreeMap<ClusterId, Contest>,
+    conflicts: BTreeMap<ClusterId, EpochConflict>,
 }
 
 /// Tracks reports from an earlier epoch of a cluster that keep arriving while a later leader also reports.
 #[derive(Clone, Copy, Debug)]
-struct Contest {
+struct EpochConflict {
     since: Instant,
     latest: Instant,
     is_logged: bool,
@@ -204,15 +204,15 @@ impl EpochReports {
         let Some(known) = later.map(|last| last.epoch) else {
             return Ok(());
         };
-        let begun = Contest { since: now, latest: now, is_logged: false };
-        let contest = self.contests.entry(id).or_insert(begun);
-        if is_over(contest.latest) {
-            *contest = begun;
+        let begun = EpochConflict { since: now, latest: now, is_logged: false };
+        let conflict = self.conflicts.entry(id).or_insert(begun);
+        if is_over(conflict.latest) {
+            *conflict = begun;
         }
-        contest.latest = now;
-        if is_over(contest.since) {
-            if !contest.is_logged {
-                contest.is_logged = true;
+        conflict.latest = now;
+        if is_over(conflict.since) {
+            if !conflict.is_logged {
+                conflict.is_logged = true;
                 tracing::error!(
                     cluster = %id,
                     "two processes claim to lead the cluster: find out who uses a certificate of its nodes"

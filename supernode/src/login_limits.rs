@@ -82,7 +82,7 @@ struct Tables {
     /// Pairs of account and address that have logged in, with the time of the last login.
     familiar: HashMap<u64, Instant>,
     /// The retry-after deadline of each delayed connection.
-    told: HashMap<u64, Instant>,
+    retry_deadlines: HashMap<u64, Instant>,
 }
 
 #[derive(Default)]
@@ -116,12 +116,12 @@ impl LoginLimits {
             None => vec![(key("account", account, ""), ACCOUNT), (key("address", "", &address), ADDRESS)],
         };
         let connection = key("connection", peer, "");
-        let early = tables.told.get(&connection).map_or(Duration::ZERO, |until| until.since(now));
+        let early = tables.retry_deadlines.get(&connection).map_or(Duration::ZERO, |until| until.since(now));
         let delays = counted.iter().map(|(key, _)| tables.counter(*key, now).until.since(now));
         let delay = delays.max().unwrap_or_default().max(early * 2).min(DELAY_MAX);
         if !delay.is_zero() {
-            make_room(&mut tables.told, connection, |until| Some(*until));
-            tables.told.insert(connection, now + delay);
+            make_room(&mut tables.retry_deadlines, connection, |until| Some(*until));
+            tables.retry_deadlines.insert(connection, now + delay);
             return Err(delayed(delay + ROUNDING));
         }
         let is_full = |(key, rule): &(u64, Rule)| {

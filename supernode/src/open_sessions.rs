@@ -37,11 +37,11 @@ const KEYS_RECORDED_MAX: usize = 1024;
 pub(crate) struct OpenSessions {
     /// Held while the first command of an epoch is committed.
     beginning: tokio::sync::Mutex<()>,
-    known: Mutex<Known>,
+    known: Mutex<EpochSessions>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct EpochSessions {
     /// The epoch whose first command is applied.
     begun: Option<Epoch>,
     /// Its lock also guards the step from taking a number to storing its session.
@@ -122,7 +122,7 @@ impl OpenSessions {
             // After this read, lagging reads show bucket settings that are at least as recent as the start of the
             // epoch.
             names.read_local(|_| Ok(())).await?;
-            *self.known.lock() = Known { begun: Some(ours), ..Known::default() };
+            *self.known.lock() = EpochSessions { begun: Some(ours), ..EpochSessions::default() };
         }
         Ok(())
     }
@@ -256,7 +256,7 @@ impl OpenSessions {
     }
 }
 
-impl Known {
+impl EpochSessions {
     fn of(&self, ours: Epoch) -> Option<&Self> {
         (self.begun == Some(ours)).then_some(self)
     }

@@ -29,7 +29,7 @@ const SALT_BYTES: usize = 16;
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// Nice increment of threads that check passwords of unknown callers. When the processors are busy, these threads get a
 /// third of the CPU time of other threads, so logins slow down but never starve.
-const STRANGERS_NICENESS: i32 = 5;
+const UNKNOWN_CALLER_NICENESS: i32 = 5;
 
 #[derive(Clone)]
 pub(crate) struct Passwords {
@@ -50,16 +50,16 @@ impl Passwords {
     pub(crate) fn new(checks_max: u32, waiting_max: u32, clock: Clock, random: Random) -> Self {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let checks_max = checks_max.min(u32::try_from(processors / 2).unwrap_or(u32::MAX)).max(1);
-        let places = |max| Admission::shared(max, waiting_max, WAIT_MAX, clock.clone());
-        let (checks, familiar, changes) = (places(checks_max), places(1), places(1));
+        let lane = |max| Admission::shared(max, waiting_max, WAIT_MAX, clock.clone());
+        let (checks, familiar, changes) = (lane(checks_max), lane(1), lane(1));
         Self { checks, familiar, changes, random, idle: Arc::default() }
     }
 
     /// Hashes `password` into a PHC string, for the user `setter`.
     /// Errors: `Busy`, or hashing failed.
     pub(crate) async fn hash(&self, password: Zeroizing<String>, setter: Option<UserId>) -> Result<String, RpcError> {
-        let place = self.changes.admit_for(setter.map(Holder::Principal)).await?;
-        let made = self.compute((place, 0), password, None, Params::default()).await?;
+        let permit = self.changes.admit_for(setter.map(Holder::Principal)).await?;
+        let made = self.compute((permit, 0), password, None, Params::default()).await?;
         Ok(made.to_string())
     }
 
@@ -75,12 +75,12 @@ impl Passwords {
         let known = known.and_then(|text| PasswordHash::new(&text).ok()).filter(|known| known.hash.is_some());
         let salt = known.as_ref().and_then(|known| known.salt);
         let params = known.as_ref().and_then(|known| Params::try_from(known).ok()).unwrap_or_default();
-        let (places, niceness) = match from {
+        let (lane, niceness) = match from {
             Holder::Principal(_) => (&self.familiar, 0),
-            _ => (&self.checks, STRANGERS_NICENESS),
+            _ => (&self.checks, UNKNOWN_CALLER_NICENESS),
         };
-        let place = places.admit_for(Some(from)).await?;
-        let made = self.compute((place, niceness), password, salt, params).await?;
+        let permit = lane.admit_for(Some(from)).await?;
+        let made = self.compute((permit, niceness), password, salt, params).await?;
         // `Output` compares in constant time.
         Ok(known.is_some_and(|known| known.hash == made.hash))
     }
@@ -88,7 +88,7 @@ impl Passwords {
     /// Hashes `password` with `salt`, or with a new one.
     async fn compute(
         &self,
-        (place, niceness): (RequestPermit, i32),
+        (permit, niceness): (RequestPermit, i32),
         password: Zeroizing<String>,
         salt: Option<Salt>,
         params: Params,
@@ -106,7 +106,7 @@ impl Passwords {
                 .and_then(|fresh| hash(password.as_bytes(), salt.unwrap_or(fresh), params, &mut memory));
             // Return the buffer before the permit, so that the next check finds it.
             idle.lock().push(memory);
-            drop(place);
+            drop(permit);
             // The caller may have gone.
             let _ = report.send(made);
         };

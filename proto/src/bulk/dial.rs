@@ -62,9 +62,9 @@ struct Inner {
 }
 
 impl Dialer {
-    /// Connects to the nodes of the cluster named `cluster_name` with the id `cluster`. `tls` offers
-    /// [`tls::ALPN_BULK`], and each connection uses what it is then. If `tls` presents a node's certificate, `as_node` is
-    /// that node's id.
+    /// Connects to the nodes of the cluster named `cluster_name` with the id `cluster`. `tls` must offer
+    /// [`tls::ALPN_BULK`]; each new connection uses its current value. If `tls` presents a node's certificate,
+    /// `as_node` is that node's id.
     ///
     /// # Errors
     /// The cluster's name is not valid in a certificate.
@@ -133,7 +133,7 @@ impl Inner {
         let connector = TlsConnector::from(self.tls.current());
         let stream = connector.connect(self.name.clone(), stream).await.map_err(unreachable)?;
         if !tls::peer_has_role(stream.get_ref().1.peer_certificates(), &self.role) {
-            let reason = "the process there has a certificate of another role";
+            let reason = "the peer's certificate has a different role";
             return Err(unreachable(io::Error::new(io::ErrorKind::PermissionDenied, reason)));
         }
         let stream: Box<dyn Duplex> = Box::new(stream);
@@ -190,7 +190,7 @@ impl std::fmt::Debug for Connection {
 }
 
 impl Connection {
-    /// A connection over `stream`; a test plays the node at its other end.
+    /// A connection over `stream`. The test acts as the node at the other end.
     #[cfg(test)]
     pub(super) fn over(stream: Box<dyn Duplex>, node: NodeId, deadlines: Deadlines) -> Self {
         let (reading, writing) = tokio::io::split(stream);
@@ -214,7 +214,7 @@ impl Connection {
         &self.target
     }
 
-    /// The bytes that move on the connection.
+    /// The connection's byte counters.
     pub fn activity(&self) -> &Activity {
         &self.activity
     }
@@ -254,8 +254,8 @@ impl Connection {
         }
     }
 
-    /// Writes a data frame; if `data` is empty, flushes the gathered frames. Returns `None` if no byte moves for the
-    /// limit.
+    /// Writes a data frame; if `data` is empty, flushes the buffered frames. Returns `None` if no byte moves within the
+    /// frame deadline.
     pub(super) async fn write(&mut self, first_block: u32, checksums: &[u64], data: &[u8]) -> Option<io::Result<()>> {
         let (request, limit) = (self.request, self.deadlines.frame);
         let (reader, writer) = (&mut self.reader, &mut self.writer);

@@ -15,7 +15,7 @@ use super::transport;
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages say what the fields are")]
 pub enum Error {
-    /// Nothing answers at the address, or the peer does not prove to be of the node's cluster.
+    /// Nothing answers at the address, or the peer cannot prove that it belongs to the node's cluster.
     #[error("cannot reach node {node} at {address}")]
     Connect { node: NodeId, address: String, source: io::Error },
     /// The node ended the connection and stated the reason.
@@ -37,10 +37,10 @@ pub enum Error {
     #[error(transparent)]
     Failed(#[from] Failure),
     /// A block from the node does not match its checksum: read it from another copy and report it.
-    #[error("node {node} sent block {block} of attempt {attempt} with other bytes than were stored")]
+    #[error("node {node} sent block {block} of attempt {attempt} with a checksum mismatch")]
     Corrupt { node: NodeId, attempt: AttemptId, block: u32 },
     /// The caller's blocks or lengths are inconsistent.
-    #[error("the request to node {node} is not one: {what}")]
+    #[error("invalid request to node {node}: {what}")]
     Misuse { node: NodeId, what: &'static str },
     /// This process already has the maximum number of connections.
     #[error("no connection to node {node} is free")]

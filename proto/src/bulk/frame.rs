@@ -1,8 +1,8 @@
 //! Frames: a fixed header, a small body, and in data frames a run of blocks after it.
 //!
-//! Invariant: a reader detects a desynchronised stream before it trusts any length, because the header has a checksum
-//! of its own. A length above its limit ends the connection (P10). The body has its own checksum; the blocks have
-//! theirs in the body ([`super::blocks`]), so that no byte is checksummed twice on the way.
+//! Invariant: a reader detects a desynchronised stream before it trusts any length, because the header has its own
+//! checksum. A length above its limit ends the connection (P10). The body has its own checksum, and the block checksums
+//! are in the body ([`super::blocks`]), so no byte is checksummed twice.
 //!
 //! Pure: no I/O here. [`super::transport`] reads and writes frames.
 
@@ -29,7 +29,7 @@ const FIRST_BLOCK_BYTES: usize = 4;
 pub struct RequestNumber(u32);
 
 impl RequestNumber {
-    /// The number of frames that concern the connection as a whole.
+    /// The request number used by frames that concern the whole connection.
     pub const CONNECTION: RequestNumber = RequestNumber(0);
 
     /// Wraps a number from the wire.
@@ -113,7 +113,7 @@ pub enum Malformed {
     #[error("the other side does not speak the bulk protocol")]
     Preface,
     /// There is no valid header where one is expected.
-    #[error("the stream is out of step: no frame header where one was due")]
+    #[error("the stream is out of sync: expected a frame header")]
     Header,
     /// A body does not match its checksum.
     #[error("a frame's body does not match its checksum")]
@@ -153,13 +153,13 @@ pub struct Header {
     pub request: RequestNumber,
     /// Length of the body, at most [`BODY_BYTES_MAX`].
     pub body_length: usize,
-    /// Length of the data behind the body, at most [`DATA_BYTES_MAX`].
+    /// Length of the data after the body, at most [`DATA_BYTES_MAX`].
     pub data_length: usize,
     body_checksum: u32,
 }
 
 impl Header {
-    /// The header for `body` with `data_length` bytes of data behind it.
+    /// The header for `body`, followed by `data_length` bytes of data.
     pub fn new(frame_type: FrameType, request: RequestNumber, body: &[u8], data_length: usize) -> Self {
         debug_assert!(body.len() <= BODY_BYTES_MAX && data_length <= DATA_BYTES_MAX, "limits");
         Self { frame_type, request, body_length: body.len(), data_length, body_checksum: crc64(body) as u32 }

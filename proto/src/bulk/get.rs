@@ -61,7 +61,7 @@ impl<C: DerefMut<Target = Connection>> Get<C> {
         match connection.write(0, &[], &[]).await {
             Some(Ok(())) => {}
             Some(Err(source)) => return Err(Error::Broken { node, source }),
-            None => return Err(Error::Timeout { node, what: "take a request", limit }),
+            None => return Err(Error::Timeout { node, what: "accept a request", limit }),
         }
         let end = request.offset.saturating_add(request.length);
         Ok(Get {
@@ -109,7 +109,7 @@ impl<C: DerefMut<Target = Connection>> Get<C> {
         }
         let into = into
             .get_mut(..frame.data_length)
-            .ok_or(Error::Misuse { node, what: "a buffer too short for a data frame" })?;
+            .ok_or(Error::Misuse { node, what: "the buffer is too short for a data frame" })?;
         self.connection.receive(self.attempt, &head, into).await?;
         self.next_block += count;
         Ok(Some(Received {

@@ -113,14 +113,14 @@ pub struct Grant {
     pub version: VersionId,
     /// The chunk's index in the version; stored in the record's header.
     pub index: u32,
-    /// The most bytes that may be written, or the bytes that there are to read.
+    /// The maximum number of bytes to write, or the number of bytes available to read.
     pub length_max: u64,
     /// The epoch in which the grant was issued.
     pub epoch: Epoch,
     /// Expiry time, by cluster time.
     pub expires: ClusterTime,
-    /// The login that caused the operation: the grant ends with it. Nodes share their buffer space fairly between
-    /// users.
+    /// The login that requested the operation. The grant is revoked with it. Nodes also use it to share their buffer
+    /// space fairly between users.
     pub principal: Principal,
 }
 

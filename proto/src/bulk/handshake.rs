@@ -90,7 +90,7 @@ fn check_hello(ours: &Hello, theirs: Hello) -> Result<Hello, Goodbye> {
             Kind::Invalid,
             "E_PROTOCOL_VERSION",
             format!(
-                "bulk protocol {} to {} is spoken here, not {} to {}",
+                "this node supports bulk protocol versions {} to {}, not {} to {}",
                 ours.version_min, ours.version_max, theirs.version_min, theirs.version_max
             ),
         ));

@@ -181,7 +181,7 @@ impl Body for PutBegin {
 pub struct PutEnd {
     /// Bytes of payload.
     pub length: u64,
-    /// BLAKE3 chaining value of the chunk at its place in the file.
+    /// BLAKE3 chaining value of the chunk at its offset in the file.
     pub digest: Digest,
 }
 

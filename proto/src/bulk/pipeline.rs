@@ -1,5 +1,5 @@
-//! Sends many puts or gets of small chunks over one connection. No request waits for the one before it, and those that are ready at the
-//! same time leave in one write. One task owns the connection; [`Pipeline`] is a handle to it.
+//! Sends many puts or gets of small chunks over one connection. No request waits for the previous one, and requests
+//! that are ready at the same time are sent in one write. One task owns the connection; [`Pipeline`] is a handle to it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,10 +20,10 @@ use super::transport::{self, Frame};
 
 /// The longest chunk that a pipeline accepts. A longer one gets a connection of its own ([`super::put`]).
 pub const PIPELINED_BYTES_MAX: usize = 256 << 10;
-/// The most unanswered requests on one connection. A server may refuse earlier.
+/// Maximum number of unanswered requests on one connection. A server may have a lower limit.
 pub const PIPELINED_REQUESTS_MAX: usize = 256;
 const QUEUE_JOBS_MAX: usize = 64;
-/// The most requests in one write.
+/// Maximum number of requests in one write.
 const JOBS_AT_ONCE_MAX: usize = 16;
 /// The limit of unanswered bytes on one connection, which the last write may exceed. It bounds how much a slow link
 /// has to transfer before it can answer a new put.
@@ -40,7 +40,7 @@ pub struct SmallPut {
     pub data: Bytes,
     /// One checksum per block.
     pub checksums: Vec<u64>,
-    /// BLAKE3 chaining value of the chunk at its place in the file.
+    /// BLAKE3 chaining value of the chunk at its offset in the file.
     pub digest: Digest,
 }
 
@@ -88,7 +88,7 @@ impl Pipeline {
         Self { node, jobs, activity, _alive }
     }
 
-    /// The bytes that move on the connection.
+    /// The connection's byte counters.
     pub fn activity(&self) -> &Activity {
         &self.activity
     }
@@ -104,7 +104,7 @@ impl Pipeline {
         let fits =
             (1..=PIPELINED_BYTES_MAX).contains(&put.data.len()) && blocks::count(put.data.len()) == put.checksums.len();
         if !fits {
-            return Err(Error::Misuse { node, what: "not a small chunk with its checksums" });
+            return Err(Error::Misuse { node, what: "a pipelined put needs a small chunk with one checksum per block" });
         }
         self.run(|done| Job::Put(put, done)).await
     }
@@ -112,10 +112,11 @@ impl Pipeline {
     /// Reads a whole chunk of up to [`PIPELINED_BYTES_MAX`] bytes. Dropping the future does not cancel the get.
     ///
     /// # Errors
-    /// As [`Get::next`](super::get::Get::next). The node may answer other requests and never this one: limit the wait.
+    /// As [`Get::next`](super::get::Get::next). The node may answer other requests but never this one, so callers need
+    /// their own timeout.
     pub async fn get(&self, request: GetRequest) -> Result<SmallChunk, Error> {
         if request.offset != 0 || !(1..=PIPELINED_BYTES_MAX as u64).contains(&request.length) {
-            return Err(Error::Misuse { node: self.node, what: "not the whole of a small chunk" });
+            return Err(Error::Misuse { node: self.node, what: "a pipelined get must read a whole small chunk" });
         }
         self.run(|done| Job::Get(request, done)).await
     }
@@ -140,7 +141,7 @@ enum Awaited {
 }
 
 impl Awaited {
-    /// The caller may have dropped its future.
+    /// Fails the request. The result is ignored if the caller has dropped its future.
     fn fail(self, error: Error) {
         match self {
             Self::Receipt(_, done) => drop(done.send(Err(error))),
@@ -156,7 +157,7 @@ struct PipelineTask {
     /// In sending order.
     pending: BTreeMap<RequestNumber, Waiting>,
     request: RequestNumber,
-    /// Detects that nothing moves while answers are due.
+    /// Detects a stalled connection while answers are outstanding.
     inactivity: InactivityCounter,
     /// The total length of the pending requests.
     waiting_bytes: u64,
@@ -261,7 +262,7 @@ impl PipelineTask {
             let goodbye: Goodbye = frame.decode().map_err(malformed)?;
             return Err(Error::Refused { node, goodbye });
         }
-        // The end of a get follows its one data frame, which has completed it.
+        // Ignore GetEnd: the get's single data frame has already completed it.
         let Some(Waiting { attempt, length, answer }) = self.pending.remove(&frame.request) else {
             return Ok(());
         };

@@ -27,8 +27,8 @@ common::settings! {
         pub idle_per_target_max: usize = 8,
         /// How long an idle connection stays open. Must be shorter than the servers' own limit.
         pub idle_for_max: Duration = Duration::from_secs(30),
-        /// How old a connection may become before another one takes its place, for which both sides use the certificates
-        /// and the trust that they have then. Must be shorter than the servers' own limit.
+        /// Maximum age of a connection. It is then replaced, so that both sides use their current certificates and
+        /// trust roots. Must be shorter than the servers' own limit.
         pub age_max: Duration = Duration::from_secs(30 * 60),
         /// How long a caller waits for a free connection.
         pub wait_max: Duration = Duration::from_secs(5),
@@ -99,7 +99,8 @@ impl Pool {
         Ok(Pooled { held: Some((connection, permit)), pool: self.clone() })
     }
 
-    /// Opens a new connection to `target`, and keeps it for later: a process that hangs does not answer.
+    /// Checks that `target` responds by opening a new connection, which a hung process cannot accept. The connection is
+    /// kept for later use.
     ///
     /// # Errors
     /// As [`Pool::connection`].
@@ -161,7 +162,7 @@ impl Inner {
     fn pipeline_cell(&self, target: &Target, direction: Direction) -> PipelineCell {
         let mut pipelines = self.pipelines.lock();
         let cell = pipelines.entry((target.clone(), direction)).or_default();
-        // Requests on the connection of an old pipeline go on: it ends with them.
+        // Requests in progress on an old pipeline continue. Its connection closes when they complete.
         if cell.get().is_some_and(|shared| !shared.pipeline.is_open() || self.is_old(shared.opened)) {
             *cell = Arc::default();
         }

@@ -47,7 +47,7 @@ impl Put<'_> {
             && blocks::count(data.len()) == checksums.len();
         let first_block = u32::try_from(self.length / BLOCK_BYTES as u64);
         let (true, Ok(first_block)) = (follows, first_block) else {
-            return Err(self.misuse("blocks that do not follow the last"));
+            return Err(self.misuse("the blocks do not continue the previous ones"));
         };
         self.write(first_block, checksums, data).await?;
         self.length += data.len() as u64;
@@ -61,7 +61,7 @@ impl Put<'_> {
     /// always safe.
     pub async fn finish(mut self, digest: Digest) -> Result<Receipt, Error> {
         if self.length == 0 {
-            return Err(self.misuse("a chunk without bytes"));
+            return Err(self.misuse("the chunk is empty"));
         }
         let end = PutEnd { length: self.length, digest };
         self.connection.writer.control(self.request, &end);
@@ -97,7 +97,8 @@ impl Put<'_> {
         self.write(0, &[], &[]).await
     }
 
-    /// As [`Connection::write`]. If that fails or stalls, the peer has often sent the reason before: then returns that.
+    /// Like [`Connection::write`]. If the write fails or stalls, returns the peer's own error if one has arrived, as it
+    /// often has.
     async fn write(&mut self, first_block: u32, checksums: &[u64], data: &[u8]) -> Result<(), Error> {
         let node = self.connection.target.node;
         let limit = self.connection.deadlines.frame;
@@ -108,7 +109,7 @@ impl Put<'_> {
                 return Ok(());
             }
             Some(Err(source)) => Error::Broken { node, source },
-            None => Error::Timeout { node, what: "take a frame", limit },
+            None => Error::Timeout { node, what: "accept a frame", limit },
         };
         self.failure_so_far()?;
         Err(error)

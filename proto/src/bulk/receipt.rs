@@ -22,7 +22,7 @@ pub struct Statement {
     pub attempt: AttemptId,
     /// Bytes of payload.
     pub length: u64,
-    /// BLAKE3 chaining value of the chunk at its place in the file.
+    /// BLAKE3 chaining value of the chunk at its offset in the file.
     pub digest: Digest,
 }
 

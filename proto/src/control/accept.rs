@@ -1,8 +1,8 @@
 //! The accept loop of the control plane.
 //!
-//! Invariant (P10): a peer that is slow, silent or hostile never delays the next connection, and connections of
-//! clients take no places of the nodes ([`Places`]). Handshakes and the connections of clients run on a runtime of their own:
-//! tasks of one runtime wait in one queue, where a heartbeat would wait behind every request of a crowd.
+//! Invariant (P10): a slow, silent or hostile peer never delays the next connection, and clients cannot use the
+//! connection slots reserved for nodes ([`Places`]). Handshakes and client connections run on a separate runtime,
+//! because the tasks of one runtime share a queue in which a heartbeat would wait behind a flood of client requests.
 
 use std::io;
 use std::pin::Pin;
@@ -34,8 +34,8 @@ const ACCEPTED_WAITING_MAX: usize = 64;
 const UNTRUSTED_LOG_PERIOD: Duration = Duration::from_secs(10);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// A connection ends if its peer takes nothing of the replies that wait for it in this time, or in twice of it. No request
-/// takes as long.
+/// A connection is closed if its peer reads none of its pending replies for this long (detection may take twice as
+/// long). No request takes this long.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 
 common::settings! {
@@ -54,11 +54,11 @@ common::settings! {
         pub counts: PlaceCounts = PlaceCounts::default(),
         /// How long a handshake may take.
         pub handshake_timeout: Duration = Duration::from_secs(5),
-        /// Concurrent calls on one connection. Further ones wait at their client, where they cost the server nothing: if it
-        /// took them all, an answer to anybody would wait for as many tasks.
+        /// Concurrent calls on one connection. Further calls wait at the client, where they cost the server nothing. If
+        /// the server accepted them all, every other caller would wait behind their tasks.
         pub calls_per_connection_max: u32 = 128,
-        /// How long a connection takes new calls. Then its peer opens another one, for which both use the certificates and
-        /// the trust that they have now.
+        /// How long a connection accepts new calls. The peer then opens a new one, so that both sides use their current
+        /// certificates and trust roots.
         pub connection_age_max: Duration = Duration::from_secs(50 * 60),
         /// How long running calls may continue after the shutdown signal.
         pub shutdown_grace: Duration = Duration::from_secs(5),
@@ -102,7 +102,7 @@ pub async fn serve(
             match ended.map_err(JoinError::try_into_panic) {
                 Ok(outcome) => outcome?,
                 Err(Ok(panic)) => std::panic::resume_unwind(panic),
-                // Its runtime has ended.
+                // The task's runtime has shut down.
                 Err(Err(_)) => break,
             }
         }
@@ -117,7 +117,7 @@ pub async fn serve(
         () = overdue => Ok(()),
     };
     accepting.abort();
-    // The listener is closed once the task has ended: the next server may bind the address.
+    // Wait for the task, so that the listener is closed and the next server can bind the address.
     let _ = accepting.await;
     places.close();
     outcome
@@ -149,7 +149,7 @@ struct Acceptor {
     clients: mpsc::Sender<Accepted>,
     members: mpsc::Sender<Accepted>,
     members_runtime: Handle,
-    /// When a caller with an untrusted certificate was logged.
+    /// When a caller with an untrusted certificate was last logged.
     untrusted_logged: Mutex<Option<Instant>>,
 }
 
@@ -191,7 +191,7 @@ impl Acceptor {
         let _ = server.send(accepted).await;
     }
 
-    /// Warns of a caller whose certificate is of another installation.
+    /// Logs a warning about a caller whose certificate belongs to another installation.
     fn log_untrusted(&self, from: &str, error: &io::Error) {
         let Some(reason) = tls::untrusted_peer(error) else {
             return;
@@ -200,20 +200,20 @@ impl Acceptor {
         let mut logged = self.untrusted_logged.lock();
         if logged.is_none_or(|last| now.since(last) >= UNTRUSTED_LOG_PERIOD) {
             *logged = Some(now);
-            tracing::warn!(from, reason, "a process with an untrusted certificate was turned away");
+            tracing::warn!(from, reason, "refused a process with an untrusted certificate");
         }
     }
 }
 
-/// Returns when the connection gives way, or when its peer takes no replies.
+/// Returns when the connection is evicted, or when its peer stops reading replies.
 async fn ends(place: Arc<Place>) {
     if place.end().guard(place.stalls(REPLY_TIMEOUT)).await.is_some() {
         place.count_refused(Refused::Slow);
-        tracing::debug!(from = place.address(), "ended a connection whose peer takes no replies");
+        tracing::debug!(from = place.address(), "closed a connection whose peer does not read replies");
     }
 }
 
-/// A connection after its handshake. It keeps its place until it is closed and its requests have ended.
+/// A connection after its handshake. It keeps its slot until it is closed and its requests have completed.
 struct Accepted {
     stream: CoalescingWriter<Box<TlsStream<Connection>>>,
     peer: Peer,

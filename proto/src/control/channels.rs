@@ -12,7 +12,7 @@ use tonic::transport::Channel;
 
 use super::connect::connect_counted;
 
-/// The most pooled channels; each is one connection. Beyond it, another one is closed.
+/// Maximum number of pooled channels; each is one connection. At the limit, opening a channel evicts another.
 const CHANNELS_MAX: usize = 256;
 
 /// Opens channels to processes of the installation and keeps them. Clones share the channels.
@@ -34,7 +34,7 @@ pub(super) struct PooledChannel {
 }
 
 impl PooledChannel {
-    /// How often the process has completed a handshake on this channel. It does so only while it lives.
+    /// The number of handshakes completed on this channel. An increase proves that the peer is alive.
     pub(super) fn connections(&self) -> u64 {
         self.connections.load(Ordering::Relaxed)
     }

@@ -1,9 +1,9 @@
 //! Coalesces writes that closely follow each other into one.
 //!
-//! HTTP/2 sends the head, the body and the end of a message as separate frames. Each comes from another task and is
-//! flushed by itself, so that a call of a few hundred bytes would become four packets, each encrypted, sent and
-//! received separately. Here a flush first lets all tasks run that are ready to run, and sends what they write along
-//! with the rest. It never waits for a timer.
+//! HTTP/2 sends the head, the body and the end of a message as separate frames. Each comes from a different task and is
+//! flushed separately, so a call of a few hundred bytes would become four packets, each encrypted, sent and received on
+//! its own. Here a flush first yields to all ready tasks, and then sends their writes together with its own. It never
+//! waits for a timer.
 
 use std::io;
 use std::pin::{Pin, pin};
@@ -15,7 +15,7 @@ use bytes::{Buf, BytesMut};
 use futures::task::AtomicWaker;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// The most bytes to buffer. A longer write is passed on without a copy.
+/// Maximum number of buffered bytes. A longer write is passed through without a copy.
 const HELD_BYTES_MAX: usize = 16 << 10;
 
 /// A stream that buffers writes until the next flush.
@@ -28,7 +28,7 @@ pub(super) struct CoalescingWriter<S> {
     turn: Arc<YieldToReadyTasks>,
 }
 
-/// Ends when all tasks that are ready now have run.
+/// Completes when all tasks that are ready now have run.
 #[derive(Debug, Default)]
 struct YieldToReadyTasks {
     over: AtomicBool,
@@ -53,8 +53,8 @@ impl<S: AsyncWrite + Unpin> CoalescingWriter<S> {
         if !self.flushing {
             self.flushing = true;
             let waker = Waker::from(Arc::clone(&self.turn));
-            // The runtime wakes a task that yields after the other ready tasks; outside of a runtime it is woken at
-            // once.
+            // The runtime wakes a yielding task after the other ready tasks. Outside a runtime, the task is woken
+            // immediately.
             let _ = pin!(tokio::task::yield_now()).poll(&mut Context::from_waker(&waker));
         }
         if !self.turn.over.swap(false, Ordering::Acquire) {

@@ -19,7 +19,7 @@ use super::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// The process at an address is not the one that was called: a retry there is of no use.
+/// The process at an address is not the expected one. Retrying that address does not help.
 #[derive(Debug, thiserror::Error)]
 #[error("{address} is not {name} of this installation: {reason}")]
 pub(crate) struct Untrusted {
@@ -28,7 +28,7 @@ pub(crate) struct Untrusted {
     reason: String,
 }
 
-/// For TCP and TLS together.
+/// Timeout for the TCP connection and the TLS handshake together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,13 +36,13 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Decides by the digest of its public key ([`tls::key_of`]) whether a server is the expected process.
 pub type ServerCheck = Arc<dyn Fn(Digest) -> bool + Send + Sync>;
 
-/// Opens a channel to the process of `role` at `address` (`host:port`). The channel connects at the first call and
-/// again after a lost connection; while it cannot connect, calls fail with `UNAVAILABLE`, which becomes an
-/// [`RpcError`](crate::error::RpcError) of kind `Denied` if the process has another certificate than expected. Must be
+/// Opens a channel to the process of `role` at `address` (`host:port`). The channel connects at the first call, and
+/// reconnects after a lost connection. While it cannot connect, calls fail with `UNAVAILABLE`. If the cause is an
+/// unexpected certificate, that status converts to an [`RpcError`](crate::error::RpcError) of kind `Denied`. Must be
 /// called inside a tokio runtime, which then runs the channel.
 ///
 /// `config` comes from [`common::tls::Identity::client_config`] (between nodes) or [`common::tls::client_config`]
-/// (clients), with [`common::tls::ALPN_CONTROL`]. Each new connection of the channel uses what it is then.
+/// (clients), with [`common::tls::ALPN_CONTROL`]. Each new connection uses its current value.
 ///
 /// # Errors
 /// The role's cluster name is not valid in a certificate.
@@ -55,7 +55,7 @@ pub fn connect(
     connect_to_key(network, address, role, config, Arc::new(|_| true))
 }
 
-/// As [`connect`], and counts in `connections` how often the process has completed a handshake.
+/// Like [`connect`], and counts completed handshakes in `connections`.
 pub(super) fn connect_counted(
     network: &Network,
     address: &str,

@@ -1,11 +1,12 @@
-//! Bounds the memory that requests and replies take.
+//! Bounds the memory used by requests and replies.
 //!
-//! tonic receives and decodes a whole request before it calls a handler, so before anybody has looked at a ticket. A reply
-//! stays in memory until the peer takes it. Therefore each message is received here first, and each reply leaves in pieces.
+//! tonic receives and decodes a whole request before it calls a handler, and thus before any ticket is checked. A reply
+//! stays in memory until the peer reads it. This module therefore receives each request before tonic does, and sends
+//! each reply in pieces.
 //!
-//! Invariants (P10): a service for members reads nothing from callers without a certificate. A request has a largest size,
-//! as it arrives and as it is decoded, and a least rate. All bytes of requests and replies count for their connection
-//! ([`Place::hold`](common::net::Place::hold)) until they are sent or dropped.
+//! Invariants (P10): an internal service reads nothing from callers without a certificate. A request has a maximum
+//! size, both encoded and decoded, and a minimum transfer rate. All bytes of requests and replies are charged to their
+//! connection ([`Place::hold`](common::net::Place::hold)) until they are sent or dropped.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -28,20 +29,20 @@ use super::shape;
 use crate::CONTROL_MESSAGE_BYTES_MAX;
 use crate::error::RpcError;
 
-/// The largest request of a client, but for [`SEAL`].
+/// The maximum size of a client request, except for [`SEAL`].
 pub const CLIENT_REQUEST_BYTES_MAX: usize = 64 << 10;
-/// The request that lists all chunks of a file. It may be as large as those of members.
+/// The request that lists all chunks of a file. It has the same size limit as requests from members.
 const SEAL: &str = "/dbfs.files.v1.Files/Seal";
-/// How many times the limit of its bytes a request may take once it is decoded.
+/// A decoded request may use this many times its encoded size limit.
 const DECODED_MAX: usize = 4;
-/// What a request takes besides its message.
+/// Memory overhead of a request, excluding its message.
 const CALL_BYTES: u64 = 8 << 10;
 /// A request may take this time, and the time that its bytes need at [`BYTES_PER_SECOND_MIN`].
 const RECEIVE_GRACE: Duration = Duration::from_secs(30);
 const BYTES_PER_SECOND_MIN: u64 = 8 << 10;
 /// The flag and the length that precede a message.
 const PREFIX_BYTES: usize = 5;
-/// A reply counts as taken in pieces of this size.
+/// A reply's memory is released in pieces of this size as the peer reads it.
 const PIECE_BYTES: usize = 64 << 10;
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
@@ -94,7 +95,7 @@ async fn exchange(route: &Route, peer: &Peer, request: Request<Body>) -> Result<
     if !memory.grow(decoded as u64) {
         return Err(no_memory(peer));
     }
-    // The handler keeps it, because it runs to its end even if the caller has gone.
+    // The handler holds this charge, because it runs to completion even if the caller disconnects.
     head.extensions.insert(Arc::new(memory.split((message.len() + decoded) as u64)));
     let body = Body::new(MessageBody { message, memory: None, next: None, rest: Body::empty() });
     let (head, mut body) = route.call(Request::from_parts(head, body)).await.into_parts();
@@ -106,7 +107,7 @@ async fn exchange(route: &Route, peer: &Peer, request: Request<Body>) -> Result<
         Ok(message) => (message, None),
         Err(trailers) => (Bytes::new(), Some(trailers)),
     };
-    // The request's share covers a short reply, so that the outcome of a change always reaches its caller.
+    // The request's overhead covers a short reply, so that the outcome of a change always reaches its caller.
     if !memory.grow((message.len() as u64).saturating_sub(CALL_BYTES)) {
         return Err(no_memory(peer));
     }
@@ -165,7 +166,7 @@ fn too_large(peer: &Peer, bytes_max: usize) -> Status {
 }
 
 fn no_memory(peer: &Peer) -> Status {
-    let message = "the requests and replies of one user take as much of this server's memory as they may";
+    let message = "this user's requests and replies have reached their memory limit on this server";
     refuse(peer, Refused::Memory, RpcError::new(Kind::Busy, "E_BUSY", message).retry_after(RETRY_AFTER))
 }
 
@@ -176,9 +177,9 @@ fn malformed(message: &str) -> Status {
 /// A body whose first message is known.
 struct MessageBody {
     message: Bytes,
-    /// Counts for the message, piece by piece; `None` if somebody else does.
+    /// The memory charge for the message, released piece by piece; `None` if it is held elsewhere.
     memory: Option<HeldBytes>,
-    /// What follows the message.
+    /// The frame that follows the message.
     next: Option<Frame<Bytes>>,
     rest: Body,
 }

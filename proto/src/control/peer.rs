@@ -37,7 +37,7 @@ impl Peer {
         &self.place
     }
 
-    /// The digest of the public key that the peer proved to own; `None` if it presented no certificate.
+    /// The digest of the peer's authenticated public key; `None` if it presented no certificate.
     pub fn public_key(&self) -> Option<Digest> {
         self.certificates.first().and_then(tls::key_of)
     }
@@ -47,13 +47,13 @@ impl Peer {
         self.place.address()
     }
 
-    /// Whose connection it is, for limits on requests.
+    /// The owner of the connection, for request limits.
     pub fn holder(&self) -> Holder {
         self.place.holder()
     }
 
-    /// Records that a request on the connection carried a valid token or ticket of `user`. The connection then no
-    /// longer gives way to unauthenticated ones. If the user has too many, it stays among those.
+    /// Records that a request on the connection carried a valid token or ticket of `user`. Unauthenticated connections
+    /// can then no longer evict it. If the user already has too many connections, it still counts as unauthenticated.
     pub fn authenticated(&self, user: UserId) {
         self.place.admit_principal(user);
     }

@@ -1,5 +1,5 @@
-//! Several gRPC services on one server: dispatch by the first segment of the path. `messages.rs` bounds what their requests
-//! and replies take.
+//! Serves several gRPC services on one server, dispatching by the first segment of the path. `messages.rs` bounds the
+//! memory of their requests and replies.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -52,7 +52,8 @@ impl Routes {
         self.add(service, false)
     }
 
-    /// Like [`Routes::with`], for callers with a certificate of the installation. Nothing is read from others.
+    /// Like [`Routes::with`], for callers with a certificate of the installation. Requests from other callers are
+    /// refused unread.
     #[must_use]
     pub fn with_internal<S: GrpcService>(self, service: S) -> Self {
         self.add(service, true)

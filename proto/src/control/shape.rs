@@ -1,9 +1,9 @@
-//! Computes how much memory a request takes once it is decoded, without decoding it: two bytes on the wire can become an
-//! element of a list that takes 120.
+//! Computes the decoded size of a request without decoding it. Two bytes on the wire can become a list element of 120
+//! bytes.
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
-/// A list that grows one by one has up to twice the memory that it needs.
+/// A list that grows one element at a time can have twice the capacity that it needs.
 const LIST_GROWTH: usize = 2;
 
 /// The fields of a message type that contain lists.
@@ -15,19 +15,19 @@ struct Shape {
 }
 
 enum Field {
-    /// A message that is a part of its parent.
+    /// A message that is stored inline in its parent.
     Message(Shape),
     Messages(Shape),
-    /// Packed or not.
+    /// Repeated numbers, packed or not.
     Numbers,
-    /// Texts, bytes, or entries of a map: the size of each without its content.
+    /// Repeated strings, bytes or map entries. Holds the size of each element without its content.
     Values(usize),
 }
 
 include!(concat!(env!("CARGO_MANIFEST_DIR"), "/src/generated/request_shapes.rs"));
 
-/// The memory that the decoded `message` takes besides the bytes of the message itself; `None` if it is malformed. `path` is
-/// that of the call. Returns 0 for a path that is not known.
+/// The memory that the decoded `message` needs in addition to its encoded bytes; `None` if it is malformed. `path` is
+/// the gRPC path of the call. Returns 0 for an unknown path.
 pub(crate) fn decoded_bytes(path: &str, message: &[u8]) -> Option<usize> {
     shape_of(path).map_or(Some(0), |shape| shape.decoded_bytes(message))
 }
@@ -50,7 +50,8 @@ impl Shape {
                 skip_field(wire_type, number, &mut message, DecodeContext::default()).ok()?;
             }
             let Some((_, field)) = self.fields.iter().find(|(known, _)| *known == number) else { continue };
-            // prost reads an entry of a map whatever its type is, and would find other fields than this function.
+            // prost decodes a map entry regardless of its wire type, and would then see different fields than this
+            // function.
             if wire_type != WireType::LengthDelimited && !matches!(field, Field::Numbers) {
                 return None;
             }
@@ -66,7 +67,7 @@ impl Shape {
     }
 }
 
-/// A request at `path` with `count` elements in each of its lists, as sent.
+/// An encoded request for `path` with `count` elements in each of its lists.
 #[cfg(test)]
 pub(crate) fn example(path: &str, count: usize) -> Vec<u8> {
     shape_of(path).map(|shape| shape.example(count)).unwrap_or_default()
@@ -119,7 +120,7 @@ mod tests {
     #[test]
     fn what_is_malformed_is_refused_and_streams_have_no_shape() {
         assert_eq!(decoded_bytes("/dbfs.files.v1.Files/Seal", &[0x1a, 9, 0]), None);
-        // An entry of a map that says it is a number of eight bytes, and hides the entries after it.
+        // A map entry with the wire type of an 8-byte number, which hides the entries after it.
         let hidden = [0x31, 0, 0x32, 0, 0x32, 0, 0x32, 0, 0];
         assert_eq!(decoded_bytes("/dbfs.names.v1.Names/OpenUpload", &hidden), None);
         assert!(is_single("/dbfs.names.v1.Names/Hello") && !is_single("/dbfs.raft.v1.Raft/Append"));

@@ -206,7 +206,7 @@ async fn each_newcomer_is_served_and_peers_keep_their_places() {
 
 const SEAL: &str = "/dbfs.files.v1.Files/Seal";
 
-/// Sends `message` to `path` without an end, or with it. Reads nothing of the reply.
+/// Sends `message` to `path`, and ends the request stream if `ends`. Reads nothing of the reply.
 async fn send(
     channel: &Channel,
     path: &str,
@@ -283,7 +283,7 @@ async fn requests_that_do_not_end_and_replies_that_nobody_takes_have_limited_mem
         request.abort();
     }
     eventually("their memory is free", || counts.held_bytes() == 0).await;
-    // A client takes 8 MiB of replies before it reads them.
+    // A client buffers 8 MiB of replies without reading them.
     let unread = fixture.channel(false, &Role::Supernode);
     let mut replies = Vec::new();
     let busy = loop {

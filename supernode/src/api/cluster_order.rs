@@ -13,7 +13,7 @@ use super::session::LoginSession;
 use crate::store::cluster;
 
 /// How long the cluster may take: a few of its heartbeats.
-const CARRIED_OUT_WITHIN: Duration = Duration::from_secs(8);
+const EXECUTION_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Makes the cluster `name` execute `order`. `what` names the action in the error for non-administrators. Returns a
 /// description of the resulting changes to voters and leadership.
@@ -28,7 +28,7 @@ pub(super) async fn give(call: &Call, name: &str, order: Order, what: &'static s
     let id = cluster.filter(|cluster| !cluster.retired).ok_or_else(unknown)?.id;
     let trace_parent = TraceParent::handled().map(|trace| trace.to_string()).unwrap_or_default();
     let order = ClusterOrder { number: context.random.number(), order: Some(order), trace_parent };
-    let execution = context.clock.timeout(CARRIED_OUT_WITHIN, context.cluster_orders.execute(id, order));
+    let execution = context.clock.timeout(EXECUTION_TIMEOUT, context.cluster_orders.execute(id, order));
     let ended = tokio::select! {
         ended = execution => ended,
         // The cluster now reports to the next leader, where the client retries the order.

@@ -25,10 +25,10 @@ pub(super) async fn handle(call: Call, request: wire::GetUploadRequest) -> Resul
     let longest = context.config.limits.request_time_max.get().saturating_sub(TIME_RESERVED);
     let wanted = Duration::from_millis(request.wait_millis.into()).min(longest);
     let mut upload = read_upload(&call, session, id).await?;
-    let place = if wanted.is_zero() { None } else { context.waits.try_admit() };
+    let permit = if wanted.is_zero() { None } else { context.waits.try_admit() };
     let begun = context.clock.now();
     let mut pause = PAUSE_FIRST;
-    while place.is_some() && upload.state() == wire::UploadState::Open && context.clock.now().since(begun) < wanted {
+    while permit.is_some() && upload.state() == wire::UploadState::Open && context.clock.now().since(begun) < wanted {
         context.clock.sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
         upload = read_upload(&call, session, id).await?;

@@ -13,12 +13,12 @@ use crate::context::Context;
 
 /// How long a session may exist only in the leader's memory. If the leader fails during this time, the client resends
 /// its data.
-const LASTING: Duration = Duration::from_secs(1);
+const IN_MEMORY_AGE_MAX: Duration = Duration::from_secs(1);
 const SESSIONS_MAX: usize = 500;
 
 pub(super) async fn record(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
     let now = context.clock.now();
-    let lasting = context.sessions.long_lived(epoch, now, LASTING, SESSIONS_MAX);
+    let lasting = context.sessions.long_lived(epoch, now, IN_MEMORY_AGE_MAX, SESSIONS_MAX);
     if lasting.is_empty() {
         return Ok(Step::Idle);
     }

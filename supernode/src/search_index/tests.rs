@@ -1,4 +1,4 @@
-//! A search with the index finds what a walk finds, however far the index is behind and whatever happens to its file.
+//! An indexed search returns the same results as a walk, however far the index lags and whatever happens to its file.
 
 use std::cell::Cell;
 

@@ -215,7 +215,7 @@ async fn small_files_are_kept_by_a_majority() {
     }
     let refused = next.resolve(resolving("/root/dir/f1", false)).await.unwrap_err();
     assert_eq!(refused.code, "E_CLIENT_VERSION");
-    // The same request again is answered as before, and so is an ordinary upload with one of its keys.
+    // A retry gets the same reply, and so does an ordinary upload with one of the request's keys.
     let again = next.put_files(names::PutFilesRequest { files: files.clone() }).await.unwrap();
     let versions = |reply: &names::PutFilesReply| -> Vec<u64> {
         reply.outcomes.iter().map(|one| one.status.as_ref().unwrap().upload_id).collect()
@@ -352,7 +352,7 @@ async fn with_a_nearly_full_disk_only_what_frees_goes_on() {
     let deleting = names::DeleteRequest { path: "/root/x".to_owned(), ..names::DeleteRequest::default() };
     root.delete(deleting).await.unwrap();
     assert!(root.list_paths("/root", true).await.is_empty());
-    // The file's version is released, and the cluster gets the release until it has recorded it.
+    // The file's version is released, and the release is resent until the cluster has recorded it.
     assert_eq!(root.empty_trash("/root").await.unwrap(), 1);
     let released = eventually("the release", || async { cluster.beat().await.releases.first().copied() }).await;
     let mut report = cluster.report();

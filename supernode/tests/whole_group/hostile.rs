@@ -1,4 +1,4 @@
-//! What users with ended logins and members of a cluster can do to the others.
+//! Users with revoked logins and rogue cluster members must not be able to harm others.
 
 use proto::names::v1 as names;
 
@@ -27,8 +27,8 @@ async fn a_login_that_has_ended_commits_nothing() {
     supernode.stop().await;
 }
 
-/// A request that cannot be applied does not cost the work of hashing a password, which begins with the check of the
-/// password's length.
+/// A request that cannot be applied must not cause password hashing. The length check precedes hashing, so its error
+/// would show that the request got that far.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_password_is_hashed_under_the_key_of_another_request() {
     let (_installation, supernode, root, _) = small().await;
@@ -39,7 +39,7 @@ async fn no_password_is_hashed_under_the_key_of_another_request() {
     let changing = names::SetPasswordRequest { user: String::new(), password: "short".to_owned() };
     let reused = names.set_password(keyed(&ada, changing.clone(), 1, born)).await;
     assert_eq!(code(reused), "E_KEY_REUSED");
-    // Nobody learns in this way which users there are.
+    // The replies do not reveal which users exist.
     for user in ["root", "nobody"] {
         let disabling = names::SetUserEnabledRequest { user: user.to_owned(), enabled: false };
         assert_eq!(code(names.set_user_enabled(keyed(&ada, disabling, 1, born)).await), "E_DENIED");
@@ -81,7 +81,7 @@ async fn a_token_of_an_ended_login_gets_no_place_of_a_user() {
     supernode.stop().await;
 }
 
-/// A stolen key of one node does not shut the others out.
+/// A stolen key of one node cannot lock out the other nodes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_reports_itself_alone_does_not_shut_out_its_cluster() {
     let (installation, supernode, root, mut alpha) = small().await;

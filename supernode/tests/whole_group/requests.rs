@@ -122,7 +122,8 @@ async fn accounts_are_changed_by_those_who_may() {
         |user: &str, role: names::UserRole| names::SetRoleRequest { user: user.to_owned(), role: role.into() };
     assert_eq!(code(ada.set_role(ranking("ada", names::UserRole::Admin)).await), "E_DENIED");
     assert_eq!(code(root.set_role(ranking("ada", names::UserRole::Unspecified)).await), "E_INVALID");
-    // Above the level of a new group, which rises once it knows its members.
+    // Changing roles needs a higher feature level than a new group has. The level rises once the group knows its
+    // members.
     let promoting = || async { root.set_role(ranking("ada", names::UserRole::Admin)).await.ok() };
     eventually("the group knows roles that change", promoting).await;
     assert_eq!(ada.list_users(names::ListUsersRequest {}).await.unwrap().users.len(), 2);
@@ -179,7 +180,7 @@ async fn an_upload_goes_from_open_to_published() {
     supernode.stop().await;
 }
 
-/// The next ticket says what the bucket has now, whether the session has a row or not.
+/// The next ticket carries the bucket's current replication factor, whether or not the session has a row.
 #[tokio::test(flavor = "multi_thread")]
 async fn tickets_say_how_many_copies_the_bucket_has() {
     let (_installation, supernode, root, _cluster) = small().await;
@@ -569,7 +570,7 @@ async fn a_token_that_was_revoked_reads_nothing() {
     supernode.stop().await;
 }
 
-/// One message with a certificate of a cluster does not end that cluster.
+/// One message from a non-member with the cluster's certificate must not lock the cluster out.
 #[tokio::test(flavor = "multi_thread")]
 async fn only_members_speak_for_a_cluster() {
     let (installation, supernode, root, mut alpha) = small().await;
@@ -580,7 +581,7 @@ async fn only_members_speak_for_a_cluster() {
     rogue.epoch = u64::MAX;
     assert_eq!(code(rogue.send(rogue.report()).await), "E_CERTIFICATE");
     assert_eq!(code(rogue.publish(rogue.publishing(&[1])).await), "E_CERTIFICATE");
-    // Nor does a member say that its cluster was rebuilt.
+    // Even a member cannot claim that its cluster was rebuilt.
     let mut report = alpha.report();
     report.status.as_mut().unwrap().generation = 1 << 40;
     assert_eq!(code(alpha.send(report).await), "E_GENERATION");
@@ -600,12 +601,12 @@ async fn a_login_that_ended_takes_nobody_else_along() {
     assert_eq!(code(asking(&first).await), "E_TOKEN_REVOKED");
     assert_eq!(asking(&second).await.unwrap(), "ada");
     assert_eq!(code(second.logout(out("root")).await), "E_DENIED");
-    // Nodes learn it with the number that the tickets of that login carry.
+    // Nodes receive the revocation with the login id that the tickets carry.
     let rules = cluster.ticket_rules(0).await.unwrap();
     let one = rules.revocations[0];
     assert!(one.login_id.is_some() && one.expires_millis > rules.names_time_millis + 12 * 3_600_000);
     assert!(cluster.ticket_rules(one.sequence).await.unwrap().revocations.is_empty());
-    // An administrator ends all of them.
+    // An administrator ends all logins of the user.
     root.logout(out("ada")).await.unwrap();
     assert_eq!(code(asking(&second).await), "E_TOKEN_REVOKED");
     let all = cluster.ticket_rules(one.sequence).await.unwrap().revocations;
@@ -665,7 +666,7 @@ async fn a_full_or_missing_cluster_is_said_plainly() {
     let status = root.status(names::StatusRequest {}).await.unwrap();
     assert!(!status.clusters[0].accepts_files);
     assert!(status.clusters[0].refuses_because.contains("one of three nodes"), "{status:?}");
-    // A session that is open already can continue: its key finds it, although no cluster takes new files.
+    // An open session can continue: its key finds it, although no cluster accepts new files.
     assert_eq!(root.open_upload(opening).await.unwrap().upload_id, first.upload_id);
     supernode.stop().await;
 }

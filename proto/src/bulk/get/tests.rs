@@ -17,7 +17,7 @@ use crate::bulk::transport::{FrameReader, FrameWriter};
 
 type Stream = tokio::io::DuplexStream;
 
-/// The node's end of the connection, which the test plays.
+/// The node's end of the connection, driven by the test.
 struct Node {
     reader: FrameReader<ReadHalf<Stream>>,
     writer: FrameWriter<WriteHalf<Stream>>,
@@ -180,7 +180,7 @@ fn begin() -> PutBegin {
     }
 }
 
-/// The result of a put that the node answers with `answer`, on a connection of its own or in a pipeline.
+/// The result of a put that the node answers with `answer`, on a dedicated connection or in a pipeline.
 async fn written(answer: Receipt, pipelined: bool) -> Result<Receipt, Error> {
     let (mut connection, mut node) = connect();
     let data = vec![5; 1000];

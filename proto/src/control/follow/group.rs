@@ -8,15 +8,15 @@ use parking_lot::Mutex;
 
 use crate::names::v1::Endpoint;
 
-/// The most members that are remembered: more than any group has.
+/// Maximum number of remembered members; larger than any group.
 const MEMBERS_MAX: usize = 64;
 
 /// A call that begins within this time after a failed one shares its deadline.
 const FOLLOWS_WITHIN: Duration = Duration::from_secs(2);
 
-/// A group as its callers know it.
+/// A caller's view of a group.
 pub struct RemoteGroup {
-    /// `supernodes`, or `members of cluster alpha`.
+    /// The group's name in messages: `supernodes`, or `members of cluster alpha`.
     pub whom: String,
     /// The role that every member must prove with its certificate.
     pub role: Role,
@@ -41,7 +41,7 @@ struct State {
 /// A call that failed without an answer.
 #[derive(Clone, Copy)]
 struct UnansweredCall {
-    /// Since when the group has not answered.
+    /// The time since which the group has not answered.
     unanswered_since: Instant,
     /// When the call ended.
     at: Instant,
@@ -53,22 +53,22 @@ impl RemoteGroup {
         Self { whom: whom.into(), role, state: Mutex::new(State { seeds, ..State::default() }) }
     }
 
-    /// Replaces the members with those that a server named, unless it named none.
+    /// Replaces the members with the list from a server's reply, unless that list is empty.
     pub fn learn(&self, members: &[Endpoint]) {
         let mut state = self.state.lock();
         let known: Vec<_> = members.iter().filter(|member| !member.control.is_empty()).collect();
         if !known.is_empty() {
             state.members = known.iter().take(MEMBERS_MAX).map(|member| member.control.clone()).collect();
         }
-        // A leader that answered as such is more reliable than one that another reply mentioned.
+        // A leader that has answered directly is more reliable than one that another member named.
         if state.leader.is_none() {
             state.leader = known.iter().find(|member| member.leader).map(|leader| leader.control.clone());
         }
     }
 
-    /// All addresses in the order to ask them: the leader first if `leader_first`, otherwise the member that answered
-    /// last; then the other members, then the seeds. Addresses that failed come last, the latest failure at the end:
-    /// calls with time for a single attempt reach every address in turn.
+    /// All addresses in the order in which to try them. The leader comes first if `leader_first`, otherwise the member
+    /// that answered last. The other members follow, then the seeds. Failed addresses come last, with the latest
+    /// failure at the end, so that successive calls with time for only one attempt try every address in turn.
     pub fn order(&self, leader_first: bool) -> Vec<String> {
         let state = self.state.lock();
         let mut order: Vec<String> = Vec::new();
@@ -82,14 +82,14 @@ impl RemoteGroup {
         order
     }
 
-    /// Since when the group has not answered, for a call that begins at `now`: since `now`, or, if the call closely
-    /// follows a failed one, since the same time as that one.
+    /// The start of the time limit for a call that begins at `now`. A call that closely follows a failed one inherits
+    /// that call's start; any other starts at `now`.
     pub(super) fn unanswered_since(&self, now: Instant) -> Instant {
         let given_up = self.state.lock().given_up;
         given_up.filter(|last| now.since(last.at) <= FOLLOWS_WITHIN).map_or(now, |last| last.unanswered_since)
     }
 
-    /// Records that a call failed at `at`, without an answer of the group since `unanswered_since`.
+    /// Records that a call failed at `at`, and that the group has not answered since `unanswered_since`.
     pub(super) fn given_up(&self, unanswered_since: Instant, at: Instant) {
         self.state.lock().given_up = Some(UnansweredCall { unanswered_since, at });
     }
@@ -99,7 +99,7 @@ impl RemoteGroup {
         self.state.lock().given_up = None;
     }
 
-    /// Records that `address` answered, and, if `led`, that it leads.
+    /// Records that `address` answered and, if `led`, that it is the leader.
     pub(super) fn answered(&self, address: &str, led: bool) {
         let mut state = self.state.lock();
         state.failed.retain(|failed| failed != address);
@@ -109,7 +109,7 @@ impl RemoteGroup {
         }
     }
 
-    /// Records that `address` named `leader`, or, without one, that it was of no use.
+    /// Records that `address` redirected to `leader`, or that it failed if `leader` is `None`.
     pub(super) fn failed(&self, address: &str, leader: Option<&str>) {
         let mut state = self.state.lock();
         state.failed.retain(|failed| failed != address && Some(failed.as_str()) != leader);
@@ -159,7 +159,7 @@ mod tests {
         assert_eq!(group.order(true), ["b", "seed", "a", "c"]);
         group.failed("b", Some("a"));
         assert_eq!(group.order(true), ["a", "b", "seed", "c"]);
-        // A reply that names nobody changes nothing.
+        // A reply without addresses changes nothing.
         group.learn(&endpoints(&[""], ""));
         assert_eq!(group.order(true), ["a", "b", "seed", "c"]);
     }

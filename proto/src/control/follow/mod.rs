@@ -1,14 +1,17 @@
 //! The client of a replicated group: finds a member that can answer a call, follows its leader, and decides about
 //! retries.
 //!
-//! Invariant: a call is retried only after errors that may pass, with growing waits and within a deadline (P10). A busy
-//! answer is a sign of life: it has a longer deadline of its own, and the other one begins anew. So is the answer that a
-//! request was not finished in time, which a server sends only while its group works. A member that takes new connections
-//! and does not answer has more work than it can do, and so has a silent leader that its followers still name: the first
-//! deadline is then as long as the other one.
-//! Consecutive calls to one group share the deadline, so that a caller without a quorum fails in time however many
-//! calls it makes. A silent process delays a call by at most `FIRST_TRY_MAX` before the next one is asked. What is known
-//! of a group ([`RemoteGroup`]) consists of hints only.
+//! Invariant: a call is retried only after transient errors, with growing waits and within a deadline (P10).
+//!
+//! There are two deadlines: a normal one for a group that does not answer, and a longer one for a busy group. A Busy
+//! answer shows that the group is alive, so it counts against the busy deadline and restarts the normal one. The same
+//! holds for `E_DEADLINE`, which a server sends only while its group works. The normal deadline is extended to the busy
+//! one if a member appears overloaded: it accepts new connections but does not answer, or it is a silent leader that
+//! its followers still name.
+//!
+//! Consecutive calls to one group share the deadline, so that without a quorum a caller fails in time however many
+//! calls it makes. A silent process delays a call by at most `FIRST_TRY_MAX` before the next one is asked. Everything
+//! in [`RemoteGroup`] is only a hint.
 //!
 //! A lost attempt (no answer, or an answer that leaves the outcome open) may have been applied. Requests that change
 //! state are therefore idempotent, or carry a key by which the servers recognise a retry (P4).
@@ -41,7 +44,7 @@ use retry::{FIRST_TRY_MAX, RetryState};
 pub struct CallSpec<'a> {
     /// The name of the call, for messages: `stat`.
     pub call: &'static str,
-    /// Who is called.
+    /// The group to call.
     pub group: &'a RemoteGroup,
     /// Whether only the leader can answer.
     pub of_leader: bool,
@@ -49,7 +52,7 @@ pub struct CallSpec<'a> {
     pub server_wait: Duration,
     /// No further attempt begins after this time; `None` for the caller's [`Patience`], which consecutive calls share.
     pub give_up_after: Option<Duration>,
-    /// The same while the group is busy; `None` for the caller's [`Patience`].
+    /// Like `give_up_after`, while the group is busy; `None` for the caller's [`Patience`].
     pub busy_give_up_after: Option<Duration>,
     /// Whether an answer proves that the group works, and not only the member that answered.
     pub of_group: bool,
@@ -69,7 +72,7 @@ impl<'a> CallSpec<'a> {
         }
     }
 
-    /// Asks any member for something that it knows without the group.
+    /// A call that any member can answer from its local state, without a quorum.
     pub fn member(call: &'static str, group: &'a RemoteGroup) -> Self {
         Self { of_group: false, ..Self::any(call, group) }
     }
@@ -79,7 +82,7 @@ impl<'a> CallSpec<'a> {
         Self { of_leader: true, ..Self::any(call, group) }
     }
 
-    /// The same call with `timeout` for its first attempt, for an answer that takes longer than that to a small call.
+    /// The same call with `timeout` for its first attempt. Use it for calls that are slower than a small call.
     #[must_use]
     pub fn within(self, timeout: Duration) -> Self {
         Self { server_wait: timeout.saturating_sub(FIRST_TRY_MAX), ..self }
@@ -93,7 +96,7 @@ pub struct Patience {
     pub call_timeout: Duration,
     /// No further attempt begins once the group has not answered for this time.
     pub give_up_after: Duration,
-    /// The same for a busy group, which works.
+    /// Like `give_up_after`, for a group that works but is busy.
     pub busy_give_up_after: Duration,
 }
 
@@ -103,7 +106,7 @@ impl Patience {
         Self { call_timeout: limit, give_up_after: limit, busy_give_up_after: limit }
     }
 
-    /// How long `ask` may go on without an answer, or, if `is_busy`, with answers that ask for patience.
+    /// How long `ask` may continue without an answer or, if `is_busy`, with only busy answers.
     fn limit(&self, ask: CallSpec<'_>, is_busy: bool) -> Duration {
         let busy = ask.busy_give_up_after.unwrap_or(self.busy_give_up_after);
         ask.give_up_after.unwrap_or(if is_busy { busy } else { self.give_up_after })
@@ -114,7 +117,7 @@ impl Patience {
 pub struct MemberChannel {
     /// The member's control address.
     pub address: String,
-    /// Leads there.
+    /// The channel to that address.
     pub channel: Channel,
     time_limit: Duration,
 }
@@ -140,7 +143,7 @@ pub struct GroupClient {
 }
 
 impl GroupClient {
-    /// A client with connections of its own. `tls` is as for [`super::connect`].
+    /// A client with its own connections. `tls` is as for [`super::connect`].
     pub fn new(network: Network, tls: impl Into<Reloadable<ClientConfig>>, clock: Clock, random: Random) -> Self {
         Self { channels: ChannelPool::new(network, tls), clock, random }
     }
@@ -162,7 +165,7 @@ impl GroupClient {
         let shares_deadline = ask.of_group && ask.give_up_after.is_none();
         let mut since = if shares_deadline { ask.group.unanswered_since(begun) } else { begun };
         let mut retries = RetryState::new();
-        // Whether a member that did not answer is known to live, and none has said since what is wrong.
+        // Whether a silent member is known to be alive, and no member has reported a specific error since.
         let mut is_slow = false;
         loop {
             let Some(address) = retries.pick(&ask.group.order(ask.of_leader)) else {
@@ -197,15 +200,15 @@ impl GroupClient {
                 ask.group.failed(&address, leader);
             }
             if error.code == E_DEADLINE {
-                // It needs more time than it had.
+                // Give the next attempt more time.
                 retries.silent(&address, now);
             }
-            // A member that works but cannot decide now, as it is busy or does not know the key of the ticket.
+            // The member works but cannot decide now: it is busy, or does not know the ticket's key yet.
             let is_busy = error.kind == Kind::Busy || matches!(error.code.as_str(), E_TICKET_KEY | E_DEADLINE);
             let limit = patience().limit(ask, is_busy || is_slow);
             let counted_from = if is_busy { begun } else { since };
-            // The wait counts too: no attempt begins after the limit. Except that a redirect is followed at once even
-            // then, because it shows that the group has a leader again.
+            // The wait counts toward the limit, and no attempt begins after the limit. The exception is an immediate
+            // redirect, which shows that the group has a leader again.
             let is_due =
                 |wait: &Duration| now.since(counted_from) + *wait < limit || (leader.is_some() && wait.is_zero());
             let wait = retries.after(&address, &error, leader, &ask.group.order(false), &self.random);
@@ -251,7 +254,7 @@ impl GroupClient {
 /// Why an attempt failed.
 enum Failure {
     Error(RpcError),
-    /// The member did not answer in time. It `lives` if it has completed a handshake in the meantime.
+    /// The member did not answer in time. `lives` is true if it completed a handshake in the meantime.
     Silence {
         lives: bool,
     },

@@ -1,4 +1,4 @@
-//! The retries of one call: which member is asked next, and after which wait. Pure but for the jitter.
+//! The retries of one call: which member to ask next, and how long to wait first. Pure except for the jitter.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use common::time::Instant;
 
 use crate::error::{E_TRANSPORT, E_UNTRUSTED, RpcError};
 
-/// The waits between attempts. The deadline of the call ends them.
+/// The waits between attempts. Only the call's deadline limits their number.
 const WAITS: Schedule =
     Schedule { first: Duration::from_millis(20), longest: Duration::from_secs(1), tries_max: u32::MAX };
 
@@ -17,8 +17,8 @@ const WAITS: Schedule =
 /// a slow but working group is eventually reached.
 pub(super) const FIRST_TRY_MAX: Duration = Duration::from_millis(1_500);
 
-/// How many redirects in a row are followed. Members that redirect to each other know no leader: after a wait, the
-/// others are asked.
+/// How many consecutive redirects are followed. Members that redirect to each other know no leader, so the call then
+/// waits and asks the others.
 const REDIRECTS_AT_ONCE_MAX: u32 = 3;
 
 /// How long redirects to a member that timed out are ignored: an election takes up to 2 s.
@@ -62,7 +62,7 @@ pub(super) struct RetryState {
     backed_off: Vec<(String, Instant)>,
     /// The last answer of a member.
     answer: Option<RpcError>,
-    /// The first error because of a member's certificate.
+    /// The first error caused by an untrusted certificate.
     untrusted: Option<RpcError>,
 }
 
@@ -81,7 +81,7 @@ impl RetryState {
         }
     }
 
-    /// The next of `members`, which are in the order to ask them; `None` if there is none.
+    /// Picks the next address from `members`, which are in order of preference; `None` if there is none.
     pub(super) fn pick(&mut self, members: &[String]) -> Option<String> {
         let address = self.next.take().or_else(|| {
             let fresh = members.iter().find(|address| !self.asked.contains(address));
@@ -99,7 +99,7 @@ impl RetryState {
         Some(address)
     }
 
-    /// The timeout of the next attempt. No attempt may begin after `left`.
+    /// The timeout of the next attempt. `left` is the time remaining until the call's deadline.
     pub(super) fn time_limit(&self, longest: Duration, left: Duration) -> Duration {
         FIRST_TRY_MAX.saturating_mul(1 << self.silences.min(10)).min(longest.min(left).max(FIRST_TRY_MAX))
     }
@@ -173,7 +173,7 @@ impl RetryState {
     pub(super) fn end(self, last: RpcError) -> CallError {
         match (self.answer, self.untrusted) {
             (Some(answer), _) if last.code == E_UNTRUSTED => CallError::Answered(Box::new(answer)),
-            // If nobody else answered, the process that is not trusted is the reason.
+            // If no other member answered, report the untrusted process.
             (None, Some(untrusted)) => CallError::Answered(Box::new(untrusted)),
             (None, None) if last.kind.is_passing() => {
                 CallError::Unreachable { tried: self.tried, last: Box::new(last) }

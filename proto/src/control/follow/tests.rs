@@ -1,4 +1,4 @@
-//! One table of situations: what the members of a group answer; which of them is asked when, and what the caller gets.
+//! Table-driven tests. Each case gives the members' answers, and the expected sequence of attempts and outcome.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -12,31 +12,31 @@ use crate::names::v1::Endpoint;
 
 /// The answer to one attempt.
 #[derive(Clone, Copy, Debug)]
-enum Says {
+enum Behavior {
     Yes,
     /// Another member leads.
     Leads(&'static str),
     NoLeader,
-    /// Come back after so many milliseconds.
+    /// Busy; retry after this many milliseconds.
     Busy(u64),
     Refuses,
-    /// It works, but has no time for the request, and says so shortly before the caller gives up.
+    /// The member works but cannot finish the request in time, and says so shortly before the attempt times out.
     Late,
-    /// No answer within any time.
+    /// Never answers.
     Nothing,
-    /// The same, on a connection that it has just accepted.
+    /// Accepts a new connection but never answers.
     Slow,
     /// Nobody listens at the address.
     Down,
     /// The certificate there has another role.
     Stranger,
-    /// The member did what it was asked, and its answer was lost.
+    /// The member executed the request, but its answer was lost.
     Lost,
 }
 
-use Says::{Busy, Down, Late, Leads, Lost, NoLeader, Nothing, Refuses, Slow, Stranger, Yes};
+use Behavior::{Busy, Down, Late, Leads, Lost, NoLeader, Nothing, Refuses, Slow, Stranger, Yes};
 
-impl Says {
+impl Behavior {
     async fn answer(self) -> Result<Response<()>, Status> {
         let error = match self {
             Yes => return Ok(Response::new(())),
@@ -54,9 +54,10 @@ impl Says {
     }
 }
 
-/// A situation, its known leader, what the members `a`, `b` and `c` say (each repeats its last answer), and one line for
-/// each call: the member asked after so many seconds (in steps of half a second), and the outcome.
-type Situation = (&'static str, Option<&'static str>, [&'static [Says]; 3], &'static [&'static str]);
+/// A test case: its description, the known leader, the answers of the members `a`, `b` and `c` (each repeats its last
+/// answer), and one expected line per call. A line lists the attempts as `member@seconds` (in steps of half a second),
+/// then the outcome.
+type Situation = (&'static str, Option<&'static str>, [&'static [Behavior]; 3], &'static [&'static str]);
 
 const SITUATIONS: &[Situation] = &[
     ("the leader is known", Some("b"), [&[], &[Yes], &[]], &["b@0, ok", "b@0, ok"]),
@@ -169,17 +170,17 @@ const PATIENCE: Patience = Patience {
     busy_give_up_after: Duration::from_secs(35),
 };
 
-/// The most attempts that a line shows.
+/// Maximum number of attempts shown in a line.
 const SHOWN_MAX: usize = 5;
 
 struct Installation {
     client: GroupClient,
     group: RemoteGroup,
-    says: Mutex<BTreeMap<String, VecDeque<Says>>>,
+    says: Mutex<BTreeMap<String, VecDeque<Behavior>>>,
 }
 
 impl Installation {
-    fn new(leader: Option<&str>, says: [&[Says]; 3]) -> Self {
+    fn new(leader: Option<&str>, says: [&[Behavior]; 3]) -> Self {
         tls::install_provider();
         let trusted = RootCertStore::empty();
         let tls = ClientConfig::builder().with_root_certificates(trusted).with_no_client_auth();
@@ -196,7 +197,7 @@ impl Installation {
         }
     }
 
-    fn next(&self, member: &str) -> Says {
+    fn next(&self, member: &str) -> Behavior {
         let mut says = self.says.lock();
         let left = says.get_mut(member).unwrap();
         if left.len() > 1 { left.pop_front().unwrap() } else { left[0] }

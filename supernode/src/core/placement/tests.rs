@@ -44,7 +44,7 @@ fn ten_at_once_spread_over_equals() {
 
 #[test]
 fn files_arrive_in_proportion_to_strength() {
-    // Four to one, also if the processors were busy all the time when they were last looked at.
+    // The ratio is 4:1, even if the last sample showed fully busy processors.
     for busy in [750, 990, 1000] {
         let mut clusters = [idle(0), idle(1)];
         clusters[1].cpu_permille = busy;
@@ -77,7 +77,7 @@ fn clusters_that_are_silent_or_full_are_left_out() {
     assert!(choose::<usize>(&[], Some(1), POLICY, &random).is_err());
 }
 
-/// Its leader has not heard from its nodes yet. An upload that waits a moment finds room.
+/// The cluster's leader has no reports from its nodes yet. An upload that waits briefly finds room.
 #[test]
 fn a_cluster_that_starts_is_not_full() {
     let starting = Candidate { capacity_bytes: 0, free_bytes: 0, ..idle(0) };

@@ -1,4 +1,4 @@
-//! A names group of one member without a log, for tests: applies commands to tables in memory, one after the other.
+//! A single-member names group without a log, for tests. Applies commands in sequence to in-memory tables.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::store::{schema, session, user};
 
-/// How long the tests keep things in the trash.
+/// The trash retention in tests.
 pub(crate) const KEEP_MILLIS: u64 = 10_000;
 /// The dedupe window of the tests.
 pub(crate) const WINDOW_MILLIS: u64 = 100_000;
@@ -29,7 +29,7 @@ pub(crate) struct TestGroup {
 }
 
 impl TestGroup {
-    /// With an administrator `root`, users `ada` and `bob`, and the cluster `alpha`.
+    /// Creates a group with an administrator `root`, users `ada` and `bob`, and the cluster `alpha`.
     pub(crate) fn new() -> Self {
         let tables = Connection::open_in_memory().unwrap();
         schema::create_latest(&tables).unwrap();
@@ -139,7 +139,7 @@ impl TestGroup {
         }
     }
 
-    /// The command that stores `content` at `path` without a cluster.
+    /// The command that stores `content` inline at `path`.
     pub(crate) fn putting(&mut self, user: &str, path: &str, content: &[u8]) -> log::PutFile {
         let upload = log::OpenUpload { cluster_id: Vec::new().into(), ..self.opening(user, path) };
         log::PutFile {
@@ -153,7 +153,7 @@ impl TestGroup {
         }
     }
 
-    /// Stores a small file without a cluster.
+    /// Stores a small file inline.
     pub(crate) fn put_small(&mut self, user: &str, path: &str, content: &[u8]) -> VersionId {
         let command = self.putting(user, path, content);
         match self.run(Command::PutFile(command)).unwrap() {

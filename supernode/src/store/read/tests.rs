@@ -1,4 +1,4 @@
-//! Tests what the queries return, to whom, in which order, page by page.
+//! Tests of the read queries: results, permissions, order and paging.
 
 use common::glob::Pattern;
 use common::ids::{DirectoryId, UploadId, VersionId};

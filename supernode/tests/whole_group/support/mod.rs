@@ -1,4 +1,4 @@
-//! Supernodes within one process, with real TLS, real files and loopback connections. The tests play the clusters.
+//! Supernodes within one process, with real TLS, real files and loopback connections. The tests act as the clusters.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -98,12 +98,12 @@ impl Installation {
 }
 
 /// TCP transport that reports the address it is bound to.
-struct Telling {
+struct AddressReporter {
     tcp: Network,
     told: parking_lot::Mutex<Option<oneshot::Sender<String>>>,
 }
 
-impl Transport for Telling {
+impl Transport for AddressReporter {
     fn bind<'a>(&'a self, address: &'a str) -> Pending<'a, std::io::Result<Box<dyn Listen>>> {
         Box::pin(async move {
             let listener = self.tcp.bind(address).await?;
@@ -139,7 +139,7 @@ impl Supernode {
         let seams = Seams {
             clock: Clock::real(),
             random: Random::system(),
-            network: Network::from_transport(Arc::new(Telling {
+            network: Network::from_transport(Arc::new(AddressReporter {
                 tcp: network,
                 told: parking_lot::Mutex::new(Some(told)),
             })),
@@ -277,7 +277,7 @@ impl Client {
         }
     }
 
-    /// A file with `content`, under a key of its own.
+    /// A file with `content`, under a new key.
     pub async fn small_file(&self, path: &str, content: &[u8]) -> names::FilePut {
         let opening = self.opening(path).await;
         names::FilePut {
@@ -352,7 +352,7 @@ pub fn hello() -> names::HelloRequest {
     }
 }
 
-/// Plays the leader of a cluster towards the registry.
+/// Acts as the leader of a cluster toward the registry.
 pub struct Cluster {
     registry: RegistryClient<Channel>,
     pub id: [u8; 16],
@@ -419,7 +419,7 @@ impl Cluster {
         eventually("heartbeat", || async { self.send(self.report()).await.ok() }).await
     }
 
-    /// What a node of the cluster needs to judge tickets.
+    /// Fetches the data that a node needs to verify tickets.
     pub async fn ticket_rules(&self, revocations_known: u64) -> Outcome<registry::TicketRules> {
         let request = registry::TicketRulesRequest { cluster: self.name.clone(), revocations_known };
         opened(self.registry.clone().get_ticket_rules(request).await)

@@ -205,7 +205,7 @@ fn a_logout_ends_one_login_or_all() {
     assert_eq!(code_for(&mut bench, fresh), "ok");
 }
 
-/// Whoever has an old token does not follow, or stop, what its user uploads since.
+/// The holder of a revoked token cannot see or abort uploads that the user began later.
 #[test]
 fn a_login_that_has_ended_sees_and_aborts_its_own_uploads_alone() {
     let mut bench = TestGroup::new();
@@ -230,7 +230,7 @@ fn a_login_that_has_ended_sees_and_aborts_its_own_uploads_alone() {
     assert_eq!(bench.state(later), Session::Open);
 }
 
-/// What chunkservers learn: (user, login, generation).
+/// The revocations that chunkservers receive: (user, login, generation).
 fn revocations(bench: &TestGroup, known: u64) -> Vec<(u64, Option<u64>, u64)> {
     let rows = revocation::after(&bench.tables, known, 10_000).unwrap();
     assert!(rows.is_sorted_by_key(|row| row.sequence));
@@ -249,7 +249,7 @@ fn chunkservers_learn_every_end_of_a_login() {
     assert_eq!(bench.code(by_root), "ok");
     assert_eq!(revocations(&bench, 0), [(bob, None, 2), (ada, None, 2)], "it covers the single login");
     assert_eq!(revocations(&bench, 2), [(ada, None, 2)]);
-    // The end of all logins is never forgotten, that of one is with what was issued to it.
+    // A revocation of all logins is kept forever. A revocation of one login is deleted once its tickets have expired.
     let later = log::Caller { login_id: 2, ..bench.caller("ada") };
     assert_eq!(bench.code(logout(later, Some(2))), "ok");
     bench.now = 5_001;
@@ -354,7 +354,7 @@ fn leaders_with_different_windows_apply_a_key_once() {
     assert!(bench.apply(fresh).refusal.is_none());
 }
 
-/// Refused deletions of long paths, each under a key of its own.
+/// Fills the reply store with refused deletions of long paths, each under its own key.
 #[test]
 fn the_replies_to_one_user_take_a_bounded_space() {
     let mut bench = TestGroup::new();
@@ -373,11 +373,11 @@ fn the_replies_to_one_user_take_a_bounded_space() {
     let kept = bench.count("requests");
     assert!((60..90).contains(&kept), "{kept} replies are kept");
     bench.check_accounts();
-    // A kept reply is returned. A request whose reply may have been deleted is not applied again.
+    // A stored reply is returned. A request whose reply may have been deleted is not applied again.
     assert_eq!(ask(&mut bench, 199, begun + 200), "E_NOT_FOUND");
     assert_eq!(ask(&mut bench, 5, begun + 6), "E_KEY_EXPIRED");
     assert_eq!(ask(&mut bench, 999, begun + 6), "E_KEY_EXPIRED");
-    // The keys of other users count as before.
+    // The keys of other users are not affected.
     let making = log::MakeDirectory {
         caller: Some(bench.caller("bob")),
         path: "/bob/d".to_owned(),

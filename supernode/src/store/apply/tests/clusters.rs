@@ -154,7 +154,7 @@ fn a_key_that_a_report_leaves_out_counts_for_ten_minutes() {
         keys.map(|key| (key.public_key[0], key.valid_until_millis)).collect::<Vec<_>>()
     };
     assert_eq!(report(1_000, vec![member(1, 1), member(2, 2)]), [(1, None), (2, None)]);
-    // Many invented members displace no key.
+    // Reporting many fake members does not displace any key.
     let invented = (0..250).map(|at| member(at, 3 + at as u8)).collect();
     assert_eq!(report(2_000, invented)[..2], [(1, Some(602_000)), (2, Some(602_000))]);
     assert_eq!(report(3_000, Vec::new())[..2], [(1, Some(602_000)), (2, Some(602_000))], "without members");

@@ -1,4 +1,5 @@
-//! A row with a value that no build writes causes an error in every reader; no default takes its place (P5).
+//! A row with a value that no build writes causes an error in every reader, instead of being replaced by a default
+//! (P5).
 
 use common::ids::{ClusterId, DirectoryId, IdempotencyKey, UploadId, UserId, VersionId};
 use common::time::ClusterTime;

@@ -245,7 +245,7 @@ fn a_path_that_is_gone_stands_in_the_way_of_no_move() {
     let (deep, place) = (vec!["d".repeat(200); 10].join("/"), vec!["p".repeat(200); 12].join("/"));
     bench.put("ada", &format!("/ada/tree/a/{deep}/file"));
     bench.put("ada", &format!("/ada/tree/b/{deep}/file"));
-    // More files than a move looks at.
+    // More files than a move may read.
     for name in 0..150 {
         bench.put("ada", &format!("/ada/tree/{name}"));
     }
@@ -259,7 +259,7 @@ fn a_path_that_is_gone_stands_in_the_way_of_no_move() {
     bench.check_accounts();
 }
 
-/// Every command that makes files or directories counts them, and stops at the limit.
+/// Every command that creates files or directories counts them, and is refused at the limit.
 #[test]
 fn files_and_directories_of_a_user_are_limited() {
     let mut bench = TestGroup::new();
@@ -295,7 +295,7 @@ fn files_and_directories_of_a_user_are_limited() {
     };
     assert_eq!(try_at(&mut bench, 4, rename("/ada/new/f")), "E_TOO_MANY_ENTRIES");
     assert_eq!(try_at(&mut bench, 4, rename("/ada/a/f")), "ok");
-    // What is in the trash counts until it is released, and a restoration may make parents.
+    // Trash items count until they are released, and a restore may create parents.
     assert_eq!(bench.delete("ada", "/ada/a", true), "ok");
     assert_eq!(bench.user("ada").entries, 4);
     let restore =

@@ -25,7 +25,7 @@ enum Operation {
     Delete { path: String, recursive: bool },
 }
 
-/// Few names, some of which sort differently with a slash after them.
+/// Uses only a few names, some of which sort differently when followed by a slash.
 fn path() -> impl Strategy<Value = String> {
     prop::collection::vec(prop::sample::select(vec!["a", "a-b", "b"]), 1..4)
         .prop_map(|names| format!("/ada/{}", names.join("/")))

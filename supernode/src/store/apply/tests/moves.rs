@@ -1,4 +1,4 @@
-//! The content of small files moves to a cluster, whatever happens to the files and to the uploads meanwhile.
+//! Moves of inline files to a cluster, with concurrent changes to the files and failures of the uploads.
 
 use common::ids::{UploadId, VersionId};
 use common::lifecycle::Session;

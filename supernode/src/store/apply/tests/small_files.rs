@@ -1,4 +1,4 @@
-//! Small files whose content the names group keeps itself.
+//! Small files that are stored inline in the names group.
 
 use common::ids::{UploadId, VersionId};
 use common::lifecycle::Session;
@@ -37,7 +37,7 @@ fn they_are_stored_read_replaced_restored_and_released() {
     assert_eq!(read(&bench, "/ada/dir/f").unwrap(), b"newer");
     assert_eq!(in_trash(&bench, old), b"old");
     bench.check_accounts();
-    // A file of a cluster takes its place, and the other way round.
+    // A file in a cluster replaces the inline file, and vice versa.
     bench.put("ada", "/ada/dir/f");
     assert_eq!(read(&bench, "/ada/dir/f"), None);
     bench.put_small("ada", "/ada/dir/f", b"");
@@ -63,7 +63,7 @@ fn a_repeated_command_stores_nothing_twice() {
         }
     }
     assert_eq!(bench.count("versions"), 1);
-    // The same key for an ordinary upload leads to it, and for another path to nothing.
+    // An ordinary upload with the same key finds the stored file. With another path, the key is refused.
     let mut opening = command.upload.clone().unwrap();
     assert_eq!(bench.open_with(opening.clone()).unwrap(), UploadId::new(1));
     opening.path = "/ada/g".to_owned();

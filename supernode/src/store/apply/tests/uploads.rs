@@ -379,7 +379,7 @@ fn sessions_that_nobody_asks_about_end() {
     bench.check_accounts();
 }
 
-/// A client that was killed keeps no quota reserved; one that returns still publishes if there is room.
+/// A killed client's quota reservation is freed. If the client returns, it can still publish if there is room.
 #[test]
 fn idle_sessions_give_back_their_reservations() {
     let mut bench = TestGroup::new();
