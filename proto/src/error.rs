@@ -85,7 +85,7 @@ impl RpcError {
     /// The error of a member that is not the leader; `leader` is the control address of the leader, if known.
     pub fn not_leader(leader: Option<String>) -> Self {
         let message = match &leader {
-            Some(address) => format!("this member does not lead; {address} does"),
+            Some(address) => format!("this member is not the leader; the leader is {address}"),
             None => "there is no leader at the moment".to_owned(),
         };
         Self { leader, ..Self::new(Kind::NotLeader, ErrorCode::NoLeader, message) }
@@ -164,12 +164,12 @@ impl From<RpcError> for Status {
     }
 }
 
-/// The error of a connection attempt that ended with the peer's certificate.
+/// Returns the error for a connection attempt that failed because of the peer's certificate.
 fn untrusted(status: &Status) -> Option<RpcError> {
     let mut source = std::error::Error::source(status);
     while let Some(error) = source {
         if let Some(untrusted) = error.downcast_ref::<Untrusted>() {
-            let hint = "another installation or somebody else answers there: compare the output of `dbfs cert \
+            let hint = "another installation or an impostor answers at this address: compare the output of `dbfs cert \
                         fingerprint` on a server before you log in again";
             return Some(RpcError::new(Kind::Denied, ErrorCode::Untrusted, untrusted.to_string()).hint(hint));
         }

@@ -1,4 +1,4 @@
-//! Returns the state of an upload. Waits for its outcome for as long as the caller asks, within limits.
+//! Returns the state of an upload, optionally waiting a limited time for its outcome.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::store::read::uploads::get;
 /// First pause between two reads of a session while a caller waits for its outcome.
 const PAUSE_FIRST: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// Part of a request's time limit that is reserved for everything but waiting.
+/// The part of a request's time limit that is not available for waiting.
 const TIME_RESERVED: Duration = Duration::from_secs(2);
 
 pub(super) async fn handle(call: Call, request: wire::GetUploadRequest) -> Result<wire::UploadStatus, RpcError> {
@@ -25,10 +25,10 @@ pub(super) async fn handle(call: Call, request: wire::GetUploadRequest) -> Resul
     let longest = context.config.limits.request_time_max.get().saturating_sub(TIME_RESERVED);
     let wanted = Duration::from_millis(request.wait_millis.into()).min(longest);
     let mut upload = read_upload(&call, session, id).await?;
-    let place = if wanted.is_zero() { None } else { context.waits.try_admit() };
+    let permit = if wanted.is_zero() { None } else { context.waits.try_admit() };
     let begun = context.clock.now();
     let mut pause = PAUSE_FIRST;
-    while place.is_some() && upload.state() == wire::UploadState::Open && context.clock.now().since(begun) < wanted {
+    while permit.is_some() && upload.state() == wire::UploadState::Open && context.clock.now().since(begun) < wanted {
         context.clock.sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
         upload = read_upload(&call, session, id).await?;

@@ -1,4 +1,4 @@
-//! Inserts rows for in-memory sessions that last, so that they survive a failure of their leader.
+//! Commits long-lived in-memory sessions to the log, so that they survive a leader failure.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,13 +11,14 @@ use server::background::Step;
 
 use crate::context::Context;
 
-/// How long a session may exist only in its leader's memory: if the leader fails, the client repeats what it sent.
-const LASTING: Duration = Duration::from_secs(1);
+/// How long a session may exist only in the leader's memory. If the leader fails during this time, the client resends
+/// its data.
+const IN_MEMORY_AGE_MAX: Duration = Duration::from_secs(1);
 const SESSIONS_MAX: usize = 500;
 
 pub(super) async fn record(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
     let now = context.clock.now();
-    let lasting = context.sessions.long_lived(epoch, now, LASTING, SESSIONS_MAX);
+    let lasting = context.sessions.long_lived(epoch, now, IN_MEMORY_AGE_MAX, SESSIONS_MAX);
     if lasting.is_empty() {
         return Ok(Step::Idle);
     }
