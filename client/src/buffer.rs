@@ -23,8 +23,8 @@ pub(crate) struct Buffers(Arc<Mutex<Vec<Vec<u8>>>>);
 
 /// A leased buffer. It returns to the pool when it, or the last [`Bytes`] made of it, is dropped.
 pub(crate) struct Buffer {
-    /// Has a page to spare, so that the frame can begin at a page, as direct writes need. An aligned allocation would be resident at
-    /// once, however little of it is used.
+    /// One page longer than a frame, so that the frame can be page-aligned for direct writes. An aligned allocation
+    /// would become fully resident at once, however little of it is used.
     bytes: Vec<u8>,
     length: usize,
     home: Buffers,

@@ -16,10 +16,11 @@ use crate::settings::Settings;
 const WAITS: Schedule =
     Schedule { first: Duration::from_millis(50), longest: Duration::from_secs(2), tries_max: u32::MAX };
 
-/// Whether the node works but asks for a retry: it is busy, or it cannot judge the grant yet. Such a node is not avoided.
+/// Whether the node is healthy but asks for a retry: it is busy, or it does not know the grant's key yet. Such a node
+/// is not avoided.
 ///
-/// The same holds if the login of the grant has ended: the request for another grant fails as soon as the cluster knows
-/// that too, and says why.
+/// A revoked login is treated the same way: once the cluster knows of the revocation, the request for a new grant fails
+/// with the real reason.
 pub(crate) fn is_busy(error: &DataError) -> bool {
     let (kind, code) = match error {
         DataError::NoneFree { .. } => return true,

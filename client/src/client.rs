@@ -14,7 +14,7 @@ use crate::settings::Settings;
 use crate::shared_cache::CacheCounts;
 use crate::upload::{self, Condition, ResumeState, Source, UploadKey, UploadOptions, UploadReceipt};
 
-/// How long a process waits for its last reports of bad copies.
+/// How long a process waits at exit for pending reports of bad copies.
 const REPORTS_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// A connection to an installation. Cloning is cheap; clones share connections and the login.
@@ -137,14 +137,15 @@ impl Client {
         Box::pin(download::run(&self.0, path, sink, options)).await
     }
 
-    /// Waits at most a second until the clusters know which copies could not be read, so that they can repair them, and
-    /// until the shared cache has what was read, and the supernodes its hits. Call this after the last download of a process.
+    /// Waits up to 1 s for background work: reports of unreadable copies (so that clusters can repair them), writes to
+    /// the shared cache, and the report of cache hits to the supernodes. Call this after the last download of a
+    /// process.
     pub async fn finish_reports(&self) {
         self.0.report_cache_use(Duration::ZERO);
         self.0.finish_reports(REPORTS_TIME_MAX).await;
     }
 
-    /// How the look-ups in the shared cache have ended; `None` without one.
+    /// The outcomes of lookups in the shared cache; `None` if no cache is configured.
     pub fn cache_counts(&self) -> Option<CacheCounts> {
         self.0.shared_cache.as_ref().map(|cache| cache.counts())
     }
@@ -169,7 +170,7 @@ impl Client {
         self.change_with(CallSpec::leader(call, self.0.supernodes()), message, send).await
     }
 
-    /// As [`Client::change`], with other limits.
+    /// Like [`Client::change`], with the limits in `spec`.
     pub(crate) async fn change_with<M: Clone, T, A: Future<Output = Result<Response<T>, Status>>>(
         &self,
         spec: CallSpec<'_>,

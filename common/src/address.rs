@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 
-/// A text is not a usable `host:port` address.
+/// A string is not a valid `host:port` address.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("'{text}' {reason}")]
 pub struct Error {
@@ -57,10 +57,10 @@ pub fn parse(text: &str) -> Result<(&str, u16), Error> {
         return Ok((bracketed, port));
     }
     match text.rsplit_once(':') {
-        None if text.is_empty() => refuse(text, "is no address", String::new()),
+        None if text.is_empty() => refuse(text, "is not an address", String::new()),
         None => refuse(text, "has no port", format!("{text}:PORT")),
         Some((host, after)) if host.contains(':') => {
-            let reason = "is an IPv6 address without brackets: where it ends and the port begins is not clear";
+            let reason = "is an IPv6 address without brackets, so the port is ambiguous";
             let is_host = host.parse::<Ipv6Addr>().is_ok() && port(after).is_some();
             let instead = if is_host { format!("[{host}]:{after}") } else { format!("[{text}]:PORT") };
             refuse(text, reason, instead)
@@ -73,15 +73,15 @@ pub fn parse(text: &str) -> Result<(&str, u16), Error> {
     }
 }
 
-/// Checks that each of `all` is `host:port`, and that none is there twice.
+/// Checks that every entry of `all` is `host:port` and that there are no duplicates.
 ///
 /// # Errors
-/// The first one that is not.
+/// The first invalid or duplicate entry.
 pub fn check_distinct(all: &[String]) -> Result<(), Error> {
     for (at, text) in all.iter().enumerate() {
         parse(text)?;
         if all.iter().take(at).any(|other| other == text) {
-            return refuse(text, "is named twice", "each address once".to_owned());
+            return refuse(text, "is listed twice", "each address once".to_owned());
         }
     }
     Ok(())
@@ -99,16 +99,16 @@ fn port(text: &str) -> Option<u16> {
 pub fn check_reachable(text: &str) -> Result<(), Error> {
     let (host, port) = parse(text)?;
     if port == 0 {
-        return refuse(text, "has port 0, which nobody can connect to", format!("{host}:PORT"));
+        return refuse(text, "has port 0, which is not a reachable port", format!("{host}:PORT"));
     }
     if is_unspecified(host) {
-        let reason = "means every address of the machine itself, which nobody else can connect to";
+        let reason = "is a wildcard address, which other machines cannot connect to";
         return refuse(text, reason, format!("HOST:{port}"));
     }
     Ok(())
 }
 
-/// Whether only the machine itself can connect to the `host:port` `text`. False for what is no address.
+/// Whether `text` is a `host:port` address with a loopback host. False if `text` is not a valid address.
 pub fn is_loopback(text: &str) -> bool {
     let host = parse(text).map_or("", |(host, _)| host);
     host == "localhost" || without_brackets(host).parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
@@ -147,12 +147,12 @@ pub fn announced(advertise: &str, bound: &str, seeds: &[String]) -> Result<Strin
         [only] => Ok(SocketAddr::new(*only, port).to_string()),
         [] => refuse(
             bound,
-            "listens on every address, and no seed says from which of them others can connect: set `advertise`",
+            "is a wildcard address, and there is no route to a seed to derive the local address from: set `advertise`",
             format!("HOST:{port}"),
         ),
         _ => refuse(
             bound,
-            "listens on every address, and the seeds are reached from different ones: set `advertise`",
+            "is a wildcard address, and the seeds are reached from different local addresses: set `advertise`",
             format!("HOST:{port}"),
         ),
     }

@@ -55,7 +55,7 @@ pub fn load<T: DeserializeOwned>(file: &Path) -> Result<T, Error> {
     parse(&text).map_err(|reason| Error::Parse { path: file.to_owned(), reason })
 }
 
-/// Reads YAML `text` over the defaults of `T`; the error says key, line, column and what was expected, in one line.
+/// Reads YAML `text` over the defaults of `T`. An error is one line with the key, its position and the expected value.
 ///
 /// # Errors
 /// As for [`load`]; the error is the message text.
@@ -63,7 +63,7 @@ pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     let has_keys = text.lines().any(|line| !matches!(line.trim_start().chars().next(), None | Some('#')));
     serde_saphyr::from_str(if has_keys { text } else { "{}" }).map_err(|error| {
         let reason = error.without_snippet().to_string().replace('\n', " ");
-        // Without the value, which may be a secret.
+        // Leave out the value, which may be a secret.
         match error.location().and_then(|at| key_at(text, at.line(), at.column())) {
             Some(key) => format!("{key}: {reason}"),
             None => reason,
@@ -71,7 +71,7 @@ pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     })
 }
 
-/// The key whose value stands at `line` and `column`, both from 1; otherwise the first key of that line.
+/// The key whose value is at `line` and `column` (both 1-based), or else the first key on that line.
 fn key_at(text: &str, line: u64, column: u64) -> Option<&str> {
     let line = text.lines().nth(usize::try_from(line).ok()?.checked_sub(1)?)?;
     let column = usize::try_from(column).ok()?.checked_sub(1)?;

@@ -3,9 +3,8 @@
 //!
 //! BLAKE3 is a binary tree over 1 KiB leaves in which every left subtree is a power of two long. Chunks are a power
 //! of two long too, so each chunk is a subtree of its own (BLAKE3 paper, section 2.1; `blake3::hazmat`). A chunk's
-//! digest ([`ChunkHasher::finish`]) therefore depends on its place in the file. The digest of a file of one chunk is
-//! [`ChunkHasher::finish_single`], of a file of several chunks [`combine`], of an empty file, which has no chunks,
-//! [`empty`].
+//! digest ([`ChunkHasher::finish`]) therefore depends on its offset in the file. For the digest of a file, use
+//! [`empty`] if it has no chunks, [`ChunkHasher::finish_single`] if it has one, and [`combine`] if it has several.
 
 use blake3::hazmat::{HasherExt, Mode, merge_subtrees_non_root, merge_subtrees_root};
 

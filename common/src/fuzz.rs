@@ -1,4 +1,4 @@
-//! The fuzz targets of this crate: the texts of users and of configurations.
+//! Fuzz targets for the parsers of user input and configuration values.
 
 use std::str::from_utf8;
 
@@ -15,7 +15,7 @@ fn parse_address(bytes: &[u8]) -> Option<(String, u16)> {
     Some((host.to_owned(), port))
 }
 
-/// Patterns are never written, so that only the text survives.
+/// Patterns have no printed form, so the round trip returns the input text.
 fn match_itself(bytes: &[u8]) -> Option<String> {
     let text = from_utf8(bytes).ok()?;
     Pattern::parse(text).ok()?.matches(text);

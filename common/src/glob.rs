@@ -17,10 +17,10 @@ const WILDCARDS: [char; 3] = ['*', '?', '['];
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// Empty or too long.
-    #[error("a pattern has 1 to {PATTERN_BYTES_MAX} bytes, this one has {0}")]
+    #[error("a pattern must be 1 to {PATTERN_BYTES_MAX} bytes long; this one has {0}")]
     Length(usize),
     /// Only slashes.
-    #[error("the pattern '{0}' names nothing")]
+    #[error("the pattern '{0}' consists only of slashes")]
     Nothing(String),
     /// A `[` without its `]`.
     #[error("the pattern '{0}' has a '[' without its ']'; write '\\[' for the character itself")]
@@ -74,7 +74,8 @@ impl Pattern {
         }
     }
 
-    /// Texts that the name of every matching file contains, the longest first. None is empty, and there may be none.
+    /// Substrings that the name of every matching file contains, longest first. No substring is empty, but the list may
+    /// be.
     pub fn texts_in_name(&self) -> Vec<String> {
         match &self.0 {
             Form::Word { text, in_path: false } => vec![text.clone()],

@@ -7,7 +7,7 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
-/// A text is not an identifier of the expected kind.
+/// A string is not an identifier of the expected kind.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("'{text}' is not a {kind}: expected {expected}")]
 pub struct ParseIdError {
@@ -154,14 +154,14 @@ counter!(
     "upload id"
 );
 counter!(
-    /// An upload as its cluster counts it: from a block of numbers that the leader reserves by a commit, and written
-    /// into every chunk record. A number at or below the cluster's high-water mark that is not live is known dead; a
-    /// number above the mark proves lost state.
+    /// A cluster's own number for an upload, written into every chunk record. The leader takes it from a block of
+    /// numbers reserved by a commit. A number at or below the cluster's high-water mark that is not live is known to be
+    /// dead; a number above the mark proves that state was lost.
     ClusterUploadSeq,
     "upload number"
 );
 counter!(
-    /// One immutable content of a file. Equal in number to the [`UploadId`] that made it.
+    /// One immutable content of a file. It has the same number as the [`UploadId`] that created it.
     VersionId,
     "version id"
 );
@@ -181,7 +181,7 @@ counter!(
     "directory id"
 );
 counter!(
-    /// How often the state of a cluster or of the names group was founded or rebuilt.
+    /// How many times the state of a cluster or of the names group has been founded or rebuilt.
     ClusterGeneration,
     "cluster generation"
 );
@@ -271,7 +271,8 @@ impl AttemptId {
         self.sequence
     }
 
-    /// 16 bytes, big endian, so that byte order is the order of epochs, and within one that of each user's attempts.
+    /// 16 bytes, big endian, so that the encoding sorts by epoch and then by sequence. One user's attempts within an
+    /// epoch sort in planning order.
     pub fn to_bytes(self) -> [u8; 16] {
         ((u128::from(self.epoch) << 64) | u128::from(self.sequence)).to_be_bytes()
     }
@@ -355,7 +356,7 @@ impl ReplicaId {
         self.generation
     }
 
-    /// 24 bytes, big endian: the attempt, then the generation. Byte order is the order of replicas.
+    /// 24 bytes, big endian: the attempt, then the generation. The encoding sorts in the same order as the ids.
     pub fn to_bytes(self) -> [u8; 24] {
         let mut bytes = [0; 24];
         let (attempt, generation) = bytes.split_at_mut(16);

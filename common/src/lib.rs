@@ -1,8 +1,8 @@
 //! The vocabulary and the system interfaces that every other crate builds on.
 //!
-//! **Owns**: identifiers and units; the kinds of errors; the interfaces to time, randomness, disk and network, which
-//! tests replace so that a whole installation runs in one deterministic simulation; TLS material; configuration
-//! loading; fail points; telemetry set-up.
+//! **Owns**: identifiers and units; error kinds; the interfaces to time, randomness, disk and network (tests can
+//! substitute a manual clock, a seeded generator and a simulated disk); TLS material; configuration loading; fail
+//! points; telemetry set-up.
 //!
 //! **Never knows**: what a file, a chunk or a cluster does with them. Nothing here makes a decision.
 //!

@@ -34,9 +34,9 @@ const OUTGOING: &str = "/proc/sys/net/ipv4/ip_local_port_range";
 /// Linux's default for that range.
 const OUTGOING_USUAL: RangeInclusive<u16> = 32_768..=60_999;
 
-/// How many tasks a thread of a server runs before it looks for new events: what has arrived on connections, and what other
-/// threads have finished. With tokio's default of 61, each step of a request waits for dozens of tasks of others while they keep
-/// the processors busy.
+/// How many tasks a server thread runs before it polls for new events (incoming data, and work finished by other
+/// threads). With tokio's default of 61, each step of a request waits behind dozens of unrelated tasks when the CPUs
+/// are busy.
 pub const TASKS_PER_EVENT_CHECK: u32 = 4;
 
 /// A future that the network traits return.
@@ -71,8 +71,8 @@ pub trait Listen: Send {
     fn accept(&mut self) -> Pending<'_, io::Result<(Connection, String)>>;
     /// The bound address, with the actual port if port 0 was requested.
     fn address(&self) -> String;
-    /// Lets this listener use part of the file descriptors that are reserved for files. For a few connections that
-    /// must succeed while others are refused: probes.
+    /// Lets this listener use part of the file descriptors that are reserved for files. Meant for health probes, which
+    /// must succeed while other connections are refused.
     fn use_reserve(&mut self) {}
 }
 
@@ -103,8 +103,8 @@ impl Greeting {
     }
 }
 
-/// Runs `opening`. Until it ends, sends `greeting` to every client that connects to `listener` and closes the
-/// connection, so that clients of a process that does not serve yet fail at once and do not wait for an answer.
+/// Runs `opening`. Until it finishes, sends `greeting` to every client that connects to `listener` and closes the
+/// connection, so that clients of a starting process fail at once instead of waiting for an answer.
 pub async fn reject_connections_until<T>(
     listener: &mut dyn Listen,
     greeting: Greeting,
@@ -254,7 +254,7 @@ fn one_of(address: &str, found: &[SocketAddr]) -> io::Result<SocketAddr> {
     if !others.is_empty() {
         tracing::warn!(
             %address, listening = %first, not_listening = others.join(", "),
-            "the name has several addresses: only the first is listened on; name an address to choose another"
+            "the host name resolves to several addresses; listening only on the first (configure an IP address to choose another)"
         );
     }
     Ok(first)
@@ -279,7 +279,7 @@ fn descriptors_max() -> u64 {
 }
 
 /// How many connections of one kind to allow: `wanted`, but at most one per `each` descriptors that this process may
-/// open, and at least one. So no kind of connection takes the descriptors that files and other kinds need.
+/// open, and at least one. This leaves descriptors for files and for other kinds of connections.
 pub fn limit_by_descriptors(wanted: usize, each: u64) -> usize {
     let most = usize::try_from(descriptors_max() / each.max(1)).unwrap_or(usize::MAX);
     wanted.min(most).max(1)
@@ -323,7 +323,7 @@ impl TcpListen {
             self.exhausted = true;
             tracing::warn!(
                 most = self.descriptors_max,
-                "out of file descriptors: new connections are refused until others end; raise the limit (ulimit -n)"
+                "out of file descriptors: new connections are refused until others close; raise the limit (ulimit -n)"
             );
         }
     }

@@ -1,4 +1,5 @@
-//! Files with secrets: private keys, passwords, login tokens. Who reads one checks first that other users cannot.
+//! Permission checks for files with secrets: private keys, passwords, login tokens. Code that reads such a file first
+//! checks that other users cannot.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -24,14 +25,14 @@ pub struct Exposed {
 
 fn remedy(path: &Path, mode: u32, is_read_only: bool) -> String {
     if is_read_only {
-        return format!(", which is mounted read-only; give it mode {mode:o} where it is mounted from");
+        return format!(", which is mounted read-only; set mode {mode:o} on the source of the mount");
     }
     format!("; run: chmod {mode:o} {}", path.display())
 }
 
-/// Checks that only the owner of `path` can access it. Root may lend a file to this process by its group. A directory
-/// with the sticky bit passes, because nobody can replace the files of others there. A missing or unreadable file is no
-/// error here: the code that opens it reports that.
+/// Checks that only the owner of `path` can access it. A file owned by root may also be readable by its group, so that
+/// root can share it with this process. A directory with the sticky bit passes, because users cannot replace each
+/// other's files there. A missing or unreadable file is not an error here: the code that opens it reports that.
 ///
 /// Container platforms mount secrets from memory, read-only, with any mode (Docker: 0444, Kubernetes: 0644, or 0440 with
 /// an `fsGroup`). These pass: only the processes of the container have the mount, and none of them can change the mode.
@@ -58,9 +59,9 @@ pub fn check_private(path: &Path) -> Result<(), Exposed> {
     }
 }
 
-/// Checks that others cannot read the files of a Raft group in `directory`, among them its key and password hashes. The
-/// system group may: container platforms give theirs access to every file of a volume. A directory without a key is not a
-/// group's yet, and passes.
+/// Checks that other users cannot read the files of a Raft group in `directory`, which include its key and password
+/// hashes. Access by the Unix group is allowed, because container platforms grant it for every file of a volume. A
+/// directory without a key does not hold a Raft group yet, and passes.
 ///
 /// # Errors
 /// Others have access.
@@ -79,17 +80,17 @@ pub fn check_private_files(directory: &Path) -> Result<(), Exposed> {
     Ok(())
 }
 
-/// Whether file systems of this type (`statfs(2)`) are in memory, and lost with the machine.
+/// Whether file systems of this type (`statfs(2)`) live in memory and are lost on reboot.
 pub fn is_in_memory(kind: FsWord) -> bool {
     MEMORY_FILE_SYSTEMS.contains(&kind)
 }
 
-/// Who has access to a file or directory, and where it is mounted from.
+/// The permissions of a file or directory, and the properties of its mount.
 #[derive(Clone, Copy)]
 struct Found {
     is_directory: bool,
     mode: u32,
-    /// It is root's, and this process is not.
+    /// Root owns it, and this process does not run as root.
     is_lent: bool,
     is_read_only: bool,
     is_in_memory: bool,
@@ -159,7 +160,7 @@ mod tests {
         // On a disk, or where the mode can be changed, the same files are open to others.
         for open in [Found { is_in_memory: false, ..file }, Found { is_read_only: false, ..file }] {
             assert!(open.is_exposed() && Found { is_lent: true, ..open }.is_exposed());
-            // Root may lend a file to a group.
+            // Root may share a file through its group.
             assert!(Found { mode: 0o440, ..open }.is_exposed());
             assert!(!Found { mode: 0o440, is_lent: true, ..open }.is_exposed());
         }

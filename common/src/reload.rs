@@ -1,7 +1,7 @@
 //! Reloads a process's certificates while it runs: on request (SIGHUP), and when the files change.
 //!
 //! Invariant: an unusable identity on disk changes nothing. New connections use the new identity; existing ones
-//! continue until they end because of their age, within an hour.
+//! continue until they reach their maximum age, within an hour.
 
 use std::path::Path;
 use std::time::Duration;
@@ -39,9 +39,9 @@ impl Reload {
     }
 }
 
-/// Passes the identity in `directory` to `replace` whenever its files change or `reload` is requested, and again as long
-/// as it fails, of which it informs `failed`. Does so at once if the process does not use the key there: `in_use` is the
-/// digest of its public key. Runs until it is dropped.
+/// Passes the identity in `directory` to `replace` whenever its files change or `reload` is requested. After a failure,
+/// calls `failed` and retries at the next check. `in_use` is the digest of the public key that the process currently
+/// uses; if the key on disk differs, the first check replaces the identity. Runs until it is dropped.
 pub async fn follow_identity<F>(
     directory: &Path,
     in_use: Digest,
@@ -73,7 +73,7 @@ pub async fn follow_identity<F>(
         match replaced {
             Ok(()) => {
                 (seen, logged) = (now, None);
-                tracing::info!(directory = %directory.display(), "identity read anew: new connections get it");
+                tracing::info!(directory = %directory.display(), "identity reloaded; new connections use it");
             }
             // Perhaps only some of the files are replaced yet: the next check tries again.
             Err(error) => {

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use crate::random::Random;
 
-/// A backoff schedule. Each wait is random between half and all of a span that doubles up to a maximum.
+/// A backoff schedule. Each wait is a random 50-100 % of an interval that doubles up to a maximum.
 #[derive(Clone, Copy, Debug)]
 pub struct Schedule {
-    /// The first span.
+    /// The first interval.
     pub first: Duration,
-    /// The longest span.
+    /// The longest interval.
     pub longest: Duration,
     /// The maximum number of tries, the first included.
     pub tries_max: u32,

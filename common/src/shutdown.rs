@@ -1,4 +1,4 @@
-//! A signal that tells every task of a process, or of a part of it, to end.
+//! A signal that tells every task of a process, or of a part of it, to stop.
 
 use tokio_util::sync::CancellationToken;
 

@@ -17,13 +17,13 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::{EnvFilter, Layer, Registry};
 
-/// The rest of a longer field is left out.
+/// Longer fields are truncated to this many characters.
 const FIELD_CHARS_MAX: usize = 2000;
 
 /// Fields whose names begin with this are not logged.
 const FOR_EXPORTERS: &str = "trace.";
 
-/// Gets the spans of this process beside its log.
+/// A layer that receives this process's spans in addition to the text log.
 pub type Exporter = Box<dyn Layer<Registry> + Send + Sync>;
 
 /// Sends this process's logs to stderr. `filter` is a level (`info`) or directives (`info,dbfs_consensus=debug`); the
@@ -50,7 +50,7 @@ where
     Ok(())
 }
 
-/// The text log, as a subscriber of its own or beside an exporter.
+/// Builds the subscriber: the text log, and the exporter if there is one.
 fn subscriber<W>(filter: EnvFilter, writer: W, with_colours: bool, exporter: Option<Exporter>) -> Dispatch
 where
     W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
@@ -119,8 +119,8 @@ pub fn is_deceptive(char: char) -> bool {
     char.is_control() || is_format
 }
 
-/// Escapes what could end the line or change how a terminal shows it. Fails at the limit, which ends the formatting of
-/// the value.
+/// Escapes characters that could end the line or change how a terminal shows it. Returns an error at the length limit,
+/// which stops the formatting of the value.
 struct Safe<'a, 'w> {
     writer: &'a mut Writer<'w>,
     chars_left: usize,
@@ -163,7 +163,7 @@ pub(crate) mod tests {
         }
     }
 
-    /// What `work` writes to the log.
+    /// The log output of `work`.
     pub(crate) fn logged(work: impl FnOnce()) -> String {
         let lines = Lines::default();
         let writer = lines.clone();

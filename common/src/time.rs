@@ -121,8 +121,9 @@ impl Clock {
         self.0.sleep(span).await;
     }
 
-    /// How long a loop with this `period` waits: until the next multiple of it, or for a longer one than a second until the last
-    /// whole second within it. So the loops of a process wake together (timer coalescing); waking is most of what an idle one does.
+    /// How long a loop with this `period` should wait: until the next multiple of `period`, or, for periods above 1 s,
+    /// until the last whole second within the period. This makes the loops of a process wake together (timer
+    /// coalescing), and wake-ups are most of an idle process's CPU use.
     pub fn until_tick(&self, period: Duration) -> Duration {
         let grid = period.min(Duration::from_secs(1)).as_nanos().max(1);
         let beyond = (self.now() + period).0.as_nanos() % grid;

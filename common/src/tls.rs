@@ -5,8 +5,8 @@
 //! addresses may change freely.
 //!
 //! Invariants (P9): the role contains the cluster's name, so a node of one cluster cannot authenticate as a node of
-//! another. Only the subject counts as a role, and no host name can write it; no certificate is issued for a host
-//! whose name could be taken for a role.
+//! another. The role is read only from the subject, which host names cannot influence. No certificate is issued for a
+//! host name that could be mistaken for a role.
 //!
 //! An identity consists of `ca.pem`, `node.pem` (its certificate, then the authority's) and `node.key` (mode 0600).
 //! Its key distinguishes a process from others of its role: [`key_of`]. The authority's own key `ca.key` stays with
@@ -78,7 +78,8 @@ impl Identity {
         let roots_path = directory.join("ca.pem");
         let roots_pem = read_text(&roots_path)?;
         let mut own = Self::read((&key_path, &key), (&chain_path, &chain), trusted(&roots_path, &roots_pem)?)?;
-        // Other authorities than `dbfs cert` leave out their own certificate, by which people recognise the installation.
+        // CAs other than `dbfs cert` omit their own certificate from the chain. Add it, because users recognise the
+        // installation by its fingerprint.
         if let [certificate] = own.chain.as_slice() {
             let known = certificates(&roots_path, &roots_pem)?;
             let issuer = known.into_iter().find(|known| is_issued_by(certificate, known));
@@ -95,7 +96,7 @@ impl Identity {
         let keys: Result<Vec<_>, _> = PrivateKeyDer::pem_slice_iter(key.1.as_bytes()).collect();
         let keys = keys.ok().filter(|keys| !keys.is_empty());
         let keys = keys.ok_or_else(|| Error::Pem { path: key.0.to_owned(), what: "private key" })?;
-        // There are two while the key is replaced.
+        // The file holds two keys during a key replacement.
         let own = keys.into_iter().find(|key| public_half(key) == Some(public_key));
         let own = own.ok_or_else(|| Error::OtherKey { key: key.0.to_owned(), certificate: chain.0.to_owned() })?;
         Ok(Self { pem, chain: certificates, key: Arc::new(own), public_key, roots })
@@ -116,7 +117,7 @@ impl Identity {
         write_file(path, self.pem.as_bytes(), 0o600)
     }
 
-    /// Whether `other` has the same certificate, and not one that was renewed for the same key.
+    /// Whether `other` has exactly the same certificate. A certificate renewed for the same key counts as different.
     pub fn has_certificate_of(&self, other: &Self) -> bool {
         self.chain.first() == other.chain.first()
     }
@@ -126,13 +127,13 @@ impl Identity {
         self.chain.iter().filter_map(expiry_of).min()
     }
 
-    /// The same certificate and key, with the trust of `other`.
+    /// The same certificate and key, with the trusted authorities of `other`.
     #[must_use]
     pub fn with_trust_of(&self, other: &Self) -> Self {
         Self { roots: Arc::clone(&other.roots), ..self.clone() }
     }
 
-    /// What [`key_of`] returns for the certificate of this identity.
+    /// The result of [`key_of`] for this identity's certificate.
     pub fn public_key(&self) -> Digest {
         self.public_key
     }

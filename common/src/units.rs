@@ -56,7 +56,7 @@ impl fmt::Debug for ByteCount {
     }
 }
 
-/// The text was not a size.
+/// A string is not a valid size.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("'{0}' is not a size: expected for example 4096, 64KiB, 1.5GiB or 2GB")]
 pub struct ParseByteCountError(String);
@@ -122,7 +122,7 @@ impl<T: FromStr<Err: fmt::Display>> serde::de::Visitor<'_> for NumberOrText<T> {
     type Value = T;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a number or a text with a unit")
+        f.write_str("a number or a string with a unit")
     }
 
     fn visit_u64<E: serde::de::Error>(self, value: u64) -> Result<T, E> {
@@ -182,9 +182,9 @@ impl fmt::Debug for Span {
     }
 }
 
-/// The text was not a span of time.
+/// A string is not a valid duration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("'{0}' is not a span of time: expected for example 200ms, 10s, 5m, 36h or 30d")]
+#[error("'{0}' is not a duration: expected for example 200ms, 10s, 5m, 36h or 30d")]
 pub struct ParseSpanError(String);
 
 impl FromStr for Span {

@@ -13,12 +13,12 @@ use proto::error::RpcError;
 use crate::fair_queue::{CapacityGuard, FairQueue};
 use crate::metrics::Usage;
 
-const TAKEN: &str = "this server has as many requests as it takes";
+const TAKEN: &str = "too many concurrent requests";
 /// Retry delay that callers get when every permit is taken.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
-/// The share of the permits that one holder of connections may have, in percent.
+/// The share of the permits that one connection holder may have, in percent.
 const SHARE_PERCENT: u32 = 75;
-/// The same while the lane is contended.
+/// The share of one holder while the lane is contended, in percent.
 const CONTENDED_SHARE_PERCENT: u32 = 25;
 
 /// The permits for one kind of work. Clones share them.
@@ -43,7 +43,7 @@ impl Admission {
         Self::with(places_max, 100, waiting_max, wait_max, clock)
     }
 
-    /// Like [`Admission::new`], for requests of many holders, who take turns. None has more than three quarters.
+    /// Like [`Admission::new`], but serves holders round-robin and limits each to 75 % of the permits.
     pub fn shared(places_max: u32, waiting_max: u32, wait_max: Duration, clock: Clock) -> Self {
         Self::with(places_max, SHARE_PERCENT, waiting_max, wait_max, clock)
     }
@@ -57,14 +57,16 @@ impl Admission {
         Self { permits: FairQueue::new(places_max.into(), share, waiting_max as usize), weight: 1, wait_max, clock }
     }
 
-    /// The same permits, for a request that does the work of `weight` others. It must not exceed their number.
+    /// A handle to the same permits for requests that each take `weight` permits. `weight` must not exceed the total
+    /// number of permits.
     #[must_use]
     pub fn weighted(&self, weight: u64) -> Self {
         Self { weight: weight.max(1), ..self.clone() }
     }
 
-    /// Limits each holder of a [shared](Admission::shared) lane to a quarter of the permits, or ends that limit. It is for lanes whose
-    /// admitted requests wait behind each other, where a free permit alone does not make a request fast.
+    /// While `is_contended` is set, limits each holder of a [shared](Admission::shared) lane to 25 % of the permits.
+    /// Meant for lanes whose admitted requests queue behind each other, so that a free permit alone does not make a
+    /// request fast.
     pub fn set_contended(&self, is_contended: bool) {
         self.permits.set_share(if is_contended { CONTENDED_SHARE_PERCENT } else { SHARE_PERCENT });
     }
@@ -80,7 +82,7 @@ impl Admission {
         permit.flatten().map(|permit| RequestPermit { _permit: permit }).ok_or_else(|| busy(TAKEN))
     }
 
-    /// How many requests wait; where none may wait, how many run.
+    /// The number of waiting requests, or of running requests if the lane allows no waiting.
     pub fn usage(&self) -> Usage {
         self.permits.usage()
     }

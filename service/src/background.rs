@@ -1,8 +1,8 @@
-//! The loops of a server: a name, a period, a trigger, and a step that says what it did.
+//! A server's background loops. Each has a name, a period, a trigger, and a step function that reports its outcome.
 //!
-//! Invariants: a step that fails is repeated, soon at first, then with growing waits up to the loop's period, so that a
-//! short failure costs little time and a long one little work. Steps are idempotent: the next step, or the next leader,
-//! continues what a failed one began.
+//! Invariants: a failed step is retried with exponential backoff up to the loop's period, so that a short outage causes
+//! little delay and a long one little load. Steps are idempotent: the next step, or the next leader, continues the work
+//! of a failed one.
 //!
 //! Most loops are one line in the table of their folder's `mod.rs` ([`Loops::start`]). A loop that keeps state between
 //! its steps, or waits for more than one trigger, calls [`PeriodicLoop::pause`] itself.
@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 
 use crate::metrics::LoopMetrics;
 
-/// How long a loop waits before it tries again to begin its work.
+/// How long a loop waits after a step returned [`Step::NotYet`].
 const NOT_YET_PAUSE: Duration = Duration::from_millis(100);
 /// Longest wait after a first failure.
 const FAILURE_PAUSE_FIRST: Duration = Duration::from_millis(100);
@@ -36,9 +36,9 @@ pub enum Step {
     More,
     /// Nothing is due before the period has passed or the trigger fires.
     Idle,
-    /// The step cannot work yet: this member does not lead, or something is missing that others provide.
+    /// The step cannot run yet: this member is not the leader, or a dependency is not ready.
     NotYet,
-    /// The work of this loop is done for good.
+    /// The loop has no more work, permanently.
     Done,
 }
 
@@ -60,7 +60,7 @@ pub struct PeriodicLoop {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Failure {
     None,
-    /// It may pass by itself.
+    /// A transient failure.
     Passing,
     /// An operator has to act.
     Lasting,
@@ -87,13 +87,13 @@ impl PeriodicLoop {
         }
     }
 
-    /// Ends the wait between two steps when `trigger` is notified.
+    /// Wakes the loop early when `trigger` is notified.
     #[must_use]
     pub fn or_on_notify(self, trigger: &Arc<Notify>) -> Self {
         Self { trigger: Arc::clone(trigger), ..self }
     }
 
-    /// Lets the period pass before the first step.
+    /// Waits for one period before the first step.
     #[must_use]
     pub fn wait_first(self) -> Self {
         Self { waits_first: true, ..self }
@@ -118,8 +118,8 @@ impl PeriodicLoop {
         }
     }
 
-    /// Waits until the step after the one with this `outcome` is due. `trigger` ends the wait early, also after a
-    /// failure, because its cause may be gone.
+    /// Records `outcome` and waits until the next step is due. `trigger` ends the wait early, even after a failure,
+    /// because the cause of the failure may be gone.
     pub async fn pause(&mut self, outcome: Result<Step, RpcError>, trigger: impl Future<Output = ()>) {
         let wait = match self.record(outcome) {
             Ok(Step::More) => return,
@@ -133,7 +133,7 @@ impl PeriodicLoop {
         }
     }
 
-    /// Counts a step, and logs when a loop begins to fail, when that gets worse, and when it works again.
+    /// Counts a step. Logs when the loop starts failing, when the failure gets worse, and when the loop recovers.
     fn record(&mut self, outcome: Result<Step, RpcError>) -> Result<Step, RpcError> {
         if outcome == Ok(Step::NotYet) {
             return outcome;
@@ -144,12 +144,12 @@ impl PeriodicLoop {
             self.backoff.reset();
             self.failure = Failure::None;
             if before != Failure::None {
-                tracing::info!(name, "a background loop works again");
+                tracing::info!(name, "a background loop has recovered");
             }
             return outcome;
         };
         let failure = match error.kind {
-            // A leadership that ends takes its loops along.
+            // Not a failure: the leader's loops stop when it loses leadership.
             Kind::NotLeader => Failure::None,
             kind if kind.is_passing() => Failure::Passing,
             _ => Failure::Lasting,
@@ -164,7 +164,7 @@ impl PeriodicLoop {
     }
 }
 
-/// Loops that run side by side. Each step gets a clone of what they all work on. Dropping this ends them.
+/// A set of concurrent loops. Each step receives a clone of the shared context. Dropping this stops the loops.
 #[derive(Debug)]
 pub struct Loops<T> {
     context: T,
@@ -172,7 +172,7 @@ pub struct Loops<T> {
 }
 
 impl<T: Clone + Send + 'static> Loops<T> {
-    /// No loops yet; their steps will get `context`.
+    /// An empty set of loops whose steps will receive `context`.
     pub fn new(context: T) -> Self {
         Self { context, tasks: JoinSet::new() }
     }
@@ -185,7 +185,7 @@ impl<T: Clone + Send + 'static> Loops<T> {
         self.tasks.spawn(pace.run(move || step(context.clone())));
     }
 
-    /// Starts a loop that has a shape of its own.
+    /// Starts a loop that has its own control flow.
     pub fn start_own<F>(&mut self, run: impl FnOnce(T) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -310,7 +310,7 @@ mod tests {
         for longest_millis in [100, 200, 400, 800, 1_600, 3_200, 4_000, 4_000, 0] {
             is_within(longest_millis).await;
         }
-        // A success ends the growth, and so does a trigger.
+        // A success resets the backoff, and so does a trigger.
         is_within(100).await;
         trigger.notify_one();
         is_within(0).await;

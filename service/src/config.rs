@@ -1,5 +1,5 @@
-//! How a server checks its section of the configuration: the first value that cannot be used fails with its key and with
-//! what to write instead (P11).
+//! Validation of a server's configuration section. The first invalid value fails with its key and a suggested
+//! correction (P11).
 
 use common::address;
 
@@ -24,7 +24,7 @@ impl Section {
         if holds { Ok(()) } else { Err(self.invalid(key, reason)) }
     }
 
-    /// Returns the address that was `checked` for `key`.
+    /// Unwraps `checked`, turning an address error into an error for `key`.
     pub fn address<T>(self, key: &'static str, checked: Result<T, address::Error>) -> Result<T, Invalid> {
         checked.map_err(|error| self.invalid(key, error.advice()))
     }

@@ -1,11 +1,12 @@
 //! The path that every request takes: it is counted, admitted, given a request id and limited in time.
 //!
-//! Invariant: a handler runs in a task of its own. If the caller disconnects or its time is over, only the wait ends.
-//! The handler runs to its end, because a commit in progress needs the bookkeeping that follows it. A caller that
-//! cannot repeat its request without harm is therefore told that the outcome is unknown.
+//! Invariant: a handler runs in its own task. If the caller disconnects or times out, only the wait ends. The handler
+//! runs to completion, because a commit in progress needs the bookkeeping that follows it. A caller that cannot safely
+//! retry its request therefore gets "outcome unknown".
 //!
-//! Callers send how long they wait, and hear shortly before whether the group works. So they can tell a server with more
-//! work than it can do, which is worth a longer wait, from one that is of no use.
+//! Callers send their timeout. Shortly before it expires, the server replies with an error that says whether its group
+//! has a quorum. A caller can thus tell an overloaded server, which is worth waiting for, from one that cannot make
+//! progress.
 
 use std::any::Any;
 use std::future::Future;
@@ -36,8 +37,9 @@ pub type Answer<'a, R> = BoxFuture<'a, Result<Response<R>, Status>>;
 /// Implements a gRPC service for a tuple struct around an `Arc<$state>`. Each call has a closure from that `Arc` and the request to an
 /// [`Answer`].
 ///
-/// The closures stand outside of the methods. Under the bounds on lifetimes that `async_trait` declares, the compiler proves for each
-/// method anew that the state is `Sync`, which takes longer than checking all the rest of a server.
+/// The closures are defined as constants, separate from the method signatures. With the lifetime bounds that
+/// `async_trait` declares, the compiler would prove again for each method that the state is `Sync`, which takes longer
+/// than checking all the rest of a server.
 #[macro_export]
 macro_rules! calls {
     ($service:ident for $server:ident($state:ty) { $($call:ident($request:ty) -> $reply:ty = $answer:expr;)+ }) => {
@@ -58,7 +60,7 @@ pub struct Dispatcher {
     pub metrics: RequestMetrics,
     /// How long a caller waits for an admitted request; `None` if each handler limits its own time.
     pub request_time_max: Option<Duration>,
-    /// Whether the group behind the requests works.
+    /// Whether the Raft group that serves the requests has a quorum.
     pub has_quorum: QuorumCheck,
 }
 
@@ -197,8 +199,9 @@ impl Dispatcher {
         self.metrics.wait_seconds.observe(self.clock.now().since(begun).as_secs_f64());
         let place = place?;
         let task = async move {
-            // Runs after the tasks that are ready now. Otherwise, of many requests that arrive together, each would end before
-            // the next one asks for a permit: none would queue for its turn, and the requests of others would wait for all.
+            // Let the other ready tasks run first. Otherwise each request of a burst would finish before the next one
+            // asks for a permit. None would enter the fair queue, and other users' requests would wait for the whole
+            // burst.
             tokio::task::yield_now().await;
             let outcome = handler.await;
             drop(place);
@@ -224,21 +227,21 @@ impl Dispatcher {
         if (self.has_quorum.0)() {
             RpcError::new(Kind::Retry, E_DEADLINE, "the request took too long; it may still be carried out")
         } else {
-            group_error(&consensus::Error::Retry { reason: "no majority of the group works together".to_owned() })
+            group_error(&consensus::Error::Retry { reason: "the group has no quorum".to_owned() })
         }
     }
 }
 
-/// Whether the caller can send `request` again without harm.
+/// Whether the caller can safely retry `request`.
 fn is_repeatable<Q: Idempotency>(request: &Request<Q>) -> bool {
     Q::IS_IDEMPOTENT || request.metadata().contains_key(IDEMPOTENCY_KEY_HEADER)
 }
 
-/// The most that is left of the caller's time for a new connection and the way of the answer, which take long where all
-/// processors are busy. Callers allow more than that beyond the time for which the server may wait on purpose.
+/// The most of the caller's timeout that is reserved for connection setup and for the reply's transit. Both are slow
+/// when all CPUs are busy. Callers' timeouts exceed any deliberate server-side wait by more than this.
 const ON_THE_WAY_MAX: Duration = Duration::from_secs(1);
 
-/// How long the caller waits for the answer, less the time that request and answer may be on the way.
+/// The caller's timeout, minus an allowance for the transit of request and reply.
 fn answer_within<Q>(request: &Request<Q>) -> Option<Duration> {
     let limit = time_limit(request.metadata().get("grpc-timeout")?.to_str().ok()?)?;
     Some(limit - (limit / 3).min(ON_THE_WAY_MAX))
@@ -259,7 +262,7 @@ fn time_limit(text: &str) -> Option<Duration> {
     })
 }
 
-/// The trace that the caller has sent, by whose id the user can find the request in the log.
+/// The trace context that the caller sent. Its id lets the user find the request in the log.
 fn sent_trace<Q>(request: &Request<Q>) -> Option<TraceParent> {
     TraceParent::parse(request.metadata().get(TRACE_PARENT_HEADER)?.to_str().ok()?)
 }
@@ -283,7 +286,7 @@ mod tests {
         request
     }
 
-    /// Without a limit on the time of requests.
+    /// A dispatcher without a request timeout.
     fn dispatcher(clock: &Clock) -> Dispatcher {
         Dispatcher {
             clock: clock.clone(),
@@ -317,7 +320,7 @@ mod tests {
                 dispatcher.admitted(&lane, Some(Holder::Principal(UserId::new(user))), handler).await
             })
         };
-        // On the thread that serves them, which runs the newest task first.
+        // Spawn the requests from the worker thread that serves them, which runs the newest task first.
         let arriving = tokio::spawn(async move {
             let crowd: Vec<_> = (0..EARLIER).map(|_| serve(1)).collect();
             (crowd, serve(2), tokio::spawn(async {}))

@@ -1,8 +1,8 @@
-//! A fair queue: shares a limited capacity between holders (users, sources) in turns (round robin).
+//! A fair queue: shares a limited capacity among holders (users, source addresses), round-robin.
 //!
-//! Invariants (P10): a waiting request keeps its position until it is served or cancelled. Holders take turns,
-//! whatever the size of their requests; the requests of one holder are served first in, first out. No holder has more
-//! than its share, so that others find capacity at once, however long its requests take. A smaller request of another
+//! Invariants (P10): a waiting request keeps its position until it is served or cancelled. Holders take turns, whatever
+//! the size of their requests; the requests of one holder are served first in, first out. No holder has more than its
+//! share, so that others find capacity at once even if that holder's requests are slow. A smaller request of another
 //! holder never overtakes the next request in line, so that large requests do not starve.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -21,7 +21,7 @@ struct State<H: Ord + Clone> {
     free: u64,
     /// The capacity that one holder may have. A holder that has nothing may exceed it with one request.
     share: u64,
-    /// The most waiting requests, of all and of one holder.
+    /// The limits on waiting requests, in total and per holder.
     waiting_max: usize,
     waiting_of_one_max: usize,
     held: BTreeMap<H, u64>,
@@ -35,7 +35,7 @@ struct Waiter<H: Ord + Clone> {
     ready: oneshot::Sender<CapacityGuard<H>>,
 }
 
-/// Serves the requests behind one that leaves the queue.
+/// A guard that serves the remaining requests when one leaves the queue.
 struct Leaving<'a, H: Ord + Clone>(&'a FairQueue<H>);
 
 impl<H: Ord + Clone> Drop for Leaving<'_, H> {
@@ -58,7 +58,8 @@ impl<H: Ord + Clone> Clone for FairQueue<H> {
 }
 
 impl<H: Ord + Clone> FairQueue<H> {
-    /// A capacity of `units`, and `waiting_max` requests that wait for it. One holder may have `share_percent` of both.
+    /// A queue with a capacity of `units` and at most `waiting_max` waiting requests. One holder may have
+    /// `share_percent` of each.
     pub fn new(units: u64, share_percent: u32, waiting_max: usize) -> Self {
         let share = |all| percent_of(all, share_percent);
         Self(Arc::new(Mutex::new(State {
@@ -82,7 +83,7 @@ impl<H: Ord + Clone> FairQueue<H> {
         self.serve();
     }
 
-    /// Takes `units` if they are free, within the holder's share, and nobody waits.
+    /// Takes `units` if they are free and within the holder's share, and no request is waiting.
     pub fn try_take(&self, holder: &H, units: u64) -> Option<CapacityGuard<H>> {
         let mut state = self.0.lock();
         if !state.order.is_empty() || units > state.free || !state.may_hold(holder, units) {
@@ -91,8 +92,8 @@ impl<H: Ord + Clone> FairQueue<H> {
         Some(state.grant(self, holder.clone(), units))
     }
 
-    /// Waits for `units`; dropping the future leaves the queue. Returns `None` if too many requests are waiting, at once or
-    /// when a holder with fewer of them needs the position.
+    /// Waits for `units`; dropping the future leaves the queue. Returns `None` if the queue is full, or if the request
+    /// is later evicted in favour of a holder with fewer waiting requests.
     pub async fn take(&self, holder: H, units: u64) -> Option<CapacityGuard<H>> {
         if let Some(taken) = self.try_take(&holder, units) {
             return Some(taken);
@@ -118,14 +119,15 @@ impl<H: Ord + Clone> FairQueue<H> {
         served.await.ok()
     }
 
-    /// Whether a request for `units` would wait for other requests of `holder` to end, and not for those of others.
+    /// Whether a request for `units` would have to wait because of `holder`'s own share, rather than because of other
+    /// holders.
     pub fn exceeds_share(&self, holder: &H, units: u64) -> bool {
         let state = self.0.lock();
         let waiting = state.waiting.get(holder).into_iter().flatten();
         !state.may_hold(holder, waiting.map(|waiter| waiter.units).fold(units, u64::saturating_add))
     }
 
-    /// How many requests wait, and how many may; if none may wait, how much of the capacity is taken.
+    /// The number of waiting requests and its limit. If the queue allows no waiting, the used and the total capacity.
     pub fn usage(&self) -> Usage {
         let state = self.0.lock();
         if state.waiting_max == 0 {
@@ -148,8 +150,7 @@ impl<H: Ord + Clone> FairQueue<H> {
     /// Serves waiting requests while there is capacity.
     fn serve(&self) {
         while let Some((ready, turn)) = self.next() {
-            // If the request was cancelled meanwhile, this drops the turn and releases its capacity, outside the
-            // lock.
+            // If the request was cancelled meanwhile, this drops the guard and releases its capacity, outside the lock.
             drop(ready.send(turn));
         }
     }
@@ -183,7 +184,7 @@ fn percent_of(all: u64, percent: u32) -> u64 {
 }
 
 impl<H: Ord + Clone> State<H> {
-    /// Removes cancelled requests where they would be next.
+    /// Removes cancelled requests from the front of each holder's queue.
     fn remove_cancelled(&mut self) {
         self.waiting.retain(|_, waiting| {
             while waiting.front().is_some_and(|waiter| waiter.ready.is_closed()) {
@@ -201,14 +202,14 @@ impl<H: Ord + Clone> State<H> {
         all < self.waiting_max && own < self.waiting_of_one_max
     }
 
-    /// Refuses the last waiting request of the holder with the most of them, if `holder` has fewer. So no crowd of requests
-    /// keeps the others from waiting.
+    /// Evicts the newest waiting request of the holder with the longest queue, if `holder` has a shorter one. This
+    /// keeps one holder's flood from filling the queue.
     fn make_room(&mut self, holder: &H) -> bool {
         let own = self.waiting.get(holder).map_or(0, VecDeque::len);
         let Some(most) = self.waiting.values_mut().max_by_key(|waiting| waiting.len()) else {
             return false;
         };
-        // Its receiver learns of it when the sender is dropped.
+        // Dropping the sender notifies the evicted request.
         most.len() > own + 1 && most.pop_back().is_some()
     }
 
@@ -268,7 +269,7 @@ mod tests {
     const ANNA: UserId = UserId::new(1);
     const BERT: UserId = UserId::new(2);
 
-    /// Takes a turn if it is available at once.
+    /// Takes capacity if it is available at once.
     fn now(turns: &FairQueue<UserId>, principal: UserId, units: u64) -> Option<CapacityGuard<UserId>> {
         turns.take(principal, units).now_or_never().flatten()
     }
@@ -328,7 +329,7 @@ mod tests {
         assert!(wait(ANNA, 1), "one more of hers is refused");
         let (third, last) = (UserId::new(3), WAITING_MAX / 4 - 1);
         assert!(!wait(BERT, last) && !wait(third, 1));
-        assert!(!wait(third, 1), "the last request of the holder with the most gives way");
+        assert!(!wait(third, 1), "the last request of the holder with the most is evicted");
         assert!(wait(ANNA, 1), "the queue is full");
         let refused = waiting.iter_mut().filter_map(|turn| turn.as_mut().now_or_never()).count();
         assert_eq!(refused, 1);

@@ -1,4 +1,4 @@
-//! How callers of an RPC see an error of the Raft group behind it: one code for one situation, in both tiers.
+//! Maps errors of a Raft group to RPC errors. Both tiers use the same code for the same situation.
 
 use common::error::Kind;
 use consensus::Error;
@@ -26,7 +26,7 @@ pub fn group_error(error: &Error) -> RpcError {
         | Error::Fatal { .. } => {
             tracing::error!(%error, "the group failed a request");
             // `Retry`, because another member may be able to answer.
-            return RpcError::new(Kind::Retry, "E_GROUP", "this server cannot answer: its log says why");
+            return RpcError::new(Kind::Retry, "E_GROUP", "the server cannot handle the request; see its log for the cause");
         }
     };
     RpcError::new(error.kind(), code, error.to_string())
@@ -38,7 +38,7 @@ pub const OUTCOME_UNKNOWN: &str = "E_OUTCOME_UNKNOWN";
 /// The error for a command that may or may not have been applied. `kind` says whether the caller may repeat it.
 pub fn outcome_unknown(kind: Kind) -> RpcError {
     RpcError::new(kind, OUTCOME_UNKNOWN, "the request may or may not have been carried out")
-        .hint("look before you send it again, or send it with an idempotency key")
+        .hint("check the result before you retry, or send the request with an idempotency key")
 }
 
 #[cfg(test)]
@@ -58,7 +58,7 @@ mod tests {
         for error in lost {
             let shown = group_error(&error);
             assert!(shown.code == "E_NO_LEADER" && shown.kind.is_passing(), "{error:?}: {shown:?}");
-            // The callers' clients repeat only these two by themselves.
+            // Clients retry only these two kinds automatically.
             assert!(matches!(shown.kind, Kind::NotLeader | Kind::Retry), "{error:?}: {shown:?}");
         }
     }

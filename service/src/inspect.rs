@@ -1,4 +1,4 @@
-//! The call `Inspect`, which every server answers for itself: its version, its feature levels and its clock.
+//! The `Inspect` RPC: each server reports its own version, feature levels and wall clock.
 
 use consensus::{Group, Machine};
 use proto::server::v1::server_server::Server;

@@ -1,8 +1,8 @@
-//! What the servers of both tiers do in the same way, above their replicated state machines.
+//! Server code that both tiers share, on top of their replicated state machines.
 //!
-//! **Owns**: the life of a process (start, threads, watch, stop), the path of a request (admission, metrics, a task and a time
-//! limit), the errors that callers get from a group, background loops, uploads that have no row yet, fail points around
-//! commands, and how the tables store numbers and messages.
+//! **Owns**: the process lifecycle (start, threads, supervision, stop), the request path (admission, metrics, task and
+//! timeout), the mapping of group errors to RPC errors, background loops, uploads that have no row yet, fail points
+//! around commands, and the encoding of numbers and messages in tables.
 //!
 //! **Never knows**: a request, a command or a table of either tier.
 //!

@@ -1,5 +1,5 @@
-//! The metrics that the processes of both tiers have: requests, background loops, connections, queues, and the member of the
-//! Raft group. Read [`table`] first: how metrics are declared.
+//! The metrics common to both tiers: requests, background loops, connections, queues and Raft. Read [`table`] first: it
+//! shows how metrics are declared.
 //!
 //! `call` is the name of an RPC, `outcome` is `ok` or the kind of an error. The binary adds the labels `cluster` and `node` to
 //! series that have none ([`crate::seams::Seams`]).
@@ -41,11 +41,11 @@ crate::metrics! {
     pub struct RequestMetrics {
         /// Requests answered, by call and outcome.
         answered: IntCounterVec = "dbfs_requests_total" ["call", "outcome"],
-        /// Requests that are being answered, or wait for their admission.
+        /// Requests being handled or waiting for admission.
         in_progress: IntGaugeVec = "dbfs_requests_in_progress" ["call"],
-        /// Time to answer a request, its wait included.
+        /// Time to answer a request, including the wait for admission.
         seconds: HistogramVec = "dbfs_request_seconds" ["call"],
-        /// Time that requests wait for their admission.
+        /// Time that requests wait for admission.
         wait_seconds: Histogram = "dbfs_request_wait_seconds",
         /// Bytes of requests.
         received_bytes: IntCounterVec = "dbfs_request_bytes_total" ["call"],
@@ -104,21 +104,20 @@ impl LoopMetrics {
 }
 
 crate::metrics! {
-    /// Connections of a listener, which has the label `listener`
+    /// Connections, by the label `listener`
     pub struct ConnectionMetrics {
         /// Open connections of a listener, by kind.
         open: ReadGauge = "dbfs_connections" ["kind"],
-        /// Connections that gave way to others.
+        /// Connections evicted to make room for others.
         evicted: ReadCounter = "dbfs_connections_evicted_total",
-        /// Memory of requests in progress and of replies not yet taken.
+        /// Memory used by requests in progress and by replies that the peer has not read yet.
         held_bytes: ReadGauge = "dbfs_message_held_bytes",
-        /// Handshakes and requests that were turned away, by reason.
+        /// Refused handshakes and requests, by reason.
         refused: ReadCounter = "dbfs_refused_total" ["reason"],
     }
 }
 
-/// Shows the connections of `listener`.
-/// Errors: they are registered already.
+/// Registers the connection metrics of `listener`. Fails if they are already registered.
 pub fn register_connections(registry: &Registry, listener: &str, counts: &PlaceCounts) -> Result<(), PrometheusError> {
     let counts = counts.clone();
     ConnectionMetrics::read_with(registry, &[("listener", listener)], move |metrics| {
@@ -138,20 +137,20 @@ crate::metrics! {
     pub struct CertificateMetrics {
         /// When the certificate of the process expires, in seconds since 1970.
         expires: ReadGauge = "dbfs_certificate_expiry_timestamp_seconds",
-        /// Attempts to use a changed identity that failed: the process keeps the one before.
+        /// Failed attempts to load a changed identity. The process keeps its previous identity.
         failures: ReadCounter = "dbfs_certificate_reload_failures_total",
     }
 }
 
-/// What is known of the certificate that this process uses.
+/// The state of the certificate that this process uses.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CertificateState {
     pub(crate) expires: Option<WallTime>,
-    /// How often another one could not be used.
+    /// The number of failed reloads.
     pub(crate) failures: u64,
 }
 
-/// Shows when the certificate of this process expires, and whether its replacement fails.
+/// Registers the metrics for this process's certificate: its expiry time and failed reloads.
 pub(crate) fn register_certificate(
     registry: &Registry,
     state: Arc<Mutex<CertificateState>>,

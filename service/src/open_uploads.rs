@@ -1,8 +1,9 @@
 //! Uploads that a leader opens without a commit, in either tier (decisions 0007 and 0010).
 //!
-//! Such an upload takes its number from a block that an earlier commit has reserved ([`ReservedNumbers`]), and exists only in the
-//! leader's memory ([`OpenUploads`]). It gets its row from the command that ends it, or from one of its own if it lasts. If the
-//! leader fails before, the client opens it again. Both types belong to one leadership.
+//! Such an upload takes its number from a block that an earlier commit reserved ([`ReservedNumbers`]), and exists only
+//! in the leader's memory ([`OpenUploads`]). Its row is written by the command that ends it, or by a separate command
+//! if it stays open for long. If the leader fails before that, the client opens the upload again. Both types are valid
+//! for one leadership only.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -14,8 +15,8 @@ use common::time::Instant;
 use proto::error::RpcError;
 use tokio::sync::{Mutex, MutexGuard};
 
-/// Numbers that one commit reserves. Those that a failed leader leaves are never used. Keep the block small: lost state is detected
-/// only by numbers beyond it.
+/// How many numbers one commit reserves. Numbers that a failed leader leaves unassigned are never used. Keep the block
+/// small: only numbers beyond it reveal lost state.
 pub const NUMBERS_RESERVED: u32 = 128;
 /// With this many numbers left, the next block is reserved in the background, so that no request waits for it.
 const NUMBERS_LOW: usize = 64;
@@ -28,13 +29,13 @@ pub struct ReservedNumbers(Arc<Mutex<FreeNumbers>>);
 pub struct FreeNumbers {
     /// Reserved and not assigned yet.
     pub free: VecDeque<u64>,
-    /// Whether the next block is being reserved. It may lie below every number that is known here.
+    /// Whether a reservation is in progress. Its block may be lower than every number in `free`.
     pub reserving: bool,
 }
 
 impl ReservedNumbers {
-    /// Returns the next number. Nobody else takes or sees numbers until the guard is dropped. `reserve` commits a block, when needed.
-    /// Errors: there is no number, and `reserve` has failed.
+    /// Returns the next number. Other callers cannot take or see numbers until the guard is dropped. `reserve` commits
+    /// a new block when one is needed. Fails if no number is free and `reserve` fails.
     pub async fn take<F>(
         &self,
         reserve: impl Fn(&FreeNumbers) -> F,
@@ -71,7 +72,7 @@ impl ReservedNumbers {
     }
 }
 
-/// What a leader knows of each open upload, and which of them have no row.
+/// A leader's in-memory state for each open upload, and the set of uploads that have no row.
 #[derive(Debug)]
 pub struct OpenUploads<T> {
     open: BTreeMap<UploadId, T>,
@@ -126,7 +127,7 @@ impl<T> OpenUploads<T> {
         self.unrecorded.keys().filter_map(|upload| Some((*upload, self.get(*upload)?)))
     }
 
-    /// Those of them that have been open for `long` at `now`, and need a row.
+    /// The uploads without a row that have been open for at least `long` at `now`. They now need a row.
     pub fn long_lived(&self, now: Instant, long: Duration) -> impl Iterator<Item = (UploadId, &T)> {
         let lasting = self.unrecorded.iter().filter(move |(_, since)| now.since(**since) >= long);
         lasting.filter_map(|(upload, _)| Some((*upload, self.get(*upload)?)))

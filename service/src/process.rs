@@ -1,10 +1,11 @@
-//! The life of a server process around its member of a Raft group.
+//! The lifecycle of a server process and its Raft member.
 //!
-//! Start order: the listeners bind, because the member announces their addresses; the member opens; then the parts of
-//! the process start. Until the member is open, every connection is rejected at once. Stop order: the member hands over
-//! leadership and ends while the parts still work, because the other members need its answers; then the parts end.
+//! Start order: the listeners bind, because the member announces their addresses; the member opens; then the parts (the
+//! long-running tasks) of the process start. Until the member is open, every connection is rejected at once. Stop
+//! order: the member hands over leadership and shuts down while the parts still run, because the other members need its
+//! replies; then the parts stop.
 //!
-//! Invariant: a part that ends before the process stops takes the process along. A supervisor starts it again.
+//! Invariant: if a part ends unexpectedly, the whole process exits. A supervisor restarts it.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -29,10 +30,10 @@ use crate::threads::Threads;
 
 /// Longest time to hand over leadership at shutdown.
 const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(5);
-/// By then the members that run have applied a key that the group has committed, and its leader has reported it to other groups
-/// that answer.
+/// After this long, all running members have applied a newly committed key, and the leader has reported it to the other
+/// reachable groups.
 const KEY_LEARNED_AFTER: Duration = Duration::from_secs(10);
-/// Groups that never answer the earlier key may answer the new one.
+/// The longest wait for other groups to learn a new key. A group that never accepts the old key may accept the new one.
 const KEY_LEARNED_WAIT_MAX: Duration = Duration::from_secs(600);
 const KEY_LEARNED_POLL_PERIOD: Duration = Duration::from_millis(500);
 
@@ -45,8 +46,8 @@ pub enum Error {
     Identity(#[from] tls::Error),
     #[error("cannot listen on {address}")]
     Listen { address: String, source: std::io::Error },
-    /// The member of the Raft group cannot open, or ended by itself.
-    #[error("the member of the Raft group cannot go on")]
+    /// The Raft member cannot open, or stopped unexpectedly.
+    #[error("the Raft member cannot continue")]
     Group(#[source] consensus::Error),
     #[error("cannot register metrics")]
     Metrics(#[from] prometheus::Error),
@@ -80,8 +81,8 @@ pub async fn bind(network: &Network, address: &str) -> Result<Box<dyn Listen>, E
     bound.map_err(|source| Error::Listen { address: address.to_owned(), source })
 }
 
-/// The record of a member with the addresses `control` and `data`. An empty `name` means the control address, an empty
-/// `host` the name, and an empty `zone` the host.
+/// The record of a member with the addresses `control` and `data`. An empty `name` defaults to the control address, an
+/// empty `host` to the name, and an empty `zone` to the host.
 pub fn member_record(control: String, data: String, name: &str, host: &str, zone: &str) -> MemberRecord {
     let or = |text: &str, fallback: &str| if text.is_empty() { fallback } else { text }.to_owned();
     let name = or(name, &control);
@@ -92,7 +93,7 @@ pub fn member_record(control: String, data: String, name: &str, host: &str, zone
 /// A process whose member of the group is open.
 pub struct Process<M: Machine> {
     pub group: Group<M>,
-    /// Triggered when the parts have to end.
+    /// Triggered when the parts must stop.
     pub ending: Shutdown,
     role: &'static str,
     seams: Seams,
@@ -128,21 +129,21 @@ impl<M: Machine> Process<M> {
         Ok(Some(Self { group, ending: Shutdown::new(), role, seams, parts, threads }))
     }
 
-    /// Serves `routes` and the calls of the other members. Clients get a runtime of their own, as large as the current one, so that
-    /// no crowd of them delays Raft or a heartbeat (P10).
+    /// Serves `routes` and the RPCs of the other members. Client requests run on a separate runtime of the same size as
+    /// the current one, so that a flood of them cannot delay Raft or heartbeats (P10).
     pub fn serve(&mut self, listener: Box<dyn Listen>, tls: Reloadable, routes: Routes) -> Result<(), Error> {
         let limits = Limits::default();
         register_connections(&self.seams.metrics, "control", &limits.counts)?;
         let (routes, clock) = (self.group.routes(routes), self.seams.clock.clone());
         let clients = self.threads.start("dbfs-clients", Handle::current().metrics().num_workers());
-        let clients = clients.map_err(Error::part("the start of threads"))?;
+        let clients = clients.map_err(Error::part("starting threads"))?;
         let serving = serve(listener, tls, routes, clients, self.ending.clone(), clock, limits);
         let part = "the control server";
         self.parts.spawn(async move { serving.await.map(|()| part).map_err(Error::part(part)) });
         Ok(())
     }
 
-    /// Runs a part that ends by itself once `ending` is triggered, on `runtime`.
+    /// Runs a part on `runtime`. The part must stop by itself once `ending` is triggered.
     pub fn run_on(&mut self, runtime: &Handle, part: &'static str, work: impl Future<Output = ()> + Send + 'static) {
         let named = async move {
             work.await;
@@ -161,8 +162,8 @@ impl<M: Machine> Process<M> {
     }
 
     /// Passes the identity in `directory` to `replace` whenever it changes on disk or a reload is requested, once the
-    /// group has committed its key for this member. `others_answer` says whether the other groups that know the members by their
-    /// keys can learn a new one now.
+    /// group has committed its key for this member. `others_answer` returns whether the other groups that authenticate
+    /// members by key are reachable, and can therefore learn a new key.
     pub fn follow_identity(
         &mut self,
         directory: PathBuf,
@@ -173,7 +174,7 @@ impl<M: Machine> Process<M> {
         let state = Arc::new(Mutex::new(state));
         register_certificate(&self.seams.metrics, Arc::clone(&state))?;
         let (group, reload, clock) = (self.group.clone(), self.seams.reload.clone(), self.seams.clock.clone());
-        self.run("the reload of certificates", async move {
+        self.run("certificate reloading", async move {
             let (group, replace, state, clock, others_answer) = (&group, &replace, &state, &clock, &others_answer);
             let in_use = group.identity().public_key();
             let adopt = |identity: Identity| async move {
@@ -181,7 +182,7 @@ impl<M: Machine> Process<M> {
                 replace(&identity)?;
                 state.lock().expires = identity.expires();
                 if group.identity().public_key() != identity.public_key() {
-                    // This process calls others with the earlier key until they have had time to learn the new one.
+                    // Keep using the old key for outgoing calls until the others have had time to learn the new one.
                     clock.timeout(KEY_LEARNED_WAIT_MAX, key_is_learned(clock, others_answer)).await;
                     group.adopt_key(&identity).await?;
                     replace(&identity)?;
@@ -217,10 +218,10 @@ impl<M: Machine> Process<M> {
                 Err(error) => tracing::error!(%error, "part panicked"),
             }
         }
-        outcome.and(self.threads.end().await.map_err(Error::part("the end of threads")))
+        outcome.and(self.threads.end().await.map_err(Error::part("stopping threads")))
     }
 
-    /// Returns when shutdown is requested, or when the member or a part ends by itself.
+    /// Returns when shutdown is requested, or when the member or a part stops unexpectedly.
     async fn watch(&mut self) -> Result<(), Error> {
         let mut status = self.group.watch();
         tokio::select! {
@@ -235,7 +236,7 @@ impl<M: Machine> Process<M> {
                 Err(Error::Group(consensus::Error::Fatal { reason }))
             }
             Some(ended) = self.parts.join_next() => Err(match ended {
-                Ok(Ok(part)) => Error::Ended { part, reason: "nobody asked it to".to_owned() },
+                Ok(Ok(part)) => Error::Ended { part, reason: "no shutdown was requested".to_owned() },
                 Ok(Err(error)) => error,
                 Err(error) => Error::Ended { part: "a part", reason: error.to_string() },
             }),

@@ -23,7 +23,7 @@ pub const NUMBER_MAX: u64 = i64::MAX as u64;
 
 /// `number` as a signed amount, to add or subtract.
 pub fn amount(number: u64) -> rusqlite::Result<i64> {
-    i64::try_from(number).map_err(|_| unreadable(format!("{number} is larger than any number that the tables keep")))
+    i64::try_from(number).map_err(|_| unreadable(format!("{number} is too large for an integer column")))
 }
 
 /// A value that one column holds.
@@ -135,7 +135,7 @@ impl<T: Column> ToSql for Parameter<T> {
 
 /// What a query returns for each row: one column, a pair of columns, or a type made by [`row!`](crate::row!).
 pub trait FromRow: Sized {
-    /// The columns that the first `*` of a query stands for; empty if it stands for itself.
+    /// The column list that replaces the first `*` of a query; if empty, the query is not rewritten.
     const COLUMNS: &'static str = "";
 
     /// Reads the columns of `row` from the first.
@@ -338,7 +338,7 @@ mod tests {
 
     fn samples() -> Connection {
         let tables = Connection::open_in_memory().unwrap();
-        // In another order than the fields of the type.
+        // The columns are deliberately in a different order than the fields.
         let create = "CREATE TABLE samples (note BLOB, is_held INTEGER, attempt BLOB, digest BLOB, due_millis INTEGER,
                       state INTEGER, version_id INTEGER PRIMARY KEY) STRICT";
         tables.execute_batch(create).unwrap();

@@ -1,4 +1,4 @@
-//! What the processes of both tiers take from outside.
+//! The external dependencies of a server process, for both tiers.
 
 use common::net::Network;
 use common::random::Random;
@@ -7,7 +7,7 @@ use common::shutdown::Shutdown;
 use common::standing::Readiness;
 use common::time::Clock;
 
-/// What the process takes from its environment: time, randomness, network, signals. Tests replace it.
+/// The process's access to time, randomness, the network and signals. Tests substitute their own.
 #[derive(Clone, Debug)]
 pub struct Seams {
     pub clock: Clock,
@@ -19,6 +19,6 @@ pub struct Seams {
     pub metrics: prometheus::Registry,
     /// Readiness and quorum, as health probes see them.
     pub standing: Readiness,
-    /// Requests to reload what can change while the process runs.
+    /// Requests to reload certificates and disks while the process runs.
     pub reload: Reload,
 }

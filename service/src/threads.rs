@@ -1,5 +1,5 @@
-//! The runtimes of a server. Work that can saturate one runs apart from Raft and heartbeats: the requests of clients, and the data
-//! plane of a chunkserver.
+//! The tokio runtimes of a server. Work that can saturate a runtime (client requests, a chunkserver's data plane) runs
+//! separately from Raft and heartbeats.
 
 use std::io;
 use std::time::Duration;
@@ -10,8 +10,8 @@ use tokio::runtime::{Builder, Handle, Runtime};
 /// How long each runtime waits for its tasks when the process stops.
 const END_GRACE: Duration = Duration::from_secs(10);
 
-/// The runtimes, in the order in which they end. Dropping them, as when a server is cancelled, ends their tasks without
-/// waiting: tokio panics if async code drops a runtime that has to wait.
+/// The runtimes, in shutdown order. Dropping this, for example when a server is cancelled, stops their tasks without
+/// waiting, because tokio panics on a blocking shutdown inside async code.
 #[derive(Default)]
 pub struct Threads(Vec<Runtime>);
 

@@ -1,5 +1,4 @@
-//! Downloads to a target with random access: fetches chunks in parallel and checks the digest of each before it
-//! counts.
+//! Downloads to a target with random access: fetches chunks in parallel and verifies the digest of each.
 
 use std::sync::Arc;
 
@@ -16,19 +15,19 @@ use crate::error::Error;
 use crate::pace::run_paced;
 use crate::task::blocking;
 
-/// What [`fetch_all`] has delivered.
+/// The result of [`fetch_all`].
 #[derive(Default)]
 pub(super) struct Fetched {
-    /// Of the complete chunks.
+    /// The digests of the complete chunks.
     pub(super) digests: ChunkDigests,
-    /// How many bytes the part held before.
+    /// The number of bytes reused from the part file.
     pub(super) resumed: u64,
-    /// What could not be read from any copy. These bytes are zeros.
+    /// The ranges that no copy could serve. They are filled with zeros.
     pub(super) missing: Vec<MissingRange>,
 }
 
 /// Fetches `selection` of the version and writes it to `part`, if there is one, from offset 0. With `reuse`, keeps
-/// chunks that the part already holds. With `skip_damaged`, leaves out what cannot be read.
+/// chunks that the part file already holds. With `skip_damaged`, skips unreadable ranges.
 pub(super) async fn fetch_all(
     fetcher: &Fetcher,
     selection: &Selection,
@@ -116,13 +115,13 @@ impl ChunkDownload {
         let (start, end) = (chunk.offset + wanted.start + good, chunk.offset + wanted.end);
         if let Some(part) = self.part.clone() {
             let at = start - self.base;
-            // An earlier version of the file may be there.
+            // The part file may still hold data of an earlier version there.
             blocking(move || part.write_zeros(at, end - start)).await?;
         }
         Ok(MissingRange { first: start, last: end - 1 })
     }
 
-    /// If no copy is left because earlier reads found all of them bad, returns those findings.
+    /// If no copy was tried because earlier reads found all of them bad, adds those findings to the error.
     fn explain(&self, error: Error) -> Error {
         match error {
             Error::ChunkNotReadable { path, index, bad } if bad.is_empty() => {

@@ -1,4 +1,4 @@
-//! Takes a small file from the shared cache, or leaves it there once it was read from its nodes.
+//! Reads a small file from the shared cache, or stores it there after it was read from its nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::shared_cache::{CACHED_BYTES_MAX, CacheKey, Lookup};
 /// A client reports its look-ups at most this often.
 const REPORT_PERIOD: Duration = Duration::from_secs(1);
 
-/// Collects the bytes of a file of one chunk while they are delivered. Clones share them.
+/// Collects the bytes of a single-chunk file while they are delivered. Clones share the buffer.
 #[derive(Clone, Default)]
 pub(super) struct Collector(Arc<Mutex<Vec<u8>>>);
 
@@ -37,14 +37,14 @@ fn key(version: &Version) -> CacheKey {
 }
 
 impl Collector {
-    /// Adds the bytes at `offset`. They replace what an earlier copy of the chunk has sent from there on.
+    /// Adds the bytes at `offset`, discarding anything that an earlier copy of the chunk sent from that offset on.
     pub(super) fn add(&self, offset: u64, bytes: &[u8]) {
         let mut content = self.0.lock();
         content.truncate(usize::try_from(offset).unwrap_or(usize::MAX));
         content.extend_from_slice(bytes);
     }
 
-    /// Has the cache keep the bytes, in the background, if they are the whole of `version`.
+    /// Stores the bytes in the cache, in the background, if they are the whole content of `version`.
     pub(super) fn store(self, version: &Version) {
         if let Some(cache) = version.router.shared_cache.clone() {
             let (key, content) = (key(version), std::mem::take(&mut *self.0.lock()));

@@ -1,4 +1,4 @@
-//! Writes to a part file past the page cache, as long as its disk keeps up.
+//! Writes to a part file with direct I/O, as long as the disk keeps up.
 //!
 //! Filling the page cache costs as much CPU time as receiving and verifying the bytes. But a direct write waits for the disk, and
 //! several chunks at once make a spinning disk seek. There, and on network file systems, the page cache is faster.
@@ -12,18 +12,18 @@ use common::disk::PAGE_BYTES;
 use common::time::Clock;
 use parking_lot::Mutex;
 
-/// What a direct write may take on average. Solid-state disks stay below it with four chunks at once, spinning ones do not.
+/// The target pace of direct writes. SSDs meet it with four chunks in parallel; spinning disks do not.
 const TIME_PER_MIB_MAX: Duration = Duration::from_millis(20);
-/// By how much the writes may fall behind that pace, so that one stall does not end them.
+/// How far the writes may fall behind that pace, so that a single stall does not disable direct I/O.
 const LAG_MAX: Duration = Duration::from_secs(2);
-/// Shorter writes, as a slow link delivers them, are cheaper in the page cache, which joins them.
+/// Shorter writes, typical of a slow link, are cheaper through the page cache, which merges them.
 const WRITE_BYTES_MIN: usize = 256 << 10;
 
 pub(super) struct DirectWriter {
     /// Opened with `O_DIRECT`.
     file: File,
     clock: Clock,
-    /// Guards by how much the writes are behind their pace.
+    /// How far the writes are behind the target pace.
     lag: Mutex<Duration>,
 }
 

@@ -37,18 +37,19 @@ const ROUNDS: Schedule = Schedule { first: Duration::from_millis(100), longest: 
 /// How often expired grants are renewed without progress in between.
 const RENEWALS_MAX: u32 = 8;
 
-/// Whether the failure is temporary: the node is busy, restarts, or has not received the newest leader's keys yet. It
-/// says nothing against the copy.
+/// Whether the failure is temporary: the node is busy, is restarting, or has not received the newest leader's keys yet.
+/// Such a failure does not mean that the copy is bad.
 fn is_transient(error: &DataError) -> bool {
     let restarts = matches!(error, DataError::Refused { goodbye, .. } if goodbye.kind == Kind::Retry);
     restarts || is_busy(error)
 }
 
-/// Whether the copy is to blame, and not its node or the way there: the node looks at it then.
+/// Whether the fault lies with the copy, and not with its node or the network. If so, the copy is reported so that its
+/// node verifies it.
 fn is_of_copy(error: &DataError) -> bool {
     match error {
         DataError::Corrupt { .. } => true,
-        // A copy that was dropped is a conflict.
+        // A dropped copy is reported as `Conflict`.
         DataError::Failed(failure) => {
             matches!(failure.kind, Kind::NotFound | Kind::Conflict | Kind::Corrupt) || failure.code == E_DISK_FAILED
         }
@@ -86,8 +87,8 @@ impl Fetcher {
         self.reader.bad.lock().clone()
     }
 
-    /// Returns a channel with the frames of `wanted` (relative to the chunk), and the future that fills it. Skips
-    /// nodes in `distrusted`. The future resolves to the nodes that served.
+    /// Returns a channel with the frames of `wanted` (relative to the chunk), and the future that fills it. Skips nodes
+    /// in `distrusted`. The future resolves to the nodes that sent data.
     pub(super) fn fetch(
         &self,
         chunk: Arc<Chunk>,
@@ -109,7 +110,7 @@ async fn locate_again(version: &Version, chunk: Arc<Chunk>) -> Result<Arc<Chunk>
     match version.page(chunk.index, 1).await {
         Ok(page) => match page.chunks.into_iter().next() {
             Some(fresh) if fresh.digest == chunk.digest => Ok(fresh),
-            _ => Err(Error::protocol("another manifest for the same version")),
+            _ => Err(Error::protocol("a different manifest for the same version")),
         },
         Err(error) if error.kind().is_passing() => Ok(chunk),
         Err(error) => Err(error),
@@ -194,7 +195,7 @@ impl CopyReader {
         }
     }
 
-    /// Sends the part of `frame` that is `left`, which shrinks by it.
+    /// Sends the part of `frame` that lies within `left`, and advances `left` past it.
     async fn pass_on(&self, frame: Frame, left: &mut Extent, out: &mpsc::Sender<Frame>) -> Result<(), Error> {
         let trimmed = trim(frame.offset, frame.bytes.len(), *left);
         let Some((offset, range)) = trimmed.filter(|(offset, _)| *offset == left.start) else {
@@ -255,7 +256,8 @@ impl CopyReader {
         bad
     }
 
-    /// Reports nodes whose blocks were valid but do not form the chunk. The caller must not ask them for it again.
+    /// Records the nodes whose blocks had valid checksums but did not match the chunk's digest. The caller must not
+    /// read the chunk from them again.
     pub(crate) fn report_digest(&self, chunk: &Chunk, served: &[NodeId]) {
         for copy in chunk.copies.iter().filter(|copy| served.contains(&copy.target.node)) {
             self.note(BadCopy {
@@ -263,12 +265,12 @@ impl CopyReader {
                 node: copy.target.node,
                 name: copy.name.clone(),
                 kind: Kind::Corrupt,
-                reason: "the chunk does not have the digest that the manifest states".to_owned(),
+                reason: "the chunk's digest does not match the manifest".to_owned(),
             });
         }
     }
 
-    /// Returns whether the copy was not known to be bad.
+    /// Records a bad copy. Returns true if it was not recorded before.
     fn note(&self, bad: BadCopy) -> bool {
         let mut all = self.bad.lock();
         let known = all.iter().any(|known| known.chunk == bad.chunk && known.node == bad.node);

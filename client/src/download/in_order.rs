@@ -64,7 +64,7 @@ pub(super) async fn write_all(
     Ok(digests)
 }
 
-/// Writes all that there is to `output`.
+/// Writes `bytes` to `output` and flushes it.
 pub(super) async fn write(output: &mut Output, bytes: &[u8]) -> Result<(), Error> {
     let written = async {
         output.write_all(bytes).await?;

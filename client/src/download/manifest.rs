@@ -34,7 +34,7 @@ pub(super) struct Version {
     pub(super) version: VersionId,
     pub(super) size: u64,
     pub(super) digest: Digest,
-    /// The whole content, if the supernodes keep it themselves or the shared cache has it. Then no chunk is read.
+    /// The whole content, if the supernodes store it inline or the shared cache has it. No chunk is read in that case.
     pub(super) content: Option<Bytes>,
     holders: Vec<Holder>,
     ticket: TicketCache,
@@ -119,7 +119,7 @@ pub(super) async fn find(
     };
     let (found, size, digest) = (*found, size.get(), *digest);
     if version.is_some_and(|wanted| wanted != found) {
-        return Err(Error::protocol("another version than was asked for"));
+        return Err(Error::protocol("a different version than requested"));
     }
     if size == 0 && digest != digest::empty() {
         return Err(Error::WrongDigest { path: path.clone() });
@@ -170,7 +170,7 @@ impl Version {
         self.page_within(first, limit, None).await
     }
 
-    /// As [`Version::page`], and waits for clusters that are busy up to `busy_give_up_after`.
+    /// Like [`Version::page`], but waits for busy clusters for up to `busy_give_up_after`.
     pub(super) async fn page_within(
         &self,
         first: u32,
@@ -234,13 +234,13 @@ impl Version {
             && reply.size == self.size
             && reply.digest.as_ref() == self.digest.bytes();
         if !same {
-            return Err(wrong("another version, size or digest than the path"));
+            return Err(wrong("a version, size or digest that differs from the directory entry"));
         }
         if !reply.chunk_bytes.is_power_of_two() || reply.chunk_bytes > CHUNK_BYTES_MAX {
-            return Err(wrong("a chunk length that is none"));
+            return Err(wrong("an invalid chunk length"));
         }
         if u64::from(reply.chunk_count) != self.size.div_ceil(reply.chunk_bytes) {
-            return Err(wrong("another number of chunks than its size makes"));
+            return Err(wrong("a chunk count that does not match its size"));
         }
         let expected = reply.chunk_count.saturating_sub(first).min(limit);
         if reply.chunks.is_empty() && expected > 0 {
@@ -250,7 +250,7 @@ impl Version {
             let offset = u64::from(index) * reply.chunk_bytes;
             let length = self.size.saturating_sub(offset).min(reply.chunk_bytes);
             if wire.index != index || wire.length != length || length == 0 {
-                return Err(wrong("chunks that do not follow each other"));
+                return Err(wrong("non-contiguous chunks"));
             }
             chunk(wire, offset, &holder.cluster).map(Arc::new)
         });

@@ -1,6 +1,6 @@
 //! Download: reads one version, verifies every byte, and uses any copies that are good.
 //!
-//! The journey: [`manifest`] finds the version and the locations of its chunks, [`pieces`] splits the requested
+//! The steps: [`manifest`] finds the version and the locations of its chunks, [`pieces`] splits the requested
 //! range, [`fetch`] reads each piece from a copy, [`by_chunk`] or [`in_order`] checks digests and delivers the bytes.
 //!
 //! Invariant (P3): only bytes that match the checksums from the time of writing are delivered. A file gets its name
@@ -111,7 +111,7 @@ async fn read_version(
     })
 }
 
-/// The chunks that the first request for the manifest asks for: most files need no second one.
+/// How many chunks the first manifest request asks for. Most files need no second request.
 const FIRST_PAGE_CHUNKS: u32 = 16;
 
 /// The tag in the name of every part file that a later process may resume. A target has at most one such part. If it
@@ -139,7 +139,8 @@ impl Job {
         &self.fetcher.version
     }
 
-    /// What is to be delivered, if the names layer or the shared cache has sent the content, with its outcome: that was verified on arrival.
+    /// The bytes to deliver and the result, if the names layer or the shared cache already supplied the content. That
+    /// content was verified on arrival.
     fn at_hand(&self) -> Option<(Bytes, Delivered)> {
         let content = self.version().content.as_ref()?;
         let place = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(content.len());
@@ -174,7 +175,7 @@ impl Job {
 
     async fn in_order(&self, mut output: Output) -> Result<Delivered, Error> {
         if self.skip_damaged {
-            let message = "only a regular file can be stored with parts missing";
+            let message = "damaged chunks can be skipped only when the target is a regular file";
             return Err(Error::Invalid(message.to_owned()));
         }
         if let Some((bytes, delivered)) = self.at_hand() {
@@ -203,7 +204,7 @@ impl Job {
         }
     }
 
-    /// Returns what was delivered, and what is missing of it.
+    /// Returns the result and the ranges that are missing.
     async fn by_chunk(
         &self,
         part: Option<Arc<Part>>,

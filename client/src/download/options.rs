@@ -21,7 +21,7 @@ pub struct DownloadOptions {
     pub version: Option<VersionId>,
     /// For a file: reuse the part file of an interrupted download, and keep the part file if this one is interrupted.
     pub resume: bool,
-    /// For a file: if no copy of a chunk can be read, stores the rest beside the target: see [`DamagedFile`].
+    /// For a file: if no copy of a chunk can be read, store the rest next to the target. See [`DamagedFile`].
     pub skip_damaged: bool,
     /// The counters that the download updates.
     pub progress: Progress,
@@ -29,17 +29,17 @@ pub struct DownloadOptions {
     pub shutdown: Shutdown,
 }
 
-/// A file of which parts could not be read from any node, and which [`DownloadOptions::skip_damaged`] let pass. It never has
-/// the name of the target, so that nobody takes it for the whole file.
+/// A file with unreadable ranges, stored because of [`DownloadOptions::skip_damaged`]. It never gets the target's name,
+/// so that it cannot be mistaken for the complete file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DamagedFile {
-    /// Where it is: `TARGET.damaged`.
+    /// The local path: `TARGET.damaged`.
     pub stored: PathBuf,
-    /// What is missing, in order. These bytes are zeros.
+    /// The missing ranges, in order. They are filled with zeros.
     pub missing: Vec<MissingRange>,
 }
 
-/// Bytes of a remote file that could not be read, the first and the last one included.
+/// An inclusive range of bytes of a remote file that could not be read.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 pub struct MissingRange {
     /// The offset of the first byte in the file.
@@ -61,6 +61,6 @@ pub struct DownloadReport {
     pub digest_verified: bool,
     /// Copies that were corrupt or unreachable. Other copies served instead.
     pub bad: Vec<BadCopy>,
-    /// Set if parts of the file are missing. Nothing has the name of the target then.
+    /// Set if parts of the file are missing. The target itself is not written in that case.
     pub damaged: Option<DamagedFile>,
 }

@@ -29,11 +29,11 @@ use crate::error::Error;
 /// some file systems 143).
 const STEM_BYTES_MAX: usize = 100;
 
-/// The length of the ranges that go to the disk while the download goes on. The flush at the end has to wait for the rest
-/// alone. File systems allocate each in one piece.
+/// Write-back is started in ranges of this length during the download, so that the final flush waits only for the
+/// remainder. File systems allocate each range contiguously.
 const WRITE_BACK_BYTES: u64 = 8 << 20;
 
-/// Smaller files go through the page cache, where their next reader finds them.
+/// Smaller files are written through the page cache, so that a subsequent read is fast.
 const DIRECT_FILE_BYTES_MIN: u64 = 8 << 20;
 
 /// A locked part file. All methods block on the disk.
@@ -46,8 +46,8 @@ pub(super) struct Part {
     direct: Option<DirectWriter>,
 }
 
-/// Deletes the part file on drop unless it can be resumed. Dropped with the download, not with the last task that
-/// writes, because the process may end before that task.
+/// Deletes the part file on drop unless it can be resumed. The download owns this guard, rather than the last writing
+/// task, because the process may exit before that task finishes.
 pub(super) struct PartGuard {
     part: Arc<Part>,
     verdict: Verdict,
@@ -90,7 +90,8 @@ fn is_written(file: &File, offset: u64, length: u64) -> bool {
     }
 }
 
-/// The whole ranges of [`WRITE_BACK_BYTES`] that end with a write of `length` bytes at `offset`, as offset and length.
+/// The write-back ranges ([`WRITE_BACK_BYTES`]) that a write of `length` bytes at `offset` completes, as one offset and
+/// length.
 const fn ended_by(offset: u64, length: u64) -> Option<(u64, NonZeroU64)> {
     let start = offset - offset % WRITE_BACK_BYTES;
     let end = offset + length;
@@ -100,13 +101,13 @@ const fn ended_by(offset: u64, length: u64) -> Option<(u64, NonZeroU64)> {
     }
 }
 
-/// Gives `file` the permissions of the regular file at `target`, if there is one, and `more`. Its content is new, so that
-/// it never runs in another user's name.
+/// Gives `file` the permissions of the regular file at `target`, if there is one, plus the bits in `more`. Drops setuid
+/// and setgid, because the content is new and must not run as another user.
 fn take_permissions(file: &File, target: &Path, more: u32) {
     if let Ok(found) = std::fs::symlink_metadata(target)
         && found.is_file()
     {
-        // Some file systems have no permissions of their own.
+        // Some file systems do not support permissions.
         let _ = file.set_permissions(PermissionsExt::from_mode(found.mode() & 0o777 | more));
     }
 }
@@ -125,7 +126,7 @@ fn is_same(one: io::Result<Metadata>, other: io::Result<Metadata>) -> bool {
 
 /// Opens `file`, which is at `path`, for writes that bypass the page cache. `None` if the file system cannot do that.
 fn open_direct(file: &File, path: &Path) -> Option<File> {
-    // Something else may have taken the name, and opening a pipe would wait.
+    // The path may have been replaced since, and opening a pipe would block.
     let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::DIRECT;
     let opened = OpenOptions::new().write(true).custom_flags(flags.bits().cast_signed()).open(path);
     opened.ok().filter(|opened| is_same(opened.metadata(), file.metadata()))
@@ -135,7 +136,7 @@ impl Part {
     /// Opens or creates the part of `target` with `tag`, `length` bytes long. With `resume`, its data is kept for reuse and it may
     /// outlive a failure; otherwise it starts as zeros.
     pub(super) fn open(target: &Path, tag: &str, resume: bool, length: u64, clock: &Clock) -> Result<PartGuard, Error> {
-        let name = target.file_name().ok_or_else(|| Error::Invalid(format!("{} names no file", target.display())))?;
+        let name = target.file_name().ok_or_else(|| Error::Invalid(format!("{} has no file name", target.display())))?;
         let mut part_name = stem(name);
         part_name.push(format!("{tag}.part"));
         let path = target.with_file_name(part_name);
@@ -150,7 +151,7 @@ impl Part {
         let locked = durable::try_lock(&file, &path).map_err(|error| Error::local("lock", &path, error))?;
         // Another download may have renamed the file to its target, and released it, since it was opened here.
         if !locked || !is_at(&file, &path) {
-            let error = io::Error::new(io::ErrorKind::ResourceBusy, "another download writes it");
+            let error = io::Error::new(io::ErrorKind::ResourceBusy, "another download is writing it");
             return Err(Error::local("write", path, error));
         }
         // A later download can write to the part even if the target is read-only.
@@ -177,7 +178,8 @@ impl Part {
         self.file.set_len(length).map_err(|error| Error::local("write", &self.path, error))
     }
 
-    /// Allocates a range in one piece, which direct writes of several chunks at once would scatter. If that fails, the writes say why.
+    /// Preallocates a range, because parallel direct writes of several chunks would fragment the file. A failure is
+    /// ignored: the writes will report its cause.
     pub(super) fn allocate(&self, offset: u64, length: u64) {
         if self.direct.is_some() {
             let _ = rustix::fs::fallocate(&self.file, FallocateFlags::KEEP_SIZE, offset, length);
@@ -195,8 +197,8 @@ impl Part {
     fn write_cached(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all_at(bytes, offset)?;
         if let Some((start, whole)) = ended_by(offset, bytes.len() as u64) {
-            // Linux begins to write what is dirty in the range, waits for nothing, and drops only what is clean. Without it the
-            // disk rests until the flush at the end.
+            // Linux starts writing the range's dirty pages without waiting, and drops only clean pages. Without this
+            // call the disk would be idle until the final flush.
             let _ = rustix::fs::fadvise(&self.file, start, Some(whole), Advice::DontNeed);
         }
         Ok(())
@@ -236,7 +238,7 @@ impl Part {
     fn take_name(&self, target: &Path) -> Result<(), Error> {
         durable::sync(&self.file, &self.path).map_err(|error| Error::local("write", &self.path, error))?;
         if self.direct.is_some() {
-            // Not every file system drops the pages that were read ahead of a direct write, and are outdated since.
+            // Some file systems keep read-ahead pages that a later direct write made stale.
             let _ = rustix::fs::fadvise(&self.file, 0, None, Advice::DontNeed);
         }
         // The target may have been replaced during the download.
@@ -245,7 +247,7 @@ impl Part {
             Err(error) => error.kind() == io::ErrorKind::NotFound,
         };
         if !free {
-            let text = "it is no regular file any more";
+            let text = "it is no longer a regular file";
             let error = io::Error::new(io::ErrorKind::AlreadyExists, text);
             return Err(Error::local("replace", target, error));
         }
@@ -279,7 +281,7 @@ impl PartGuard {
         Ok(())
     }
 
-    /// Flushes the part, of which bytes are missing, and renames it to `TARGET.damaged`. Returns that path.
+    /// Flushes an incomplete part and renames it to `TARGET.damaged`. Returns that path.
     pub(super) fn finish_damaged(mut self) -> Result<PathBuf, Error> {
         self.verdict = Verdict::Useless;
         let mut name = self.part.target.clone().into_os_string();
@@ -349,7 +351,7 @@ mod tests {
         let guard = open(&target, true, content.len() as u64);
         let part = guard.part();
         part.allocate(0, content.len() as u64);
-        // As the first copy of a chunk that turns out to be wrong.
+        // Simulates a first copy of a chunk that turns out to be corrupt.
         part.write_zeros(1, 2 * FRAME_BYTES as u64).unwrap();
         for (number, frame) in content.chunks(FRAME_BYTES).enumerate().rev() {
             let frame = common::disk::buffer::AlignedBuf::copied_from(frame);

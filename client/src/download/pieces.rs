@@ -8,7 +8,7 @@ use super::manifest::{Chunk, PAGE_CHUNKS_MAX, Version};
 use super::range::Extent;
 use crate::error::Error;
 
-/// The range of a version that is read, with what the first page of its manifest says.
+/// The range of a version to read, with data from the first page of its manifest.
 pub(super) struct Selection {
     pub(super) extent: Extent,
     /// The length of every chunk but the last.

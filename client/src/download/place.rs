@@ -39,7 +39,7 @@ enum Kind {
 pub(super) enum OutputKind {
     /// To a part file, in any order, which is then renamed.
     File(PathBuf),
-    /// Directly, in order. A file or a block device is flushed at the end: `disk`.
+    /// Directly, in order. `disk` is set for a file or a block device, which is flushed at the end.
     Direct { output: Output, path: PathBuf, disk: Option<File> },
 }
 
@@ -118,7 +118,7 @@ fn kind_of(path: &Path) -> Result<Kind, Error> {
         } else if found.is_fifo() {
             return Ok(Kind::Pipe(at));
         } else if found.is_socket() {
-            let text = format!("{} is a socket, which no file can be written to", path.display());
+            let text = format!("{} is a socket and cannot be a download target", path.display());
             return Err(Error::Invalid(text));
         } else {
             return Ok(Kind::Device(at));

@@ -19,7 +19,7 @@ pub struct Placement {
     /// The path, version, size and digest of the file.
     #[serde(flatten)]
     pub entry: Entry,
-    /// The cluster's id; `None` if the supernodes keep the file themselves. Then it has no chunks.
+    /// The cluster's id; `None` if the supernodes store the file inline, without chunks.
     pub cluster_id: Option<ClusterId>,
     /// The cluster's name.
     pub cluster: Option<String>,

@@ -1,8 +1,8 @@
-//! Reads a part of a chunk from its copies: from one, and from the next one too while the first is silent for longer than
-//! usual (a hedged request). The copy that sends the next bytes first is used alone.
+//! Hedged reads of a range of a chunk. Reads from one copy, and also queries the next one if the first is silent for
+//! longer than usual. The first copy to send data wins, and the other reads are cancelled.
 //!
-//! Slow is not stuck (`docs/decisions/0011`): a node is late only while no byte of it arrives. Every byte is verified, and
-//! the caller trims what it has already.
+//! A slow node is not a stuck node (`docs/decisions/0011`): a node counts as late only while no bytes arrive from it.
+//! Every byte is verified, and the caller trims bytes that it already has.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
@@ -25,7 +25,7 @@ use super::range::Extent;
 use crate::buffer::Buffers;
 use crate::routing::{Router, Trouble};
 
-/// How long a read that has everything waits for the node's last frame, which keeps the connection of use.
+/// How long a completed read waits for the node's final frame, so that the connection can be reused.
 const LAST_FRAME_WAIT: Duration = Duration::from_millis(50);
 
 /// Verified bytes with their offset in the chunk.
@@ -40,9 +40,9 @@ pub(super) struct Race {
     buffers: Buffers,
     clock: Clock,
     trace: TraceParent,
-    /// The copies that are not asked now, the best first.
+    /// The copies that are not being read, best first.
     copies: VecDeque<ChunkCopy>,
-    /// The copies that are asked, in the order in which that began.
+    /// The copies being read, in the order in which they were queried.
     asked: Vec<(ChunkCopy, Arc<OnceLock<Activity>>)>,
     reads: FuturesUnordered<BoxFuture<'static, (CopyRead, Received)>>,
 }
@@ -106,7 +106,7 @@ impl Race {
         }
     }
 
-    /// Ends the read that has received everything.
+    /// Ends the read after all data has arrived.
     pub(super) async fn finish(mut self) {
         self.clock.timeout(LAST_FRAME_WAIT, self.reads.next()).await;
     }
@@ -129,7 +129,7 @@ impl Race {
         Some(())
     }
 
-    /// Continues with `read` alone. The others keep their turn, behind those that were not asked yet.
+    /// Continues with `read` alone. The other copies go back into the queue, after those not queried yet.
     fn won(&mut self, mut read: CopyRead) {
         let (health, now) = (&self.chunk.cluster.health, self.clock.now());
         if let Some(began) = read.began.take() {
@@ -144,9 +144,9 @@ impl Race {
                     self.asked.push((copy, activity));
                     continue;
                 }
-                // Who was asked later has not had its time.
+                // Don't penalize copies that were queried after the winner.
                 if is_earlier {
-                    tracing::debug!(node = %copy.target.node, "the node is silent; another copy is read");
+                    tracing::debug!(node = %copy.target.node, "node is not responding; reading another copy");
                     health.avoid(copy.target.node, Trouble::Late, now);
                 }
                 self.copies.push_back(copy);

@@ -2,8 +2,8 @@
 //! to the disk without a copy; reuse keeps the memory warm in the CPU caches.
 //!
 //! Invariant (P10): neither the buffers in use nor the idle buffers kept for reuse exceed the limit of their pool.
-//! The spare room of a reused buffer still holds old bytes, possibly of other users. [`AlignedBuf::advance`] turns
-//! spare room into content, so advance only over bytes that were filled (P9).
+//! The spare capacity of a reused buffer still holds old bytes, possibly of other users. [`AlignedBuf::advance`] turns
+//! spare capacity into content, so advance only over bytes that were filled (P9).
 
 use std::sync::Arc;
 
@@ -20,9 +20,9 @@ use crate::units::ByteCount;
 pub enum BufferSize {
     /// 16 KiB: headers, trailers, control frames.
     Page,
-    /// 80 KiB: one 64 KiB block and what surrounds it.
+    /// 80 KiB: one 64 KiB block and its framing.
     Block,
-    /// 1 MiB and 64 KiB: the unit of bulk transfer and its slack.
+    /// 1 MiB + 64 KiB: the unit of bulk transfer, plus slack.
     Bulk,
 }
 
@@ -56,8 +56,8 @@ impl BufferSize {
     }
 }
 
-/// A page-aligned buffer: content from the start, then spare room. When the buffer, or the last [`Bytes`] made from
-/// it, is dropped, its memory returns to its pool.
+/// A page-aligned buffer: content, followed by spare capacity. When the buffer, or the last [`Bytes`] made from it, is
+/// dropped, its memory returns to its pool.
 pub struct AlignedBuf {
     /// `Some` until the buffer is dropped.
     pages: Option<Pages>,
@@ -85,7 +85,7 @@ impl AlignedBuf {
         buffer
     }
 
-    /// The size of the buffer in bytes: content and spare room.
+    /// The size of the buffer in bytes, including spare capacity.
     pub fn capacity(&self) -> usize {
         self.memory().len()
     }
@@ -111,13 +111,13 @@ impl AlignedBuf {
         self.memory_mut().get_mut(..length).unwrap_or_default()
     }
 
-    /// The spare room behind the content. [`AlignedBuf::advance`] turns bytes written at its start into content.
+    /// The spare capacity after the content. [`AlignedBuf::advance`] turns bytes written at its start into content.
     pub fn spare_mut(&mut self) -> &mut [u8] {
         let length = self.length;
         self.memory_mut().get_mut(length..).unwrap_or_default()
     }
 
-    /// Turns the next `count` bytes of the spare room into content, at most all of it.
+    /// Extends the content by `count` bytes of spare capacity, up to the end of the buffer.
     pub fn advance(&mut self, count: usize) {
         self.length = self.length.saturating_add(count).min(self.capacity());
     }
@@ -143,7 +143,7 @@ impl AlignedBuf {
         self.length = target;
     }
 
-    /// Drops all content behind the first `length` bytes.
+    /// Drops all content after the first `length` bytes.
     pub fn truncate(&mut self, length: usize) {
         self.length = self.length.min(length);
     }

@@ -4,7 +4,8 @@
 //! Bulk I/O bypasses the page cache (`O_DIRECT`), which saves a third of the CPU. Where the file system refuses that
 //! (tmpfs, some network and overlay file systems), the driver uses the cache, and the same syncs make the data
 //! durable. The directory is locked as long as the driver or one of its files exists: a second process fails to open
-//! it. Files are found by path, so the driver opens, renames and removes none once another file system lies there.
+//! it. Files are addressed by path, so the driver refuses to open, rename or remove them if the path now leads to a
+//! different file system.
 
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions, TryLockError};
@@ -34,8 +35,8 @@ pub struct Settings {
     pub direct_io: bool,
     /// How many operations run at once.
     pub threads: usize,
-    /// Once every thread has been busy with one operation for this long, no operation waits for a thread: those fail as
-    /// busy, and return the memory that they hold.
+    /// The disk counts as hung once every thread has been in one operation for this long. Queued and new operations
+    /// then fail as busy and release their memory.
     pub hang_after: Duration,
 }
 
@@ -56,7 +57,7 @@ pub fn open(path: &Path, settings: Settings) -> io::Result<Disk> {
         return Err(io::ErrorKind::NotADirectory.into());
     }
     lock.try_lock().map_err(|error| match error {
-        TryLockError::WouldBlock => io::Error::new(io::ErrorKind::ResourceBusy, "another process uses it"),
+        TryLockError::WouldBlock => io::Error::new(io::ErrorKind::ResourceBusy, "in use by another process"),
         TryLockError::Error(error) => error,
     })?;
     let workers = Workers::start(settings.threads.max(1), settings.hang_after)?;
@@ -267,7 +268,7 @@ impl DriverFile for DirectoryFile {
     }
 
     fn truncate(&self, length: u64) -> Pending<io::Result<()>> {
-        // Truncating to the current length also frees the space that was allocated behind it.
+        // Truncating to the current length also frees space that was preallocated past the end.
         self.run(Operation::Other, move |opened| {
             let present = opened.file.metadata()?.len();
             opened.file.set_len(length.min(present))
@@ -356,10 +357,10 @@ fn write_fully(opened: &Opened, parts: &[Bytes], offset: u64) -> io::Result<()> 
     }
 }
 
-/// Does its work if the argument is true; otherwise answers that it never began.
+/// Runs the operation if the argument is true; otherwise reports that it was never started.
 type Job = Box<dyn FnOnce(bool) + Send>;
 
-/// Worker threads behind a bounded queue. When this is dropped, they finish the queue and end.
+/// Worker threads with a bounded queue. When this is dropped, they drain the queue and exit.
 struct Workers(Arc<Queue>);
 
 struct Queue {
@@ -417,7 +418,7 @@ impl Workers {
         });
         self.0.push(job);
         Box::pin(async move {
-            answered.await.unwrap_or_else(|_| Err(io::Error::other("the operation ended without an answer")))
+            answered.await.unwrap_or_else(|_| Err(io::Error::other("the disk operation ended without a result")))
         })
     }
 }
@@ -430,7 +431,7 @@ impl Drop for Workers {
 }
 
 impl Queue {
-    /// Refuses the job if too many wait, and all that wait if every thread hangs.
+    /// Rejects the job if the queue is full. If every thread is hung, rejects it and all queued jobs.
     fn push(&self, job: Job) {
         let hangs = self.operations.running_for(self.hang_after) >= self.threads;
         let mut waiting = self.waiting.lock();
@@ -493,7 +494,7 @@ mod tests {
         }
     }
 
-    /// What waits for a disk that hangs holds memory that others need.
+    /// Operations queued for a hung disk would hold memory that other disks need.
     #[tokio::test]
     async fn nothing_waits_while_every_thread_hangs() {
         let workers = Workers::start(2, Duration::from_millis(20)).unwrap();

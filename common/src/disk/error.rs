@@ -8,17 +8,17 @@ use crate::error::Kind;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The medium refused a change; every change fails until a probe succeeds.
-    #[error("{disk} is not written to at present, because {reason}; it is tried again from time to time")]
+    #[error("{disk} is temporarily read-only because {reason}; it is probed periodically")]
     Stopped {
-        /// Which disk.
+        /// The disk's name.
         disk: String,
         /// The first failure.
         reason: String,
     },
     /// An earlier fsync failed; every change fails until the process restarts.
-    #[error("{disk} is not written to any more, because {reason}; check the disk, then restart this node")]
+    #[error("{disk} is read-only because {reason}; check the disk, then restart this node")]
     Poisoned {
-        /// Which disk.
+        /// The disk's name.
         disk: String,
         /// The first failure.
         reason: String,
@@ -26,13 +26,13 @@ pub enum Error {
     /// No space.
     #[error("{disk} is full")]
     Full {
-        /// Which disk.
+        /// The disk's name.
         disk: String,
     },
     /// No such file.
     #[error("{disk} has no file {name}")]
     NotFound {
-        /// Which disk.
+        /// The disk's name.
         disk: String,
         /// The file's name.
         name: String,
@@ -40,13 +40,13 @@ pub enum Error {
     /// Too many operations wait for this disk.
     #[error("{disk} has too many operations waiting")]
     Busy {
-        /// Which disk.
+        /// The disk's name.
         disk: String,
     },
     /// Out of descriptors or memory, or interrupted: transient.
-    #[error("cannot {operation} {name} on {disk} at present")]
+    #[error("cannot {operation} {name} on {disk} right now")]
     Exhausted {
-        /// Which disk.
+        /// The disk's name.
         disk: String,
         /// The operation, as a verb.
         operation: &'static str,
@@ -59,7 +59,7 @@ pub enum Error {
     /// Anything else the operating system reports.
     #[error("cannot {operation} {name} on {disk}")]
     Io {
-        /// Which disk.
+        /// The disk's name.
         disk: String,
         /// The operation, as a verb.
         operation: &'static str,

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | no descriptors, memory or space; interrupted | fails | *strained*: usable, reported until a probe succeeds |
 //! | a change that the medium refuses (I/O error, read-only) | fails | *stopped*: read-only until a probe succeeds |
-//! | an fsync, of a file or of the directory | fails | *poisoned*: read-only until the process ends |
+//! | an fsync, of a file or of the directory | fails | *poisoned*: read-only until the process exits |
 //! | a read | fails | unchanged |
 //!
 //! A probe writes, syncs and reads back a test file. Invariant (P11): no probe clears a poisoned disk. After a failed
@@ -124,7 +124,8 @@ impl Health {
         }
     }
 
-    /// Worsens the standing, never improves it. Keeps the first reason of each standing and logs it once.
+    /// Moves the disk to state `to` if that is worse than the current one. Keeps and logs only the first reason for
+    /// each state.
     pub(super) fn worsen(&self, to: DiskState) {
         let mut state = self.state.lock();
         state.failures += 1;
@@ -137,10 +138,10 @@ impl Health {
                 tracing::warn!(disk = %self.disk, reason, "the disk is short of resources: some operations fail")
             }
             DiskState::Stopped(reason) => {
-                tracing::error!(disk = %self.disk, reason, "the disk is not written to until a probe succeeds");
+                tracing::error!(disk = %self.disk, reason, "the disk is read-only until a probe succeeds");
             }
             DiskState::Poisoned(reason) => {
-                tracing::error!(disk = %self.disk, reason, "the disk is not written to until this node is restarted");
+                tracing::error!(disk = %self.disk, reason, "the disk is read-only until this node is restarted");
             }
         }
         state.standing = to;

@@ -5,10 +5,10 @@
 //! and writes, preallocation, holes, and explicit durability. It has two drivers: [`directory`] (a real directory)
 //! and [`simulated`] (in memory; it loses, tears and damages data on demand).
 //!
-//! Invariant (P11): after a failed fsync the disk is poisoned until the process ends: every later change fails with
+//! Invariant (P11): after a failed fsync the disk is poisoned until the process exits: every later change fails with
 //! [`Error::Poisoned`]. After any other change that the medium refuses, the disk is stopped: every later change fails
 //! with [`Error::Stopped`] until [`Disk::probe`] succeeds. A lack of descriptors, memory or space fails only the
-//! operation that met it. Reads are always allowed. See [`health`].
+//! affected operation. Reads are always allowed. See [`health`].
 //!
 //! **The contract**, which both drivers keep:
 //! - An operation begins when its method is called, not when its future is first polled, and runs to its end even if
@@ -20,7 +20,8 @@
 //! - Offsets are multiples of [`PAGE_BYTES`]; so is the length of every part of a write. Parts whose memory does not
 //!   begin at a page boundary are copied first.
 //! - Space that was allocated or punched reads as zeros. Allocation does not change a file's length.
-//! - An operation that fails with [`Error::Busy`] never began. So fail all that find the disk hanging.
+//! - An operation that fails with [`Error::Busy`] was never started. While the disk is hung, all new operations fail
+//!   this way.
 //!
 //! It does not own: the meaning of the bytes, checksums, retries.
 
@@ -94,7 +95,7 @@ pub trait Driver: Send + Sync {
     fn sync_directory(&self) -> Pending<io::Result<()>>;
     /// Measures the space on the file system.
     fn space(&self) -> Pending<io::Result<Space>>;
-    /// The operations that run on the disk, each from its start to its end, whatever became of its caller.
+    /// The operations running on the disk. Each is tracked until it completes, even if its caller is gone.
     fn operations(&self) -> &Operations;
     /// Releases the disk: another process may use it once all open files are closed.
     fn close(&self);
@@ -112,7 +113,7 @@ pub trait DriverFile: Send + Sync {
     fn allocate(&self, offset: u64, length: u64) -> Pending<io::Result<()>>;
     /// Returns the blocks of a range to the file system; the range reads as zeros.
     fn punch(&self, offset: u64, length: u64) -> Pending<io::Result<()>>;
-    /// Truncates the file to `length` and frees what was allocated behind it.
+    /// Truncates the file to `length` and frees any space preallocated past that point.
     fn truncate(&self, length: u64) -> Pending<io::Result<()>>;
     /// The file's length in bytes.
     fn length(&self) -> Pending<io::Result<u64>>;
@@ -163,17 +164,17 @@ impl Disk {
         self.health.check()
     }
 
-    /// Makes the disk read-only until a probe succeeds, because the medium returns nothing any more.
+    /// Makes the disk read-only until a probe succeeds. Used when the medium no longer returns any data.
     pub fn stop(&self, reason: String) {
         self.health.worsen(DiskState::Stopped(reason));
     }
 
-    /// How long the oldest operation has been running. Zero if none runs. A disk that hangs is noticed by this.
+    /// How long the oldest operation has been running, or zero if none is. Used to detect a hung disk.
     pub fn longest_operation(&self) -> Duration {
         self.driver.operations().longest()
     }
 
-    /// How long operations take.
+    /// The average latency of recent operations.
     pub fn latency(&self) -> Latency {
         self.driver.operations().latency()
     }
@@ -381,7 +382,7 @@ impl DiskFile {
         outcome.map_err(|error| self.health.refused("punch a hole into", &self.name, error))
     }
 
-    /// Truncates the file to `length` (never extends it) and frees what was allocated behind it.
+    /// Truncates the file to `length` (never extends it) and frees any space preallocated past that point.
     ///
     /// # Errors
     /// [`Error::Poisoned`], [`Error::Busy`], [`Error::Io`].
@@ -422,7 +423,7 @@ pub fn space_at(path: &Path) -> io::Result<Space> {
 /// Extends `file` to `length` bytes, all of them allocated.
 ///
 /// # Errors
-/// The operating system's error: the disk is full, or its file system allocates nothing in advance.
+/// The operating system's error: the disk is full, or its file system does not support preallocation.
 pub fn extend(file: &File, length: u64) -> io::Result<()> {
     raw::allocate(file, 0, length)?;
     file.set_len(length)

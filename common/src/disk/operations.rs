@@ -1,5 +1,5 @@
-//! Follows the operations that run on one disk: since when each runs, and how long they take. Drivers record them, because
-//! an operation outlasts its caller.
+//! Tracks the age of running operations and the average latency of one disk. Drivers record operations themselves,
+//! because an operation can outlive its caller.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,12 +9,12 @@ use parking_lot::Mutex;
 
 use crate::time::{Clock, Instant};
 
-/// Each operation moves the average by one part in this many.
+/// The weight of a new sample in the moving average is 1 / `SMOOTHING`.
 const SMOOTHING: u32 = 16;
-/// For how long after a write its latency says something about the disk.
+/// How long the latency averages count as current after a write or sync.
 const FRESH_FOR: Duration = Duration::from_secs(5);
 
-/// The kinds of operations whose times are kept apart.
+/// The kinds of operation whose latency is tracked separately.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Operation {
     Read,
@@ -23,7 +23,7 @@ pub(super) enum Operation {
     Other,
 }
 
-/// How long the operations of a disk take: moving averages. Zero before the first one.
+/// Moving averages of a disk's operation latency. Each is zero until its first sample.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Latency {
     /// Reads of a file.
@@ -32,7 +32,8 @@ pub struct Latency {
     pub write: Duration,
     /// Syncs, of files and of the directory.
     pub sync: Duration,
-    /// Whether a write or a sync has ended in the last 5 s. A disk that is avoided for its latency keeps its averages.
+    /// Whether a write or sync completed in the last 5 s. A disk that is avoided for being slow gets no new samples, so
+    /// its averages go stale.
     pub is_fresh: bool,
 }
 
@@ -52,7 +53,7 @@ struct State {
     written: Option<Instant>,
 }
 
-/// An operation that runs until this is dropped.
+/// A guard that marks an operation as running until it is dropped.
 pub(super) struct RunningOperation {
     all: Arc<Operations>,
     number: u64,

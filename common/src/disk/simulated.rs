@@ -56,11 +56,11 @@ struct State {
     powered: bool,
     /// Wakes the calls that hang.
     replaced: watch::Sender<()>,
-    /// The calls that hang, whether or not anybody waits for them.
+    /// The calls that hang, whether or not their callers still wait.
     hanging: Vec<RunningOperation>,
 }
 
-/// What keeps the result of an operation back.
+/// Delays the result of an operation.
 struct Delay {
     longest: Duration,
     hanging: Option<watch::Receiver<()>>,
@@ -236,7 +236,7 @@ impl State {
         self.replaced.send_replace(());
     }
 
-    /// The delay of the last call, which a process of `life` made.
+    /// The delay for the last call, which was made by process number `life`.
     fn delay(&mut self, life: u64, operations: &Arc<Operations>) -> Delay {
         let called = self.faults.calls_hanging.contains(&(self.calls.len() as u64));
         let hangs = called && self.alive(life).is_ok();

@@ -90,8 +90,7 @@ fn what_is_no_pattern_is_refused() {
     assert_eq!(literal("a\\*\\\\b\\"), "a*\\b\\");
 }
 
-/// Patterns that make a backtracking matcher return to every star take a number of steps that depends on the length
-/// of the text alone.
+/// Patterns that are exponential for a backtracking matcher take time linear in the length of the text.
 #[test]
 fn hostile_patterns_are_only_patterns() {
     let text = "a".repeat(1 << 16);

@@ -1,15 +1,16 @@
-//! The state machines of sessions, uploads, versions, chunks, replicas and nodes, and which log moves each.
+//! The state machines of sessions, uploads, versions, chunks, replicas and nodes, and the log that drives each.
 //!
-//! One file per thing, one enum per file. Every variant says whether it may be read, written, or chosen for new data,
-//! and who moves it on. The transition functions are pure and exhaustive. The logs call them when they apply a
-//! command; the model in `tests/model` calls the same functions, so that code and model cannot diverge.
+//! Each kind of object has one file with one state enum. Every variant documents whether it may be read, written, or
+//! chosen for new data, and which component changes it. The transition functions are pure and exhaustive. The logs call
+//! them when they apply a command; the model in `tests/model` calls the same functions, so that code and model cannot
+//! diverge.
 //!
 //! Invariant: a transition that the table does not list returns an [`IllegalMove`] and never overwrites a state. A
 //! repeated transition is illegal too, but marked as such ([`IllegalMove::repeated`]): the log answers it with the
 //! recorded result and changes nothing. Not checked here: conditions besides the state, such as those of a publish or
 //! the manifests that a doom re-checks. The logs check them.
 //!
-//! | thing | states | moved by |
+//! | object | states | driven by |
 //! |---|---|---|
 //! | [`Session`] | open -> published, refused or aborted | names log |
 //! | [`Upload`] | open -> sealed or abandoned | cluster log |
@@ -18,7 +19,7 @@
 //! | [`Replica`] | writing -> stored <-> suspect -> leaving -> tombstoned | cluster log; tombstoned: the node |
 //! | [`Node`] | joining -> live <-> suspect -> dead -> joining; live <-> draining -> drained -> gone | cluster log |
 
-/// Declares the states of a thing: the enum, its persistent codes and its names.
+/// Declares the states of an object: the enum, its persistent codes and its names.
 macro_rules! states {
     ($(#[$doc:meta])* $name:ident is $thing:literal {
         $($(#[$state_doc:meta])* $state:ident = $code:literal $word:literal,)+
@@ -28,10 +29,10 @@ macro_rules! states {
         pub enum $name { $($(#[$state_doc])* $state,)+ }
 
         impl $name {
-            /// The name of the thing that has these states.
+            /// The name of the kind of object that has these states.
             pub const THING: &'static str = $thing;
 
-            /// Every state, in the order of life.
+            /// Every state, in lifecycle order.
             pub const ALL: &'static [Self] = &[$(Self::$state,)+];
 
             /// The code of this state on disk. Its meaning never changes.
@@ -61,8 +62,7 @@ macro_rules! states {
     };
 }
 
-/// Declares the events that move a thing: in which states each applies, the state it leads to and the name of its
-/// transition.
+/// Declares the events of an object: for each, its source states, its target state and the name of the transition.
 macro_rules! events {
     ($(#[$doc:meta])* $name:ident moves $states:ident {
         $($(#[$event_doc:meta])* $event:ident: $($source:ident)|+ -> $target:ident $transition:literal,)+
@@ -82,9 +82,9 @@ macro_rules! events {
                 match self { $(Self::$event => $states::$target,)+ }
             }
 
-            /// The name of this transition of the table. The [fail points]($crate::fail) at the place where the event
-            /// takes effect have the same name, with `:before` and `:after`. The kill tests end the process at each of
-            /// them and check that the promises still hold.
+            /// The name of this transition. The [fail points]($crate::fail) around the code that applies the event have
+            /// the same name, with `:before` and `:after`. The kill tests abort the process at each of them and check
+            /// that the promises still hold.
             pub const fn transition(self) -> &'static str {
                 match self { $(Self::$event => $transition,)+ }
             }
@@ -135,7 +135,7 @@ pub use session::{Session, SessionEvent};
 pub use upload::{Upload, UploadEvent};
 pub use version::{ClusterMove, Version, VersionEvent};
 
-/// The transitions of the table, for each thing in the order of life.
+/// The names of all transitions, grouped by object, in lifecycle order.
 pub const TRANSITIONS: [&[&str]; 6] = [
     SessionEvent::TRANSITIONS,
     UploadEvent::TRANSITIONS,

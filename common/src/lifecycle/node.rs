@@ -3,24 +3,25 @@
 states! {
     /// One chunkserver in the cluster log.
     Node is "node" {
-        /// Back after it was dead: the leader compares its disks with the log before any copy counts. Read only when nothing
-        /// better is left; not chosen for new data. Moved on by the leader: admitted, or died.
+        /// Returned after being dead: the leader reconciles its disks with the log before any copy counts. Read only as
+        /// a last resort; not chosen for new data. The leader admits it or declares it dead.
         Joining = 1 "joining",
-        /// Read, written and chosen for new data. Moved on by the leader (suspected) or the operator (draining).
+        /// Read, written and chosen for new data. The leader may suspect it, and the operator may drain it.
         Live = 2 "live",
-        /// Silent for less than `dead_after`. Read only when nothing better is left; writes in flight may complete;
-        /// not chosen for new data. Its copies are not replaced yet. Moved on by the leader: cleared, or died.
+        /// Silent for less than `dead_after`. Read only as a last resort; writes in flight may complete; not chosen for
+        /// new data. Its copies are not replaced yet. The leader clears it or declares it dead.
         Suspect = 3 "suspect",
-        /// Silent for `dead_after` or longer. Not read, not written, not chosen; its copies are to be replaced on
-        /// other nodes. Moved on by its return, which starts with joining, or by the operator: gone.
+        /// Silent for `dead_after` or longer. Not read, written or chosen; its copies are replaced on other nodes. It
+        /// becomes joining if it returns, or gone if the operator removes it.
         Dead = 4 "dead",
-        /// Being emptied. Readable, also as the source of copies; writes in flight may complete; not chosen for new
-        /// data. Moved on by the leader (drained, once nothing needs its copies; suspected) or by the operator (kept).
+        /// Being emptied. Readable, also as a source of copies; writes in flight may complete; not chosen for new data.
+        /// The leader marks it drained once its copies are no longer needed, or suspects it. The operator may cancel
+        /// the drain.
         Draining = 5 "draining",
-        /// Removed for good. Its id is never reused. Final.
+        /// Removed permanently. Its id is never reused. Final.
         Gone = 6 "gone",
-        /// Emptied: every chunk has its copies elsewhere, and no further copy is recorded here. Its machine may be off, so
-        /// its silence means nothing. Not chosen for new data. Moved on by the operator: kept, or gone.
+        /// Emptied: every chunk has its copies elsewhere, and no further copy is recorded here. Its machine may be off,
+        /// so missing heartbeats are ignored. Not chosen for new data. The operator cancels the drain or removes it.
         Drained = 7 "drained",
     }
 }
@@ -44,7 +45,7 @@ events! {
         Keep: Draining | Drained -> Live "node.kept",
         /// No chunk needs a copy of the draining node any more.
         Empty: Draining -> Drained "node.drained",
-        /// The operator retires a drained node, or gives up a dead one.
+        /// The operator removes a drained or dead node.
         Leave: Dead | Drained -> Gone "node.gone",
     }
 }

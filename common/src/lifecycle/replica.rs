@@ -4,19 +4,18 @@ states! {
     /// One copy of a chunk. A generation that was marked leaving never counts again, whatever a late message says. If
     /// the same disk is to hold the chunk again, the copy gets a new generation.
     Replica is "replica" {
-        /// Planned, or being received. Not readable; only its own attempt may write it; does not count as a copy.
-        /// Moved on by the cluster log: stored, when both nodes have made it durable; leaving, when the attempt
-        /// failed.
+        /// Planned, or being received. Not readable; only its own attempt may write it; does not count as a copy. The
+        /// cluster log marks it stored when both nodes have made it durable, or leaving when the attempt fails.
         Writing = 1 "writing",
-        /// Durable. Readable, counts as a copy, may be the source of further copies. Not writable. Moved on by the
+        /// Durable. Readable, counts as a copy, may be the source of further copies. Not writable. Changed by the
         /// cluster log.
         Stored = 2 "stored",
-        /// Failed a check, or its node is silent. Read only when nothing better is left. Does not count, so that
-        /// another copy is made; never dropped before that copy exists. Moved on by the cluster log: cleared after
-        /// its digest was verified, or leaving.
+        /// Failed a check, or its node is silent. Read only as a last resort. Does not count as a copy, so a
+        /// replacement is made; never dropped before the replacement exists. The cluster log clears it once its digest
+        /// is verified, or marks it leaving.
         Suspect = 3 "suspect",
-        /// To be dropped by its node. Not readable under new grants; never counts again. Moved on by the node, whose
-        /// tombstone is a fsynced record.
+        /// To be dropped by its node. Not readable with new grants; never counts again. It becomes tombstoned when the
+        /// node has fsynced a tombstone.
         Leaving = 4 "leaving",
         /// The node has recorded the drop on its disk; it refuses a late write of the same attempt. Final.
         Tombstoned = 5 "tombstoned",
@@ -24,7 +23,7 @@ states! {
 }
 
 events! {
-    /// What moves a replica.
+    /// The events that change a replica's state.
     ReplicaEvent moves Replica {
         /// The copy is durable.
         Store: Writing -> Stored "replica.stored",

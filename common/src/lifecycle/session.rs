@@ -5,10 +5,10 @@ states! {
     /// row is kept at least until the cluster has acknowledged the session's outcome.
     Session is "session" {
         /// Not readable: nothing is visible yet. The client may write to the session's cluster; the session holds its
-        /// quota reservation. Moved on by `Publish` (from the cluster leader) or by `AbortUpload` (from the client,
-        /// or from the names layer when the session was silent for too long).
+        /// quota reservation. Ended by `Publish` (from the cluster leader) or by `AbortUpload` (from the client, or
+        /// from the names layer when the session has been silent for too long).
         Open = 1 "open",
-        /// Applying this made the path point at the version: readable. Not writable. Final.
+        /// The path was pointed at the version: readable. Not writable. Final.
         Published = 2 "published",
         /// The condition, a permission or the quota failed when publish was applied: never readable, not writable.
         /// Final.

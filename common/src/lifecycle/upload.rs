@@ -4,9 +4,9 @@ states! {
     /// The cluster's side of one upload. `Seal` and `Abandon` are two commands on one row: the one that is applied
     /// first wins, and the other is refused.
     Upload is "upload" {
-        /// Not readable; may be written; its chunks may be planned on nodes and are not reclaimed. Moved on by `Seal`
-        /// (the client, through the leader) or by `Abandon` (the leader, when the client is silent for too long or
-        /// the names layer says that the session was aborted).
+        /// Not readable; may be written; its chunks may be planned on nodes and are not reclaimed. Ended by `Seal`
+        /// (from the client, through the leader) or by `Abandon` (from the leader, when the client is silent for too
+        /// long or the names layer reports that the session was aborted).
         Open = 1 "open",
         /// Has a manifest. From now on its [`Version`](super::Version) says whether it may be read. Not writable.
         /// Final.
@@ -19,7 +19,7 @@ states! {
 events! {
     /// What the cluster log applies to an upload.
     UploadEvent moves Upload {
-        /// `Seal` with a manifest that names no doomed chunk.
+        /// `Seal` with a manifest that references no doomed chunk.
         Seal: Open -> Sealed "upload.sealed",
         /// `Abandon`.
         Abandon: Open -> Abandoned "upload.abandoned",

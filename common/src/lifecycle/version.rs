@@ -14,19 +14,19 @@ use super::error::IllegalMove;
 states! {
     /// One immutable content of a file.
     Version is "version" {
-        /// Has a manifest but is not visible: no name leads to it. Never writable, now or later. Holds its chunks.
-        /// Moved on by the names log alone: published or refused, however long that takes.
+        /// Has a manifest but is not visible: no name points to it. Never writable. Holds its chunks. Only the names
+        /// log can publish or refuse it, however long that takes.
         Sealed = 1 "sealed",
-        /// Readable by its name, until a later version takes the name and this one is trashed. Holds its chunks,
-        /// which an update may name again. Moved on by the names log: trashed.
+        /// Readable by its name, until a later version takes the name and the names log trashes this one. Holds its
+        /// chunks, which an update may reuse.
         Published = 2 "published",
-        /// Never was and never will be readable. No longer holds its chunks. Moved on by the cluster log: gone.
+        /// Never readable. No longer holds its chunks. The cluster log reclaims it.
         Refused = 3 "refused",
-        /// Readable through the trash only. Holds its chunks. Moved on by the names log: restored, or released when
-        /// its time in the trash is over. The names layer does not report this state to the cluster.
+        /// Readable only through the trash. Holds its chunks. The names log restores it, or releases it when its time
+        /// in the trash is over. The names layer does not report this state to the cluster.
         Trashed = 4 "trashed",
-        /// Not readable, except by reads that began before and whose grants are still valid. No longer holds its
-        /// chunks. Irreversible. Moved on by the cluster log: gone.
+        /// Not readable, except by earlier reads whose grants are still valid. No longer holds its chunks.
+        /// Irreversible. The cluster log reclaims it.
         Released = 5 "released",
         /// Its manifest has been removed. Final.
         Gone = 6 "gone",
@@ -34,7 +34,7 @@ states! {
 }
 
 events! {
-    /// What moves a version in its full life cycle, as the names log and the reclaiming cluster move it.
+    /// The events of a version's full life cycle, in both the names log and the cluster log.
     VersionEvent moves Version {
         /// Names log: publish was applied and every condition held.
         Publish: Sealed -> Published "version.published",
@@ -86,7 +86,7 @@ impl Version {
         }
     }
 
-    /// Whether its manifest keeps the chunks it names from being doomed.
+    /// Whether its manifest protects the chunks it references from being doomed.
     pub const fn holds_chunks(self) -> bool {
         match self {
             Self::Sealed | Self::Published | Self::Trashed => true,

@@ -1,11 +1,16 @@
-//! The places of a listener: how many connections it has, whose they are, and which of them gives way to a new one.
+//! The connection slots of a listener: how many connections it allows, who holds them, and which one is evicted to
+//! admit a new one.
 //!
-//! Invariants (P10): connections that nobody has authenticated, those of principals and those of members of the
-//! installation have separate places, so that no kind takes the places of another. If all places of a kind are taken,
-//! the holder with the most connections gives way, so that a crowd from one address or of one user displaces only
-//! itself. An unauthenticated connection that sends nothing gives way at once, so that silence keeps nobody out. Of the
-//! connections of one holder, those with requests in progress give way last. The memory that requests and replies take
-//! is shared in the same way (`held_bytes.rs`).
+//! Invariants (P10):
+//! - Unauthenticated connections, principals and members of the installation have separate slots, so that no kind can
+//!   starve another.
+//! - If all slots of a kind are taken, the holder with the most connections loses one. A flood from one address or one
+//!   user therefore evicts only its own connections.
+//! - An unauthenticated connection that has sent nothing can be evicted at once, so that silent peers cannot lock
+//!   others out.
+//! - Among the connections of one holder, those with requests in progress are evicted last.
+//!
+//! The memory for requests and replies is shared in the same way (`held_bytes.rs`).
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -31,15 +36,15 @@ mod held_bytes;
 
 pub use held_bytes::HeldBytes;
 
-/// Descriptors per place. Two listeners with three kinds of places each leave a quarter of the descriptors to files.
+/// Descriptors per slot. Two listeners with three kinds of slots each leave 25 % of the descriptors for files.
 const DESCRIPTORS_EACH: u64 = 8;
-/// How long a connection that has begun its TLS handshake keeps its place, however many others wait. Without this
-/// time an overloaded server would end every handshake for the sake of the next one, and complete none.
+/// How long a connection is protected from eviction if it has begun its TLS handshake. Without this grace period, an
+/// overloaded server would abort every handshake to admit the next one, and complete none.
 const PATIENCE: Duration = Duration::from_millis(500);
 /// Pause after an accept error such as "too many open files", so that the loop does not spin.
 const ACCEPT_ERROR_PAUSE: Duration = Duration::from_millis(50);
 
-/// How many connections a listener has. Fewer if the process may open few files.
+/// The connection limits of a listener. They are reduced if the process's limit on open files is low.
 #[derive(Clone, Copy, Debug)]
 pub struct PlaceLimits {
     /// Connections that have shown neither a valid token or grant nor a certificate.
@@ -50,11 +55,11 @@ pub struct PlaceLimits {
     pub principal_share_percent: u32,
     /// Connections that have shown a certificate of the installation.
     pub members_max: usize,
-    /// The memory that the requests and replies of each of these kinds may take ([`Place::hold`]).
+    /// The memory limit for the requests and replies of each kind of connection ([`Place::hold`]).
     pub held_bytes_max: u64,
 }
 
-/// The numbers of a listener's connections, for metrics. Clones share them.
+/// A listener's connection counters, for metrics. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct PlaceCounts(Arc<Counts>);
 
@@ -68,7 +73,7 @@ struct Counts {
     refused: [AtomicU64; Refused::ALL.len()],
 }
 
-/// Why a listener turned a connection or a request away, for metrics.
+/// Why a listener refused a connection or a request, for metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refused {
     /// A handshake failed or took too long.
@@ -77,7 +82,7 @@ pub enum Refused {
     Certificate,
     /// A request was larger than its call allows.
     Size,
-    /// A request arrived, or a reply was taken, too slowly.
+    /// The peer sent a request, or read a reply, too slowly.
     Slow,
     /// The memory for requests and replies was used up.
     Memory,
@@ -101,17 +106,17 @@ impl PlaceCounts {
             .map(|(kind, count)| (kind, count.load(Ordering::Relaxed)))
     }
 
-    /// The connections that gave way to others, since the start.
+    /// The number of connections evicted since startup.
     pub fn evicted(&self) -> u64 {
         self.0.evicted.load(Ordering::Relaxed)
     }
 
-    /// The memory that requests and replies take, in bytes.
+    /// The memory used by requests and replies, in bytes.
     pub fn held_bytes(&self) -> u64 {
         self.0.held_bytes.load(Ordering::Relaxed)
     }
 
-    /// What was turned away since the start, by reason.
+    /// The number of refusals since startup, by reason.
     pub fn refused(&self) -> [(&'static str, u64); 5] {
         Refused::ALL.map(|(reason, refused)| (reason, self.0.refused(refused).load(Ordering::Relaxed)))
     }
@@ -130,26 +135,26 @@ impl Counts {
     }
 }
 
-/// Whose connection it is. Limits count by holder: those of connections, and those of the requests on them.
+/// The owner of a connection. Limits on connections and on their requests apply per holder.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Holder {
-    /// Nobody is authenticated: the network that it comes from ([`network_of`]).
+    /// An unauthenticated peer, identified by its network ([`network_of`]).
     Source(IpAddr),
-    /// The user whose valid token or grant it carried first.
+    /// The user whose valid token or grant the connection carried first.
     Principal(UserId),
     /// A process of the installation, by the digest of its certificate.
     Member(Digest),
 }
 
-/// The places of one listener. Clones share them.
+/// The connection slots of one listener. Clones share them.
 #[derive(Clone)]
 pub struct Places(Arc<Inner>);
 
 struct Inner {
     clock: Clock,
-    /// Ends every connection.
+    /// Closes every connection when triggered.
     closing: Shutdown,
-    /// Notified when an unauthenticated connection leaves its place.
+    /// Notified when an unauthenticated connection releases its slot.
     freed: Notify,
     counts: PlaceCounts,
     /// Guards the connections.
@@ -157,7 +162,7 @@ struct Inner {
 }
 
 struct State {
-    /// Numbers the connections, and the moments of their use.
+    /// A logical clock: the source of connection numbers and of last-use stamps.
     ticks: u64,
     unauthenticated: Kind,
     principals: Kind,
@@ -181,7 +186,7 @@ struct Kind {
     is_crowded: bool,
 }
 
-/// What one holder has.
+/// The connections and memory that one holder uses.
 #[derive(Default)]
 struct Holdings {
     connections: usize,
@@ -196,14 +201,14 @@ struct Open {
     used: u64,
     /// Whether requests are in progress on it.
     is_busy: Box<dyn Fn() -> bool + Send>,
-    /// The memory that its requests and replies take.
+    /// The memory used by its requests and replies.
     bytes: u64,
-    /// How often that has changed.
+    /// How many times `bytes` has changed.
     bytes_changes: u64,
     end: Shutdown,
 }
 
-/// The place of one connection. It is free again when it is dropped.
+/// The slot of one connection. Dropping it frees the slot.
 pub struct Place {
     places: Places,
     number: u64,
@@ -212,7 +217,7 @@ pub struct Place {
 }
 
 impl Places {
-    /// The places of `listener`, a word for logs.
+    /// Creates the slots of a listener. `listener` is its name in logs.
     pub fn new(listener: &'static str, limits: PlaceLimits, counts: PlaceCounts, clock: Clock) -> Self {
         let kind = |name, wanted, share_percent: u32| {
             let count_max = limit_by_descriptors(wanted, DESCRIPTORS_EACH);
@@ -240,11 +245,11 @@ impl Places {
         Self(Arc::new(Inner { clock, closing, freed, counts, state: Mutex::new(state) }))
     }
 
-    /// Waits for the next connection, and for a place for it. Returns `None` after `shutdown`. Start the handshake in a
-    /// task of its own, then call `accept` again.
+    /// Waits for the next connection and for a slot for it. Returns `None` after `shutdown`. Run the handshake in a
+    /// separate task, then call `accept` again.
     pub async fn accept(&self, listener: &mut dyn Listen, shutdown: &Shutdown) -> Option<(Connection, Place)> {
         loop {
-            // Lets the last connection read what its peer has sent, before the next one judges it by its silence.
+            // Let the previous connection read what its peer has sent, so that it is not evicted as silent.
             tokio::task::yield_now().await;
             match shutdown.guard(listener.accept()).await? {
                 Ok((stream, address)) => {
@@ -259,7 +264,7 @@ impl Places {
         }
     }
 
-    /// Ends every connection.
+    /// Closes every connection.
     pub fn close(&self) {
         self.0.closing.trigger();
     }
@@ -277,7 +282,8 @@ impl Places {
         }
     }
 
-    /// Takes a place for an unauthenticated connection. Fails with the time after which another one gives way.
+    /// Takes a slot for an unauthenticated connection. On failure, returns the time until another connection can be
+    /// evicted.
     fn try_enter(&self, source: &Holder) -> Result<(u64, Shutdown), Duration> {
         let now = self.0.clock.now();
         let mut state = self.0.state.lock();
@@ -306,25 +312,27 @@ impl Places {
 }
 
 impl Inner {
-    /// Ends one of the connections of `kind` for which `may_go` holds and whose holder has at least `held_min`: of the
-    /// holder with the most, first a silent one, then an idle one, then the one that was used longest ago.
+    /// Evicts one connection of `kind` that satisfies `may_go` and whose holder has at least `held_min` connections.
+    /// Picks the holder with the most connections, and within that holder prefers silent, then idle, then least
+    /// recently used connections.
     fn evict(&self, kind: &mut Kind, held_min: usize, may_go: impl Fn(&Open) -> bool) -> bool {
         let most = kind.held.values().map(|held| held.connections).max().unwrap_or(0);
-        // A connection that gets no place asks again with each of its requests.
+        // Fast path: a connection that was denied a slot asks again with each of its requests.
         if most < held_min {
             return false;
         }
         let held = |open: &Open| kind.held_by(&open.holder);
         let candidates = || kind.open.iter().filter(|(_, open)| held(open) >= held_min && may_go(open));
         let rank = |open: &Open| (Reverse(held(open)), !open.is_silent, (open.is_busy)(), open.used);
-        // A silent crowd causes thousands of evictions a second. Its oldest connection is among the first ones.
+        // Fast path: a flood of silent connections causes thousands of evictions per second, and its oldest connection
+        // is near the front of the map.
         let oldest_silent = candidates().find(|(_, open)| open.is_silent && held(open) == most);
         let first =
             oldest_silent.or_else(|| candidates().min_by_key(|(_, open)| rank(open))).map(|(number, _)| *number);
         first.is_some_and(|number| self.end(kind, number))
     }
 
-    /// Ends the connection `number`, because another one needs what it has.
+    /// Evicts connection `number` to free its slot or memory for another one.
     fn end(&self, kind: &mut Kind, number: u64) -> bool {
         let Some(evicted) = kind.remove(number) else {
             return false;
@@ -372,8 +380,8 @@ impl Kind {
         self.held.get(holder).map_or(0, |held| held.connections)
     }
 
-    /// Whether a place is free. Logs once that none is, and not again until a quarter of them was free, so that a crowd
-    /// does not fill the log.
+    /// Whether a slot is free. Logs once when none is, and not again until 25 % of the slots have been free, so that a
+    /// flood does not fill the log.
     fn has_room(&mut self) -> bool {
         let (listener, kind, most, open) = (self.listener, self.name, self.count_max, self.open.len());
         if open >= most && !self.is_crowded {
@@ -382,11 +390,11 @@ impl Kind {
                 listener,
                 kind,
                 most,
-                "connection limit reached: each new connection closes one of the holder with the most"
+                "connection limit reached: new connections evict those of the peer that has the most"
             );
         } else if open <= most - most.div_ceil(4) && self.is_crowded {
             self.is_crowded = false;
-            tracing::info!(listener, kind, "there are free places for connections again");
+            tracing::info!(listener, kind, "connection slots are available again");
         }
         open < most
     }
@@ -402,7 +410,7 @@ impl Place {
         tls: Arc<ServerConfig>,
         stream: Connection,
     ) -> io::Result<Box<TlsStream<Connection>>> {
-        // On the heap, because the buffers of a handshake would be part of every future that awaits it.
+        // Boxed, because the handshake buffers would otherwise enlarge every future that awaits this one.
         let handshake = async {
             let begun = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await?;
             if let Some(open) = self.places.0.state.lock().unauthenticated.open.get_mut(&self.number) {
@@ -414,7 +422,7 @@ impl Place {
     }
 
     /// Awaits `handshake`. Returns `None`, and logs the reason, if it fails, takes longer than `time_max`, or the
-    /// connection gives way.
+    /// connection is evicted.
     pub async fn handshake<T, E: Display>(
         &self,
         time_max: Duration,
@@ -425,21 +433,21 @@ impl Place {
             Some(Some(Ok(done))) => return Some(done),
             Some(Some(Err(error))) => error.to_string(),
             Some(None) => format!("it took longer than {time_max:?}"),
-            None => "it gave way to another connection".to_owned(),
+            None => "evicted by another connection".to_owned(),
         };
         self.count_refused(Refused::Handshake);
-        tracing::debug!(from = self.address, reason, "the handshake of a connection failed");
+        tracing::debug!(from = self.address, reason, "connection handshake failed");
         None
     }
 
-    /// Records that the peer showed a valid token or grant of `principal`. The first principal owns the connection.
-    /// Returns false if the connection gets no place of the principal, because it has its share of them.
+    /// Records that the peer presented a valid token or grant of `principal`. The first principal owns the connection.
+    /// Returns false if no slot is available to the principal, for example because it already has its share.
     pub fn admit_principal(&self, principal: UserId) -> bool {
         self.admit(Holder::Principal(principal))
     }
 
-    /// Records that the peer proved to own `certificate`, which the installation has issued. Returns false if the
-    /// connection gets no place of a member.
+    /// Records that the peer proved ownership of `certificate`, which the installation issued. Returns false if no
+    /// member slot is available.
     pub fn admit_member(&self, certificate: &[u8]) -> bool {
         self.admit(Holder::Member(Digest::new(*blake3::hash(certificate).as_bytes())))
     }
@@ -457,7 +465,8 @@ impl Place {
         let kind = if matches!(holder, Holder::Member(_)) { members } else { principals };
         let own = kind.held_by(&holder);
         let is_open = unauthenticated.open.contains_key(number);
-        // Only a holder with more connections than this one gets gives way, or two holders would evict each other.
+        // Evict only from a holder that has more connections than this one will have; otherwise two holders would keep
+        // evicting each other.
         if !is_open || own >= kind.share || !(kind.has_room() || inner.evict(kind, own + 2, |_| true)) {
             return false;
         }
@@ -469,7 +478,7 @@ impl Place {
         true
     }
 
-    /// Lets the connection give way only after the idle ones of its holder while `is_busy` returns true. `is_busy` must
+    /// While `is_busy` returns true, the connection is evicted only after its holder's idle connections. `is_busy` must
     /// not block.
     pub fn busy_while(&self, is_busy: impl Fn() -> bool + Send + 'static) {
         let mut state = self.places.0.state.lock();
@@ -480,7 +489,7 @@ impl Place {
         }
     }
 
-    /// Whose connection it is.
+    /// The owner of the connection.
     pub fn holder(&self) -> Holder {
         let state = self.places.0.state.lock();
         let kinds = [&state.principals, &state.members];
@@ -488,7 +497,7 @@ impl Place {
         open.map_or_else(|| Holder::Source(network_of(&self.address)), |open| open.holder.clone())
     }
 
-    /// Counts something that was turned away.
+    /// Counts a refused connection or request.
     pub fn count_refused(&self, why: Refused) {
         self.places.0.counts.0.refused(why).fetch_add(1, Ordering::Relaxed);
     }
@@ -498,7 +507,7 @@ impl Place {
         &self.places.0.clock
     }
 
-    /// Triggered when the connection has to end.
+    /// Triggered when the connection must be closed.
     pub fn end(&self) -> &Shutdown {
         &self.end
     }
@@ -528,8 +537,8 @@ impl Drop for Place {
     }
 }
 
-/// The network that a peer's address belongs to, as far as one host may have all of it: an IPv4 address, or the first
-/// half of an IPv6 address. Addresses of simulated networks count as one.
+/// The range of addresses that a single host may control: a whole IPv4 address, or the /64 prefix of an IPv6 address.
+/// All addresses of simulated networks count as one.
 pub fn network_of(address: &str) -> IpAddr {
     let address = address.parse::<SocketAddr>().map(|address| address.ip().to_canonical());
     match address {

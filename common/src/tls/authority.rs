@@ -1,8 +1,9 @@
-//! The installation's certificate authority (CA): it issues the identities of processes, and is replaced by overlap.
+//! The installation's certificate authority (CA). It issues the identities of processes, and can be rotated with a
+//! period in which both the old and the new CA are trusted.
 //!
-//! Its directory has two files. `ca.pem` holds the certificates that every process and client trusts; the first is that of
-//! the key which signs. `ca.key` holds that key, and while the CA is replaced both keys, the newer one last. So each step
-//! of a replacement is the atomic replacement of one file, and the next step finds in them how far the last one came:
+//! Its directory has two files. `ca.pem` holds the certificates that every process and client trusts; the first belongs
+//! to the signing key. `ca.key` holds that key; during a rotation it holds both keys, the newer one last. Each step of
+//! a rotation replaces files atomically, and the next step can tell from them how far the rotation has progressed:
 //!
 //! | step | `ca.pem` | `ca.key` |
 //! |---|---|---|
@@ -12,11 +13,11 @@
 //! | [`Authority::drop_predecessor`] | new, new signed by old | old, new |
 //! | [`Authority::drop_old_keys`] | new, new signed by old | new |
 //!
-//! A process shows the certificate of the new CA that the old one signed, too. Clients that trust the old one alone
+//! A process also presents the new CA's certificate cross-signed by the old CA. Clients that trust only the old CA
 //! therefore trust the new servers.
 //!
-//! Invariant: whenever a process ends, `node.key` holds the key of the certificate in `node.pem`. While a key is replaced
-//! the file holds both.
+//! Invariant: whenever a process is interrupted, `node.key` holds the key of the certificate in `node.pem`. During a
+//! key replacement the file holds both keys.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -50,7 +51,7 @@ pub struct Authority {
     keys: Vec<KeyPair>,
 }
 
-/// How far the replacement of an authority is.
+/// The progress of a CA rotation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Replacement {
     /// There is a single authority.
@@ -72,7 +73,7 @@ impl Authority {
             if !key_path.exists() {
                 write_keys(&key_path, &[KeyPair::generate()?])?;
             }
-            // Without its certificate, the key was written by a process that ended then.
+            // If the key exists without a certificate, an earlier run was interrupted between the two writes.
             let keys = read_keys(&key_path)?;
             let key = keys.first().ok_or_else(|| Error::Pem { path: key_path, what: "private key" })?;
             write_file(&certificate_path, to_pem(&own_certificate(key)?).as_bytes(), 0o644)?;
@@ -99,7 +100,7 @@ impl Authority {
         &self.certificate_pem
     }
 
-    /// The certificate of the key which signs, alone.
+    /// Only the certificate of the signing key.
     pub fn own_certificate_pem(&self) -> String {
         self.own().map(to_pem).unwrap_or_default()
     }
@@ -125,7 +126,7 @@ impl Authority {
         self.issue_with(&CertificateContent::new(role.clone(), hosts), false, directory)
     }
 
-    /// As [`Authority::issue`], with this content, and with `new_key` for another key than the one that is there.
+    /// Like [`Authority::issue`], but with explicit content. If `new_key` is set, the existing key is replaced.
     ///
     /// # Errors
     /// As [`Authority::issue`].
@@ -134,7 +135,7 @@ impl Authority {
         let key_path = directory.join("node.key");
         let mut keys = if key_path.exists() { read_keys(&key_path)? } else { Vec::new() };
         create_directories(directory, 0o700).map_err(|source| Error::File { path: directory.to_owned(), source })?;
-        // Two keys are there if a replacement was interrupted: it goes on with the new one.
+        // Two keys mean that a replacement was interrupted: continue with the new key.
         if keys.is_empty() || (new_key && keys.len() == 1) {
             keys.push(KeyPair::generate()?);
             write_keys(&key_path, &keys)?;
@@ -151,7 +152,7 @@ impl Authority {
         write_keys(&key_path, std::slice::from_ref(key))
     }
 
-    /// The key which signs, with the name in its certificate, which another program may have made.
+    /// The signing key, with the subject name from its certificate, which another program may have created.
     fn issuer(&self) -> Result<Issuer<'static, &KeyPair>, Error> {
         let subject = self.own().and_then(|own| subject_of(own).ok());
         let mut params = authority_params();
@@ -159,15 +160,15 @@ impl Authority {
         Ok(Issuer::new(params, self.signing_key()?))
     }
 
-    /// The certificates of the key which signs. The one that it signed itself is the last, so that a client can show its
-    /// fingerprint to a person on first contact and pin it.
+    /// The certificates of the signing key. The self-signed one comes last, so that a client can show its fingerprint
+    /// to the user on first contact and pin it.
     fn issuers(&self) -> impl Iterator<Item = &CertificateDer<'static>> {
         let signing = self.own().and_then(key_of);
         let others = self.trusted.iter().skip(1).filter(move |other| key_of(other) == signing);
         others.chain(self.own())
     }
 
-    /// Has the identity in `directory` trust what this authority trusts, and nothing else.
+    /// Makes the identity in `directory` trust exactly the certificates that this authority trusts.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -189,7 +190,7 @@ impl Authority {
         Ok(self.trusted.iter().all(|own| there.contains(&key_of(own))))
     }
 
-    /// Whether the key which signs now has signed the certificate in `directory`.
+    /// Whether the current signing key signed the certificate in `directory`.
     ///
     /// # Errors
     /// `node.pem` cannot be read, or holds no certificate.
@@ -198,7 +199,7 @@ impl Authority {
         Ok(self.own().is_some_and(|own| is_issued_by(&certificate, own)))
     }
 
-    /// How far the replacement of this authority is.
+    /// The progress of this authority's rotation.
     pub fn replacement(&self) -> Replacement {
         match self.keys.as_slice() {
             [] | [_] => Replacement::None,
@@ -207,7 +208,7 @@ impl Authority {
         }
     }
 
-    /// Creates a successor, unless there is one, which everybody has to trust from now on.
+    /// Creates a successor unless one exists. All processes must trust it before it starts signing.
     ///
     /// # Errors
     /// The files cannot be written.
@@ -226,7 +227,7 @@ impl Authority {
         Self::write(&directory, &trusted)
     }
 
-    /// Has the successor sign from now on.
+    /// Makes the successor the signing authority.
     ///
     /// # Errors
     /// The files cannot be written.
@@ -241,7 +242,7 @@ impl Authority {
         Self::write(&self.directory, &trusted)
     }
 
-    /// Trusts the predecessor no longer. Its key stays in `ca.key`, as a sign that identities may still trust it.
+    /// Stops trusting the predecessor. Its key stays in `ca.key` to record that identities may still trust it.
     ///
     /// # Errors
     /// The files cannot be written.
@@ -355,7 +356,7 @@ mod tests {
     use super::super::{Identity, install_provider, peer_has_role};
     use super::*;
 
-    /// The certificates that the process with the identity in `directory` shows.
+    /// The certificate chain that the identity in `directory` presents.
     fn shown_in(directory: &Path) -> Vec<CertificateDer<'static>> {
         let path = directory.join("node.pem");
         certificates(&path, &read_text(&path).unwrap()).unwrap()
@@ -396,7 +397,7 @@ mod tests {
         assert!(peer_has_role(Some(&shown), &longest));
         let stated = CertificateContent::read(&shown[0]).unwrap();
         assert_eq!(stated, CertificateContent::new(longest, &hosts));
-        // A certificate that was issued for the host all the same: what counts is its subject.
+        // Even if a certificate was issued for such a host name, only its subject determines the role.
         let mut params = CertificateParams::new([Role::Supernode.server_name()]).unwrap();
         params.distinguished_name = distinguished_name(&beta.server_name());
         let key = KeyPair::generate().unwrap();
@@ -429,7 +430,7 @@ mod tests {
         assert_eq!(eternal.clone().renewed(now), eternal);
     }
 
-    /// The files as they are when the process ends after each write.
+    /// Recreates the files as they would be if the process were killed after each write.
     #[test]
     fn an_interrupted_renewal_leaves_a_certificate_with_its_key() {
         install_provider();
@@ -450,7 +451,7 @@ mod tests {
         assert_eq!(Identity::load(&own).unwrap().public_key(), second.public_key());
     }
 
-    /// Whether a process with the identity in `from` trusts one with that in `to`.
+    /// Whether the identity in `from` trusts the identity in `to`.
     fn trusts(from: &Path, to: &Path) -> bool {
         use rustls::pki_types::UnixTime;
         let (path, shown) = (from.join("ca.pem"), shown_in(to));
@@ -499,7 +500,7 @@ mod tests {
         assert!(!trusts(&first, &client));
         alone.drop_old_keys().unwrap();
         assert_eq!(open().replacement(), Replacement::None);
-        // What the old authority signs now is worth nothing.
+        // Servers present the new authority's certificate for pinning.
         let shown = super::super::fingerprint(open().certificate_pem()).unwrap();
         assert_eq!(super::super::fingerprint(&to_pem(shown_in(&first).last().unwrap())).unwrap(), shown);
     }

@@ -1,28 +1,27 @@
-//! Queues and other limited amounts: how much of each is in use.
+//! Usage metrics for queues and other bounded resources.
 
 use prometheus::Registry;
 
 use super::table::{MetricTable, ReadGauge};
 
 crate::metrics! {
-    /// Queues and limited amounts, each with its label `queue`
+    /// Queues and other bounded resources, by the label `queue`
     pub struct QueueMetrics {
-        /// How much of a limited amount is in use: requests, connections or bytes.
+        /// Current usage of a bounded resource: requests, connections or bytes.
         used: ReadGauge = "dbfs_queue_used",
-        /// The limit of that amount.
+        /// The limit of that resource.
         limit: ReadGauge = "dbfs_queue_limit",
     }
 }
 
-/// What is in use of a limited amount, and the limit.
+/// The current usage and the limit of a bounded resource.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Usage {
     pub used: u64,
     pub limit: u64,
 }
 
-/// Shows the limited amount `queue`, as `read` returns it.
-/// Errors: it is registered already.
+/// Registers the resource `queue`, whose usage `read` returns. Fails if it is already registered.
 pub fn register_queue(
     registry: &Registry,
     queue: &str,

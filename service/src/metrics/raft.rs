@@ -1,4 +1,4 @@
-//! What a process shows of its member of the Raft group, and as leader of the others.
+//! Metrics for this process's Raft member and, while it is the leader, for the other members.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +11,11 @@ use super::table::{MetricTable, ReadCounter, ReadGauge};
 crate::metrics! {
     /// Raft groups: the supernodes, and the voters of each cluster
     pub struct RaftMetrics {
-        /// 1 while the process leads its group, and a majority answers.
+        /// 1 while the process leads its group and a majority responds.
         leads: ReadGauge = "dbfs_raft_leads",
         /// The Raft term that the process is in.
         term: ReadGauge = "dbfs_raft_term",
-        /// Leaderships of the process that came into force.
+        /// Times that the process became leader.
         leaderships: ReadCounter = "dbfs_raft_leaderships_total",
         /// Log entries that are not known to be committed.
         commit_lag: ReadGauge = "dbfs_raft_commit_lag_entries",
@@ -25,11 +25,11 @@ crate::metrics! {
         log_bytes: ReadCounter = "dbfs_raft_log_bytes_total",
         /// Length of the write-ahead log of the group's tables.
         wal_bytes: ReadGauge = "dbfs_raft_wal_bytes",
-        /// How often queries waited so that this write-ahead log could restart.
+        /// Times that queries were paused so that this write-ahead log could be reset.
         reads_held: ReadCounter = "dbfs_raft_reads_held_total",
         /// Writes of the Raft log, each with an fsync.
         fsyncs: ReadCounter = "dbfs_raft_fsyncs_total",
-        /// How long these writes took, all together.
+        /// Total time spent in these writes.
         fsync_seconds: ReadCounter = "dbfs_raft_fsync_seconds_total",
         /// Snapshots that other members received from the process.
         snapshots_sent: ReadCounter = "dbfs_raft_snapshots_sent_total",
@@ -37,23 +37,23 @@ crate::metrics! {
         snapshots_installed: ReadCounter = "dbfs_raft_snapshots_installed_total",
         /// Free space on the disk of the Raft log.
         free_bytes: ReadGauge = "dbfs_raft_free_bytes",
-        /// Free space below which the group refuses what adds data.
+        /// Free space below which the group refuses commands that add data.
         reserve_bytes: ReadGauge = "dbfs_raft_reserve_bytes",
-        /// Shown by the leader for each voter: 1 if it answers, otherwise 0.
+        /// Reported by the leader for each voter: 1 if it responds, otherwise 0.
         voter_reached: ReadGauge = "dbfs_raft_voter_reached" ["node"],
-        /// Shown by the leader for each member: how long it has not answered.
+        /// Reported by the leader for each member: time since its last response.
         member_silent: ReadGauge = "dbfs_raft_member_silent_seconds" ["node"],
-        /// Shown by the leader for each member: log entries that it lacks.
+        /// Reported by the leader for each member: log entries that it is missing.
         member_lag: ReadGauge = "dbfs_raft_member_lag_entries" ["node"],
-        /// The feature level at which the group works. After an upgrade of all members it is the one that they know.
+        /// The group's active feature level. Once all members are upgraded, it rises to the level that they support.
         level: ReadGauge = "dbfs_raft_feature_level",
-        /// The highest feature level that the build of this process knows.
+        /// The highest feature level that this build supports.
         level_known: ReadGauge = "dbfs_raft_feature_level_known",
     }
 }
 
-/// The names of members by id. Those that share a name, as a node that lost its disks and the one that it was before, also
-/// have their ids in it: no two series may have the same labels.
+/// The label of each member, by id. If members share a name (a node that lost its disks, and its former identity), the
+/// id is appended, because no two series may have the same labels.
 pub fn member_names(members: impl Iterator<Item = (u64, String)>) -> BTreeMap<u64, String> {
     let all: BTreeMap<u64, String> = members.collect();
     let is_shared = |name: &String| all.values().filter(|other| *other == name).count() > 1;
@@ -62,7 +62,7 @@ pub fn member_names(members: impl Iterator<Item = (u64, String)>) -> BTreeMap<u6
     all.iter().map(label).collect()
 }
 
-/// Shows the state of the process's member of `group`.
+/// Registers the metrics of this process's member of `group`.
 pub(crate) fn register_group<M: Machine>(registry: &Registry, group: &Group<M>) -> Result<(), prometheus::Error> {
     let waiting = group.clone();
     register_queue(registry, "proposals", move || {

@@ -1,8 +1,8 @@
-//! [`metrics!`](crate::metrics): the table of a crate's metrics. Each stands there once, with its name, its type, its labels and
-//! its description; `docs/metrics.md` is generated from it.
+//! [`metrics!`](crate::metrics): the table of a crate's metrics. Each metric is declared once, with its name, type,
+//! labels and description; `docs/metrics.md` is generated from the table.
 //!
-//! Some metrics are counted where things happen. Others are set only when `/metrics` is read ([`Reading`]), by a function that
-//! knows the current values.
+//! Some metrics are updated when an event occurs. Others ([`Reading`]) are set by a callback whenever `/metrics` is
+//! scraped.
 
 use std::sync::Arc;
 
@@ -13,10 +13,10 @@ use prometheus::{
     Error, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
 };
 
-/// Bounds of histograms of times: 0.5 ms to 16 s.
+/// Bucket bounds for durations: 0.5 ms to 16 s.
 const SECONDS: [f64; 16] =
     [0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 0.512, 1.024, 2.048, 4.096, 8.192, 16.384];
-/// Bounds of histograms of numbers.
+/// Bucket bounds for counts.
 const NUMBERS: [f64; 6] = [1.0, 4.0, 16.0, 64.0, 256.0, 1024.0];
 
 /// One row of a table.
@@ -46,7 +46,7 @@ impl Description {
 pub trait Metric: Collector + Clone + 'static {
     const KIND: &'static str;
 
-    /// Errors: its name is not valid.
+    /// Fails if the metric's name is not valid.
     fn create(row: &Description, own: &[(&str, &str)]) -> Result<Self, Error>;
 }
 
@@ -71,9 +71,9 @@ counted! {
     HistogramVec: "histogram" = |row, own| Self::new(row.buckets(own), row.labels);
 }
 
-/// A gauge that is set whenever the metrics are read. What is not set then has no value.
+/// A gauge that is set at each scrape. A series that is not set is absent from that scrape.
 pub type ReadGauge = Reading<false>;
-/// Like [`ReadGauge`], for what only grows.
+/// Like [`ReadGauge`], for values that only increase.
 pub type ReadCounter = Reading<true>;
 
 #[derive(Clone, Debug)]
@@ -141,20 +141,17 @@ pub trait MetricTable: Sized + Send + Sync + 'static {
     const TITLE: &'static str;
     const ROWS: &'static [Description];
 
-    /// All metrics at zero. `own` are labels of every series, with their values.
-    /// Errors: a name is not valid.
+    /// Creates all metrics at zero. `own` are the constant labels of every series. Fails if a name is not valid.
     fn create(own: &[(&str, &str)]) -> Result<Self, Error>;
 
     fn collectors(&self) -> Vec<Box<dyn Collector>>;
 
-    /// Has `registry` show the metrics.
-    /// Errors: they are registered already.
+    /// Registers the metrics in `registry`. Fails if they are already registered.
     fn register(&self, registry: &Registry) -> Result<(), Error> {
         self.collectors().into_iter().try_for_each(|collector| registry.register(collector))
     }
 
-    /// Has `registry` show metrics that `read` sets whenever they are read. It must not wait for anything.
-    /// Errors: they are registered already.
+    /// Registers metrics that `read` sets at each scrape. `read` must not block. Fails if they are already registered.
     fn read_with(
         registry: &Registry,
         own: &[(&str, &str)],
@@ -181,7 +178,7 @@ pub const fn section<T: MetricTable>() -> Section {
 struct ReadTable {
     collectors: Vec<Box<dyn Collector>>,
     read: Box<dyn Fn() + Send + Sync>,
-    /// Keeps two readers apart: each takes what was set for it.
+    /// Serializes scrapes, so that each collects only the values that were set for it.
     turn: Mutex<()>,
 }
 

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 /// The faults to inject, by step. Steps count from 1 over the life of the disk: creations, removals, renames, writes,
-/// syncs (of files and of the directory), allocations, punches and cuts.
+/// syncs (of files and of the directory), allocations, punches and truncations.
 #[derive(Clone, Debug, Default)]
 pub struct Faults {
     /// The power is cut in the middle of this step.

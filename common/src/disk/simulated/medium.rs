@@ -261,7 +261,7 @@ impl Node {
         }
     }
 
-    /// Punches everything behind `length` and shortens the file.
+    /// Punches everything past `length` and shortens the file.
     pub(super) fn truncate(&mut self, length: u64) {
         let end = self.allocated.last().map_or(0, |last| (last + 1) * PAGE).max(self.length);
         let from = length.next_multiple_of(PAGE);

@@ -1,15 +1,15 @@
-//! The memory that requests and replies take, by connection.
+//! Accounts for the memory that each connection's requests and replies use.
 //!
-//! Invariants (P10): the connections of each kind take no more than their limit, and one holder no more than its share of
-//! it. If the memory is used up, the connection with the most of the holder with the most ends, so that a newcomer never
-//! waits for memory that somebody holds without need.
+//! Invariants (P10): each kind of connection stays within its memory limit, and each holder within its share of that
+//! limit. When the memory is exhausted, the largest holder's largest connection is evicted, so that a new peer never
+//! waits for memory that another peer is hoarding.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Holder, Holdings, Inner, Kind, Place, State};
 
-/// Bytes that count for a connection until this is dropped.
+/// Bytes that are charged to a connection until this is dropped.
 #[derive(Debug)]
 pub struct HeldBytes {
     place: Arc<Place>,
@@ -17,13 +17,14 @@ pub struct HeldBytes {
 }
 
 impl Place {
-    /// Counts `bytes` of memory for the requests and replies of the connection. Returns `None` if its holder has its share
-    /// of the memory, or if all is used up and no other holder has more.
+    /// Charges `bytes` of request or reply memory to the connection. Returns `None` if its holder would exceed its
+    /// share, or if the memory is exhausted and no other holder uses more.
     pub fn hold(self: &Arc<Self>, bytes: u64) -> Option<HeldBytes> {
         self.take_bytes(bytes).then(|| HeldBytes { place: Arc::clone(self), bytes })
     }
 
-    /// Returns once the connection has held memory for `limit` and none of it has moved: its peer takes no replies.
+    /// Returns once the connection has held the same memory for `limit` without any change, which means that its peer
+    /// is not reading replies.
     pub async fn stalls(&self, limit: Duration) {
         let mut before = None;
         loop {
@@ -36,7 +37,7 @@ impl Place {
         }
     }
 
-    /// How often the memory of the connection has changed; `None` if it has none.
+    /// How many times the connection's memory charge has changed; `None` if it holds no memory.
     fn bytes_changes(&self) -> Option<u64> {
         let mut state = self.places.0.state.lock();
         let open = state.kind_of(self.number)?.open.get(&self.number)?;
@@ -62,7 +63,7 @@ impl Place {
 }
 
 impl HeldBytes {
-    /// Counts `more` bytes. Returns false, and counts nothing, if [`Place::hold`] would return `None`.
+    /// Charges `more` bytes. Returns false, and charges nothing, if [`Place::hold`] would return `None`.
     #[must_use]
     pub fn grow(&mut self, more: u64) -> bool {
         let grown = self.place.take_bytes(more);
@@ -72,7 +73,7 @@ impl HeldBytes {
         grown
     }
 
-    /// Separates up to `bytes`, so that they can be dropped earlier.
+    /// Splits off up to `bytes`, so that they can be released earlier.
     #[must_use]
     pub fn split(&mut self, bytes: u64) -> Self {
         let bytes = bytes.min(self.bytes);
@@ -105,7 +106,8 @@ impl Kind {
             return false;
         }
         while self.bytes.saturating_add(bytes) > self.bytes_max {
-            // Only a holder that has more than this one gets gives way, or two holders would end each other's connections.
+            // Evict only from a holder that uses more than this one will; otherwise two holders would keep evicting
+            // each other.
             let Some(largest) = self.largest().filter(|(_, held)| held.bytes > own).map(|(most, _)| most.clone())
             else {
                 return false;

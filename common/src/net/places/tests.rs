@@ -1,4 +1,4 @@
-//! Which connection gives way to which, with a clock that the tests move.
+//! Tests of the eviction order, with a manual clock.
 
 use std::task::{Context, Poll, Waker};
 
@@ -27,7 +27,7 @@ fn places(count_max: usize, time: &ManualTime) -> Places {
     Places::new("test", limits, PlaceCounts::default(), time.clock())
 }
 
-/// Takes a place for a connection from `host`, if one is free or gives way at once.
+/// Takes a slot for a connection from `host`, if one is free or can be freed at once.
 fn enter(places: &Places, host: u8) -> Option<Place> {
     now(places.enter(format!("10.0.0.{host}:7")))
 }
@@ -72,7 +72,7 @@ fn a_handshake_that_has_begun_keeps_its_place_for_a_while() {
     let fourth = enter(&places, 1).unwrap();
     assert!(second.end().is_triggered(), "its time is up");
     begin_handshake(&fourth);
-    // A place that becomes free ends the wait, too.
+    // A slot that becomes free also ends the wait.
     let mut waiting = std::pin::pin!(places.enter("10.0.0.1:7".to_owned()));
     assert!(now(waiting.as_mut()).is_none());
     drop(third);
@@ -88,8 +88,8 @@ fn strangers_take_no_place_of_principals_or_members() {
     let strangers: Vec<Place> = (0..9).map(|_| enter(&places, 1).unwrap()).collect();
     assert_eq!(ended(&[&user, &node]), [false, false]);
     assert_eq!(places.0.counts.open(), [("unauthenticated", 2), ("principal", 1), ("member", 1)]);
-    assert!(!strangers[0].admit_principal(BERT), "it has given way");
-    assert!(user.admit_principal(BERT), "it is Anna's, whoever uses it");
+    assert!(!strangers[0].admit_principal(BERT), "it was evicted");
+    assert!(user.admit_principal(BERT), "the first principal keeps the connection");
     drop((user, node, strangers));
     assert_eq!(places.0.counts.open(), [("unauthenticated", 0), ("principal", 0), ("member", 0)]);
     let state = places.0.state.lock();
@@ -139,7 +139,7 @@ fn a_crowd_is_over_when_a_quarter_of_the_places_is_free() {
     assert!(!is_crowded());
     taken.push(enter(&places, 1).unwrap());
     assert!(is_crowded());
-    // One connection ends, and the next one takes its place at once.
+    // One connection closes, and the next one takes its slot at once.
     taken.pop();
     taken.push(enter(&places, 1).unwrap());
     assert!(is_crowded());
@@ -164,7 +164,7 @@ fn who_has_the_most_memory_gives_way_to_who_needs_some() {
     assert_eq!((places.0.counts.held_bytes(), places.0.counts.evicted()), (100, 0));
     let thirds = third.hold(10).unwrap();
     assert!(annas[0].end().is_triggered() && !annas[1].end().is_triggered() && !bert.end().is_triggered());
-    assert!(annas[0].hold(1).is_none(), "it has given way");
+    assert!(annas[0].hold(1).is_none(), "it was evicted");
     assert!(bert.hold(36).is_none(), "nobody has more than he would have");
     drop((most, rest, berts, thirds));
     assert_eq!(places.0.counts.held_bytes(), 0);
@@ -180,11 +180,11 @@ fn a_peer_that_takes_nothing_stalls() {
         time.advance(limit);
         now(stalls.as_mut()).is_some()
     };
-    assert!(!is_over() && !is_over(), "nothing is there to be taken");
+    assert!(!is_over() && !is_over(), "no reply is pending");
     let mut reply = place.hold(10).unwrap();
     assert!(!is_over());
     drop(reply.split(5));
-    assert!(!is_over(), "a part was taken");
+    assert!(!is_over(), "part of the reply was read");
     assert!(is_over());
 }
 
