@@ -43,7 +43,7 @@ fn ignore_unsupported(result: io::Result<()>, path: &Path) -> io::Result<()> {
     static WARNED: AtomicBool = AtomicBool::new(false);
     match result {
         Err(error) if is_missing(&error) => {
-            let what = "the file system cannot make names durable: after a power cut the old content may be there";
+            let what = "the file system does not support fsync: a power cut may restore the old content";
             warn_once(&WARNED, path, &error, what);
             Ok(())
         }
@@ -54,7 +54,7 @@ fn ignore_unsupported(result: io::Result<()>, path: &Path) -> io::Result<()> {
 /// Renames `from` to `to` within one file system, durably if the file system supports that.
 ///
 /// # Errors
-/// Any error of the operating system, except that directories cannot be synced.
+/// Any operating system error, unless it only means that directories cannot be synced.
 #[allow(clippy::disallowed_methods, reason = "the directory is synced here, as far as the file system can")]
 pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     std::fs::rename(from, to)?;
@@ -65,7 +65,7 @@ pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
 /// Flushes the content of `file` at `path` to disk if the file system supports that.
 ///
 /// # Errors
-/// Any error of the operating system, except that files cannot be synced.
+/// Any operating system error, unless it only means that files cannot be synced.
 pub fn sync(file: &File, path: &Path) -> io::Result<()> {
     ignore_unsupported(sync_file(file), path)
 }
@@ -83,7 +83,7 @@ pub fn write(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
 /// every process succeeds.
 ///
 /// # Errors
-/// Any error of the operating system, except that locks are unsupported.
+/// Any operating system error, unless it only means that locks are unsupported.
 pub fn try_lock(file: &File, path: &Path) -> io::Result<bool> {
     match file.try_lock() {
         Ok(()) => Ok(true),
@@ -103,7 +103,7 @@ fn without_locks(error: io::Error, path: &Path) -> io::Result<()> {
     if !is_missing(&error) {
         return Err(error);
     }
-    let what = "the file system has no locks: nothing keeps two processes from writing the same file";
+    let what = "the file system does not support locks: two processes could write the same file";
     warn_once(&WARNED, path, &error, what);
     Ok(())
 }

@@ -45,7 +45,7 @@ pub enum Error {
         source: Box<RpcError>,
     },
     /// The upload failed, and its version will never appear.
-    #[error("the upload of {path} failed; nothing of it will appear")]
+    #[error("the upload of {path} failed; nothing was published")]
     UploadFailed {
         path: RemotePath,
         /// `None` if the upload was never opened.
@@ -76,7 +76,7 @@ pub enum Error {
     #[error("cannot read chunk {index} of {path} from any node{}", bad.iter().map(|bad| format!("; {bad}")).collect::<String>())]
     ChunkNotReadable { path: RemotePath, index: u32, bad: Vec<BadCopy> },
     /// The digest of the whole file differs from the version's, although the digest of each chunk was correct.
-    #[error("{path} does not have the digest that its version states")]
+    #[error("the content of {path} does not match the digest of its version")]
     WrongDigest { path: RemotePath },
     /// The local file changed during the upload.
     #[error("{path} changed while it was uploaded")]
@@ -90,8 +90,8 @@ pub enum Error {
     /// The operation was stopped on request.
     #[error("interrupted")]
     Interrupted,
-    /// A task of this process panicked: a bug in this program, whatever the request was.
-    #[error("a part of this program panicked: {0}")]
+    /// A task of this process panicked. This is always a bug in this program.
+    #[error("a task panicked: {0}")]
     Panicked(String),
     /// The request is invalid.
     #[error("{0}")]
@@ -103,7 +103,7 @@ pub enum Error {
     #[error("a server sent {0}")]
     Protocol(String),
     /// The CA certificate or a server's name is invalid.
-    #[error("TLS cannot be set up")]
+    #[error("cannot set up TLS")]
     Tls(#[from] common::tls::Error),
 }
 
@@ -160,7 +160,7 @@ impl Error {
         }
     }
 
-    /// The same failure for another caller, who shared the request.
+    /// A copy of this error for another caller that shared the same batched request.
     pub(crate) fn shared(&self) -> Self {
         match self {
             Error::Call { call, source } => Error::Call { call, source: source.clone() },
@@ -192,7 +192,8 @@ impl Error {
         self.properties().0
     }
 
-    /// Whether a server of the installation refused the caller. A process that is not trusted says nothing about the caller.
+    /// Whether a server of the installation denied access. False if the peer's certificate is untrusted, which says
+    /// nothing about the caller's rights.
     pub fn is_denied(&self) -> bool {
         self.kind() == Kind::Denied && self.code() != E_UNTRUSTED
     }
@@ -254,7 +255,8 @@ impl Error {
     }
 }
 
-/// Refusals at publication carry no kind on the wire. Maps their codes, which are all that a publication can return.
+/// The kind of a refusal at publication, which the wire does not carry. Covers every code that a publication can
+/// return.
 fn kind_of_refusal(code: &str) -> Kind {
     match code {
         "E_DENIED" => Kind::Denied,

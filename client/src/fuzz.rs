@@ -1,4 +1,4 @@
-//! The fuzz targets of this crate: the saved states of interrupted uploads, and byte ranges.
+//! Fuzz targets for the saved states of interrupted uploads and for byte ranges.
 
 use std::collections::BTreeMap;
 

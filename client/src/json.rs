@@ -1,4 +1,4 @@
-//! The JSON form of fields that are numbers or text there: sizes are bytes, spans milliseconds.
+//! JSON serializers for typed fields: sizes as bytes, durations as milliseconds, other values as strings.
 
 use std::fmt::Display;
 use std::time::Duration;

@@ -1,11 +1,12 @@
 //! The client library: uploads, downloads, updates and calls on names. The CLI and the gateways reach DBFS only
 //! through it.
 //!
-//! **Owns**: discovery of supernodes and cluster leaders, the client's half of each journey (upload, download,
-//! update, names), verification of every byte in both directions, retries and their budgets.
+//! **Owns**: discovery of supernodes and cluster leaders, the client side of each operation (upload, download, update,
+//! names), verification of every byte in both directions, retries and their budgets.
 //!
-//! **Never knows**: how the servers decide or store anything. Bulk bytes go only to the data addresses in plans and
-//! manifests, never through a supernode or a leader.
+//! **Never knows**: how the servers decide or store anything. Chunk data goes only to the data addresses in plans and
+//! manifests, never through a supernode or a leader. Only small files, which the supernodes store inline, use the
+//! control plane.
 //!
 //! Read [`Client`] first, then [`upload`].
 

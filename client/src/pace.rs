@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 use crate::error::Error;
 
-/// The target for the longest time of one chunk.
+/// The target upper bound for the transfer time of one chunk.
 const CHUNK_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The parallelism of one transfer.
@@ -40,7 +40,7 @@ impl Pace {
             return;
         }
         let share = under_way.max(1) as f64;
-        // The estimated time of one chunk alone on the link gives how many fit into the target time.
+        // Estimate the time of one chunk alone on the link, and from that how many chunks fit into the target time.
         let alone = (time.as_secs_f64() / share).max(f64::EPSILON);
         let fit = CHUNK_TIME_MAX.as_secs_f64() / alone;
         let fit = if fit >= self.most as f64 { self.most } else { fit as usize };

@@ -95,8 +95,8 @@ common::settings! {
         /// The retry deadline of a control call while no transfer of this client has moved bytes yet: no further attempt
         /// begins after it. Consecutive calls share it, so that a command fails soon if there is no quorum.
         pub give_up_after: Duration = Duration::from_secs(7),
-        /// As `give_up_after`, once a transfer of this client moves bytes, and while servers are busy or take connections
-        /// without an answer.
+        /// Replaces `give_up_after` once a transfer of this client has moved bytes, and while servers are busy or
+        /// accept connections without answering.
         pub patient_give_up_after: Duration = Duration::from_secs(35),
         /// The idle timeout of a data connection: the connection fails if no byte moves for this long. A slow one does
         /// not fail.
@@ -112,7 +112,7 @@ common::settings! {
 }
 
 common::settings! {
-    /// A Redis in which the clients of one site keep files of up to 1 MiB for each other. It changes nothing but their speed.
+    /// An optional Redis cache in which the clients of one site share files of up to 1 MiB. It affects only speed.
     #[derive(Clone)]
     pub struct CacheSettings {
         /// `redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]` or `unix:///PATH`; `None` for no cache.

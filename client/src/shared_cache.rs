@@ -1,8 +1,11 @@
 //! A cache of small files in Redis that the clients of one site share (`docs/decisions/0033`).
 //!
-//! Invariants: it is never trusted: what it returns has the digest that the supernodes state, or is dropped (P3). It is never needed:
-//! a failure costs at most the budget, and after some in a row it is left alone for a while (a circuit breaker). It learns nothing:
-//! name and key of an entry are derived from the digest, which only readers of the file know (P9).
+//! Invariants:
+//! - The cache is never trusted: content that does not match the digest from the supernodes is dropped (P3).
+//! - The cache is never required: a failure costs at most the time budget, and after several consecutive failures a
+//!   circuit breaker bypasses it for a while.
+//! - The cache cannot read its content: an entry's name and encryption key are derived from the digest, which only
+//!   readers of the file know (P9).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,28 +22,28 @@ use tokio::sync::{OnceCell, Semaphore};
 use crate::error::Error;
 use crate::settings::CacheSettings;
 
-/// The largest file that is cached. For larger ones the bytes count, and nodes send them as fast as Redis.
+/// The largest file that is cached. For larger files, transfer time dominates, and nodes are as fast as Redis.
 pub(crate) const CACHED_BYTES_MAX: u64 = 1 << 20;
-/// How long an entry stays, and so the encrypted content of a deleted file.
+/// The lifetime of an entry. It also bounds how long the encrypted content of a deleted file remains.
 const KEPT_FOR: Duration = Duration::from_secs(24 * 3600);
-/// Failures in a row after which the cache is left alone.
+/// Consecutive failures after which the circuit breaker opens.
 const FAILURES_MAX: u32 = 3;
 const LEFT_ALONE_FOR: Duration = Duration::from_secs(5);
-/// Entries that are written at the same time; further ones are left out.
+/// The most concurrent writes; further ones are skipped.
 const WRITES_MAX: usize = 16;
-/// No reader waits for a write, so that it may take this many budgets.
+/// The timeout of a write, as a multiple of the read budget. It can be longer because no reader waits for a write.
 const WRITE_BUDGETS: u32 = 10;
 
-/// How the look-ups of a client in the shared cache have ended.
+/// The outcomes of a client's lookups in the shared cache.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct CacheCounts {
     /// The cache had the file.
     pub hits: u64,
-    /// It had nothing.
+    /// The cache had no entry.
     pub misses: u64,
-    /// It had other bytes.
+    /// The cache returned wrong content.
     pub wrong: u64,
-    /// It did not answer in time, or was not asked for that reason.
+    /// The cache did not answer in time, or was bypassed after repeated failures.
     pub unavailable: u64,
 }
 
@@ -55,7 +58,7 @@ pub(crate) struct CacheKey {
 pub(crate) enum Lookup {
     /// The verified content.
     Hit(Bytes),
-    /// The cache is worth a [`SharedCache::store`].
+    /// No usable entry: call [`SharedCache::store`] after reading the file.
     Miss,
     Unavailable,
 }
@@ -71,7 +74,7 @@ pub(crate) struct SharedCache {
 
 #[derive(Default)]
 struct State {
-    /// The first caller that needs it opens it.
+    /// Opened on first use.
     connection: Arc<OnceCell<MultiplexedConnection>>,
     failures: u32,
     left_alone_until: Instant,
@@ -81,7 +84,7 @@ struct State {
 }
 
 impl SharedCache {
-    /// Connects to nothing yet. Returns `None` if the settings name no cache.
+    /// Does not connect yet. Returns `None` if no cache is configured.
     pub(crate) fn new(settings: &CacheSettings, clock: Clock) -> Result<Option<Self>, Error> {
         let Some(url) = &settings.redis_url else {
             return Ok(None);
@@ -97,7 +100,7 @@ impl SharedCache {
         self.state.lock().counts
     }
 
-    /// Returns the look-ups since the last report, if there are any and that is at least `period` old.
+    /// Returns the lookups since the last report, if there are any and that report is at least `period` old.
     pub(crate) fn take_unreported(&self, period: Duration) -> Option<CacheCounts> {
         let (mut state, now) = (self.state.lock(), self.clock.now());
         let (all, (before, at)) = (state.counts, state.reported);
@@ -115,7 +118,7 @@ impl SharedCache {
 
     /// Looks for a file of 1 to [`CACHED_BYTES_MAX`] bytes.
     pub(crate) async fn look_up(&self, key: CacheKey) -> Lookup {
-        // A range, so that no entry makes the reply longer than the file.
+        // `GETRANGE` bounds the reply to the file's size, however large the entry is.
         let mut command = redis::cmd("GETRANGE");
         command.arg(key.name()).arg(0).arg(key.size - 1);
         let found = self.ask::<Vec<u8>>(&command, self.budget).await.map(|bytes| key.apply_cipher(bytes));
@@ -131,7 +134,7 @@ impl SharedCache {
         outcome
     }
 
-    /// Stores `content` if it is that of `key`: the cipher must never see two texts under one key.
+    /// Stores `content` only if it matches `key`, because the cipher must never encrypt two plaintexts with one key.
     pub(crate) async fn store(&self, key: CacheKey, content: Vec<u8>) {
         if let Ok(_permit) = self.writes.try_acquire()
             && key.matches(&content)
@@ -142,7 +145,7 @@ impl SharedCache {
         }
     }
 
-    /// Returns `None` if the cache fails, takes longer than `limit`, or is left alone.
+    /// Returns `None` if the cache fails, takes longer than `limit`, or the circuit breaker is open.
     async fn ask<T: FromRedisValue + Send>(&self, command: &Cmd, limit: Duration) -> Option<T> {
         let connection = {
             let state = self.state.lock();

@@ -16,12 +16,12 @@ pub struct Bucket {
     pub name: String,
     /// The user whose quota its content counts against.
     pub owner: String,
-    /// The copies of each chunk of what is uploaded from now on, on different nodes.
+    /// The replication factor for new uploads: copies of each chunk, on different nodes.
     pub copies: u32,
-    /// The quota of the owner; `None` for no limit. Quotas count the bytes of files, however many copies these have.
+    /// The owner's quota; `None` for no limit. Quotas count file sizes, regardless of the number of copies.
     #[serde(rename = "quota_bytes", serialize_with = "json::bytes")]
     pub quota: Option<ByteCount>,
-    /// What the owner stores, the trash included.
+    /// The space that the owner uses, including the trash.
     #[serde(rename = "used_bytes", serialize_with = "json::bytes")]
     pub used: ByteCount,
 }
@@ -37,10 +37,10 @@ impl Client {
         Ok(reply.buckets.into_iter().map(Bucket::from).collect())
     }
 
-    /// Admin: sets how many copies the chunks have of what is uploaded to a bucket from now on.
+    /// Admin: sets a bucket's replication factor for new uploads.
     ///
     /// # Errors
-    /// `Denied`, `NotFound`, `Invalid` for a number of copies that no chunk can have.
+    /// `Denied`, `NotFound`, `Invalid` for an unsupported number of copies.
     pub async fn set_bucket_copies(&self, bucket: &str, copies: u32) -> Result<Bucket, Error> {
         let request = wire::SetBucketRequest { name: bucket.to_owned(), copies };
         let reply: wire::Bucket = self.change("set bucket", request, rpc!(names.set_bucket)).await?;

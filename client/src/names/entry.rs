@@ -103,7 +103,7 @@ impl TryFrom<wire::Entry> for Entry {
                 clusters: wire.clusters,
             },
             wire::EntryKind::Unspecified => {
-                return Err(Error::protocol(format!("{path} is of a kind that this build does not know")));
+                return Err(Error::protocol(format!("{path} with an entry kind that this build does not know")));
             }
         };
         Ok(Self {

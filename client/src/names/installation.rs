@@ -29,7 +29,7 @@ pub struct Installation {
     pub uploads_open: u64,
     /// The number of buckets whose files have a single copy: the loss of one disk loses files.
     pub buckets_with_one_copy: u64,
-    /// Requests that wait for their admission at the supernode that answers, which is the leader if there is one.
+    /// The number of requests waiting for admission at the supernode that answered (the leader, if there is one).
     pub requests_queued: u64,
 }
 
@@ -70,34 +70,34 @@ pub struct Member {
     pub voter: bool,
     /// How far the member has replicated the log, as the group's leader sees it.
     pub replication: Replication,
-    /// How long the member has not answered the leader; `None` if there is no leader.
+    /// The time since the member last answered the leader; `None` if there is no leader.
     #[serde(rename = "silent_millis", serialize_with = "json::millis")]
     pub silent_for: Option<Duration>,
     /// The number of log entries that the member lacks; `None` if unknown.
     pub lag_entries: Option<u64>,
-    /// What an administrator wants of its vote.
+    /// The voting policy that an administrator has set for the member.
     pub vote_policy: VotePolicy,
-    /// Only of a supernode that is to have no vote: why its machine may not be switched off yet.
+    /// For a supernode that is giving up its vote: why its machine may not be switched off yet.
     #[serde(skip)]
     pub needed_because: String,
 }
 
-/// What an administrator wants of a member's vote.
+/// An administrator's policy for whether a member votes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum VotePolicy {
     /// The member votes if a voter is needed.
     Automatic,
-    /// The member votes, rather than members that are not preferred.
+    /// The member is chosen as a voter before members that are not preferred.
     Preferred,
     /// The member neither votes nor leads, if others can.
     Excluded,
-    /// The member leaves the group for good as soon as that can do without its vote.
+    /// The member leaves the group permanently as soon as the group no longer needs its vote.
     Retired,
 }
 
 impl Member {
-    /// `leader` if it is the member of the name `leader`, otherwise `voter` or `learner`.
+    /// The member's role: `leader` if its name equals the argument, otherwise `voter` or `learner`.
     pub fn role(&self, leader: Option<&String>) -> &'static str {
         match self.voter {
             _ if Some(&self.name) == leader => "leader",
@@ -151,11 +151,11 @@ pub struct ClusterState {
     pub chunks: u64,
     /// The number of chunks with fewer copies than required.
     pub under_replicated_chunks: u64,
-    /// How far the missing copies are.
+    /// The progress of repair.
     pub repair: Repair,
     /// How evenly its disks are filled.
     pub balance: Evenness,
-    /// Whether an administrator has paused the regular verification of its disks.
+    /// Whether an administrator has paused scrubbing, the periodic verification of the disks.
     pub scrub_paused: bool,
     /// The number of open uploads.
     pub uploads_open: u64,
@@ -168,32 +168,31 @@ pub struct ClusterState {
     pub voters_wanted: u32,
 }
 
-/// How far a cluster is with restoring the copies that its chunks should have. All zero for users who are not
-/// administrators.
+/// A cluster's progress in restoring missing copies of chunks. All zero for users who are not administrators.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct Repair {
     /// The number of chunks with a single copy, or none.
     pub at_risk_chunks: u64,
-    /// What is still to be copied.
+    /// The bytes that remain to be copied.
     #[serde(rename = "left_bytes", serialize_with = "json::bytes")]
     pub left: ByteCount,
     /// The number of copies that are being made.
     pub copying: u64,
-    /// What was copied per second of late.
+    /// The recent copy rate, in bytes per second.
     #[serde(rename = "bytes_per_second", serialize_with = "json::bytes")]
     pub rate: ByteCount,
-    /// Why nothing is copied; empty if nothing keeps the cluster from copying.
+    /// Why repair is on hold; empty if it is not.
     pub held_because: String,
     /// Whether some chunks should have more copies than there are nodes to hold them.
     pub needs_nodes: bool,
     /// The number of chunks of which no copy can be read at present.
     pub unreadable_chunks: u64,
-    /// Versions with such chunks; the first 10,000.
+    /// The first 10,000 versions that have unreadable chunks.
     #[serde(skip)]
     pub damaged_versions: Vec<VersionId>,
-    /// Why deleted content does not free its space, or not everywhere; empty if it does.
+    /// Why the space of deleted content is not being reclaimed on some or all nodes; empty if it is.
     pub reclaim_held_because: String,
-    /// The number of rows that contradict each other in the cluster's tables: a defect.
+    /// The number of inconsistent rows in the cluster's tables. Anything but 0 indicates a bug.
     pub contradictions: u64,
     /// The chunks that are to be copied, the most urgent first.
     #[serde(skip)]
@@ -203,33 +202,33 @@ pub struct Repair {
 /// How evenly the disks of a cluster are filled. All zero for users who are not administrators.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct Evenness {
-    /// Whether copies stay where they are.
+    /// Whether rebalancing is paused.
     pub paused: bool,
     /// The used share of the fullest disk, in thousandths.
     pub fullest_permille: u32,
     /// The used share of the emptiest disk, in thousandths.
     pub emptiest_permille: u32,
-    /// About as much has to move until all disks are alike.
+    /// An estimate of the bytes that must move to balance all disks.
     #[serde(rename = "uneven_bytes", serialize_with = "json::bytes")]
     pub uneven: ByteCount,
-    /// What moves next, or would if rebalancing were not paused.
+    /// The next moves, including those that wait because rebalancing is paused.
     pub moves: Vec<DiskMoves>,
 }
 
 /// Copies that move from one disk to another.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct DiskMoves {
-    /// The node whose disk gives.
+    /// The source node.
     pub from_node: String,
-    /// The directory of that disk.
+    /// The directory of the source disk.
     pub from_disk: String,
-    /// The node whose disk takes.
+    /// The destination node.
     pub to_node: String,
-    /// The directory of that disk.
+    /// The directory of the destination disk.
     pub to_disk: String,
     /// How many chunks move.
     pub chunks: u64,
-    /// Their length in all.
+    /// The total size of these chunks.
     #[serde(rename = "bytes", serialize_with = "json::bytes")]
     pub size: ByteCount,
 }
@@ -251,7 +250,7 @@ pub struct NodeInfo {
     pub disks: Vec<DiskInfo>,
     /// The number of copies that the cluster wants on the node.
     pub copies: u64,
-    /// Why the machine of a node that is being drained may not be switched off yet; empty for others.
+    /// For a draining node: why its machine may not be switched off yet. Empty for other nodes.
     pub needed_because: String,
 }
 
@@ -297,20 +296,20 @@ pub struct DiskInfo {
     pub refuses_because: String,
     /// Whether it refuses changes or does not answer, so that its chunks are copied elsewhere.
     pub failing: bool,
-    /// Whether an administrator wants it empty.
+    /// Whether an administrator is draining the disk.
     pub draining: bool,
     /// Copies of chunks that the cluster wants on it; 0 for users who are not administrators.
     pub copies: u64,
-    /// How long reads take, in microseconds: a moving average, as the next two.
+    /// The moving average of read latency, in microseconds.
     pub read_micros: u64,
-    /// How long writes take.
+    /// The moving average of write latency, in microseconds.
     pub write_micros: u64,
-    /// How long fsyncs take.
+    /// The moving average of fsync latency, in microseconds.
     pub sync_micros: u64,
-    /// How long the block was not verified that waits longest; `None` if the node has not begun to verify the disk.
+    /// The longest time that any block has gone unverified; `None` if the node has not begun to scrub the disk.
     #[serde(rename = "unverified_millis", serialize_with = "json::millis")]
     pub unverified_for: Option<Duration>,
-    /// `None` if the node cannot tell which disk it is.
+    /// The disk's id; `None` if the node cannot identify the disk.
     #[serde(skip)]
     pub id: Option<DiskId>,
 }
@@ -331,7 +330,7 @@ pub enum NodeState {
     Dead,
     /// The node's chunks are being moved to other nodes.
     Draining,
-    /// Nothing needs the node's copies any more.
+    /// The node's copies are no longer needed.
     Drained,
     /// The node was retired.
     Gone,
@@ -356,7 +355,7 @@ pub struct Load {
     /// Bytes of writes in flight.
     #[serde(rename = "in_flight_bytes", serialize_with = "json::bytes")]
     pub in_flight: ByteCount,
-    /// Lookups, puts and gets that wait for their admission.
+    /// The number of lookups, puts and gets waiting for admission.
     pub requests_queued: u64,
 }
 

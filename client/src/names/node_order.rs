@@ -1,34 +1,34 @@
-//! The orders of administrators about nodes.
+//! Administrative commands for nodes.
 
 use common::ids::{Digest, DiskId};
 use proto::names::v1 as wire;
 
-/// What an administrator can order of a node.
+/// A command that an administrator can issue for a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NodeOrder {
-    /// Its chunks are copied elsewhere, and it gets no new ones. With a disk: only that disk of the node.
+    /// Copies the node's chunks elsewhere and places no new ones on it. With a disk id, applies only to that disk.
     Drain(Option<DiskId>),
-    /// The drain is taken back.
+    /// Cancels the drain.
     Undrain(Option<DiskId>),
-    /// It leaves the cluster for good.
+    /// Removes the node from the cluster permanently.
     Decommission {
-        /// What only this node has is given up.
+        /// Accept the loss of data that only this node holds.
         accept_loss: bool,
-        /// Nobody joins the group with its key any more.
+        /// Revoke the node's key, so that it can never be used to join the group again.
         revoke: bool,
     },
-    /// It votes, rather than members that are not preferred.
+    /// Prefers the node as a voter over members that are not preferred.
     AddVoter,
-    /// Another member votes in its place.
+    /// Moves the node's vote to another member.
     RemoveVoter,
-    /// It leads the group.
+    /// Transfers leadership to the node.
     Lead,
-    /// It may use the key with this digest from now on, because its old one is lost.
+    /// Accepts the key with this digest for the node, to replace a lost key.
     AcceptKey(Digest),
 }
 
 impl NodeOrder {
-    /// The request that gives this order; it names no node yet.
+    /// The request for this command, without the target node.
     pub(super) fn request(self) -> wire::OrderNodeRequest {
         let mut request = wire::OrderNodeRequest::default();
         let verb = match self {

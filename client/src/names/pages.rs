@@ -16,7 +16,7 @@ pub struct Pages<T = Entry> {
 }
 
 impl<T> Pages<T> {
-    /// `fetch` requests the page with a token, and returns the token of the page after it; empty after the last one.
+    /// `fetch` takes a page token and returns that page with the next token, which is empty after the last page.
     pub(super) fn new<F: Future<Output = Page<T>> + Send + 'static>(
         fetch: impl Fn(String) -> F + Send + Sync + 'static,
     ) -> Self {

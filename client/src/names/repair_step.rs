@@ -1,4 +1,4 @@
-//! A part of a cluster's plan for repair.
+//! One step of a cluster's repair plan.
 
 use common::units::ByteCount;
 use proto::names::v1 as wire;
@@ -9,9 +9,9 @@ use crate::json;
 /// Chunks that are to be copied and are equally urgent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub struct RepairStep {
-    /// The copies of each that can be read, those on draining disks included.
+    /// The readable copies of each chunk, including those on draining disks.
     pub copies: u32,
-    /// The copies that each should have.
+    /// The copies that each chunk should have.
     pub wanted: u32,
     /// The number of chunks.
     pub chunks: u64,

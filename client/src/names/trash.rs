@@ -45,7 +45,7 @@ impl TryFrom<wire::Item> for TrashItem {
         let path = item
             .path
             .parse()
-            .map_err(|_| Error::protocol(format!("an item of the trash with the path {:?}", item.path)))?;
+            .map_err(|_| Error::protocol(format!("a trash item with the path {:?}", item.path)))?;
         let is_file = item.kind() == EntryKind::File;
         Ok(Self {
             id: item.trash_id,

@@ -121,8 +121,8 @@ impl Client {
         Ok(())
     }
 
-    /// Admin: pauses or resumes the repair of a cluster. With `accept_losses` it also repairs what many nodes held that were
-    /// lost at once.
+    /// Admin: pauses or resumes the repair of a cluster. With `accept_losses`, repair also proceeds after many nodes
+    /// were lost at once.
     ///
     /// # Errors
     /// `Denied`, `NotFound`, `Retry` if the cluster does not answer.
@@ -136,7 +136,7 @@ impl Client {
         .await
     }
 
-    /// Admin: has a cluster reclaim space although nodes store chunks that it never planned. These are kept.
+    /// Admin: lets a cluster reclaim space even though nodes store chunks that it never planned. Those chunks are kept.
     ///
     /// # Errors
     /// As [`Client::set_repair`].
@@ -162,7 +162,7 @@ impl Client {
         .await
     }
 
-    /// Admin: pauses the regular verification of a cluster's disks, or resumes it and has everything verified at once.
+    /// Admin: pauses the scrubbing of a cluster's disks, or resumes it and starts a full scrub immediately.
     ///
     /// # Errors
     /// As [`Client::set_repair`].
@@ -190,7 +190,7 @@ impl Client {
         .await
     }
 
-    /// Admin: pauses the rebalancing of a cluster, and cancels the moves that are under way.
+    /// Admin: pauses the rebalancing of a cluster, and cancels the moves in progress.
     ///
     /// # Errors
     /// As [`Client::set_repair`].
@@ -204,7 +204,7 @@ impl Client {
         .await
     }
 
-    /// Admin: cancels the order to verify everything at once. The regular verification is not affected.
+    /// Admin: cancels a requested full scrub. Periodic scrubbing is not affected.
     ///
     /// # Errors
     /// As [`Client::set_repair`].
@@ -224,12 +224,12 @@ impl Client {
         Ok(())
     }
 
-    /// Admin: has a cluster, or the group `supernodes`, drain, keep or retire a member, move votes and leadership, or drain or
-    /// keep one disk of a node. With `dry_run` it only learns whether that would be refused. Returns how votes and leadership
-    /// change, if they do, once the order is committed; [`Client::status`] shows how far it is.
+    /// Admin: sends `order` for `node` to a cluster, or to the group `supernodes`. With `dry_run`, only checks whether
+    /// the order would be refused. Returns once the order is committed, with a description of any changes to votes and
+    /// leadership. [`Client::status`] shows the progress.
     ///
     /// # Errors
-    /// `Denied`, `NotFound`, `Conflict` if the cluster cannot do without the node, `Retry` if the cluster does not answer.
+    /// `Denied`, `NotFound`, `Conflict` if the cluster still needs the node, `Retry` if the cluster does not answer.
     pub async fn order_node(
         &self,
         cluster: &str,

@@ -40,8 +40,8 @@ pub struct User {
     /// The space in use.
     #[serde(rename = "used_bytes", serialize_with = "json::bytes")]
     pub used: ByteCount,
-    /// The number of files and directories in the bucket, the trash included. Each KiB of their metadata counts as another
-    /// one.
+    /// The number of files and directories in the bucket, including the trash. Each KiB of their metadata counts as one
+    /// more entry.
     pub entries: u64,
     /// The time of creation.
     #[serde(rename = "created_millis")]
@@ -123,7 +123,7 @@ impl Client {
         reply.users.into_iter().map(User::try_from).collect()
     }
 
-    /// A call for which the leader hashes a password: on a busy machine that takes long.
+    /// The spec of a call in which the leader hashes a password, which is slow on a busy machine.
     fn hashing(&self, call: &'static str) -> CallSpec<'_> {
         CallSpec::leader(call, self.0.supernodes()).within(PASSWORD_CHECK_MAX)
     }
@@ -147,7 +147,7 @@ impl Client {
         self.change("enable user", request, rpc!(names.set_user_enabled)).await?.try_into()
     }
 
-    /// Admin: sets the role of a user. The last enabled administrator stays one.
+    /// Admin: sets the role of a user. The last enabled administrator cannot be demoted.
     ///
     /// # Errors
     /// `Denied`, `NotFound`, `Conflict` for the last administrator.
@@ -156,7 +156,7 @@ impl Client {
         self.change("set role", request, rpc!(names.set_role)).await?.try_into()
     }
 
-    /// Admin: sets how much a user may store; `None` for no limit. What the user stores already stays, also beyond it.
+    /// Admin: sets a user's quota; `None` for no limit. Existing data is kept even if it exceeds the new quota.
     ///
     /// # Errors
     /// `Denied`, `NotFound`.
@@ -165,11 +165,11 @@ impl Client {
         self.change("set quota", request, rpc!(names.set_quota)).await?.try_into()
     }
 
-    /// Ends the login of this client (`user` is `None`) or, as an admin or for oneself, all logins of a user. Their
-    /// tokens, and the transfers that were begun with them, end within seconds.
+    /// Ends the login of this client (`user` is `None`) or all logins of `user`, who must be the caller unless the
+    /// caller is an admin. The tokens, and the transfers started with them, stop working within seconds.
     ///
     /// # Errors
-    /// `Denied`: the login has ended already, or the user is another one. `NotFound`.
+    /// `Denied` if the login has already ended or a non-admin names another user. `NotFound`.
     pub async fn logout(&self, user: Option<&str>) -> Result<User, Error> {
         let request = wire::LogoutRequest { user: user.unwrap_or_default().to_owned() };
         self.change("logout", request, rpc!(names.logout)).await?.try_into()

@@ -1,7 +1,7 @@
-//! Calls to the supernodes that share a request if they are made at the same time: small files, look-ups and deletions. A request
-//! costs several times as much as one of them.
+//! Batches concurrent calls to the supernodes into one request: small files, lookups and deletions. The overhead of a
+//! request is several times the cost of one item.
 //!
-//! Invariant (P2): an item goes with a request that is sent after its call began, and gets an outcome of its own.
+//! Invariant (P2): an item is sent in a request that starts after its call began, and gets its own outcome.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,7 +19,7 @@ use crate::error::Error;
 /// The outcome of a request, with that of each item.
 type Outcomes<R> = Result<Vec<Result<R, Error>>, Error>;
 
-/// A message of which one request carries several.
+/// A message that can be batched.
 trait Item: Message + Sized + 'static {
     type Reply: Send;
     const OVERLAP: Overlap;
@@ -30,12 +30,12 @@ trait Item: Message + Sized + 'static {
 }
 
 impl Router {
-    /// The largest file that the supernodes keep themselves, as they said last.
+    /// The size limit for files that the supernodes store inline, as last reported.
     pub(crate) fn small_file_bytes_max(&self) -> u64 {
         self.queues.small_file_bytes_max.load(Ordering::Relaxed)
     }
 
-    /// Records the limit of the supernodes. 0: ordinary uploads until they are asked again.
+    /// Records the supernodes' inline limit. 0 disables inline storage until they report the limit again.
     pub(crate) fn set_small_file_bytes_max(&self, bytes: u64) {
         self.queues.small_file_bytes_max.store(bytes, Ordering::Relaxed);
     }
@@ -45,7 +45,7 @@ impl Router {
         file.encoded_len() <= REQUEST_BYTES_MAX
     }
 
-    /// Stores `file`. It may be stored although the future is dropped.
+    /// Stores `file`. It may be stored even if the future is dropped.
     ///
     /// # Errors
     /// No supernode has answered, or the request was refused as a whole. The file may have been stored.
@@ -96,7 +96,7 @@ impl Router {
             let all_fail = |error: Error| waiters.iter().map(|_| Err(error.shared())).collect();
             let outcomes = match I::send(&self, items).await {
                 Ok(outcomes) if outcomes.len() == waiters.len() => outcomes,
-                Ok(_) => all_fail(Error::protocol("another number of outcomes than items")),
+                Ok(_) => all_fail(Error::protocol("a number of outcomes that differs from the number of items")),
                 Err(error) => all_fail(error),
             };
             for (waiter, outcome) in waiters.into_iter().zip(outcomes) {

@@ -1,4 +1,4 @@
-//! One control call to a group: adds the token and the idempotency key, and names the errors of the client.
+//! One control call to a group: adds the token and the idempotency key, and converts failures to client errors.
 //!
 //! A lost attempt may have been applied. Requests that change state therefore carry an idempotency key, by which the
 //! servers recognise a retry (P4): see [`Attempt::request_once`].
@@ -93,7 +93,7 @@ impl Router {
         self.ask_each(ask, |attempt| attempt.request(message.clone()), send).await
     }
 
-    /// As [`Router::ask`], with the result of `request` for each attempt.
+    /// Like [`Router::ask`], but calls `request` to build the request of each attempt.
     pub(crate) async fn ask_each<M, T, A: Future<Output = Result<Response<T>, Status>>>(
         &self,
         ask: CallSpec<'_>,
@@ -115,7 +115,7 @@ impl Router {
         })
     }
 
-    /// Adds the request id, which no server has added to an error of this process or of the transport.
+    /// Sets the request id if the error has none, as is the case for local and transport errors.
     pub(crate) fn traced(&self, mut error: Box<RpcError>) -> Box<RpcError> {
         if error.request_id.is_empty() {
             error.request_id = self.trace.id().to_string();
@@ -150,7 +150,8 @@ impl Router {
     /// Creates an idempotency key for one change.
     pub(crate) async fn once(&self) -> Result<ChangeKey, Error> {
         let born = self.names_time().await?;
-        // As in a UUID of version 7, 48 bits of time come first: new keys are neighbours in the supernodes' indices, and share pages.
+        // As in UUIDv7, a 48-bit timestamp comes first, so that new keys are adjacent in the supernodes' indexes and
+        // share pages.
         let random = u128::from_be_bytes(self.settings.seams.random.bytes());
         let key = IdempotencyKey::new((u128::from(born.as_millis()) << 80 | random >> 48).to_be_bytes());
         Ok(ChangeKey { key, born })

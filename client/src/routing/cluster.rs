@@ -1,4 +1,4 @@
-//! What a client knows of one cluster, shared by all its transfers.
+//! A client's state for one cluster, shared by all its transfers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,13 +21,13 @@ use crate::settings::Settings;
 /// The most pooled connections to the nodes of one cluster.
 const CONNECTIONS_MAX: usize = 128;
 
-/// One cluster, as its client reaches it.
+/// The connections to one cluster, and the health of its nodes.
 pub(crate) struct Cluster {
-    /// Answers control calls.
+    /// The Raft group, for control calls.
     pub(crate) group: RemoteGroup,
     /// Connections to the nodes, for the bytes of chunks.
     pub(crate) pool: Pool,
-    /// How the nodes answer.
+    /// Response times and recent failures of the nodes.
     pub(crate) health: NodeHealth,
     /// Copies that could not be read.
     pub(super) copy_reports: CopyReports,
@@ -41,7 +41,7 @@ impl Cluster {
         location: &names::ClusterLocation,
     ) -> Result<Self, Error> {
         let role = Role::Chunkserver(location.name.clone());
-        // Rejects a name that no certificate can contain here, once.
+        // Fail early if the cluster's name is not valid in a certificate.
         tls::expected_name(&role)?;
         let (seams, stall) = (&settings.seams, settings.limits.data_stall_timeout);
         let deadlines = Deadlines {
@@ -60,10 +60,11 @@ impl Cluster {
         })
     }
 
-    /// Returns which of two nodes hangs: it does not answer a new connection, and the other one does. If neither answers,
-    /// the way to them may be slow, which is no reason to give up on one (`docs/decisions/0011`).
+    /// Returns the one of two nodes that hangs, meaning that it does not answer a new connection while the other does.
+    /// If neither answers, the network may be slow, which is no reason to give up on either (`docs/decisions/0011`).
     ///
-    /// `patience`: how long the second node may take in any case. Servers that share a busy machine answer in turns.
+    /// `patience` is the minimum time allowed for the slower node, because servers that share a busy machine answer one
+    /// after the other.
     pub(crate) async fn find_hung(&self, clock: &Clock, nodes: [&Target; 2], patience: Duration) -> Option<NodeId> {
         let begun = clock.now();
         let [first, second] = nodes.map(|node| Box::pin(self.pool.probe(node)));

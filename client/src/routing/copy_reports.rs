@@ -1,11 +1,11 @@
-//! The copies of one cluster that could not be read, until `report_copies` has reported them.
+//! A queue of one cluster's unreadable copies, which `report_copies` sends to the cluster.
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-/// Grants in one request, a limit of the servers.
+/// The most grants in one request, a limit of the servers.
 const GRANTS_MAX: usize = 64;
-/// Grants that wait for the next request.
+/// The most grants that wait for the next request.
 const WAITING_MAX: usize = 1024;
 
 /// The copies of one cluster that wait to be reported.
@@ -20,7 +20,7 @@ struct Waiting {
 }
 
 impl CopyReports {
-    /// Returns whether the caller has to start the task that sends.
+    /// Queues a report. Returns whether the caller must start the sending task.
     pub(super) fn add(&self, read_grant: &Bytes) -> bool {
         let mut waiting = self.0.lock();
         if waiting.read_grants.len() < WAITING_MAX {
@@ -29,7 +29,7 @@ impl CopyReports {
         !std::mem::replace(&mut waiting.is_sending, true)
     }
 
-    /// Returns the next grants to send, or `None` if the task ends.
+    /// Returns the next grants to send, or `None` if the sending task should exit.
     pub(super) fn take(&self) -> Option<Vec<Bytes>> {
         let mut waiting = self.0.lock();
         let count = waiting.read_grants.len().min(GRANTS_MAX);

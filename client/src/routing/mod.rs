@@ -1,8 +1,8 @@
 //! Routing: sends a call for "the supernodes" or "the leader of that cluster" to a process that can answer it.
 //!
-//! [`GroupClient`] finds the process and retries. This module adds what only a client of the installation has: the
-//! token, idempotency keys, the time of the names group, and patience while transfers move. It does not interpret the
-//! calls.
+//! [`GroupClient`] finds the process and retries. This module adds the parts specific to clients: the token,
+//! idempotency keys, the time of the names group, and longer retry deadlines during transfers. It does not interpret
+//! the calls.
 //!
 //! Read [`Router`] first, then `call`.
 
@@ -54,11 +54,11 @@ pub(crate) struct Router {
     data_tls: Arc<ClientConfig>,
     supernodes: RemoteGroup,
     clusters: Mutex<BTreeMap<ClusterId, Arc<Cluster>>>,
-    /// The tasks that no download waits for: reports, and writes to the shared cache.
+    /// Background tasks that no download waits for: reports, and writes to the shared cache.
     pub(crate) reporting: TaskTracker,
     pub(crate) shared_cache: Option<Arc<SharedCache>>,
     token: RwLock<Option<String>>,
-    /// To which all requests belong.
+    /// The trace to which all requests of this client belong.
     pub(crate) trace: TraceParent,
     names_clock: NamesClock,
     queues: RequestQueues,
@@ -115,8 +115,9 @@ impl Router {
         Patience { call_timeout: limits.call_timeout, give_up_after, busy_give_up_after: long }
     }
 
-    /// How long a transfer that has moved bytes waits for a cluster that is busy, or cannot judge tickets because no
-    /// supernode answers it: as long as for its nodes, which refuse transfers for the same reasons.
+    /// How long a transfer that has moved bytes waits for a cluster that is busy, or that cannot validate tickets
+    /// because it cannot reach a supernode. This is the same limit as for nodes, which refuse transfers for the same
+    /// reasons.
     pub(crate) fn transfer_patience(&self) -> Option<Duration> {
         self.has_moved_bytes().then_some(self.settings.limits.busy_wait_max)
     }

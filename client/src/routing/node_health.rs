@@ -1,9 +1,9 @@
-//! What the transfers of a client have learnt about the nodes of a cluster: which ones to avoid, how soon they usually
-//! answer, and how many requests may be sent twice.
+//! A client's view of the nodes of one cluster: which ones to avoid, their usual latency, and the budget for hedged
+//! requests.
 //!
-//! Invariant (P10): a cluster that is slow as a whole is not loaded twice. Of the requests, at most one in
-//! [`REQUESTS_PER_HEDGE`] is repeated at another node, beyond [`HEDGES_AT_ONCE_MAX`] in a row (Dean and Barroso, "The Tail at
-//! Scale").
+//! Invariant (P10): hedging does not double the load on a cluster that is slow as a whole. After a burst of
+//! [`HEDGES_AT_ONCE_MAX`], at most one request in [`REQUESTS_PER_HEDGE`] is repeated at another node (Dean and Barroso,
+//! "The Tail at Scale").
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 /// How long a node is avoided after it did not answer.
 const AVOIDED_FOR: Duration = Duration::from_secs(10);
-/// The answers that say what is usual.
+/// The number of latency samples used as the baseline.
 const ANSWERS: usize = 128;
 /// No request counts as late before this time.
 const LATE_AFTER_MIN: Duration = Duration::from_millis(150);
@@ -23,7 +23,7 @@ const HEDGES_AT_ONCE_MAX: u32 = 32;
 
 pub(crate) struct NodeHealth(Mutex<State>);
 
-/// What is wrong with a node.
+/// Why a node is avoided.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Trouble {
     /// Another node answered sooner. Reads ask it last.
@@ -35,9 +35,9 @@ pub(crate) enum Trouble {
 struct State {
     /// The nodes that are avoided, and until when.
     avoided: BTreeMap<NodeId, (Trouble, Instant)>,
-    /// How long the last requests waited for their first bytes.
+    /// The time to first byte of recent requests.
     answers: VecDeque<Duration>,
-    /// In requests: each hedge takes [`REQUESTS_PER_HEDGE`].
+    /// The hedging budget. Each request earns 1, and each hedge costs [`REQUESTS_PER_HEDGE`].
     budget: u32,
 }
 
@@ -55,7 +55,7 @@ impl NodeHealth {
         state.avoided.insert(node, (worst, now + AVOIDED_FOR));
     }
 
-    /// Returns the nodes that have at least this much trouble.
+    /// Returns the avoided nodes whose problem is at least as severe as the given one.
     pub(crate) fn avoided(&self, trouble: Trouble, now: Instant) -> Vec<NodeId> {
         let mut state = self.0.lock();
         state.avoided.retain(|_, (_, until)| now < *until);
@@ -79,14 +79,14 @@ impl NodeHealth {
         }
     }
 
-    /// How long a node may be silent before another one is asked too: 19 of 20 requests are answered sooner.
+    /// How long a node may be silent before a hedged request is sent: the p95 of recent latencies.
     pub(crate) fn late_after(&self) -> Duration {
         let mut answers: Vec<Duration> = self.0.lock().answers.iter().copied().collect();
         answers.sort_unstable();
         answers.get(answers.len() * 19 / 20).copied().unwrap_or_default().max(LATE_AFTER_MIN)
     }
 
-    /// Whether one more request may be sent, which repeats or probes another.
+    /// Spends budget on one extra request (a hedge or a probe). Returns false if the budget is exhausted.
     pub(crate) fn take_hedge(&self) -> bool {
         let mut state = self.0.lock();
         let left = state.budget.checked_sub(REQUESTS_PER_HEDGE);
@@ -135,7 +135,7 @@ mod tests {
         let (health, now) = (NodeHealth::new(), Instant::default());
         health.avoid(NODE, Trouble::Down, now);
         health.avoid(NODE, Trouble::Late, now);
-        assert_eq!(health.avoided(Trouble::Down, now), [NODE], "a late answer of another node does not heal it");
+        assert_eq!(health.avoided(Trouble::Down, now), [NODE], "a milder problem does not replace a worse one");
         health.answered(NODE, Duration::ZERO);
         assert_eq!(health.avoided(Trouble::Late, now), []);
         health.avoid(NODE, Trouble::Late, now);

@@ -1,4 +1,4 @@
-//! Reports the look-ups in the shared cache to a supernode, which shows them in its metrics. A report that fails is dropped.
+//! Reports lookups in the shared cache to a supernode, which exports them as metrics. A failed report is dropped.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,12 +20,12 @@ impl Router {
             .map(|count| u32::try_from(count).unwrap_or(u32::MAX));
         let (router, message) = (Arc::clone(self), wire::ReportCacheUseRequest { hits, misses, wrong, unavailable });
         self.reporting.spawn(async move {
-            let spec = CallSpec::any("report the use of the cache", router.supernodes());
+            let spec = CallSpec::any("report cache use", router.supernodes());
             let spec = CallSpec { give_up_after: Some(GIVE_UP_AFTER), ..spec };
             let reply: Result<wire::ReportCacheUseReply, Error> =
                 router.ask(spec, message, rpc!(names.report_cache_use)).await;
             if let Err(error) = reply {
-                tracing::debug!(%error, "no supernode takes the report of look-ups in the shared cache");
+                tracing::debug!(%error, "cannot report shared cache lookups to a supernode");
             }
         });
     }

@@ -1,7 +1,7 @@
-//! Reports copies that could not be read to their cluster, which has their nodes verify them.
+//! Reports unreadable copies to their cluster, which then has the nodes verify them.
 //!
-//! Invariant: reports never delay a transfer, and hold a bounded amount of memory (P10). One request per cluster is under
-//! way; what is found meanwhile goes with the next. Reports are hints: those that no leader takes are dropped.
+//! Invariant: reports never delay a transfer, and use bounded memory (P10). At most one request per cluster is in
+//! flight; later findings go into the next one. Reports are hints: they are dropped if no leader accepts them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,12 +33,12 @@ impl Router {
             let reply: Result<files::ReportCopiesReply, Error> =
                 self.ask(spec, message, rpc!(files.report_copies)).await;
             if let Err(error) = reply {
-                tracing::debug!(copies, %error, "the cluster takes no report of copies that could not be read");
+                tracing::debug!(copies, %error, "cannot report unreadable copies to the cluster");
             }
         }
     }
 
-    /// Waits until the reports under way were taken, at most for `time_max`.
+    /// Waits up to `time_max` for the pending reports to be delivered.
     pub(crate) async fn finish_reports(&self, time_max: Duration) {
         self.reporting.close();
         self.settings.seams.clock.timeout(time_max, self.reporting.wait()).await;

@@ -1,7 +1,8 @@
 //! Items of one kind that wait for a request to the supernodes.
 //!
-//! While requests are under way, further items wait, and the next request takes them all. So a lone item never waits, and many
-//! share the cost of a call. Changes also share a round of Raft, which costs as much as ten of them.
+//! While requests are in flight, further items wait, and the next request carries them all. A single item therefore
+//! never waits, and many items share the cost of one call. Changes also share a Raft round, which costs as much as ten
+//! changes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,12 +16,12 @@ use tokio::sync::oneshot;
 
 use crate::error::Error;
 
-/// The most requests under way at a time. With two, the servers have work while an answer is on its way.
+/// The most requests in flight. With two, the servers stay busy while a reply is in transit.
 const REQUESTS_MAX: usize = 2;
-/// The most bytes in one request: the servers take 64 KiB from a client.
+/// The most bytes in one request: the servers accept 64 KiB from a client.
 pub(super) const REQUEST_BYTES_MAX: usize = 56 << 10;
 
-/// When a second request begins while one is under way.
+/// When a second request may start while one is in flight.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Overlap {
     /// As soon as an item waits.
@@ -29,35 +30,36 @@ pub(super) enum Overlap {
     WhenFull,
 }
 
-/// The outcome of one small file, with what the reply says about all of them.
+/// The outcome of one small file, with the reply's fields that apply to the whole batch.
 pub(crate) struct StoredFile {
     pub(crate) outcome: names::PutOutcome,
     pub(crate) durability: names::Durability,
     pub(crate) places: Arc<[names::GroupPlace]>,
 }
 
-/// The queues of one client, and what the supernodes take.
+/// The queues of one client, and the batching capabilities of the supernodes.
 #[derive(Default)]
 pub(super) struct RequestQueues {
     pub(super) files: RequestQueue<names::FilePut, StoredFile>,
     pub(super) stats: RequestQueue<names::StatRequest, names::Entry>,
     pub(super) resolves: RequestQueue<names::ResolveRequest, names::ResolveReply>,
     pub(super) deletions: RequestQueue<names::Deletion, names::DeleteReply>,
-    /// 0: no small files at present.
+    /// The size limit for inline files; 0 while they are disabled.
     pub(super) small_file_bytes_max: AtomicU64,
-    /// Whether the other queues may be used.
+    /// Whether the supernodes support batched stats, resolves and deletions.
     pub(super) takes_batches: AtomicBool,
-    /// Each call under way holds a clone.
+    /// Each call in progress holds a clone, so the reference count tracks them.
     calls: Arc<()>,
 }
 
 impl RequestQueues {
-    /// Counts a call as under way until the result is dropped.
+    /// Counts a call as in progress until the result is dropped.
     pub(super) fn begin_call(&self) -> Arc<()> {
         Arc::clone(&self.calls)
     }
 
-    /// As [`RequestQueues::begin_call`], if the call needs no queue: no other is under way, or the supernodes take no batches.
+    /// Like [`RequestQueues::begin_call`], but only if the call can bypass the queues: no other call is in progress, or
+    /// the supernodes do not support batches.
     pub(super) fn call_alone(&self) -> Option<Arc<()>> {
         (Arc::strong_count(&self.calls) == 1 || !self.takes_batches.load(Ordering::Relaxed)).then(|| self.begin_call())
     }
@@ -83,7 +85,7 @@ impl<Q, R> Default for RequestQueue<Q, R> {
 }
 
 impl<Q, R> Waiting<Q, R> {
-    /// Whether a request may begin beside so many `others`.
+    /// Whether a request may start while `others` requests are in flight.
     fn may_send(&self, others: usize, overlap: Overlap) -> bool {
         others == 0
             || overlap == Overlap::Always
@@ -103,8 +105,8 @@ impl<Q: Message, R> RequestQueue<Q, R> {
         needs_sender
     }
 
-    /// The items of the next request, without those whose callers have given up. `None` ends the task that asks: none waits,
-    /// or the other task will send them.
+    /// The items of the next request, without those whose callers have given up. `None` tells the sending task to exit:
+    /// no item waits, or the other task will send them.
     pub(super) fn next_request(&self, overlap: Overlap) -> Option<(Vec<Q>, Vec<Waiter<R>>)> {
         let mut waiting = self.0.lock();
         let (mut items, mut bytes) = (Vec::new(), 0);
@@ -168,7 +170,7 @@ mod tests {
         assert!((1..ITEMS_PER_REQUEST_MAX).all(|_| !starts_sender()));
         assert!(starts_sender() && !starts_sender());
         assert_eq!(next(), Some(ITEMS_PER_REQUEST_MAX));
-        // The task whose answer comes first ends, and the other one sends the rest.
+        // The task that gets its reply first exits, and the other one sends the rest.
         assert_eq!([next(), next(), next()], [None, Some(1), None]);
     }
 

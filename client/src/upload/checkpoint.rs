@@ -1,4 +1,4 @@
-//! What an interrupted upload leaves for its resumption, kept up to date while it runs.
+//! The state needed to resume an interrupted upload. The upload keeps it up to date while it runs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -43,7 +43,7 @@ pub(super) fn not_opened(error: Error, key: UploadKey, path: &RemotePath, option
     Error::OutcomeUnknown { path: path.clone(), upload: None, key: key.key, source: Box::new(error) }
 }
 
-/// Whether the answer rules out that the upload exists, in contrast to an answer that says nothing about it.
+/// Whether the error proves that the upload does not exist. Other errors leave that open.
 pub(super) fn proves_absence(error: &Error) -> bool {
     error.is_denied() || matches!(error.kind(), Kind::NotFound | Kind::Full | Kind::Conflict)
 }
@@ -117,7 +117,7 @@ impl FailedUpload<'_> {
 }
 
 pub(super) fn other_bytes() -> Error {
-    Error::NotResumable("it was published by an earlier run, with other bytes than the source has now".to_owned())
+    Error::NotResumable("an earlier run published it with content that differs from the current source".to_owned())
 }
 
 /// Fails if the upload was published with other content than `content`.
@@ -128,7 +128,8 @@ pub(super) async fn check_published(session: &OpenedUpload, content: Content) ->
     }
 }
 
-/// Aborts the upload that the key leads to, or returns how it ended. For a lost session, or if only the key is known.
+/// Aborts the upload identified by `key`, or returns how it ended. Used if the session was lost or only the key is
+/// known.
 pub(super) async fn abort_by_key(
     router: &Arc<Router>,
     key: UploadKey,
@@ -143,7 +144,7 @@ pub(super) async fn abort_by_key(
         Ok(Opened::Inline(entry)) => Ok(UploadOutcome::Published(entry)),
         // The servers refused the login before they looked up the key, which an earlier call may have used.
         Err(error) if options.key.is_some() && is_of_login(&error) => Err(error),
-        // The key leads to no upload, and none can be opened with it.
+        // No upload has this key, and none can be opened with it.
         Err(error) if proves_absence(&error) => Ok(UploadOutcome::Aborted),
         Err(error) => Err(error),
     }
@@ -175,7 +176,7 @@ pub(super) async fn already_ended(
         }
         // The refusal applied to the earlier run. A resumed upload is checked again.
         UploadOutcome::Refused { code, message } if is_resumed => {
-            Error::NotResumable(format!("an earlier run of it was refused: {message} [{code}]"))
+            Error::NotResumable(format!("an earlier run was refused: {message} [{code}]"))
         }
         UploadOutcome::Refused { code, message } => Error::Refused { code, message },
         UploadOutcome::Aborted | UploadOutcome::Open => {
@@ -210,7 +211,7 @@ pub(crate) async fn abort(router: &Router, upload: UploadId) -> Result<(), Error
             code: "E_PUBLISHED".to_owned(),
             message: format!("upload {upload} was published as {}", entry.path),
         }),
-        UploadOutcome::Open => Err(Error::protocol("an abort that aborts nothing")),
+        UploadOutcome::Open => Err(Error::protocol("an abort reply in which the upload is still open")),
     }
 }
 

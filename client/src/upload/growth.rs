@@ -12,7 +12,7 @@ use super::source::repeatable::Repeatable;
 use super::source::stamp::Change;
 use crate::error::Error;
 
-/// How often appended data is sent. After that the rest is left out, because a file may grow faster than it is sent.
+/// The most rounds of sending appended data. Later data is left out, because a file may grow faster than it is sent.
 const ROUNDS_MAX: u32 = 4;
 
 /// Sends the data that was appended since the file was opened.

@@ -1,7 +1,8 @@
-//! Stores a small file at the supernodes, which keep its content themselves: one request, one commit.
+//! Stores a small file inline at the supernodes, with one request and one commit.
 //!
-//! Invariant (P1, P4): as for every upload, failure is reported only if the file will never appear. If the answer is lost, the key
-//! settles it: either it has stored the file, or an abort under it is committed.
+//! Invariant (P1, P4): as for every upload, failure is reported only if the file will never appear. If the reply is
+//! lost, the idempotency key resolves the outcome: either the file was stored under it, or an abort under it is
+//! committed.
 
 use std::sync::Arc;
 
@@ -24,7 +25,7 @@ use crate::names::Entry;
 use crate::routing::{Router, StoredFile};
 use crate::task::blocking;
 
-/// The supernodes do not keep the file; the client opens an ordinary upload with the same key.
+/// The supernodes decline to store the file inline; the client opens an ordinary upload with the same key.
 const NOT_INLINE: &str = "E_NOT_INLINE";
 
 /// Stores the file that `source` supplies, if it is small enough. Returns `None` if it needs an ordinary upload.
@@ -68,7 +69,8 @@ pub(super) async fn store(
     }
 }
 
-/// The result of an upload whose key has stored the small file `entry`: in a request that was taken for lost, or in an earlier run.
+/// The result of an upload whose key has already stored the small file `entry`, in a request that was presumed lost or
+/// in an earlier run.
 pub(super) async fn known(
     router: &Arc<Router>,
     source: Option<Arc<Repeatable>>,
@@ -93,7 +95,7 @@ fn content_of(bytes: &[u8]) -> Content {
     Content { size: bytes.len() as u64, digest: Digest::new(*blake3::hash(bytes).as_bytes()), chunks: 0 }
 }
 
-/// The whole content of a small file that does not change. Everything else needs an ordinary upload, which follows changes.
+/// Reads the whole file. Returns `None` if it changed meanwhile: only an ordinary upload can handle changes.
 async fn read(router: &Arc<Router>, source: &Arc<Repeatable>) -> Result<Option<Bytes>, Error> {
     let (reader, length) = (Arc::clone(source), usize::try_from(source.size()).unwrap_or(usize::MAX));
     let buffers = router.buffers.clone();
@@ -103,7 +105,7 @@ async fn read(router: &Arc<Router>, source: &Arc<Repeatable>) -> Result<Option<B
     Ok(is_same.then_some(bytes))
 }
 
-/// A small file on its way.
+/// An inline upload in progress.
 struct Put<'a> {
     router: &'a Arc<Router>,
     key: UploadKey,
@@ -113,13 +115,14 @@ struct Put<'a> {
 }
 
 impl Put<'_> {
-    /// The receipt for what the supernodes have answered; `None` if the file needs an ordinary upload.
+    /// The receipt for the supernodes' reply; `None` if the file needs an ordinary upload.
     fn receipt(&self, stored: StoredFile) -> Result<Option<UploadReceipt>, Error> {
         let StoredFile { outcome, durability, places } = stored;
         let Some(status) = outcome.status else {
             let refusal = RpcError::from(outcome.refusal.unwrap_or_default());
             if refusal.code == NOT_INLINE {
-                // Until the supernodes are asked again, other files would be refused as well.
+                // Other files would be refused too, so disable inline storage until the supernodes report their limit
+                // again.
                 self.router.set_small_file_bytes_max(0);
                 return Ok(None);
             }
@@ -130,7 +133,7 @@ impl Put<'_> {
             return Ok(None);
         }
         let upload = UploadId::new(status.upload_id);
-        // The entry comes along only if the key was known.
+        // The reply includes the entry only if the key had been used before.
         let known = status.entry.map(Entry::try_from).transpose()?;
         if known.as_ref().is_some_and(|entry| !self.content.is_of(entry)) {
             let (path, source) = (self.path.clone(), Box::new(other_bytes()));
@@ -160,7 +163,7 @@ impl Put<'_> {
         }
     }
 
-    /// Learns how a request ended that was interrupted or not answered, and prevents that it is applied later.
+    /// Determines the outcome of an interrupted or unanswered request, and prevents it from being applied later.
     async fn settle(&self, cause: Error) -> Result<UploadReceipt, Error> {
         if proves_absence(&cause) && !is_of_login(&cause) {
             return Err(not_begun(self.path, cause));

@@ -1,9 +1,10 @@
 //! Upload: stores one source as one version, completely or not at all.
 //!
-//! A small file takes one step: see [`inline`]. The journey of all others: [`session`] opens the upload at the supernodes, [`plans`] asks the cluster where to store the chunks,
-//! [`send`] sends the chunks that [`source`] supplies, [`seal`] fixes them as a version, and [`resend`] repeats chunks
-//! that were lost before the seal. After every later failure [`failed_upload`] commits an abort at the supernodes before it
-//! reports the failure, or learns that the upload was published after all.
+//! A small file is stored in one step: see [`inline`]. For all others, [`session`] opens the upload at the supernodes,
+//! [`plans`] asks the cluster where to store the chunks, [`send`] sends the chunks that [`source`] supplies, [`seal`]
+//! fixes them as a version, and [`resend`] repeats chunks that were lost before the seal. If an opened upload fails,
+//! [`failed_upload`] commits an abort at the supernodes before it reports the failure, or learns that the upload was
+//! published after all.
 //!
 //! Invariant (P1, P4): success means that the names layer published the version, failure that it never will.
 

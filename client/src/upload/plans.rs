@@ -24,7 +24,7 @@ use crate::task::TaskHandle;
 const PLAN_REQUESTS_MAX: usize = 64;
 /// The longest interval of keep-alive requests for an idle upload.
 const KEEP_ALIVE_INTERVAL_MAX: Duration = Duration::from_secs(10);
-/// The shortest, whatever a plan says.
+/// The shortest interval of keep-alive requests, however short the grants' lifetime.
 const KEEP_ALIVE_INTERVAL_MIN: Duration = Duration::from_millis(500);
 
 /// How long the planner insists on plans without failed nodes before it accepts those nodes again.

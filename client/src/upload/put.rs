@@ -23,7 +23,7 @@ use crate::progress::Progress;
 /// again from memory once it is complete.
 const SOURCE_STALL_MAX: Duration = Duration::from_secs(5);
 
-/// How long nothing moves before the client asks whether a node hangs.
+/// How long a put may make no progress before the client probes its nodes.
 const SILENCE_MIN: Duration = Duration::from_millis(250);
 
 /// Why an attempt returned no valid receipt.
@@ -80,8 +80,9 @@ pub(super) async fn put(
     }
 }
 
-/// Returns once a node of the plan hangs. Asks the nodes for a sign of life whenever nothing has moved for a while, less and
-/// less often. Waits for the answer as long as the attempt has taken, because another attempt costs about that.
+/// Returns once a node of the plan hangs. Probes the nodes whenever no bytes have moved for a while, at doubling
+/// intervals. Waits for a probe's answer as long as the attempt has taken so far, because a new attempt would cost
+/// about as much.
 async fn hung_node(session: &OpenedUpload, plan: &Plan, connected: &OnceLock<Activity>) -> NodeId {
     let Some(delegate) = &plan.delegate else {
         return std::future::pending().await;
@@ -194,7 +195,7 @@ fn check(plan: &Plan, receipt: &Receipt) -> Result<(), &'static str> {
     if receipt.statement.attempt != plan.attempt || receipt.statement.index != plan.index {
         Err("a receipt for another chunk")
     } else if !plan.nodes().all(has) {
-        Err("a receipt without every copy that was planned")
+        Err("a receipt that lacks a planned copy")
     } else {
         Ok(())
     }

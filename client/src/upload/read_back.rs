@@ -132,5 +132,5 @@ async fn locate(session: &OpenedUpload, stored: &Stored) -> Result<Arc<Chunk>, E
     let chunk = located_chunk(located, offset, &session.cluster)?;
     let same = (chunk.index, chunk.attempt, chunk.length, chunk.digest)
         == (statement.index, statement.attempt, statement.length, statement.digest);
-    if same { Ok(Arc::new(chunk)) } else { Err(Error::protocol("the place of another chunk than was asked for")) }
+    if same { Ok(Arc::new(chunk)) } else { Err(Error::protocol("the location of a different chunk than requested")) }
 }

@@ -28,12 +28,12 @@ pub struct UploadReceipt {
     /// The durability in force; `None` if a retry found the upload published already and its cluster returned no
     /// details.
     pub durability: Option<Durability>,
-    /// The nodes with its copies; empty in the same case. If the supernodes keep it: the voters, of which at least
-    /// [`Durability::copies`] have it already.
+    /// The nodes that hold copies; empty if `durability` is `None`. For an inline file, the voters of the names group,
+    /// of which at least [`Durability::copies`] already have it.
     pub places: Vec<CopyPlace>,
-    /// The cluster that stores it; `None` if the supernodes keep it themselves, as they do with small files.
+    /// The cluster that stores it; `None` for a small file that the supernodes store inline.
     pub cluster: Option<String>,
-    /// The number of chunks; 0 if the supernodes keep it.
+    /// The number of chunks; 0 for an inline file.
     pub chunks: u32,
     /// The chunks that this call sent; fewer than all after a resume.
     pub chunks_sent: u32,

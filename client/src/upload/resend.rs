@@ -64,7 +64,7 @@ pub(super) async fn seal_until_done(
                 // A changed source file is the better explanation, if it is the cause.
                 growth::check(sending, chunks, source).await?;
             }
-            return Err(Error::protocol("chunks that are not what they were"));
+            return Err(Error::protocol("resent chunks that differ from the originals"));
         }
         // The nodes with the copies may come back.
         if clock.now().since(waiting_since) >= settings.limits.outcome_wait_max {

@@ -48,7 +48,7 @@ impl ResumeState {
         if self.format != FORMAT {
             return Err(damaged("has a format that this build does not know"));
         }
-        let path = self.path.parse().map_err(|_| damaged("names no path"))?;
+        let path = self.path.parse().map_err(|_| damaged("has an invalid path"))?;
         let receipts = self.receipts.iter().map(|(index, text)| {
             let receipt = decode(text).filter(|receipt| receipt.statement.index == *index);
             receipt.map(|receipt| (*index, receipt))
@@ -87,7 +87,7 @@ impl ResumedUpload {
     pub(super) fn check_source(&self, now: Option<SourceStamp>) -> Result<(), Error> {
         match self.source {
             Some(then) if now.is_some() && now != Some(then) => Err(Error::NotResumable(
-                "the local file is not the one that it began with, or has changed since".to_owned(),
+                "the local file was replaced or modified after the upload began".to_owned(),
             )),
             _ => Ok(()),
         }

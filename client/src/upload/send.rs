@@ -78,7 +78,8 @@ impl StoredChunks {
 }
 
 impl Sending {
-    /// The same for chunks of a file that has `size` bytes now, with new plans for all but the chunks `stored`.
+    /// A copy of this context for a file that now has `size` bytes, with new plans for all chunks except those in
+    /// `stored`.
     pub(super) fn again(&self, size: u64, stored: BTreeSet<u32>) -> Self {
         let ahead = self.session.router.settings.limits.plans_ahead_max;
         let cache = PlanCache::new(self.session.chunk_bytes, Some(size), ahead, stored);
@@ -146,7 +147,7 @@ impl Sending {
                     continue;
                 }
                 Err(PutError::Data(DataError::Failed(failure))) if failure.code == E_OVER_RESERVATION => {
-                    // No node takes more than the quota left.
+                    // The remaining quota is exceeded, so no other node would accept the chunk either.
                     let source = RpcError::new(Kind::Full, E_OVER_RESERVATION, failure.message);
                     return Err(Error::Call { call: "store a chunk", source: Box::new(source) });
                 }

@@ -35,7 +35,8 @@ pub(super) struct OpenedUpload {
     pub(super) cluster_name: String,
     pub(super) cluster_id: ClusterId,
     pub(super) cluster: Arc<Cluster>,
-    /// Frames of the chunks that a stream holds in memory. One pool, so that reading back needs no memory of its own.
+    /// The buffer pool for the chunks that a stream holds in memory. Read-back shares it, so that it needs no extra
+    /// memory.
     pub(super) buffers: Buffers,
     request: names::OpenUploadRequest,
     ticket: TicketCache,
@@ -61,15 +62,15 @@ impl UploadOutcome {
                 let entry = status.entry.ok_or_else(|| Error::protocol("a published upload without an entry"))?;
                 UploadOutcome::Published(entry.try_into()?)
             }
-            names::UploadState::Unspecified => return Err(Error::protocol("an upload in no known state")),
+            names::UploadState::Unspecified => return Err(Error::protocol("an upload in an unknown state")),
         })
     }
 }
 
-/// What a key leads to.
+/// The result of opening an upload with a key.
 pub(super) enum Opened {
     InCluster(Arc<OpenedUpload>, UploadOutcome),
-    /// An earlier request has stored a small file, which the supernodes keep themselves.
+    /// An earlier request with this key stored a small file inline.
     Inline(Entry),
 }
 
@@ -153,7 +154,8 @@ impl OpenedUpload {
         self.request.repeatable
     }
 
-    /// Sends a `message` with the upload's ticket to the cluster. Once bytes have moved, waits long while it is busy.
+    /// Sends a `message` with the upload's ticket to the cluster. Once bytes have moved, waits longer for a busy
+    /// cluster.
     pub(super) async fn ask<M: Clone, T, A: Future<Output = Result<Response<T>, Status>>>(
         &self,
         spec: CallSpec<'_>,
@@ -180,10 +182,10 @@ impl OpenedUpload {
         Err(if self.is_repeatable() {
             Error::Refused {
                 code: SESSION_LOST.to_owned(),
-                message: "the supernodes know another session for the upload's key".to_owned(),
+                message: "the supernodes have a different session for the upload's key".to_owned(),
             }
         } else {
-            Error::protocol("another upload for the same key")
+            Error::protocol("a different upload for the same key")
         })
     }
 }

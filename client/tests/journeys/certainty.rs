@@ -105,7 +105,7 @@ async fn a_login_that_is_over_says_nothing_of_an_earlier_call() {
     }
 }
 
-/// With the login refused, nobody knows whether the old content will still be published.
+/// If the login is refused, the client cannot know whether the old content will still be published.
 #[tokio::test]
 async fn no_upload_is_forgotten_under_a_login_that_is_over() {
     let fake = Fake::start(1, 3).await;
@@ -170,7 +170,7 @@ async fn receipts_of_another_session_are_not_used() {
     let client = fake.client().await;
     let bytes = content(12 * CHUNK, 13);
     let mut state = interrupted(&fake, &client, &bytes).await;
-    // The installation was set up anew and does not know the key.
+    // Simulates a reinstalled installation, which does not know the key.
     state.key = client.upload_key().await.unwrap();
     let source = Source::bytes(bytes.clone());
     let receipt = client.resume_upload(&state, source, UploadOptions::default()).await.unwrap();

@@ -253,7 +253,7 @@ async fn the_first_login_pins_what_was_compared() {
     let asked = user.dbfs_in(environment("secret"), &login).await;
     asked.fails(2, "E_USAGE");
     assert!(asked.err.contains(&fingerprint), "{asked:?}");
-    // Whoever answers would get the password.
+    // `--yes` is not enough: an unverified server would receive the password.
     user.dbfs_in(environment("secret"), &[&login[..], &["--yes"]].concat()).await.fails(2, "E_USAGE");
     let wrong = [&login[..], &["--ca-fingerprint", "abcd"]].concat();
     user.dbfs_in(environment("secret"), &wrong).await.fails(4, "E_FINGERPRINT");
@@ -275,7 +275,7 @@ async fn the_first_login_pins_what_was_compared() {
     assert_eq!(user.fake.world.count("logout"), 1, "the servers end the login");
     user.dbfs(&["whoami"]).await.fails(4, "E_NOT_LOGGED_IN");
     user.dbfs(&["logout"]).await.done();
-    // Without an answer the token is forgotten here, and may still count there.
+    // If the server does not confirm the logout, the token is deleted locally but may remain valid on the server.
     user.know(Some("sesame"), None);
     user.fake.world.script("logout", Fault::Refuse(RpcError::new(Kind::Conflict, "E_TEST", "not now")));
     user.dbfs(&["logout"]).await.fails(9, "E_TEST");

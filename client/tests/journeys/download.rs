@@ -125,7 +125,8 @@ async fn a_corrupt_copy_is_reported_and_another_serves() {
     }
 }
 
-/// The cluster hears of a copy that is missing or damaged, and not of a node that cannot be reached: that it notices itself.
+/// Missing and damaged copies are reported to the cluster. Unreachable nodes are not, because the cluster detects those
+/// itself.
 #[tokio::test]
 async fn copies_that_cannot_be_read_are_reported_to_their_cluster() {
     for fault in ["missing", "damaged", "down"] {
@@ -202,7 +203,7 @@ async fn a_node_that_is_gone_is_asked_last() {
     assert!(report.bad.iter().all(|bad| bad.node.get() == 3));
 }
 
-/// A node that hangs ends no connection and refuses none. The other copies are read long before a timeout.
+/// A hung node neither closes nor refuses connections. The other copies are read long before a timeout.
 #[tokio::test]
 async fn a_node_that_hangs_holds_up_no_read() {
     let fake = Fake::start(1, 3).await;
@@ -223,12 +224,12 @@ async fn a_node_that_hangs_holds_up_no_read() {
     read().await;
     fake.nodes[0].hangs.store(true, Ordering::SeqCst);
     assert!(read().await.bad.is_empty(), "a silent copy is not a bad one");
-    // What was learnt counts for all transfers of the client.
+    // All transfers of the client share its knowledge of slow nodes.
     let asked = || fake.nodes[0].connections.load(Ordering::SeqCst);
     for _ in 0..5 {
         let before = asked();
         read().await;
-        // Where the machine is busy, the other nodes may seem to hang too.
+        // On a busy machine, the other nodes may appear to hang too.
         if asked() == before {
             return;
         }
@@ -338,11 +339,11 @@ async fn what_is_left_of_a_damaged_file_is_stored_beside_its_target() {
     expected[CHUNK..2 * CHUNK].fill(0);
     expected[5 * CHUNK..].fill(0);
     assert!(std::fs::read(&damaged.stored).unwrap() == expected);
-    assert_eq!(std::fs::read(&target).unwrap(), b"before", "nobody takes it for the file");
+    assert_eq!(std::fs::read(&target).unwrap(), b"before", "the target is untouched");
     let mut names = names_in(&fake);
     names.sort();
     assert_eq!(names, ["got", "got.damaged"]);
-    // Of bytes that have their checksums and not the chunk's digest, none is stored.
+    // Bytes with valid block checksums but a wrong chunk digest are not stored.
     fake.nodes.iter().for_each(|node| *node.get_fault.lock() = Some(GetFault::OtherContent));
     let options = DownloadOptions { range: Some(ByteRange::Between(0, chunk - 1)), ..skip() };
     let report = client.download(&path("/me/f"), Sink::file(&target), options).await.unwrap();

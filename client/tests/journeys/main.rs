@@ -1,4 +1,4 @@
-//! Tests of the client's journeys against servers in this process, which inject the faults that each test requests.
+//! Tests of the client's operations against in-process fake servers, which inject the faults that each test requests.
 
 #![allow(missing_docs, clippy::unwrap_used, clippy::indexing_slicing, clippy::result_large_err, reason = "tests")]
 

@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use crate::memory::{in_a_process_of_its_own, resident_peak};
 use crate::user::User;
 
-/// Each has about 700 bytes in the servers' replies.
+/// The number of remote files. Each takes about 700 bytes in the servers' replies.
 const REMOTE_FILES: u64 = 100_000;
-/// Each name has about 200 bytes.
+/// The number of local files. Each name is about 200 bytes long.
 const LOCAL_FILES: usize = 100_000;
 /// The allowed memory growth for any number of files.
 const GROWTH_BYTES_MAX: u64 = 48 << 20;

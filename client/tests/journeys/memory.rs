@@ -33,7 +33,7 @@ impl tokio::io::AsyncRead for Zeros {
     }
 }
 
-/// The most memory that this process ever had, in bytes.
+/// The peak memory use of this process, in bytes.
 pub(crate) fn resident_peak() -> u64 {
     let peak = dbfs_tests::peak_memory_of(std::process::id());
     assert!(peak > 0, "the kernel says how much memory this process had");

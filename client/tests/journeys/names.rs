@@ -98,7 +98,7 @@ async fn a_group_without_a_quorum_is_given_up_once_and_for_all_calls_together() 
         let fake = Fake::start(1, 3).await;
         let mut settings = fake.settings();
         settings.limits.give_up_after = Duration::from_millis(1_000);
-        // The silent ones take connections.
+        // The silent supernodes still accept connections.
         settings.limits.patient_give_up_after = settings.limits.give_up_after;
         let client = fake.client_with(settings).await;
         for call in ["whoami", "stat", "list users"] {

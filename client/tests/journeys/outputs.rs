@@ -21,7 +21,7 @@ impl Write for Leaves {
     }
 }
 
-/// A file on a disk that is full: keeps what is written, and cannot be flushed.
+/// A file on a full disk: accepts writes, but fails to flush.
 #[derive(Clone, Default)]
 struct Kept(Arc<Mutex<Vec<u8>>>);
 

@@ -126,7 +126,7 @@ async fn a_session_that_is_of_no_use_any_more_does_not_fail_the_first_run() {
     assert_eq!(story.shown().1, digest(&story.bytes));
     let is_aborted = |story: &Story| story.user.fake.world.state().uploads[&101].state == UploadState::Aborted;
     assert!(is_aborted(&story));
-    // Also where the file is small now, and where its name has become a link to another one.
+    // The same holds if the file is now small, or if its name has become a link to another file.
     let other = story.user.write("other", b"other");
     let changes: [&dyn Fn(&str); 2] = [&|source| std::fs::write(source, b"small").unwrap(), &|source| {
         std::fs::remove_file(source).unwrap();

@@ -1,4 +1,4 @@
-//! Small files, which the supernodes keep themselves: one request stores one, and one reads it.
+//! Small files, which the supernodes store inline: one request stores a file, and one reads it.
 
 use std::time::Duration;
 
@@ -74,7 +74,7 @@ async fn a_lost_answer_stores_nothing_twice() {
     assert_eq!(fake.world.state().uploads.len(), 1);
 }
 
-/// Nobody answers until the client gives up. The key then tells how it ended.
+/// No reply arrives before the client gives up. The idempotency key then determines the outcome.
 #[tokio::test]
 async fn silence_is_settled_by_the_key() {
     for (fault, is_stored) in

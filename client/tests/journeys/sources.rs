@@ -1,5 +1,5 @@
 //! Local files that differ from what the file system reports or that change during the upload, readers that panic,
-//! and commands that receive a signal to end.
+//! and commands that receive a termination signal.
 
 use std::io::Write;
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
@@ -93,7 +93,7 @@ async fn a_file_that_grows_is_read_to_its_end() {
         let mut log = std::fs::File::options().append(true).open(file).unwrap();
         log.write_all(&content(CHUNK, 12)).unwrap();
     };
-    // Then also if the chunk that grew is lost before the seal, and sent again.
+    // The same holds if the chunk that grew is lost before the seal and sent again.
     for lost in [vec![], vec![1]] {
         let fake = Fake::start(1, 3).await;
         fake.world.state().wipe_before_seal.push_back(lost);

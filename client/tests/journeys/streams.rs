@@ -113,7 +113,7 @@ async fn chunks_are_read_back_no_faster_than_they_are_stored() {
         assert!(!upload.is_finished());
         tokio::task::yield_now().await;
     }
-    // A client without the limit locates further chunks before it has finished so many other calls.
+    // Without the limit, the client would locate further chunks before these other calls finish.
     for _ in 0..200 {
         client.stat(&path("/me")).await.unwrap();
     }
@@ -186,7 +186,7 @@ async fn an_idle_stream_sends_keep_alives_within_the_lifetime_of_a_grant() {
             Clock::real().sleep(Duration::from_millis(50)).await;
         }
     };
-    // At the interval for long-lived grants they take 40 s.
+    // At the keep-alive interval for long-lived grants, these requests would take 40 s.
     Clock::real().timeout(Duration::from_secs(25), waiting).await.expect("four keep-alives");
     drop(pipe);
     upload.await.unwrap().unwrap();

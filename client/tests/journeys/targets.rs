@@ -161,7 +161,7 @@ async fn links_that_lead_to_one_file_are_refused() {
         std::fs::remove_file(link).unwrap();
     }
     assert_eq!(std::fs::read(user.local("to/b")).unwrap(), b"old");
-    // A link to a file that nothing else is written to does no harm.
+    // A link is allowed if no other download writes to its target.
     symlink("elsewhere", user.local("to/a")).unwrap();
     download().await.done();
     assert!(Path::new(&user.local("to/elsewhere")).exists());
@@ -311,7 +311,7 @@ async fn the_trash_is_checked_before_anything_is_restored() {
         user.dbfs(&[&["trash", "restore"], arguments].concat()).await.fails(exit, code);
     }
     assert_eq!((user.fake.world.count("restore"), user.remote_files()), (0, vec!["/me/c".to_owned()]));
-    // The suggested command does only the rest: what was restored is not in the trash any more.
+    // The suggested command handles only the remainder, because restored files are no longer in the trash.
     let refusal = RpcError::new(Kind::Denied, "E_DENIED", "not any more");
     user.fake.world.script("restore", Fault::Refuse(refusal));
     let ended = user.dbfs(&["trash", "restore", "lab:/me/b", "/me/d", &ids[0]]).await;
@@ -320,7 +320,7 @@ async fn the_trash_is_checked_before_anything_is_restored() {
     assert_eq!(hint, format!("for the rest: dbfs trash restore --profile lab {}", ids[0]));
 }
 
-/// A file that cannot be restored keeps no other one in the trash.
+/// A file that cannot be restored does not prevent the others from being restored.
 #[tokio::test]
 async fn a_pattern_restores_what_can_be_restored() {
     let user = User::with(&["/me/a", "/me/b", "/me/c"]).await;
@@ -419,7 +419,7 @@ async fn a_home_directory_is_uploaded_without_the_state_files_of_uploads() {
     let files = user.remote_files();
     assert!(files.contains(&"/me/home/f".to_owned()), "{files:?}");
     assert!(!files.iter().any(|path| path.contains("uploads")), "{files:?}");
-    // A source that is named itself is uploaded, wherever it lies.
+    // A source that is named explicitly is uploaded, wherever it is.
     user.dbfs(&["upload", &user.local(".local/state/dbfs/uploads/x.json"), "/me/state"]).await.done();
     assert!(user.remote_files().contains(&"/me/state".to_owned()));
 }

@@ -123,8 +123,9 @@ async fn nodes_that_stay_busy_are_given_up() {
     assert!(chain.contains("as the test asked"), "{chain}");
 }
 
-/// A cluster is busy, for example, while deleted files of a user with a quota are on its disks, or while the user seals other
-/// large files. It cannot judge tickets while no supernode answers it. Transfers under way wait for longer than one call does.
+/// A cluster can be busy, for example, while a user with a quota has deleted files still on its disks or is sealing
+/// other large files. It also cannot validate tickets while no supernode answers. Transfers in progress wait longer for
+/// it than a single call does.
 #[tokio::test]
 async fn a_cluster_that_cannot_answer_now_is_waited_for() {
     let fake = Fake::start(1, 1).await;
@@ -371,14 +372,14 @@ async fn what_became_of_a_session_that_is_not_known_the_key_tells() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     let unknown = || Fault::Refuse(RpcError::new(Kind::NotFound, "E_UPLOAD_NOT_FOUND", "unknown"));
-    // The key leads to an open session, which is aborted.
+    // The key belongs to an open session, which is aborted.
     fake.world.script("seal", never("seal"));
     fake.world.script("abort upload", unknown());
     let error = put(&client, b"x", UploadOptions::default()).await.unwrap_err();
     assert!(matches!(&error, Error::UploadFailed { .. }), "{error:?}");
     assert_eq!(error.code(), "E_BROKEN");
     assert_eq!(fake.world.count("abort upload"), 2);
-    // The key leads to a published session, which is a success.
+    // The key belongs to a published session, which is a success.
     fake.world.script("seal", Fault::LoseAnswer);
     fake.world.script("seal", never("seal"));
     fake.world.script("abort upload", unknown());
@@ -643,7 +644,7 @@ async fn a_node_that_hangs_holds_up_no_write() {
     for _ in 0..5 {
         let before = puts();
         write("/me/h").await;
-        // Where the machine is busy, the other nodes may seem to hang too.
+        // On a busy machine, the other nodes may appear to hang too.
         if puts() == before {
             return;
         }

@@ -60,7 +60,7 @@ pub(crate) struct Held {
     pub(crate) end: Option<ChunkEnd>,
 }
 
-/// The reader of a stream sets it before it stops. The first task that notices takes it.
+/// The error of a stream's reader, set before the reader stops. The first task that notices the stop takes it.
 pub(crate) type Failure = Arc<Mutex<Option<Error>>>;
 
 impl BufferedChunk {

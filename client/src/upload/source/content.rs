@@ -35,7 +35,7 @@ impl Content {
         while let Some(job) = jobs.next().await {
             ends.push(job?.source.examine().await?);
         }
-        Self::of_chunks(&ends).ok_or_else(|| Error::protocol("chunk lengths that make no file"))
+        Self::of_chunks(&ends).ok_or_else(|| Error::protocol("chunk lengths that do not form a file"))
     }
 
     /// Whether the version of `entry` has this content.

@@ -16,7 +16,8 @@ use crate::error::Error;
 use crate::task::blocking;
 use crate::upload::session::{Expected, OpenedUpload};
 
-/// The most that is sent again because the supernodes lost a session. Larger uploads have theirs committed at once.
+/// The largest upload that is restarted if the supernodes lose its session. Larger uploads have their session committed
+/// at once.
 const REPEATED_BYTES_MAX: u64 = 1 << 20;
 
 /// The content of an upload.

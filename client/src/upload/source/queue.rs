@@ -71,7 +71,7 @@ pub(crate) fn chunks_of(size: u64, chunk_bytes: u64) -> Result<u32, Error> {
         return Ok(chunks);
     }
     Err(Error::Invalid(format!(
-        "{} is more than a file may have: {CHUNKS_PER_VERSION_MAX} chunks of {}",
+        "{} exceeds the maximum file size of {CHUNKS_PER_VERSION_MAX} chunks of {}",
         ByteCount::new(size),
         ByteCount::new(chunk_bytes)
     )))

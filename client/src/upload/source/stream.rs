@@ -50,7 +50,7 @@ async fn announce_chunks(
             other => {
                 let error = other.err().unwrap_or_else(|| {
                     Error::Invalid(format!(
-                        "the input is longer than {CHUNKS_PER_VERSION_MAX} chunks, the most a file may have"
+                        "the input exceeds the maximum file size of {CHUNKS_PER_VERSION_MAX} chunks"
                     ))
                 });
                 // The receiver is gone if the upload has ended for another reason.

@@ -29,7 +29,7 @@ use super::world::{CLUSTER, World};
 pub(crate) enum PutFault {
     /// The connection breaks after this many data frames.
     BreakAfter(usize),
-    /// The node reports that another node, this one, failed.
+    /// The node reports that the delegate with this id failed.
     DelegateFails(u64),
     /// The node refuses the put with this kind of error.
     Refuse(Kind),
@@ -96,7 +96,7 @@ pub(crate) struct Node {
     pub(crate) put_faults: Mutex<VecDeque<PutFault>>,
     pub(crate) get_fault: Mutex<Option<GetFault>>,
     pub(crate) down: AtomicBool,
-    /// Whether the process is stopped: it takes connections and answers nothing.
+    /// Whether the process is stopped: it accepts connections but never answers.
     pub(crate) hangs: AtomicBool,
     pub(crate) puts: AtomicUsize,
     pub(crate) gets: AtomicUsize,

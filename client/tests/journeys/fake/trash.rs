@@ -13,7 +13,7 @@ use super::world::{State, World, key_of, not_found};
 
 type Answer<T> = Result<Response<T>, Status>;
 
-/// The items that one page looks at.
+/// The number of items scanned for one page.
 const ITEMS_PER_PAGE: usize = 2;
 
 pub(crate) struct Trash(pub(crate) Arc<World>);
@@ -26,7 +26,8 @@ fn is_below(path: &str, above: &str) -> bool {
 impl Service for Trash {
     async fn list(&self, request: Request<ListRequest>) -> Answer<ListReply> {
         let asked = request.into_inner();
-        // Like the servers, looks at a limited number of items for a page, which may be empty and not the last.
+        // Like the real servers, scans a limited number of items per page, so a page may be empty without being the
+        // last.
         let list = |state: &mut State| {
             let before: u64 = asked.page_token.parse().unwrap_or(u64::MAX);
             let mut left = state.trash.iter().rev().filter(|(id, ..)| *id < before);

@@ -33,7 +33,7 @@ pub(crate) struct State {
     pub(crate) protocol_version: u32,
     pub(crate) supernodes: Vec<String>,
     pub(crate) names_leader: usize,
-    /// How often the supernodes still return control addresses that the cluster no longer has.
+    /// How many more replies of the supernodes contain outdated control addresses of the cluster.
     pub(crate) old_addresses: u32,
     /// The control addresses of the cluster's nodes. `data` has their data addresses.
     pub(crate) members: Vec<String>,
@@ -52,7 +52,7 @@ pub(crate) struct State {
     next_attempt: u64,
     /// The node that stores the second copy of an attempt, as planned.
     pub(crate) delegates: BTreeMap<AttemptId, u64>,
-    /// The length for which each attempt was planned, if the client said one.
+    /// The planned length of each attempt, if the client gave one.
     pub(crate) lengths: BTreeMap<AttemptId, u64>,
     pub(crate) copies: usize,
     /// The nodes that lose all chunks just before each of the next seals.
@@ -65,7 +65,7 @@ pub(crate) struct State {
     pub(crate) grants_valid_from: u64,
     pub(crate) grant_number: u64,
     pub(crate) grant_life: Duration,
-    /// Files of up to this size are kept by the supernodes.
+    /// The supernodes store files up to this size inline.
     pub(crate) inline_file_bytes_max: u64,
     /// Whether aborts are answered although the upload stays open.
     pub(crate) aborts_in_vain: bool,
@@ -150,7 +150,7 @@ pub(crate) struct Version {
     pub(crate) size: u64,
     pub(crate) digest: Digest,
     pub(crate) receipts: Vec<Receipt>,
-    /// The whole content, if the supernodes keep it.
+    /// The whole content, if the supernodes store it inline.
     pub(crate) content: Option<bytes::Bytes>,
 }
 
