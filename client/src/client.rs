@@ -177,8 +177,8 @@ impl Client {
         message: M,
         send: impl Fn(Attempt, Request<M>) -> A,
     ) -> Result<T, Error> {
-        let once = self.0.once().await?;
-        self.0.ask_each(spec, |attempt| attempt.request_once(message.clone(), once), send).await
+        let change_key = self.0.new_idempotency_key().await?;
+        self.0.ask_each(spec, |attempt| attempt.request_with_key(message.clone(), change_key), send).await
     }
 }
 

@@ -28,7 +28,7 @@ pub(crate) const CACHED_BYTES_MAX: u64 = 1 << 20;
 const KEPT_FOR: Duration = Duration::from_secs(24 * 3600);
 /// Consecutive failures after which the circuit breaker opens.
 const FAILURES_MAX: u32 = 3;
-const LEFT_ALONE_FOR: Duration = Duration::from_secs(5);
+const BYPASSED_FOR: Duration = Duration::from_secs(5);
 /// The most concurrent writes; further ones are skipped.
 const WRITES_MAX: usize = 16;
 /// The timeout of a write, as a multiple of the read budget. It can be longer because no reader waits for a write.
@@ -77,7 +77,7 @@ struct State {
     /// Opened on first use.
     connection: Arc<OnceCell<MultiplexedConnection>>,
     failures: u32,
-    left_alone_until: Instant,
+    bypassed_until: Instant,
     counts: CacheCounts,
     /// The counts at the last report to the supernodes, and its time.
     reported: (CacheCounts, Instant),
@@ -149,7 +149,7 @@ impl SharedCache {
     async fn ask<T: FromRedisValue + Send>(&self, command: &Cmd, limit: Duration) -> Option<T> {
         let connection = {
             let state = self.state.lock();
-            (self.clock.now() >= state.left_alone_until).then(|| Arc::clone(&state.connection))?
+            (self.clock.now() >= state.bypassed_until).then(|| Arc::clone(&state.connection))?
         };
         let outcome = self.clock.timeout(limit, self.send(connection, command)).await;
         let mut state = self.state.lock();
@@ -163,7 +163,7 @@ impl SharedCache {
         }
         state.failures += 1;
         if state.failures >= FAILURES_MAX {
-            state.left_alone_until = self.clock.now() + LEFT_ALONE_FOR;
+            state.bypassed_until = self.clock.now() + BYPASSED_FOR;
             state.connection = Arc::default();
         }
         None

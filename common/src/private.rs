@@ -43,7 +43,7 @@ pub fn check_private(path: &Path) -> Result<(), Exposed> {
     let Ok(metadata) = std::fs::metadata(path) else {
         return Ok(());
     };
-    let found = Found {
+    let found = FileAccess {
         is_directory: metadata.is_dir(),
         mode: metadata.mode(),
         is_lent: metadata.uid() == 0 && !rustix::process::geteuid().is_root(),
@@ -87,7 +87,7 @@ pub fn is_in_memory(kind: FsWord) -> bool {
 
 /// The permissions of a file or directory, and the properties of its mount.
 #[derive(Clone, Copy)]
-struct Found {
+struct FileAccess {
     is_directory: bool,
     mode: u32,
     /// Root owns it, and this process does not run as root.
@@ -96,7 +96,7 @@ struct Found {
     is_in_memory: bool,
 }
 
-impl Found {
+impl FileAccess {
     fn is_exposed(self) -> bool {
         let forbidden = match (self.is_directory, self.is_lent) {
             (true, true) => 0o022,
@@ -150,19 +150,19 @@ mod tests {
     #[test]
     fn secrets_of_container_platforms_pass_and_open_files_do_not() {
         let file =
-            Found { is_directory: false, mode: 0o100_444, is_lent: false, is_read_only: true, is_in_memory: true };
+            FileAccess { is_directory: false, mode: 0o100_444, is_lent: false, is_read_only: true, is_in_memory: true };
         // Docker's files for a process of root and of a user, and those of Kubernetes with and without an `fsGroup`.
         for mode in [0o444, 0o644, 0o440] {
             for is_lent in [false, true] {
-                assert!(!Found { mode, is_lent, ..file }.is_exposed(), "{mode:o}");
+                assert!(!FileAccess { mode, is_lent, ..file }.is_exposed(), "{mode:o}");
             }
         }
         // On a disk, or where the mode can be changed, the same files are open to others.
-        for open in [Found { is_in_memory: false, ..file }, Found { is_read_only: false, ..file }] {
-            assert!(open.is_exposed() && Found { is_lent: true, ..open }.is_exposed());
+        for open in [FileAccess { is_in_memory: false, ..file }, FileAccess { is_read_only: false, ..file }] {
+            assert!(open.is_exposed() && FileAccess { is_lent: true, ..open }.is_exposed());
             // Root may share a file through its group.
-            assert!(Found { mode: 0o440, ..open }.is_exposed());
-            assert!(!Found { mode: 0o440, is_lent: true, ..open }.is_exposed());
+            assert!(FileAccess { mode: 0o440, ..open }.is_exposed());
+            assert!(!FileAccess { mode: 0o440, is_lent: true, ..open }.is_exposed());
         }
         let exposed = Exposed { path: "/run/node.key".into(), mode: 0o600, is_read_only: true };
         assert!(!exposed.to_string().contains("chmod"), "{exposed}");

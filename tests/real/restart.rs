@@ -186,7 +186,7 @@ fn a_hangup_reloads_certificates(installation: &Installation) {
     until("every process to read its certificates anew", || {
         let done = |process: &Process| {
             let log = std::fs::read_to_string(&process.log).unwrap_or_default();
-            log.contains("identity read anew")
+            log.contains("identity reloaded")
         };
         installation.processes.iter().all(done).then_some(())
     });

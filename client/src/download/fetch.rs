@@ -23,7 +23,7 @@ use crate::busy_backoff::{BusyBackoff, is_busy};
 use crate::error::{BadCopy, Error};
 use crate::names::NodeState;
 use crate::progress::Progress;
-use crate::routing::{Router, Trouble};
+use crate::routing::{NodeProblem, Router};
 use crate::settings::Seams;
 
 /// The number of frames that are fetched ahead of the receiver.
@@ -215,7 +215,7 @@ impl CopyReader {
 
     /// Orders the copies for reading: stored before suspect, reachable before unreachable, otherwise random.
     fn order(&self, chunk: &Chunk, distrusted: &[NodeId], seams: &Seams) -> Vec<ChunkCopy> {
-        let avoided = chunk.cluster.health.avoided(Trouble::Late, seams.clock.now());
+        let avoided = chunk.cluster.health.avoided(NodeProblem::Late, seams.clock.now());
         let mut ranked: Vec<(u8, u64, &ChunkCopy)> = chunk
             .copies
             .iter()
@@ -248,7 +248,7 @@ impl CopyReader {
         let out_of_reach =
             matches!(error, DataError::Connect { .. } | DataError::Timeout { .. } | DataError::WrongNode { .. });
         if out_of_reach {
-            chunk.cluster.health.avoid(bad.node, Trouble::Down, self.router.settings.seams.clock.now());
+            chunk.cluster.health.avoid(bad.node, NodeProblem::Down, self.router.settings.seams.clock.now());
         }
         if !is_transient(error) && self.note(bad.clone()) && is_of_copy(error) {
             self.router.report_copy(&chunk.cluster, &copy.grant);

@@ -215,7 +215,7 @@ impl Version {
             Err(error) if error.kind() == Kind::NotFound => ask(CallSpec { of_leader: true, ..spec }).await,
             reply => reply,
         }?;
-        self.router.moves_bytes();
+        self.router.record_bytes_moved();
         self.check(holder, reply, first, limit)
     }
 

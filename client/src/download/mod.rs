@@ -14,9 +14,9 @@ mod fetch;
 mod in_order;
 mod manifest;
 mod options;
+mod output_kind;
 mod part;
 mod pieces;
-mod place;
 mod placement;
 mod race;
 mod range;
@@ -33,7 +33,7 @@ pub(crate) use fetch::CopyReader;
 pub use manifest::ReplicaState;
 pub(crate) use manifest::{Chunk, chunk as located_chunk};
 pub use options::{DamagedFile, DownloadOptions, DownloadReport, MissingRange};
-pub use place::is_stdout;
+pub use output_kind::is_stdout;
 pub(crate) use placement::placement;
 pub use placement::{PlacedChunk, PlacedCopy, Placement};
 pub(crate) use range::Extent;
@@ -48,9 +48,9 @@ use by_chunk::Fetched;
 use digests::ChunkDigests;
 use fetch::Fetcher;
 use manifest::Version;
+use output_kind::OutputKind;
 use part::{Part, PartGuard};
 use pieces::Selection;
-use place::OutputKind;
 use sink::{Output, Target};
 
 /// Runs one download from beginning to end.
@@ -141,7 +141,7 @@ impl Job {
 
     /// The bytes to deliver and the result, if the names layer or the shared cache already supplied the content. That
     /// content was verified on arrival.
-    fn at_hand(&self) -> Option<(Bytes, Delivered)> {
+    fn prefetched(&self) -> Option<(Bytes, Delivered)> {
         let content = self.version().content.as_ref()?;
         let place = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(content.len());
         let wanted = content.slice(place(self.selection.extent.start)..place(self.selection.extent.end));
@@ -156,7 +156,7 @@ impl Job {
             Target::Discard => self.by_chunk(None, false).await.map(|(delivered, _)| delivered),
             Target::File(path) => {
                 let clock = &self.version().router.settings.seams.clock;
-                match place::find(path, clock).await? {
+                match output_kind::find(path, clock).await? {
                     OutputKind::File(path) => self.to_file(path).await,
                     OutputKind::Direct { output, path, disk } => {
                         let outcome = self.in_order(output).await?;
@@ -178,7 +178,7 @@ impl Job {
             let message = "damaged chunks can be skipped only when the target is a regular file";
             return Err(Error::Invalid(message.to_owned()));
         }
-        if let Some((bytes, delivered)) = self.at_hand() {
+        if let Some((bytes, delivered)) = self.prefetched() {
             in_order::write(&mut output, &bytes).await?;
             return Ok(delivered);
         }
@@ -210,7 +210,7 @@ impl Job {
         part: Option<Arc<Part>>,
         skip_damaged: bool,
     ) -> Result<(Delivered, Vec<MissingRange>), Error> {
-        if let Some((bytes, delivered)) = self.at_hand() {
+        if let Some((bytes, delivered)) = self.prefetched() {
             if let Some(part) = part {
                 blocking(move || part.write(0, &bytes)).await?;
             }

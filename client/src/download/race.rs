@@ -23,7 +23,7 @@ use proto::trace::TraceParent;
 use super::manifest::{Chunk, ChunkCopy};
 use super::range::Extent;
 use crate::buffer::Buffers;
-use crate::routing::{Router, Trouble};
+use crate::routing::{NodeProblem, Router};
 
 /// How long a completed read waits for the node's final frame, so that the connection can be reused.
 const LAST_FRAME_WAIT: Duration = Duration::from_millis(50);
@@ -147,7 +147,7 @@ impl Race {
                 // Don't penalize copies that were queried after the winner.
                 if is_earlier {
                     tracing::debug!(node = %copy.target.node, "node is not responding; reading another copy");
-                    health.avoid(copy.target.node, Trouble::Late, now);
+                    health.avoid(copy.target.node, NodeProblem::Late, now);
                 }
                 self.copies.push_back(copy);
             }

@@ -71,11 +71,11 @@ impl Router {
     }
 
     pub(crate) async fn delete(self: &Arc<Self>, request: names::DeleteRequest) -> Result<names::DeleteReply, Error> {
-        let once @ ChangeKey { key, born } = self.once().await?;
+        let change_key @ ChangeKey { key, born } = self.new_idempotency_key().await?;
         if let Some(_alone) = self.queues.call_alone() {
             let spec = CallSpec::leader("delete", self.supernodes());
             return self
-                .ask_each(spec, |attempt| attempt.request_once(request.clone(), once), rpc!(names.delete))
+                .ask_each(spec, |attempt| attempt.request_with_key(request.clone(), change_key), rpc!(names.delete))
                 .await;
         }
         let (idempotency_key, key_born_millis) = (key.bytes().to_vec().into(), born.as_millis());

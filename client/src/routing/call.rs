@@ -1,7 +1,7 @@
 //! One control call to a group: adds the token and the idempotency key, and converts failures to client errors.
 //!
 //! A lost attempt may have been applied. Requests that change state therefore carry an idempotency key, by which the
-//! servers recognise a retry (P4): see [`Attempt::request_once`].
+//! servers recognise a retry (P4): see [`Attempt::request_with_key`].
 
 use std::sync::atomic::Ordering;
 
@@ -57,15 +57,15 @@ impl Attempt {
         request
     }
 
-    /// As [`Attempt::request`], and adds the idempotency key `once`: the servers apply the change once, however often it
+    /// As [`Attempt::request`], and adds the idempotency key `change_key`: the servers apply the change once, however often it
     /// is sent.
-    pub(crate) fn request_once<M>(&self, message: M, once: ChangeKey) -> Request<M> {
+    pub(crate) fn request_with_key<M>(&self, message: M, change_key: ChangeKey) -> Request<M> {
         let mut request = self.request(message);
         let metadata = request.metadata_mut();
-        if let Ok(key) = once.key.to_string().parse() {
+        if let Ok(key) = change_key.key.to_string().parse() {
             metadata.insert(IDEMPOTENCY_KEY_HEADER, key);
         }
-        metadata.insert(IDEMPOTENCY_BORN_HEADER, once.born.as_millis().into());
+        metadata.insert(IDEMPOTENCY_BORN_HEADER, change_key.born.as_millis().into());
         request
     }
 
@@ -148,7 +148,7 @@ impl Router {
     }
 
     /// Creates an idempotency key for one change.
-    pub(crate) async fn once(&self) -> Result<ChangeKey, Error> {
+    pub(crate) async fn new_idempotency_key(&self) -> Result<ChangeKey, Error> {
         let born = self.names_time().await?;
         // As in UUIDv7, a 48-bit timestamp comes first, so that new keys are adjacent in the supernodes' indexes and
         // share pages.

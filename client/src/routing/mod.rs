@@ -32,7 +32,7 @@ use tokio_util::task::TaskTracker;
 
 pub(crate) use call::{Attempt, rpc};
 pub(crate) use cluster::Cluster;
-pub(crate) use node_health::Trouble;
+pub(crate) use node_health::NodeProblem;
 pub(crate) use proto::control::{CallSpec, RemoteGroup};
 pub(crate) use request_queue::StoredFile;
 
@@ -98,7 +98,7 @@ impl Router {
     }
 
     /// Records that a transfer moves bytes. Its progress justifies a longer wait for servers that do not answer.
-    pub(crate) fn moves_bytes(&self) {
+    pub(crate) fn record_bytes_moved(&self) {
         self.moving.store(true, Ordering::Relaxed);
     }
 

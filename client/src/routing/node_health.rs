@@ -25,7 +25,7 @@ pub(crate) struct NodeHealth(Mutex<State>);
 
 /// Why a node is avoided.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Trouble {
+pub(crate) enum NodeProblem {
     /// Another node answered sooner. Reads ask it last.
     Late,
     /// It does not answer at all. New chunks avoid it too.
@@ -34,7 +34,7 @@ pub(crate) enum Trouble {
 
 struct State {
     /// The nodes that are avoided, and until when.
-    avoided: BTreeMap<NodeId, (Trouble, Instant)>,
+    avoided: BTreeMap<NodeId, (NodeProblem, Instant)>,
     /// The time to first byte of recent requests.
     answers: VecDeque<Duration>,
     /// The hedging budget. Each request earns 1, and each hedge costs [`REQUESTS_PER_HEDGE`].
@@ -48,18 +48,18 @@ impl NodeHealth {
     }
 
     /// Avoids `node` for a while.
-    pub(crate) fn avoid(&self, node: NodeId, trouble: Trouble, now: Instant) {
+    pub(crate) fn avoid(&self, node: NodeId, problem: NodeProblem, now: Instant) {
         let mut state = self.0.lock();
         let known = state.avoided.get(&node).filter(|(_, until)| now < *until);
-        let worst = known.map_or(trouble, |(known, _)| trouble.max(*known));
+        let worst = known.map_or(problem, |(known, _)| problem.max(*known));
         state.avoided.insert(node, (worst, now + AVOIDED_FOR));
     }
 
     /// Returns the avoided nodes whose problem is at least as severe as the given one.
-    pub(crate) fn avoided(&self, trouble: Trouble, now: Instant) -> Vec<NodeId> {
+    pub(crate) fn avoided(&self, problem: NodeProblem, now: Instant) -> Vec<NodeId> {
         let mut state = self.0.lock();
         state.avoided.retain(|_, (_, until)| now < *until);
-        let found = state.avoided.iter().filter(|(_, (known, _))| *known >= trouble);
+        let found = state.avoided.iter().filter(|(_, (known, _))| *known >= problem);
         found.map(|(node, _)| *node).collect()
     }
 
@@ -133,14 +133,14 @@ mod tests {
     #[test]
     fn a_node_is_avoided_until_it_answers_or_for_a_while() {
         let (health, now) = (NodeHealth::new(), Instant::default());
-        health.avoid(NODE, Trouble::Down, now);
-        health.avoid(NODE, Trouble::Late, now);
-        assert_eq!(health.avoided(Trouble::Down, now), [NODE], "a milder problem does not replace a worse one");
+        health.avoid(NODE, NodeProblem::Down, now);
+        health.avoid(NODE, NodeProblem::Late, now);
+        assert_eq!(health.avoided(NodeProblem::Down, now), [NODE], "a milder problem does not replace a worse one");
         health.answered(NODE, Duration::ZERO);
-        assert_eq!(health.avoided(Trouble::Late, now), []);
-        health.avoid(NODE, Trouble::Late, now);
-        assert_eq!(health.avoided(Trouble::Late, now), [NODE]);
-        assert_eq!(health.avoided(Trouble::Down, now), []);
-        assert_eq!(health.avoided(Trouble::Late, now + AVOIDED_FOR), []);
+        assert_eq!(health.avoided(NodeProblem::Late, now), []);
+        health.avoid(NODE, NodeProblem::Late, now);
+        assert_eq!(health.avoided(NodeProblem::Late, now), [NODE]);
+        assert_eq!(health.avoided(NodeProblem::Down, now), []);
+        assert_eq!(health.avoided(NodeProblem::Late, now + AVOIDED_FOR), []);
     }
 }

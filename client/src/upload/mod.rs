@@ -61,8 +61,8 @@ const STREAM_PLANS_AHEAD_MAX: usize = 2;
 
 /// Creates a key for a new upload, stamped with the cluster time of the names group.
 pub(crate) async fn new_key(router: &Router) -> Result<UploadKey, Error> {
-    let once = router.once().await?;
-    Ok(UploadKey { key: once.key, born: once.born })
+    let change_key = router.new_idempotency_key().await?;
+    Ok(UploadKey { key: change_key.key, born: change_key.born })
 }
 
 /// Runs one upload from beginning to end. With `resumed` it resumes an earlier one.

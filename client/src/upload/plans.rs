@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::plan_cache::{Plan, PlanCache};
 use super::session::OpenedUpload;
 use crate::error::Error;
-use crate::routing::{CallSpec, Trouble, rpc};
+use crate::routing::{CallSpec, NodeProblem, rpc};
 use crate::task::TaskHandle;
 
 /// The queue length for plan requests: more than there are chunks in flight.
@@ -33,11 +33,11 @@ const AVOIDING_MAX: Duration = Duration::from_secs(1);
 /// A cloneable handle to the planner task.
 #[derive(Clone)]
 pub(super) struct Plans {
-    orders: mpsc::Sender<Order>,
+    messages: mpsc::Sender<PlannerMessage>,
     planner: TaskHandle,
 }
 
-enum Order {
+enum PlannerMessage {
     PlanRequest(PlanRequest),
     Failed(NodeId),
 }
@@ -53,7 +53,7 @@ impl Plans {
     pub(super) async fn plan(&self, index: u32, avoid: Vec<NodeId>) -> Result<Plan, Error> {
         let (reply, answer) = oneshot::channel();
         let want = PlanRequest { index, avoid, reply };
-        if self.orders.send(Order::PlanRequest(want)).await.is_err() {
+        if self.messages.send(PlannerMessage::PlanRequest(want)).await.is_err() {
             return Err(self.planner.reason().await);
         }
         let Ok(answer) = answer.await else {
@@ -65,17 +65,17 @@ impl Plans {
     /// Reports that `node` failed. The planner discards its plans that use the node.
     pub(super) async fn failed(&self, node: NodeId) {
         // If the task has ended, there are no plans to discard.
-        let _ = self.orders.send(Order::Failed(node)).await;
+        let _ = self.messages.send(PlannerMessage::Failed(node)).await;
     }
 }
 
 /// Starts the planner task. It ends when the last handle is dropped.
 pub(super) fn start(session: &Arc<OpenedUpload>, mut cache: PlanCache) -> Plans {
     let now = session.router.settings.seams.clock.now();
-    for node in session.cluster.health.avoided(Trouble::Down, now) {
+    for node in session.cluster.health.avoided(NodeProblem::Down, now) {
         cache.failed(node, now);
     }
-    let (orders, inbox) = mpsc::channel(PLAN_REQUESTS_MAX);
+    let (messages, inbox) = mpsc::channel(PLAN_REQUESTS_MAX);
     let planner = Planner {
         session: Arc::clone(session),
         cache,
@@ -84,13 +84,13 @@ pub(super) fn start(session: &Arc<OpenedUpload>, mut cache: PlanCache) -> Plans 
         may_plan_ahead: true,
         keep_alive_interval: KEEP_ALIVE_INTERVAL_MAX,
     };
-    Plans { orders, planner: TaskHandle::new(tokio::spawn(planner.run())) }
+    Plans { messages, planner: TaskHandle::new(tokio::spawn(planner.run())) }
 }
 
 struct Planner {
     session: Arc<OpenedUpload>,
     cache: PlanCache,
-    inbox: mpsc::Receiver<Order>,
+    inbox: mpsc::Receiver<PlannerMessage>,
     wants: Vec<PlanRequest>,
     /// False after a full or partial refusal: the planner then requests only the chunks that senders wait for.
     may_plan_ahead: bool,
@@ -113,8 +113,8 @@ impl Planner {
             }
             tokio::select! {
                 order = self.inbox.recv() => match order {
-                    Some(Order::PlanRequest(want)) => self.wants.push(want),
-                    Some(Order::Failed(node)) => self.cache.failed(node, clock.now()),
+                    Some(PlannerMessage::PlanRequest(want)) => self.wants.push(want),
+                    Some(PlannerMessage::Failed(node)) => self.cache.failed(node, clock.now()),
                     None => return,
                 },
                 (asked, answer) = answer_of(&mut call) => {
@@ -212,7 +212,7 @@ async fn send(
     let message = |ticket| files::PlanChunksRequest { ticket, upload_id, chunks: chunks.to_vec() };
     let spec = CallSpec { give_up_after, ..CallSpec::leader("plan chunks", &session.cluster.group) };
     let reply: files::PlanChunksReply = session.ask(spec, message, rpc!(files.plan_chunks)).await?;
-    session.router.moves_bytes();
+    session.router.record_bytes_moved();
     let now = session.router.settings.seams.clock.now();
     reply.plans.into_iter().map(|plan| Plan::from_wire(plan, now)).collect()
 }

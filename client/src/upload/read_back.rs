@@ -27,7 +27,7 @@ use crate::buffer::Buffers;
 use crate::download::{Chunk, CopyReader, Extent, located_chunk};
 use crate::error::Error;
 use crate::progress::Progress;
-use crate::routing::{CallSpec, Trouble, rpc};
+use crate::routing::{CallSpec, NodeProblem, rpc};
 
 /// The number of frames that are fetched ahead of the hasher.
 const FRAMES_AHEAD_MAX: usize = 2;
@@ -46,15 +46,15 @@ async fn announce_chunks(
     announce: mpsc::Sender<Result<ChunkJob, Error>>,
 ) {
     let held_max = session.router.settings.limits.stream_chunks_held_max;
-    let places = Arc::new(Semaphore::new(held_max.max(1)));
+    let permits = Arc::new(Semaphore::new(held_max.max(1)));
     // Bytes that are read back do not count as progress of the upload.
     let reader = CopyReader::new(&session.router, &session.path, Progress::new());
     for stored in missing {
-        let avoided = session.cluster.health.avoided(Trouble::Down, session.router.settings.seams.clock.now());
+        let avoided = session.cluster.health.avoided(NodeProblem::Down, session.router.settings.seams.clock.now());
         if stored.receipt.copies.iter().all(|copy| avoided.contains(&copy.node)) {
             continue;
         }
-        let Ok(place) = Arc::clone(&places).acquire_owned().await else {
+        let Ok(permit) = Arc::clone(&permits).acquire_owned().await else {
             return;
         };
         let index = stored.receipt.statement.index;
@@ -72,7 +72,7 @@ async fn announce_chunks(
             }
         };
         progress.chunk_undone(stored.end.length);
-        let chunk = BufferedChunk::new(state, Failure::default(), place);
+        let chunk = BufferedChunk::new(state, Failure::default(), permit);
         let source = ChunkSource::Held(Arc::new(chunk));
         if announce.send(Ok(ChunkJob { index, source })).await.is_err() {
             return;

@@ -28,7 +28,7 @@ use crate::busy_backoff::BusyBackoff;
 use crate::error::Error;
 use crate::pace::run_paced;
 use crate::progress::Progress;
-use crate::routing::Trouble;
+use crate::routing::NodeProblem;
 
 /// The backoff between attempts at one chunk. [`crate::Limits::chunk_tries_max`] limits their number.
 const CHUNK_RETRY: Schedule =
@@ -175,7 +175,7 @@ impl Sending {
             tries += 1;
             let blame = FailureAttribution::of(&error, &plan);
             if let PutError::Hung(node) = error {
-                self.session.cluster.health.avoid(node, Trouble::Down, settings.seams.clock.now());
+                self.session.cluster.health.avoid(node, NodeProblem::Down, settings.seams.clock.now());
             }
             tracing::debug!(
                 chunk = job.index,

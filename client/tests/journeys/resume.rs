@@ -122,7 +122,7 @@ async fn a_session_that_is_of_no_use_any_more_does_not_fail_the_first_run() {
     story.bytes.push(1);
     std::fs::write(&story.source, &story.bytes).unwrap();
     let (_, err) = story.again().await;
-    assert!(err.contains("has changed since"), "{err}");
+    assert!(err.contains("replaced or modified after the upload began"), "{err}");
     assert_eq!(story.shown().1, digest(&story.bytes));
     let is_aborted = |story: &Story| story.user.fake.world.state().uploads[&101].state == UploadState::Aborted;
     assert!(is_aborted(&story));

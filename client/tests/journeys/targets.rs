@@ -409,7 +409,7 @@ async fn a_tree_keeps_more_than_its_bytes() {
     assert_eq!(std::fs::metadata(user.local("run")).unwrap().mode() & 0o111, 0);
 }
 
-/// These files change during the upload, and contain keys.
+/// State files are skipped because they change during the upload and contain keys.
 #[tokio::test]
 async fn a_home_directory_is_uploaded_without_the_state_files_of_uploads() {
     let user = User::with(&[]).await;

@@ -57,7 +57,7 @@ pub fn open(path: &Path, settings: Settings) -> io::Result<Disk> {
         return Err(io::ErrorKind::NotADirectory.into());
     }
     lock.try_lock().map_err(|error| match error {
-        TryLockError::WouldBlock => io::Error::new(io::ErrorKind::ResourceBusy, "in use by another process"),
+        TryLockError::WouldBlock => io::Error::new(io::ErrorKind::ResourceBusy, "another process uses it"),
         TryLockError::Error(error) => error,
     })?;
     let workers = Workers::start(settings.threads.max(1), settings.hang_after)?;

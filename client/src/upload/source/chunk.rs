@@ -50,7 +50,7 @@ pub(crate) struct BufferedChunk {
     state: watch::Receiver<Held>,
     /// The error that stopped the stream's reader within this chunk.
     failure: Failure,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// The frames of a stream's chunk that have been read so far.
@@ -64,8 +64,8 @@ pub(crate) struct Held {
 pub(crate) type Failure = Arc<Mutex<Option<Error>>>;
 
 impl BufferedChunk {
-    pub(crate) fn new(state: watch::Receiver<Held>, failure: Failure, place: OwnedSemaphorePermit) -> Self {
-        Self { state, failure, _place: place }
+    pub(crate) fn new(state: watch::Receiver<Held>, failure: Failure, permit: OwnedSemaphorePermit) -> Self {
+        Self { state, failure, _permit: permit }
     }
 }
 

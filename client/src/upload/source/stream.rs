@@ -39,9 +39,9 @@ async fn announce_chunks(
     buffers: Buffers,
     announce: mpsc::Sender<Result<ChunkJob, Error>>,
 ) {
-    let places = Arc::new(Semaphore::new(chunks_held_max.max(1)));
+    let permits = Arc::new(Semaphore::new(chunks_held_max.max(1)));
     for index in 0.. {
-        let Ok(place) = Arc::clone(&places).acquire_owned().await else {
+        let Ok(permit) = Arc::clone(&permits).acquire_owned().await else {
             return;
         };
         let first = match read_frame(&mut input, &buffers, chunk_bytes).await {
@@ -60,7 +60,7 @@ async fn announce_chunks(
         };
         let (sender, state) = watch::channel(Held::default());
         let failure = Failure::default();
-        let chunk = BufferedChunk::new(state, Arc::clone(&failure), place);
+        let chunk = BufferedChunk::new(state, Arc::clone(&failure), permit);
         let source = ChunkSource::Held(Arc::new(chunk));
         if announce.send(Ok(ChunkJob { index, source })).await.is_err() {
             return;
