@@ -1,6 +1,6 @@
 //! Download: reads one version, verifies every byte, and uses any copies that are good.
 //!
-//! The journey: [`manifest`] finds the version and the locations of its chunks, [`pieces`] splits the requested
+//! The steps: [`manifest`] finds the version and the locations of its chunks, [`pieces`] splits the requested
 //! range, [`fetch`] reads each piece from a copy, [`by_chunk`] or [`in_order`] checks digests and delivers the bytes.
 //!
 //! Invariant (P3): only bytes that match the checksums from the time of writing are delivered. A file gets its name
@@ -14,9 +14,9 @@ mod fetch;
 mod in_order;
 mod manifest;
 mod options;
+mod output_kind;
 mod part;
 mod pieces;
-mod place;
 mod placement;
 mod race;
 mod range;
@@ -33,7 +33,7 @@ pub(crate) use fetch::CopyReader;
 pub use manifest::ReplicaState;
 pub(crate) use manifest::{Chunk, chunk as located_chunk};
 pub use options::{DamagedFile, DownloadOptions, DownloadReport, MissingRange};
-pub use place::is_stdout;
+pub use output_kind::is_stdout;
 pub(crate) use placement::placement;
 pub use placement::{PlacedChunk, PlacedCopy, Placement};
 pub(crate) use range::Extent;
@@ -48,9 +48,9 @@ use by_chunk::Fetched;
 use digests::ChunkDigests;
 use fetch::Fetcher;
 use manifest::Version;
+use output_kind::OutputKind;
 use part::{Part, PartGuard};
 use pieces::Selection;
-use place::OutputKind;
 use sink::{Output, Target};
 
 /// Runs one download from beginning to end.
@@ -111,7 +111,7 @@ async fn read_version(
     })
 }
 
-/// The chunks that the first request for the manifest asks for: most files need no second one.
+/// How many chunks the first manifest request asks for. Most files need no second request.
 const FIRST_PAGE_CHUNKS: u32 = 16;
 
 /// The tag in the name of every part file that a later process may resume. A target has at most one such part. If it
@@ -139,8 +139,9 @@ impl Job {
         &self.fetcher.version
     }
 
-    /// What is to be delivered, if the names layer or the shared cache has sent the content, with its outcome: that was verified on arrival.
-    fn at_hand(&self) -> Option<(Bytes, Delivered)> {
+    /// The bytes to deliver and the result, if the names layer or the shared cache already supplied the content. That
+    /// content was verified on arrival.
+    fn prefetched(&self) -> Option<(Bytes, Delivered)> {
         let content = self.version().content.as_ref()?;
         let place = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(content.len());
         let wanted = content.slice(place(self.selection.extent.start)..place(self.selection.extent.end));
@@ -155,7 +156,7 @@ impl Job {
             Target::Discard => self.by_chunk(None, false).await.map(|(delivered, _)| delivered),
             Target::File(path) => {
                 let clock = &self.version().router.settings.seams.clock;
-                match place::find(path, clock).await? {
+                match output_kind::find(path, clock).await? {
                     OutputKind::File(path) => self.to_file(path).await,
                     OutputKind::Direct { output, path, disk } => {
                         let outcome = self.in_order(output).await?;
@@ -174,10 +175,10 @@ impl Job {
 
     async fn in_order(&self, mut output: Output) -> Result<Delivered, Error> {
         if self.skip_damaged {
-            let message = "only a regular file can be stored with parts missing";
+            let message = "damaged chunks can be skipped only when the target is a regular file";
             return Err(Error::Invalid(message.to_owned()));
         }
-        if let Some((bytes, delivered)) = self.at_hand() {
+        if let Some((bytes, delivered)) = self.prefetched() {
             in_order::write(&mut output, &bytes).await?;
             return Ok(delivered);
         }
@@ -203,13 +204,13 @@ impl Job {
         }
     }
 
-    /// Returns what was delivered, and what is missing of it.
+    /// Returns the result and the ranges that are missing.
     async fn by_chunk(
         &self,
         part: Option<Arc<Part>>,
         skip_damaged: bool,
     ) -> Result<(Delivered, Vec<MissingRange>), Error> {
-        if let Some((bytes, delivered)) = self.at_hand() {
+        if let Some((bytes, delivered)) = self.prefetched() {
             if let Some(part) = part {
                 blocking(move || part.write(0, &bytes)).await?;
             }

@@ -28,7 +28,7 @@ use crate::busy_backoff::BusyBackoff;
 use crate::error::Error;
 use crate::pace::run_paced;
 use crate::progress::Progress;
-use crate::routing::Trouble;
+use crate::routing::NodeProblem;
 
 /// The backoff between attempts at one chunk. [`crate::Limits::chunk_tries_max`] limits their number.
 const CHUNK_RETRY: Schedule =
@@ -78,7 +78,8 @@ impl StoredChunks {
 }
 
 impl Sending {
-    /// The same for chunks of a file that has `size` bytes now, with new plans for all but the chunks `stored`.
+    /// A copy of this context for a file that now has `size` bytes, with new plans for all chunks except those in
+    /// `stored`.
     pub(super) fn again(&self, size: u64, stored: BTreeSet<u32>) -> Self {
         let ahead = self.session.router.settings.limits.plans_ahead_max;
         let cache = PlanCache::new(self.session.chunk_bytes, Some(size), ahead, stored);
@@ -146,7 +147,7 @@ impl Sending {
                     continue;
                 }
                 Err(PutError::Data(DataError::Failed(failure))) if failure.code == ErrorCode::OverReservation => {
-                    // No node takes more than the quota left.
+                    // The remaining quota is exceeded, so no other node would accept the chunk either.
                     let source = RpcError::new(Kind::Full, ErrorCode::OverReservation, failure.message);
                     return Err(Error::Call { call: "store a chunk", source: Box::new(source) });
                 }
@@ -174,7 +175,7 @@ impl Sending {
             tries += 1;
             let blame = FailureAttribution::of(&error, &plan);
             if let PutError::Hung(node) = error {
-                self.session.cluster.health.avoid(node, Trouble::Down, settings.seams.clock.now());
+                self.session.cluster.health.avoid(node, NodeProblem::Down, settings.seams.clock.now());
             }
             tracing::debug!(
                 chunk = job.index,
