@@ -55,7 +55,7 @@ pub struct ConnectionLimits {
     pub principal_share_percent: u32,
     /// Connections that have shown a certificate of the installation.
     pub members_max: usize,
-    /// The memory limit for the requests and replies of each kind of connection ([`Place::hold`]).
+    /// The memory limit for the requests and replies of each kind of connection ([`ConnectionSlot::hold`]).
     pub held_bytes_max: u64,
 }
 

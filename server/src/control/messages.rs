@@ -6,7 +6,7 @@
 //!
 //! Invariants (P10): an internal service reads nothing from callers without a certificate. A request has a maximum
 //! size, both encoded and decoded, and a minimum transfer rate. All bytes of requests and replies are charged to their
-//! connection ([`Place::hold`](common::net::Place::hold)) until they are sent or dropped.
+//! connection ([`ConnectionSlot::hold`](crate::slots::ConnectionSlot::hold)) until they are sent or dropped.
 
 use std::convert::Infallible;
 use std::future::poll_fn;

@@ -63,7 +63,7 @@ impl ConnectionSlot {
 }
 
 impl HeldBytes {
-    /// Charges `more` bytes. Returns false, and charges nothing, if [`Place::hold`] would return `None`.
+    /// Charges `more` bytes. Returns false, and charges nothing, if [`ConnectionSlot::hold`] would return `None`.
     #[must_use]
     pub fn grow(&mut self, more: u64) -> bool {
         let grown = self.slot.take_bytes(more);

@@ -1,4 +1,4 @@
-//! The context of a call: the caller's token, idempotency key and certificate. `service::dispatch` admits the call,
+//! The context of a call: the caller's token, idempotency key and certificate. `server::dispatch` admits the call,
 //! counts it and limits its time.
 
 use std::future::Future;

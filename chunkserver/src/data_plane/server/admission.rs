@@ -4,7 +4,7 @@
 //! its last buffer is returned. An admitted put therefore never waits for memory that another put holds, and the sum of
 //! all reservations is bounded. Puts from clients and puts from other nodes have separate budgets: a client's put may
 //! wait for another node, but a node's put waits only for this node's disk, so nodes cannot deadlock. Principals take
-//! turns, and none holds more than its share ([`service::fair_queue`]). Slow peers are evicted in favour of waiting
+//! turns, and none holds more than its share ([`server::fair_queue`]). Slow peers are evicted in favour of waiting
 //! requests (`awaited_peers.rs`).
 //!
 //! A get holds a slot for its whole duration. It reserves memory for one part at a time, until that part is written to

@@ -1,7 +1,7 @@
 //! The accept loop of the data listener.
 //!
 //! Invariant (P10): a connection takes one of the listener's slots before its handshake and keeps it until it is
-//! closed. Unauthenticated connections, users and nodes have separate slots ([`Places`]).
+//! closed. Unauthenticated connections, users and nodes have separate slots ([`ConnectionSlots`]).
 
 use std::sync::Arc;
 use std::time::Duration;
