@@ -1,5 +1,5 @@
 # An installation of nine containers on this machine: three supernodes, and two clusters of three nodes. In this
-# directory: ./setup.sh once, then `docker compose up --detach`. See docs/containers.md.
+# directory: ./setup.sh once, then `docker compose up --detach`. See docs/install/containers.md.
 name: dbfs
 
 x-process: &process

@@ -1,5 +1,5 @@
 # What every installation has: the namespace, the supernodes, who may connect, and the configuration of all processes.
-# The nodes of a cluster are in cluster/. See docs/kubernetes.md.
+# The nodes of a cluster are in cluster/. See docs/install/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: dbfs

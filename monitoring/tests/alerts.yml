@@ -12,7 +12,7 @@ tests:
         alertname: DbfsProcessDown
         exp_alerts:
           - exp_labels: {instance: 'h:1', job: 'dbfs', severity: 'warning'}
-            exp_annotations: {summary: "h:1 does not answer Prometheus", runbook_url: docs/runbooks/DbfsProcessDown.md}
+            exp_annotations: {summary: "Prometheus cannot scrape h:1", runbook_url: docs/operate/alerts.md#dbfsprocessdown}
   - name: DbfsNoLeader
     interval: 1m
     input_series:
@@ -24,7 +24,7 @@ tests:
         alertname: DbfsNoLeader
         exp_alerts:
           - exp_labels: {cluster: 'c1', severity: 'critical'}
-            exp_annotations: {summary: "c1 has no leader: nothing can be written there", runbook_url: docs/runbooks/DbfsNoLeader.md}
+            exp_annotations: {summary: "c1 has no leader and cannot accept writes", runbook_url: docs/operate/alerts.md#dbfsnoleader}
   - name: DbfsNoLeader, when all members are down
     interval: 1m
     external_labels: {dbfs_docs: 'https://example.org/dbfs/'}
@@ -37,8 +37,8 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: 'c1', severity: 'critical'}
             exp_annotations:
-              summary: "c1 has no leader: nothing can be written there"
-              runbook_url: https://example.org/dbfs/docs/runbooks/DbfsNoLeader.md
+              summary: "c1 has no leader and cannot accept writes"
+              runbook_url: https://example.org/dbfs/docs/operate/alerts.md#dbfsnoleader
   - name: DbfsQuorumAtRisk
     interval: 1m
     input_series:
@@ -51,7 +51,7 @@ tests:
         alertname: DbfsQuorumAtRisk
         exp_alerts:
           - exp_labels: {cluster: 'c2', severity: 'critical'}
-            exp_annotations: {summary: "c2 cannot lose another voter", runbook_url: docs/runbooks/DbfsQuorumAtRisk.md}
+            exp_annotations: {summary: "c2 will lose its quorum if another voter fails", runbook_url: docs/operate/alerts.md#dbfsquorumatrisk}
   - name: DbfsMemberDown
     interval: 1m
     input_series:
@@ -62,7 +62,7 @@ tests:
         alertname: DbfsMemberDown
         exp_alerts:
           - exp_labels: {cluster: 'c3', node: 'a1', severity: 'warning'}
-            exp_annotations: {summary: "a1 of c3 does not answer its leader", runbook_url: docs/runbooks/DbfsMemberDown.md}
+            exp_annotations: {summary: "a1 in c3 is not responding to its leader", runbook_url: docs/operate/alerts.md#dbfsmemberdown}
   - name: DbfsLeaderFlapping
     interval: 1m
     input_series:
@@ -73,7 +73,7 @@ tests:
         alertname: DbfsLeaderFlapping
         exp_alerts:
           - exp_labels: {cluster: 'c4', severity: 'warning'}
-            exp_annotations: {summary: "c4 has changed its leader 15 times in 15 minutes", runbook_url: docs/runbooks/DbfsLeaderFlapping.md}
+            exp_annotations: {summary: "c4 changed its leader 15 times in 15 minutes", runbook_url: docs/operate/alerts.md#dbfsleaderflapping}
   - name: DbfsApplyLag
     interval: 1m
     input_series:
@@ -84,7 +84,7 @@ tests:
         alertname: DbfsApplyLag
         exp_alerts:
           - exp_labels: {cluster: 'c5', node: 'a1', severity: 'warning'}
-            exp_annotations: {summary: "a1 of c5 is 20k log entries behind", runbook_url: docs/runbooks/DbfsApplyLag.md}
+            exp_annotations: {summary: "a1 in c5 is 20k log entries behind", runbook_url: docs/operate/alerts.md#dbfsapplylag}
   - name: DbfsRaftSpaceNearFull
     interval: 1m
     input_series:
@@ -96,7 +96,7 @@ tests:
         alertname: DbfsRaftSpaceNearFull
         exp_alerts:
           - exp_labels: {cluster: 'c6', node: 'a1', severity: 'critical'}
-            exp_annotations: {summary: "The metadata disk of a1 is nearly full: soon c6 takes no new files", runbook_url: docs/runbooks/DbfsRaftSpaceNearFull.md}
+            exp_annotations: {summary: "The metadata disk of a1 is nearly full; c6 will soon reject new files", runbook_url: docs/operate/alerts.md#dbfsraftspacenearfull}
   - name: DbfsDiskOutOfService
     interval: 1m
     input_series:
@@ -107,7 +107,7 @@ tests:
         alertname: DbfsDiskOutOfService
         exp_alerts:
           - exp_labels: {cluster: 'c7', disk: '/d', node: 'a1', severity: 'warning'}
-            exp_annotations: {summary: "The disk /d of a1 is out of service", runbook_url: docs/runbooks/DbfsDiskOutOfService.md}
+            exp_annotations: {summary: "Disk /d on a1 is out of service", runbook_url: docs/operate/alerts.md#dbfsdiskoutofservice}
   - name: DbfsDiskNearFull
     interval: 1m
     input_series:
@@ -119,7 +119,7 @@ tests:
         alertname: DbfsDiskNearFull
         exp_alerts:
           - exp_labels: {cluster: 'c8', disk: '/d', node: 'a1', severity: 'warning'}
-            exp_annotations: {summary: "The disk /d of a1 has 5% left", runbook_url: docs/runbooks/DbfsDiskNearFull.md}
+            exp_annotations: {summary: "Disk /d on a1 has only 5% free space", runbook_url: docs/operate/alerts.md#dbfsdisknearfull}
   - name: DbfsCopiesMissing
     interval: 1m
     input_series:
@@ -131,7 +131,7 @@ tests:
         alertname: DbfsCopiesMissing
         exp_alerts:
           - exp_labels: {cluster: 'c9', severity: 'warning'}
-            exp_annotations: {summary: "7 chunks of c9 lack copies", runbook_url: docs/runbooks/DbfsCopiesMissing.md}
+            exp_annotations: {summary: "7 chunks in c9 are under-replicated", runbook_url: docs/operate/alerts.md#dbfscopiesmissing}
   - name: DbfsSingleCopies
     interval: 1m
     input_series:
@@ -142,7 +142,7 @@ tests:
         alertname: DbfsSingleCopies
         exp_alerts:
           - exp_labels: {cluster: 'c10', severity: 'critical'}
-            exp_annotations: {summary: "3 chunks of c10 have a single copy, or none", runbook_url: docs/runbooks/DbfsSingleCopies.md}
+            exp_annotations: {summary: "3 chunks in c10 have at most one readable replica", runbook_url: docs/operate/alerts.md#dbfssinglecopies}
   - name: DbfsRepairStalled
     interval: 1m
     input_series:
@@ -154,7 +154,7 @@ tests:
         alertname: DbfsRepairStalled
         exp_alerts:
           - exp_labels: {cluster: 'c11', severity: 'warning'}
-            exp_annotations: {summary: "c11 has copies to make, and makes none", runbook_url: docs/runbooks/DbfsRepairStalled.md}
+            exp_annotations: {summary: "Repair in c11 is making no progress", runbook_url: docs/operate/alerts.md#dbfsrepairstalled}
   - name: DbfsCorruptionFound
     interval: 1m
     input_series:
@@ -165,7 +165,7 @@ tests:
         alertname: DbfsCorruptionFound
         exp_alerts:
           - exp_labels: {cluster: 'c12', node: 'a1', severity: 'warning'}
-            exp_annotations: {summary: "a1 of c12 has found damaged or missing copies", runbook_url: docs/runbooks/DbfsCorruptionFound.md}
+            exp_annotations: {summary: "a1 in c12 found corrupt or missing replicas", runbook_url: docs/operate/alerts.md#dbfscorruptionfound}
   - name: DbfsScrubOverdue
     interval: 1m
     input_series:
@@ -176,7 +176,7 @@ tests:
         alertname: DbfsScrubOverdue
         exp_alerts:
           - exp_labels: {cluster: 'c13', disk: '/d', node: 'a1', severity: 'warning'}
-            exp_annotations: {summary: "Some chunks on /d of a1 were not verified for 22d 0h 0m 0s", runbook_url: docs/runbooks/DbfsScrubOverdue.md}
+            exp_annotations: {summary: "Chunks on disk /d of a1 have not been verified for 22d 0h 0m 0s", runbook_url: docs/operate/alerts.md#dbfsscruboverdue}
   - name: DbfsErrorRatio
     interval: 1m
     input_series:
@@ -189,7 +189,7 @@ tests:
         alertname: DbfsErrorRatio
         exp_alerts:
           - exp_labels: {cluster: 'c14', severity: 'warning'}
-            exp_annotations: {summary: "13.64% of the requests to c14 fail", runbook_url: docs/runbooks/DbfsErrorRatio.md}
+            exp_annotations: {summary: "13.64% of requests to c14 are failing", runbook_url: docs/operate/alerts.md#dbfserrorratio}
   - name: DbfsLatency
     interval: 1m
     input_series:
@@ -202,7 +202,7 @@ tests:
         alertname: DbfsLatency
         exp_alerts:
           - exp_labels: {cluster: 'c15', severity: 'warning'}
-            exp_annotations: {summary: "One request in 100 to c15 takes 1.946s or longer", runbook_url: docs/runbooks/DbfsLatency.md}
+            exp_annotations: {summary: "The p99 request latency of c15 is 1.946s", runbook_url: docs/operate/alerts.md#dbfslatency}
   - name: DbfsQueueNearLimit
     interval: 1m
     input_series:
@@ -214,7 +214,7 @@ tests:
         alertname: DbfsQueueNearLimit
         exp_alerts:
           - exp_labels: {cluster: 'c16', node: 'a1', queue: 'gets', severity: 'warning'}
-            exp_annotations: {summary: "The queue gets of a1 is 90% full", runbook_url: docs/runbooks/DbfsQueueNearLimit.md}
+            exp_annotations: {summary: "Queue gets on a1 is 90% full", runbook_url: docs/operate/alerts.md#dbfsqueuenearlimit}
   - name: DbfsClockSkew
     interval: 1m
     input_series:
@@ -225,7 +225,7 @@ tests:
         alertname: DbfsClockSkew
         exp_alerts:
           - exp_labels: {cluster: 'c17', node: 'a1', severity: 'warning'}
-            exp_annotations: {summary: "The clock of a1 is wrong by 1m 0s", runbook_url: docs/runbooks/DbfsClockSkew.md}
+            exp_annotations: {summary: "The clock on a1 is off by 1m 0s", runbook_url: docs/operate/alerts.md#dbfsclockskew}
   - name: DbfsCertificateExpiring
     interval: 1m
     input_series:
@@ -236,4 +236,4 @@ tests:
         alertname: DbfsCertificateExpiring
         exp_alerts:
           - exp_labels: {cluster: 'c18', node: 'a1', severity: 'warning'}
-            exp_annotations: {summary: "The certificate of a1 expires in 22h 59m 0s", runbook_url: docs/runbooks/DbfsCertificateExpiring.md}
+            exp_annotations: {summary: "The certificate of a1 expires in 22h 59m 0s", runbook_url: docs/operate/alerts.md#dbfscertificateexpiring}

@@ -47,11 +47,13 @@ fn rules_are_right_and_each_alert_has_its_page() {
     let tested = std::fs::read_to_string(monitoring().join("tests/alerts.yml")).unwrap();
     let names = alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: "));
     let names: BTreeSet<String> = names.map(str::to_owned).collect();
-    let pages = files("../docs/runbooks").into_iter();
-    let pages: BTreeSet<String> = pages.map(|page| page.file_stem().unwrap().to_str().unwrap().to_owned()).collect();
-    assert_eq!(names, pages, "docs/runbooks/ has a page for each alert, and no other");
+    let page = std::fs::read_to_string(monitoring().join("../docs/operate/alerts.md")).unwrap();
+    let runbooks = page.lines().filter_map(|line| line.strip_prefix("## "));
+    let runbooks: BTreeSet<String> = runbooks.map(str::to_owned).collect();
+    assert_eq!(names, runbooks, "docs/operate/alerts.md must have exactly one section per alert");
     for name in names {
-        assert!(alerts.contains(&format!("dbfs_docs }}}}docs/runbooks/{name}.md")), "{name} names its page");
+        let url = format!("dbfs_docs }}}}docs/operate/alerts.md#{}\"", name.to_lowercase());
+        assert!(alerts.contains(&url), "{name} must link to its runbook");
         assert!(tested.contains(&format!("alertname: {name}\n        exp_alerts")), "{name} has a test");
     }
 }

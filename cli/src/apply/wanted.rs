@@ -114,7 +114,7 @@ mod tests {
     /// The help and the documentation have the same example.
     #[test]
     fn the_example_can_be_applied() {
-        let page = include_str!("../../../docs/operating.md");
+        let page = include_str!("../../../docs/using.md");
         let (_, example) = page.split_once("cat > installation.yaml <<'EOF'\n").unwrap();
         let (example, _) = example.split_once("EOF\n").unwrap();
         let wanted = Wanted::parse(example, "example").unwrap();

@@ -5,8 +5,8 @@ metadata:
   name: dbfs-alerts
   labels: {app.kubernetes.io/name: dbfs}
 spec:
-  # One alert per page in docs/runbooks/. `critical`: somebody has to look now. `warning`: on the same day.
-  # The external label `dbfs_docs` makes links of the paths of the pages (docs/monitoring.md).
+  # Each alert has a runbook in docs/operate/alerts.md. `critical` needs attention immediately, `warning` the same day.
+  # The external label `dbfs_docs` turns the runbook paths into links (docs/operate/monitoring.md).
   groups:
     - name: dbfs
       rules:
@@ -15,8 +15,8 @@ spec:
           for: 1m
           labels: {severity: warning}
           annotations:
-            summary: "{{ $labels.instance }} does not answer Prometheus"
-            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/runbooks/DbfsProcessDown.md"
+            summary: "Prometheus cannot scrape {{ $labels.instance }}"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsprocessdown"
         - alert: DbfsNoLeader
           # The second line is for a group of which no member answers.
           expr: |
@@ -25,8 +25,8 @@ spec:
           for: 30s
           labels: {severity: critical}
           annotations:
-            summary: "{{ $labels.cluster }} has no leader: nothing can be written there"
-            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/runbooks/DbfsNoLeader.md"
+            summary: "{{ $labels.cluster }} has no leader and cannot accept writes"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsnoleader"
         - alert: DbfsQuorumAtRisk
           expr: |
             sum by (cluster) (dbfs_raft_voter_reached)
@@ -35,115 +35,115 @@ spec:
           for: 1m
           labels: {severity: critical}
           annotations:
-            summary: "{{ $labels.cluster }} cannot lose another voter"
-            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/runbooks/DbfsQuorumAtRisk.md"
+            summary: "{{ $labels.cluster }} will lose its quorum if another voter fails"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsquorumatrisk"
         - alert: DbfsMemberDown
           expr: max by (cluster, node) (dbfs_raft_member_silent_seconds) > 10
           for: 1m
           labels: {severity: warning}
           annotations:
-            summary: "{{ $labels.node }} of {{ $labels.cluster }} does not answer its leader"
-            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/runbooks/DbfsMemberDown.md"
+            summary: "{{ $labels.node }} in {{ $labels.cluster }} is not responding to its leader"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsmemberdown"
         - alert: DbfsLeaderFlapping
           expr: sum by (cluster) (increase(dbfs_raft_leaderships_total[15m])) > 4
           labels: {severity: warning}
           annotations:
-            summary: "{{ $labels.cluster }} has changed its leader {{ $value | humanize }} times in 15 minutes"
-            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/runbooks/DbfsLeaderFlapping.md"
+            summary: "{{ $labels.cluster }} changed its leader {{ $value | humanize }} times in 15 minutes"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsleaderflapping"
         - alert: DbfsApplyLag
           expr: max by (cluster, node) (dbfs_raft_apply_lag_entries or dbfs_raft_member_lag_entries) > 10000
           for: 5m
           labels: {severity: warning}
           annotations:
-            summary: "{{ $labels.node }} of {{ $labels.cluster }} is {{ $value | humanize }} log entries behind"
-            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/runbooks/DbfsApplyLag.md"
+            summary: "{{ $labels.node }} in {{ $labels.cluster }} is {{ $value | humanize }} log entries behind"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsapplylag"
         - alert: DbfsRaftSpaceNearFull
           expr: dbfs_raft_free_bytes < 2 * dbfs_raft_reserve_bytes
           for: 5m
           labels: {severity: critical}
           annotations:
-            summary: "The metadata disk of {{ $labels.node }} is nearly full: soon {{ $labels.cluster }} takes no new files"
-            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/runbooks/DbfsRaftSpaceNearFull.md"
+            summary: "The metadata disk of {{ $labels.node }} is nearly full; {{ $labels.cluster }} will soon reject new files"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsraftspacenearfull"
         - alert: DbfsDiskOutOfService
           expr: dbfs_disk_in_service == 0
           for: 1m
           labels: {severity: warning}
           annotations:
-            summary: "The disk {{ $labels.disk }} of {{ $labels.node }} is out of service"
-            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/runbooks/DbfsDiskOutOfService.md"
+            summary: "Disk {{ $labels.disk }} on {{ $labels.node }} is out of service"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsdiskoutofservice"
         - alert: DbfsDiskNearFull
           expr: dbfs_disk_free_bytes / (dbfs_disk_capacity_bytes > 0) < 0.1
           for: 10m
           labels: {severity: warning}
           annotations:
-            summary: "The disk {{ $labels.disk }} of {{ $labels.node }} has {{ $value | humanizePercentage }} left"
-            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/runbooks/DbfsDiskNearFull.md"
+            summary: "Disk {{ $labels.disk }} on {{ $labels.node }} has only {{ $value | humanizePercentage }} free space"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsdisknearfull"
         - alert: DbfsCopiesMissing
           expr: max by (cluster) (dbfs_chunks_short) > 0
           for: 10m
           labels: {severity: warning}
           annotations:
-            summary: "{{ $value | humanize }} chunks of {{ $labels.cluster }} lack copies"
-            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/runbooks/DbfsCopiesMissing.md"
+            summary: "{{ $value | humanize }} chunks in {{ $labels.cluster }} are under-replicated"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfscopiesmissing"
         - alert: DbfsSingleCopies
           expr: max by (cluster) (dbfs_chunks_at_risk) > 0
           for: 2m
           labels: {severity: critical}
           annotations:
-            summary: "{{ $value | humanize }} chunks of {{ $labels.cluster }} have a single copy, or none"
-            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/runbooks/DbfsSingleCopies.md"
+            summary: "{{ $value | humanize }} chunks in {{ $labels.cluster }} have at most one readable replica"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfssinglecopies"
         - alert: DbfsRepairStalled
           expr: max by (cluster) (dbfs_repair_left_bytes) > 0 and max by (cluster) (dbfs_repair_copying) == 0
           for: 15m
           labels: {severity: warning}
           annotations:
-            summary: "{{ $labels.cluster }} has copies to make, and makes none"
-            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/runbooks/DbfsRepairStalled.md"
+            summary: "Repair in {{ $labels.cluster }} is making no progress"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsrepairstalled"
         - alert: DbfsCorruptionFound
           expr: increase(dbfs_damaged_copies_total[1h]) > 0
           labels: {severity: warning}
           annotations:
-            summary: "{{ $labels.node }} of {{ $labels.cluster }} has found damaged or missing copies"
-            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/runbooks/DbfsCorruptionFound.md"
+            summary: "{{ $labels.node }} in {{ $labels.cluster }} found corrupt or missing replicas"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfscorruptionfound"
         - alert: DbfsScrubOverdue
           expr: dbfs_disk_unverified_seconds > 21 * 86400
           for: 1h
           labels: {severity: warning}
           annotations:
-            summary: "Some chunks on {{ $labels.disk }} of {{ $labels.node }} were not verified for {{ $value | humanizeDuration }}"
-            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/runbooks/DbfsScrubOverdue.md"
+            summary: "Chunks on disk {{ $labels.disk }} of {{ $labels.node }} have not been verified for {{ $value | humanizeDuration }}"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsscruboverdue"
         - alert: DbfsErrorRatio
           expr: cluster:dbfs_request_errors:ratio_rate5m > 0.05
           for: 10m
           labels: {severity: warning}
           annotations:
-            summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.cluster }} fail"
-            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/runbooks/DbfsErrorRatio.md"
+            summary: "{{ $value | humanizePercentage }} of requests to {{ $labels.cluster }} are failing"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfserrorratio"
         - alert: DbfsLatency
           expr: histogram_quantile(0.99, cluster_le:dbfs_request_seconds_bucket:rate5m) > 1
           for: 10m
           labels: {severity: warning}
           annotations:
-            summary: "One request in 100 to {{ $labels.cluster }} takes {{ $value | humanizeDuration }} or longer"
-            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/runbooks/DbfsLatency.md"
+            summary: "The p99 request latency of {{ $labels.cluster }} is {{ $value | humanizeDuration }}"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfslatency"
         - alert: DbfsQueueNearLimit
           expr: dbfs_queue_used / (dbfs_queue_limit > 0) > 0.8
           for: 5m
           labels: {severity: warning}
           annotations:
-            summary: "The queue {{ $labels.queue }} of {{ $labels.node }} is {{ $value | humanizePercentage }} full"
-            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/runbooks/DbfsQueueNearLimit.md"
+            summary: "Queue {{ $labels.queue }} on {{ $labels.node }} is {{ $value | humanizePercentage }} full"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsqueuenearlimit"
         - alert: DbfsClockSkew
           expr: abs(dbfs_time_seconds - timestamp(dbfs_time_seconds)) > 5
           for: 5m
           labels: {severity: warning}
           annotations:
-            summary: "The clock of {{ $labels.node }} is wrong by {{ $value | humanizeDuration }}"
-            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/runbooks/DbfsClockSkew.md"
+            summary: "The clock on {{ $labels.node }} is off by {{ $value | humanizeDuration }}"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsclockskew"
         - alert: DbfsCertificateExpiring
           expr: dbfs_certificate_expiry_timestamp_seconds - time() < 30 * 86400
           for: 1h
           labels: {severity: warning}
           annotations:
             summary: "The certificate of {{ $labels.node }} expires in {{ $value | humanizeDuration }}"
-            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/runbooks/DbfsCertificateExpiring.md"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfscertificateexpiring"

@@ -1,5 +1,6 @@
-//! `docs/machines.md` on machines that are namespaces (`machines.sh`): the package of this build is installed on each, and the
-//! commands of its units run as its user. Then a machine is switched off, and all servers restart one after the other under load.
+//! Runs `docs/install/linux.md` on machines simulated by namespaces (`machines.sh`). Each machine installs the package
+//! of this build and runs the commands of its units. The test then switches one machine off, and finally does a rolling
+//! restart under load.
 
 use dbfs_tests::{dbfs_binary, skip};
 
@@ -7,7 +8,7 @@ use super::page::{Block, Command, blocks};
 use super::shell::Shell;
 use super::{Reader, read, root};
 
-pub(super) const PAGE: &str = "docs/machines.md";
+pub(super) const PAGE: &str = "docs/install/linux.md";
 
 /// Runs a command in new namespaces. All processes in them end with it.
 const ISOLATED: [&str; 6] = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"];

@@ -1,4 +1,4 @@
-# Machines for the commands of docs/machines.md, with stand-ins for apt, ssh, sudo and systemctl.
+# Machines for the commands of docs/install/linux.md, with stand-ins for apt, ssh, sudo and systemctl.
 #
 # `machines.rs` reads this file into a shell that has namespaces of its own for the network, mounts and processes, so that
 # everything ends with that shell. Machine N has the address 10.0.0.N, a host name, and the files below $MACHINES/N as its /etc

@@ -14,24 +14,34 @@ use dbfs_tests::{own_ports, skip, until};
 use page::{Block, Command, blocks};
 use shell::Shell;
 
-/// An installation of `dbfs up`, and what a user does with it.
-const FOR_USERS: [&str; 3] = ["README.md", "docs/using.md", "docs/first-steps.md"];
+/// Pages that share the installation that the README starts with `dbfs up`.
+const FOR_USERS: [&str; 2] = ["README.md", "docs/using.md"];
 
-/// An installation by hand, and what its operator does with it.
-const FOR_OPERATORS: [&str; 3] = [BY_HAND, "docs/operating.md", "docs/servers.md"];
-const BY_HAND: &str = "docs/by-hand.md";
+/// Starts and deletes its own installation.
+const QUICK_START: &str = "docs/quick-start.md";
 
-/// A page for each alert.
-const ALERTS: &str = "docs/runbooks";
+/// Pages that share the installation by hand. Each continues from the state that the previous one leaves.
+const FOR_OPERATORS: [&str; 4] = [
+    BY_HAND,
+    "docs/operate/nodes-and-disks.md",
+    "docs/operate/recovery.md",
+    "docs/operate/upgrade-and-certificates.md",
+];
+const BY_HAND: &str = "docs/install/by-hand.md";
+
+/// The runbooks of all alerts.
+const ALERTS: &str = "docs/operate/alerts.md";
+
+/// The directories that contain pages.
+const DIRECTORIES: [&str; 6] = [".", "docs", "docs/install", "docs/internals", "docs/operate", "docs/reference"];
 
 /// Pages whose commands are not run, with the reason.
-const NOT_RUN: [(&str, &str); 6] = [
-    ("docs/containers.md", "needs Docker or Podman, and builds a release"),
+const NOT_RUN: [(&str, &str); 5] = [
+    ("docs/install/containers.md", "needs Docker or Podman, and builds a release"),
     ("docs/contributing.md", "builds and tests the sources"),
-    ("docs/kubernetes.md", "needs a cluster of Kubernetes"),
-    ("docs/measurements.md", "takes hours"),
-    ("docs/performance.md", "takes ten minutes, and needs root for the other file system"),
-    ("docs/monitoring.md", "needs Prometheus and Grafana; `monitoring.rs` has Prometheus watch an installation"),
+    ("docs/install/kubernetes.md", "needs a Kubernetes cluster"),
+    ("docs/performance.md", "takes hours, and needs root for the other file system"),
+    ("docs/operate/monitoring.md", "needs Prometheus and Grafana; `monitoring.rs` tests the rules with Prometheus"),
 ];
 
 /// Commands that are not run wherever they are: programs that are not on every machine or need its administrator, and what
@@ -48,7 +58,7 @@ const LEFT_OUT: [&str; 9] = [
     "timedatectl",
 ];
 
-/// What the pages of alerts leave open, and its value in the installation by hand.
+/// The placeholders in the runbooks, and their values in the installation by hand.
 const OPEN: [(&str, &str); 7] = [
     ("--ca-dir CA ", "--ca-dir ca "),
     ("CLUSTER", "alpha"),
@@ -68,6 +78,11 @@ fn what_the_pages_for_users_say_works() {
 }
 
 #[test]
+fn quick_start_examples_work() {
+    Reader::new(&[]).follow(QUICK_START);
+}
+
+#[test]
 fn what_the_pages_for_operators_say_works() {
     let mut reader = Reader::new(&ports());
     for page in FOR_OPERATORS {
@@ -80,9 +95,7 @@ fn what_the_pages_of_alerts_say_works() {
     let mut reader = Reader::new(&ports());
     reader.follow(BY_HAND);
     reader.replaced.extend(OPEN.map(|(word, value)| (word.to_owned(), value.to_owned())));
-    for page in pages_in(ALERTS) {
-        reader.follow(&page);
-    }
+    reader.follow(ALERTS);
 }
 
 /// The beginnings of the ports in the pages, and of free ones, which come in blocks of ten.
@@ -96,10 +109,10 @@ fn every_page_with_commands_is_run_or_says_why_not() {
     let known: BTreeSet<&str> = FOR_USERS
         .into_iter()
         .chain(FOR_OPERATORS)
-        .chain([machines::PAGE])
+        .chain([QUICK_START, ALERTS, machines::PAGE])
         .chain(NOT_RUN.map(|(page, _)| page))
         .collect();
-    let all = pages_in("docs").into_iter().chain(pages_in(".").into_iter().map(|page| page.replace("./", "")));
+    let all = DIRECTORIES.into_iter().flat_map(pages_in).map(|page| page.replace("./", ""));
     for page in all.filter(|page| !known.contains(page.as_str())) {
         assert!(blocks(&read(&page)).is_empty(), "{page} has commands: name it in tests/real/pages/mod.rs");
     }
@@ -115,7 +128,7 @@ fn the_book_is_built() {
     let Ok(built) = mdbook.args(["build", "--dest-dir"]).arg(book.path()).current_dir(root()).output() else {
         return skip("mdbook is not installed; when it is, run: mdbook build");
     };
-    assert!(built.status.success() && book.path().join("docs/machines.html").is_file(), "{built:?}");
+    assert!(built.status.success() && book.path().join("docs/install/linux.html").is_file(), "{built:?}");
 }
 
 /// Somebody who types the commands of pages.

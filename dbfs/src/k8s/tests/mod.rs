@@ -124,7 +124,7 @@ fn the_overlay_for_monitoring_has_all_rules_and_dashboards() {
 /// The jobs that the documentation shows.
 #[test]
 fn documented_jobs_understand_their_arguments() {
-    let page = std::fs::read_to_string(repository().join("docs/kubernetes.md")).unwrap();
+    let page = std::fs::read_to_string(repository().join("docs/install/kubernetes.md")).unwrap();
     let blocks = page.split("```yaml\n").skip(1).map(|rest| rest.split("```").next().unwrap());
     let jobs: Vec<Value> = blocks.flat_map(documents).filter(|document| document["kind"] == "Job").collect();
     let run = |job: &Value| command_of(&job["spec"]["template"]["spec"]["containers"][0]);
@@ -242,7 +242,7 @@ fn check_pod(pod: &Pod, all: &[Value]) {
         if let Some(map) = volume["configMap"]["name"].as_str() {
             named(all, "ConfigMap", map);
         }
-        // docs/kubernetes.md creates these by hand.
+        // docs/install/kubernetes.md creates these by hand.
         if let Some(secret) = volume["secret"]["secretName"].as_str() {
             assert!(["dbfs-ca", "dbfs-admin"].contains(&secret), "{secret}");
         }

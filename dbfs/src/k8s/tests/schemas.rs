@@ -1,4 +1,4 @@
-//! Checks all objects against the schemas of every version of Kubernetes that docs/kubernetes.md names. They allow no unknown
+//! Checks all objects against the schemas of every version of Kubernetes that docs/install/kubernetes.md names. They allow no unknown
 //! field.
 
 use std::collections::BTreeMap;
