@@ -404,8 +404,9 @@ mod tests {
     const HEADER: &str = "\
 # Error codes
 
-A command that fails names the code of its error (`error[E_BUSY]: ...`) and ends with an [exit code](using.md#exit-codes). `dbfs
-explain CODE` prints what is here. This page is written from the code.
+A failed command prints an error code (`error[E_BUSY]: ...`) and exits with the
+[status](../using.md#exit-codes) listed here. `dbfs explain CODE` prints the same explanation. This page is generated
+from the code.
 
 | code | exit code | meaning | what to do |
 |---|---|---|---|

@@ -1,4 +1,4 @@
-//! JSON output, a contract with scripts that `docs/json.md` lists: fields are added, never renamed or removed. The
+//! JSON output, a contract with scripts that `docs/reference/json.md` lists: fields are added, never renamed or removed. The
 //! types of the library define most fields; commands add to them here.
 
 use serde::Serialize;

@@ -1,4 +1,4 @@
-//! A cache of small files in Redis that the clients of one site share (`docs/decisions/0033`).
+//! A cache of small files in Redis that the clients of one site share (`docs/security.md#shared-cache`).
 //!
 //! Invariants: it is never trusted: what it returns has the digest that the supernodes state, or is dropped (P3). It is never needed:
 //! a failure costs at most the budget, and after some in a row it is left alone for a while (a circuit breaker). It learns nothing:

@@ -151,7 +151,7 @@ mod tests {
     const HEADER: &str = "\
 # Commands
 
-What `--help` prints, for every command. This page is written from the code.
+The output of `--help` for every command. This page is generated from the code.
 ";
 
     #[test]

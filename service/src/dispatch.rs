@@ -125,7 +125,7 @@ impl Dispatcher {
         Box::pin(self.answer(lane, received, Box::pin(handler)).map_ok(move |reply| reply.map(typed)))
     }
 
-    /// Boxed and not generic, so that it is compiled once, and not for each call of each service (decision 0013).
+    /// Boxed and not generic, so that it is compiled once, and not for each call of each service (`docs/contributing.md#build-time`).
     fn answer<'a>(&'a self, lane: &'a Admission, received: Received, handler: AnyHandler) -> Answer<'a, AnyReply> {
         Box::pin(self.run(lane, received, handler))
     }

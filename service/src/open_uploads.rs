@@ -1,4 +1,4 @@
-//! Uploads that a leader opens without a commit, in either tier (decisions 0007 and 0010).
+//! Uploads that a leader opens without a commit, in either tier (`docs/internals/decisions.md#uploads-open-without-a-commit`).
 //!
 //! Such an upload takes its number from a block that an earlier commit has reserved ([`ReservedNumbers`]), and exists only in the
 //! leader's memory ([`OpenUploads`]). It gets its row from the command that ends it, or from one of its own if it lasts. If the

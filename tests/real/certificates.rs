@@ -15,7 +15,7 @@ use rcgen::{
 
 use crate::restart::{Ending, work};
 
-/// The metric of `docs/metrics.md`.
+/// The metric of `docs/reference/metrics.md`.
 const EXPIRY: &str = "dbfs_certificate_expiry_timestamp_seconds";
 
 #[test]

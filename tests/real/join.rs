@@ -1,4 +1,4 @@
-//! A machine is added to an installation, as `docs/operating.md` describes it.
+//! A machine is added to an installation, as `docs/operate/nodes-and-disks.md` describes it.
 
 use std::process::Stdio;
 

@@ -1,7 +1,7 @@
 //! Measures what repair, restarts and idleness take. It asserts nothing, because other processes share the processors. Run it
 //! by hand: `cargo test --release -p dbfs --test real -- --ignored --nocapture --test-threads 1 measurements`.
 //!
-//! `docs/measurements.md` keeps the results.
+//! `docs/performance.md` keeps the results.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! A hostile client stores as much as it can with a small quota, in several ways, while an honest user uploads. At no
-//! time more is on the disks than `docs/security.md` says, and after the time that it says it is gone (P8, P10).
+//! time more is on the disks than `docs/reference/limits.md` says, and after the time that it says it is gone (P8, P10).
 
 use std::sync::Arc;
 use std::time::Duration;

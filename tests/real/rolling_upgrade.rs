@@ -9,7 +9,7 @@ use crate::restart::{Ending, work};
 
 /// The program of the previous release.
 const PREVIOUS: &str = "DBFS_PREVIOUS";
-/// The feature level at which a group works, and the highest one that a build knows (`docs/decisions/0012`).
+/// The feature level at which a group works, and the highest one that a build knows (`docs/internals/decisions.md#feature-levels`).
 const LEVEL: &str = "dbfs_raft_feature_level";
 const LEVEL_KNOWN: &str = "dbfs_raft_feature_level_known";
 

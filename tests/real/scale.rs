@@ -1,5 +1,5 @@
 //! Measures servers with very many names or chunks. It asserts nothing about speed. Run it by hand, one test at a time:
-//! `cargo test --release -p dbfs --test real -- --ignored --nocapture --test-threads 1 scale::`. `docs/scaling.md` keeps the results.
+//! `cargo test --release -p dbfs --test real -- --ignored --nocapture --test-threads 1 scale::`. `docs/performance.md` keeps the results.
 
 use std::num::NonZeroU32;
 use std::time::Duration;

@@ -38,7 +38,7 @@ const PATIENCE: Duration = Duration::from_secs(180);
 const OWN_FILES_BYTES_MAX: u64 = 8 << 20;
 
 /// Everything that normally takes minutes or days happens within seconds: deletion, repair, inventories and scrubbing meet the faults.
-/// Each time in the table "what is left by" of `docs/security.md` has to fit into [`PATIENCE`].
+/// Each time in the table "Data left by" of `docs/reference/limits.md` has to fit into [`PATIENCE`].
 const FAST: [(&str, &str); 13] = [
     ("DBFS__SUPERNODE__TIMINGS__TRASH_KEEP", "500ms"),
     ("DBFS__SUPERNODE__TIMINGS__TIDY_PERIOD", "200ms"),

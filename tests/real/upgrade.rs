@@ -13,7 +13,7 @@ use crate::restart::move_to_own_ports;
 const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
 /// Stands in the archive for the directory of the installation.
 const PLACE: &str = "/installation-of-the-fixture";
-/// The length of each file: without a chunk, and with a record of each layout (`docs/formats.md`).
+/// The length of each file: without a chunk, and with a record of each layout (`docs/internals/formats.md`).
 const LENGTHS: [u64; 3] = [0, 100, 70_000];
 
 fn fixtures() -> PathBuf {

@@ -325,14 +325,14 @@ impl Installation {
     /// Reads a metric of the process `name` from its endpoint, and returns the sum of its samples.
     ///
     /// # Panics
-    /// The endpoint does not answer, or `docs/metrics.md` does not have the metric: its sum would be 0 whatever happens.
+    /// The endpoint does not answer, or `docs/reference/metrics.md` does not have the metric: its sum would be 0 whatever happens.
     pub fn metric(&self, name: &str, metric: &str) -> f64 {
         self.metric_with(name, metric, "")
     }
 
     /// As [`Installation::metric`], of the series whose labels contain the text `label`.
     pub fn metric_with(&self, name: &str, metric: &str, label: &str) -> f64 {
-        let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/metrics.md"));
+        let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/metrics.md"));
         let listed = format!("`{}`", metric.trim_end_matches("_count").trim_end_matches("_sum"));
         assert!(page.is_ok_and(|page| page.contains(&listed)), "there is no metric {metric}");
         self.metrics(name)

@@ -2,17 +2,17 @@
 
 use std::path::Path;
 
-/// Compares the page `docs/NAME` with `fresh`. With `DBFS_WRITE_PAGES` in the environment it is written instead.
+/// Compares the page `docs/reference/NAME` with `fresh`. With `DBFS_WRITE_PAGES` in the environment it is written instead.
 ///
 /// # Panics
 /// They differ, or the page cannot be read or written.
 pub fn check_page(name: &str, fresh: &str) {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(name);
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference").join(name);
     if std::env::var_os("DBFS_WRITE_PAGES").is_some() {
         return std::fs::write(file, fresh).expect("the page can be written");
     }
     let written = std::fs::read_to_string(file).unwrap_or_default();
     let differs = written.lines().zip(fresh.lines()).find(|(written, fresh)| written != fresh);
     let how = "DBFS_WRITE_PAGES=1 cargo test -p dbfs-cli -p dbfs --lib --bins the_page_says";
-    assert!(written == fresh, "docs/{name} is out of date ({differs:?}); write it: {how}");
+    assert!(written == fresh, "docs/reference/{name} is out of date ({differs:?}); write it: {how}");
 }

@@ -7,6 +7,8 @@ use crate::tree::{SourceFile, Tree};
 
 const BOOK: &str = "book/";
 const SUMMARY: &str = "book/SUMMARY.md";
+/// Pages in this directory document the tests and need not be chapters of the book.
+const TESTS: &str = "tests/";
 
 pub(crate) fn check(tree: &Tree) -> Vec<String> {
     let in_book = |file: &SourceFile| file.path.strip_prefix(BOOK).unwrap_or(&file.path).to_owned();
@@ -32,7 +34,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<String> {
         }
     }
     let pages = files.iter().filter(|(place, page)| place.ends_with(".md") && page.path != SUMMARY);
-    let missing = pages.filter(|(place, _)| !chapters.contains(*place));
+    let missing = pages.filter(|(place, _)| !chapters.contains(*place) && !place.starts_with(TESTS));
     findings.extend(missing.map(|(_, page)| format!("{}: is no chapter of the book: name it in {SUMMARY}", page.path)));
     findings
 }
@@ -92,7 +94,7 @@ mod tests {
 
     #[test]
     fn links_are_resolved_as_browsers_do() {
-        assert_eq!(resolve("docs/runbooks/A.md", "../operating.md"), "docs/operating.md");
+        assert_eq!(resolve("docs/operate/alerts.md", "../sizing.md"), "docs/sizing.md");
         assert_eq!(resolve("README.md", "./docs/using.md"), "docs/using.md");
         assert_eq!(anchor("What `dbfs up` does, and why"), "what-dbfs-up-does-and-why");
         let page = "# A b\n[x](y.md#z) [w](https://a/b)\n```console\n# no heading\n[n](o)\n```\n[a](#a-b)\n[c]: d.md\n";

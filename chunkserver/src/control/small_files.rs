@@ -1,4 +1,4 @@
-//! While this node leads: takes over small files from supernodes that keep too many (`docs/decisions/0035`).
+//! While this node leads: takes over small files from supernodes that keep too many (`docs/internals/decisions.md#inline-files`).
 //!
 //! The leader acts as the client of an upload that the supernodes have opened: it plans the one chunk, sends it to the primary and
 //! seals it. Invariant (P1): the supernodes keep the content until they publish the upload, so that any step may fail.

@@ -221,7 +221,7 @@ mod tests {
         time.advance(Duration::from_secs(1));
         view.learn(asked, rules(0, &[]));
         assert_eq!(found(), good);
-        // A login that ended just after the request was sent is refused 8 s later, which `SECURITY.md` promises.
+        // A login that ended just after the request was sent is refused 8 s later, which `docs/security.md` promises.
         time.advance(Duration::from_secs(7));
         assert_eq!(found(), unknown);
         assert_eq!(view.verify(&ticket(one)), Err(ticket::Error::UnknownKey));

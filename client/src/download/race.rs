@@ -1,7 +1,7 @@
 //! Reads a part of a chunk from its copies: from one, and from the next one too while the first is silent for longer than
 //! usual (a hedged request). The copy that sends the next bytes first is used alone.
 //!
-//! Slow is not stuck (`docs/decisions/0011`): a node is late only while no byte of it arrives. Every byte is verified, and
+//! Slow is not stuck (`docs/internals/decisions.md#timeouts-detect-silence`): a node is late only while no byte of it arrives. Every byte is verified, and
 //! the caller trims what it has already.
 
 use std::collections::VecDeque;

@@ -1,6 +1,6 @@
 //! The status of the whole installation: groups, leaders, nodes, space, durability in force.
 //!
-//! The JSON form of these types is a contract with scripts: see `docs/json.md`.
+//! The JSON form of these types is a contract with scripts: see `docs/reference/json.md`.
 
 use std::time::Duration;
 

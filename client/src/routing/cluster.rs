@@ -61,7 +61,7 @@ impl Cluster {
     }
 
     /// Returns which of two nodes hangs: it does not answer a new connection, and the other one does. If neither answers,
-    /// the way to them may be slow, which is no reason to give up on one (`docs/decisions/0011`).
+    /// the way to them may be slow, which is no reason to give up on one (`docs/internals/decisions.md#timeouts-detect-silence`).
     ///
     /// `patience`: how long the second node may take in any case. Servers that share a busy machine answer in turns.
     pub(crate) async fn find_hung(&self, clock: &Clock, nodes: [&Target; 2], patience: Duration) -> Option<NodeId> {

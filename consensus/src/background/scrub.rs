@@ -2,8 +2,8 @@
 //! not (P5), a few pages a second.
 //!
 //! A page that fails its checksum may be one that is being written, or one that SQLite does not use. So the whole database is
-//! checked before the member ends. Its next start then fetches the data from the others ([decision
-//! 0019](../../../docs/decisions/0019-a-damaged-member-joins-again.md)).
+//! checked before the member ends. Its next start then fetches the data from the others
+//! (`docs/internals/decisions.md#rejoining-after-damage`).
 
 use std::fs::File;
 use std::io;

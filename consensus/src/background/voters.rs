@@ -130,8 +130,8 @@ async fn execute(proposer: &LogProposer, step: Step, view: &View) -> Result<(), 
 }
 
 /// Removes a member that has lost its log from Raft's configuration, as voter and as learner. Returns once that is
-/// committed: whatever it acknowledged or voted for before, nobody counts on it any more ([decision
-/// 0019](../../../docs/decisions/0019-a-damaged-member-joins-again.md)). [`run`] adds it again as a learner.
+/// committed: whatever it acknowledged or voted for before, nobody counts on it any more
+/// (`docs/internals/decisions.md#rejoining-after-damage`). [`run`] adds it again as a learner.
 pub(crate) async fn remove(proposer: &LogProposer, node: u64) -> Result<(), Error> {
     let mut membership = {
         let metrics = proposer.raft.server_metrics();

@@ -1,5 +1,5 @@
-//! Checks whether a member can continue with its log and its tables ([decision
-//! 0019](../../../docs/decisions/0019-a-damaged-member-joins-again.md)).
+//! Checks whether a member can continue with its log and its tables
+//! (`docs/internals/decisions.md#rejoining-after-damage`).
 //!
 //! Every start reads the log's write-ahead log, opens both databases, and looks for their first rows and the log's last one. A member that has
 //! failed leaves a mark in its directory; its next start reads every page. Only what is lost for certain counts as damage:

@@ -1,5 +1,5 @@
-//! Gives a node its place in the group back whose data directory was lost ([decision
-//! 0019](../../../docs/decisions/0019-a-damaged-member-joins-again.md)).
+//! Gives a node its place in the group back whose data directory was lost
+//! (`docs/internals/decisions.md#rejoining-after-damage`).
 //!
 //! Invariant (P1): nobody knows any more what the member has voted for and acknowledged. So the identity that is
 //! written here has no nonce, and with such a one `start.rs` has the group remove the member from the Raft

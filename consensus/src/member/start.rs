@@ -6,8 +6,8 @@
 //! - A join request carries a nonce that is already durable, so that a retry after a lost reply creates no second
 //!   member.
 //! - From [`Stage::Member`] on, the member starts with an empty log only after the group has removed it from the Raft
-//!   configuration: a voter that forgot its vote could elect two leaders in one term ([decision
-//!   0019](../../../docs/decisions/0019-a-damaged-member-joins-again.md)).
+//!   configuration: a voter that forgot its vote could elect two leaders in one term
+//!   (`docs/internals/decisions.md#rejoining-after-damage`).
 //! - A member stands for no election before its log has the entry with which it joined. Earlier Raft configurations may
 //!   say that a member which came back with an empty log is the only voter: it would elect itself.
 //! - A member is bound to its key ([`OwnKey`]), which is durable before it joins.

@@ -1,7 +1,7 @@
 //! `dbfs node disk`: adds, removes and replaces the disks of a running node, on its machine.
 //!
 //! The configuration file stays the only list of the disks: the commands edit it, ask the node to read it, and wait for the
-//! node (decision 0027). Invariant: they delete nothing on a disk, and an interrupted command can be repeated.
+//! node (`docs/internals/decisions.md#smaller-decisions`). Invariant: they delete nothing on a disk, and an interrupted command can be repeated.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,7 @@
 //! The bulk data plane: framed TCP over TLS beside gRPC, because gRPC costs 1.4 to 2 times the CPU per byte.
 //!
 //! [`grant`] states what a node may be asked to do, [`receipt`] what it has stored. [`frame`] and [`message`] define
-//! the bytes on the wire (specified in `docs/formats.md`); [`transport`] reads and writes them. The client side is
+//! the bytes on the wire (specified in `docs/internals/formats.md`); [`transport`] reads and writes them. The client side is
 //! [`dial`] (connect), [`put`], [`get`], [`pipeline`] (many small puts on one connection) and [`pool`]; the server
 //! side is in the chunkserver.
 

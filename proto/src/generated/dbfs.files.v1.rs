@@ -72,7 +72,7 @@ pub struct ChunkReceipt {
     pub attempt: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "5")]
     pub length: u64,
-    /// BLAKE3 chaining value of the chunk at its place in the file (docs/formats.md), 32 bytes.
+    /// BLAKE3 chaining value of the chunk at its place in the file (docs/internals/formats.md), 32 bytes.
     #[prost(bytes = "bytes", tag = "6")]
     pub digest: ::prost::bytes::Bytes,
     #[prost(message, repeated, tag = "7")]
@@ -87,7 +87,7 @@ pub struct ReceiptCopy {
     pub disk_id: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "3")]
     pub key_id: u64,
-    /// HMAC-SHA-256 by the node over the fields above (docs/formats.md), 32 bytes.
+    /// HMAC-SHA-256 by the node over the fields above (docs/internals/formats.md), 32 bytes.
     #[prost(bytes = "bytes", tag = "4")]
     pub mac: ::prost::bytes::Bytes,
 }

@@ -355,7 +355,7 @@ pub struct Entry {
     pub modified_wall_millis: u64,
     #[prost(string, tag = "7")]
     pub owner: ::prost::alloc::string::String,
-    /// Of files and directories. Keys that begin with `dbfs.` are the system's own (docs/formats.md).
+    /// Of files and directories. Keys that begin with `dbfs.` are the system's own (docs/internals/formats.md).
     #[prost(map = "string, string", tag = "8")]
     pub metadata: ::std::collections::HashMap<
         ::prost::alloc::string::String,

@@ -1,5 +1,5 @@
 //! [`metrics!`](crate::metrics): the table of a crate's metrics. Each stands there once, with its name, its type, its labels and
-//! its description; `docs/metrics.md` is generated from it.
+//! its description; `docs/reference/metrics.md` is generated from it.
 //!
 //! Some metrics are counted where things happen. Others are set only when `/metrics` is read ([`Reading`]), by a function that
 //! knows the current values.
@@ -167,7 +167,7 @@ pub trait MetricTable: Sized + Send + Sync + 'static {
     }
 }
 
-/// A table as `docs/metrics.md` shows it.
+/// A table as `docs/reference/metrics.md` shows it.
 #[derive(Clone, Copy, Debug)]
 pub struct Section {
     pub title: &'static str,

@@ -1,4 +1,4 @@
-//! The search index: finds the ranges of file names that may contain a text (decision 0025).
+//! The search index: finds the ranges of file names that may contain a text (`docs/internals/decisions.md#search-index`).
 //!
 //! Each supernode derives its own from its tables, behind the log and in a database of its own. Searches only get faster by it: while
 //! it is missing, damaged or being built, they walk the tree.

@@ -1,5 +1,5 @@
 //! The JSON contract: with `--json` every command prints only JSON, in success and in failure, with the fields that
-//! `docs/json.md` lists. A command without a row in `rows.rs` fails the test.
+//! `docs/reference/json.md` lists. A command without a row in `rows.rs` fails the test.
 
 mod page;
 mod rows;

@@ -1,10 +1,10 @@
-//! Reads `docs/json.md` as a schema: the fields of each command, and which of them are required.
+//! Reads `docs/reference/json.md` as a schema: the fields of each command, and which of them are required.
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/json.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/json.md");
 
 /// The sections of the page, by title.
 pub(super) struct Page(BTreeMap<String, Section>);
@@ -58,7 +58,7 @@ impl Page {
     #[track_caller]
     fn fields_of(&self, name: &str) -> Fields {
         let section = self.0.get(name);
-        let section = section.unwrap_or_else(|| panic!("docs/json.md has no section {name}"));
+        let section = section.unwrap_or_else(|| panic!("docs/reference/json.md has no section {name}"));
         let mut fields = section.fields.clone();
         for included in &section.includes {
             fields.extend(self.fields_of(included));
@@ -104,7 +104,7 @@ fn fields(lines: &[&str], depth: usize) -> Fields {
     let one = |(start, end): (&usize, usize)| {
         let (name, text) = lines[*start][bullet.len()..].split_once('`').unwrap();
         let field = Field {
-            is_always: !text.contains("*(sometimes)*"),
+            is_always: !text.contains("*(optional)*"),
             is_open: text.contains("*(any keys)*"),
             below: fields(&lines[start + 1..end], depth + 1),
             link: link(text),

@@ -3,7 +3,7 @@
 /// The digest of a key that nobody has.
 pub(super) const KEY: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
-/// Commands that succeed, each with the section of `docs/json.md` that describes its output.
+/// Commands that succeed, each with the section of `docs/reference/json.md` that describes its output.
 pub(super) const SUCCESSES: &[(&str, &[&str])] = &[
     ("upload --dry-run", &["upload", "-n", "FILE", "/admin/f"]),
     ("upload", &["upload", "--meta", "a=b", "FILE", "/admin/f"]),

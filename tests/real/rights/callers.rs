@@ -15,7 +15,7 @@ use tonic::transport::Channel;
 #[derive(Clone)]
 pub(crate) struct Caller {
     pub(crate) name: &'static str,
-    /// The rights of `docs/security.md` that it has, and `grants`.
+    /// The rights of `docs/reference/permissions.md` that it has, and `grants`.
     pub(crate) rights: &'static [&'static str],
     pub(crate) token: String,
     pub(crate) upload_ticket: Vec<u8>,

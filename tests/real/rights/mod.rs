@@ -1,5 +1,5 @@
 //! Every method of every service, and the requests of the bulk protocol, called by every kind of caller: each gets what
-//! `docs/security.md` says, and nothing else (P9).
+//! `docs/reference/permissions.md` says, and nothing else (P9).
 
 pub(crate) mod callers;
 pub(crate) mod calls;
@@ -82,7 +82,7 @@ async fn every_caller_gets_what_the_table_says() {
             }
         }
         for operation in world.operations() {
-            let right = grants.get(table::name(operation)).expect("docs/security.md has a row for each grant");
+            let right = grants.get(table::name(operation)).expect("permissions.md has a row for each grant");
             let done = calls::transfer(&world, caller, operation).await;
             let is_refused = done.as_ref().is_err_and(|error| matches!(error.kind(), Kind::Denied | Kind::Stale));
             if is_refused == caller.rights.contains(&right.as_str()) || (done.is_err() && !is_refused) {
@@ -91,7 +91,7 @@ async fn every_caller_gets_what_the_table_says() {
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
-    assert_eq!(grants.len(), world.operations().len(), "docs/security.md has a row for each grant, and no other");
+    assert_eq!(grants.len(), world.operations().len(), "permissions.md has a row for each grant, and no other");
     let log = std::fs::read_to_string(&installation.process("alpha-1").log).unwrap();
     let is_alarm = |line: &str| line.contains("ERROR") && line.contains("refused a message in the name of a member");
     assert!(log.lines().any(is_alarm), "the stranger with a certificate of the cluster raises an alarm");

@@ -1,10 +1,13 @@
-//! The tables of `docs/security.md`, and the methods and frames that they have to name.
+//! Reads the tables of the permissions and limits references, and checks that they are complete.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use proto::bulk::frame::FrameType;
 use proto::bulk::grant::Operation;
+
+const PERMISSIONS: &str = "docs/reference/permissions.md";
+const LIMITS: &str = "docs/reference/limits.md";
 
 /// The right that a method needs at each port.
 pub(crate) struct Rights {
@@ -19,7 +22,7 @@ fn read(path: &str) -> String {
 
 /// Every row whose first cell is code: that cell without its quotes, and the other cells.
 fn rows() -> Vec<(String, Vec<String>)> {
-    let text = read("docs/security.md");
+    let text = read(PERMISSIONS);
     let cells =
         |line: &str| -> Vec<String> { line.trim_matches('|').split('|').map(|cell| cell.trim().to_owned()).collect() };
     let rows = text.lines().filter(|line| line.starts_with("| `")).map(cells);
@@ -28,7 +31,7 @@ fn rows() -> Vec<(String, Vec<String>)> {
 
 /// Checks that each limit of the configuration has a row with its default, and that the metrics of the rows exist.
 pub(crate) fn check_limits() {
-    let (text, config) = (read("docs/security.md"), read("config.yaml"));
+    let (text, config) = (read(LIMITS), read("config.yaml"));
     let rows: Vec<&str> = text.lines().filter(|line| line.starts_with("| ")).collect();
     let (mut section, mut checked) = (String::new(), 0);
     for line in config.lines().filter(|line| !line.trim_start().starts_with('#')) {
@@ -42,13 +45,13 @@ pub(crate) fn check_limits() {
         }
         let number: String = value.trim().chars().take_while(char::is_ascii_digit).collect();
         let is_told = |row: &&str| row.contains(&format!("`{key}`")) && row.contains(&number);
-        assert!(rows.iter().any(is_told), "docs/security.md needs a row with `{key}` and {number}");
+        assert!(rows.iter().any(is_told), "{LIMITS} needs a row with `{key}` and {number}");
         checked += 1;
     }
     assert!(checked > 20, "{checked}");
-    let metrics = read("docs/metrics.md");
+    let metrics = read("docs/reference/metrics.md");
     for word in rows.iter().flat_map(|row| row.split(['`', '{'])).filter(|word| word.starts_with("dbfs_")) {
-        assert!(metrics.contains(&format!("| `{word}` |")), "docs/security.md names {word}, which is no metric");
+        assert!(metrics.contains(&format!("| `{word}` |")), "{LIMITS} names {word}, which is no metric");
     }
 }
 
@@ -63,7 +66,7 @@ pub(crate) fn methods() -> BTreeMap<String, Rights> {
         .map(|(name, cells)| (name, Rights { at_supernode: cells[0].clone(), at_chunkserver: cells[1].clone() }))
         .collect();
     let named: BTreeSet<String> = found.keys().cloned().collect();
-    assert_eq!(named, declared(), "docs/security.md has a row for each method, and no other");
+    assert_eq!(named, declared(), "{PERMISSIONS} has a row for each method, and no other");
     found
 }
 
@@ -94,8 +97,8 @@ fn declared() -> BTreeSet<String> {
 
 /// The rights that the grants of the bulk protocol need, by the names of their operations.
 pub(crate) fn grants() -> BTreeMap<String, String> {
-    let text = read("docs/security.md");
-    let rows = text.lines().skip_while(|line| !line.starts_with("| grant to |")).skip(2);
+    let text = read(PERMISSIONS);
+    let rows = text.lines().skip_while(|line| !line.starts_with("| Grant to |")).skip(2);
     let cells =
         rows.take_while(|line| line.starts_with('|')).map(|line| line.trim_matches('|').split('|').map(str::trim));
     cells.map(|mut cells| (cells.next().unwrap().to_owned(), cells.next_back().unwrap().to_owned())).collect()
@@ -133,5 +136,5 @@ pub(crate) fn check_frames() {
         FrameType::Failed => "FAILED",
     };
     let all: BTreeSet<String> = FrameType::ALL.iter().map(|(frame, _)| name(*frame).to_owned()).collect();
-    assert_eq!(named, all, "docs/security.md has each frame, and no other");
+    assert_eq!(named, all, "{PERMISSIONS} has each frame, and no other");
 }

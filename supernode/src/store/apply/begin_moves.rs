@@ -1,4 +1,4 @@
-//! Opens uploads that take the content of the oldest small files to a cluster (`docs/decisions/0035`).
+//! Opens uploads that take the content of the oldest small files to a cluster (`docs/internals/decisions.md#inline-files`).
 //!
 //! A move is an ordinary upload of no user, so that it ends, is reported and is reclaimed like any other. Only its publication
 //! differs (`finish_move.rs`). Until then the names group keeps the content.
