@@ -1,4 +1,4 @@
-//! A cache of small files in Redis that the clients of one site share (`docs/decisions/0033`).
+//! A cache of small files in Redis that the clients of one site share (`docs/security.md#shared-cache`).
 //!
 //! Invariants:
 //! - The cache is never trusted: content that does not match the digest from the supernodes is dropped (P3).

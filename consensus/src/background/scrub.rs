@@ -3,7 +3,7 @@
 //!
 //! A page may also fail its checksum because it is being written, or because SQLite does not use it. The whole database
 //! is therefore checked before the member fails. At its next start, the member fetches the data from the others
-//! ([decision 0019](../../../docs/decisions/0019-a-damaged-member-joins-again.md)).
+//! (`docs/internals/decisions.md#rejoining-after-damage`).
 
 use std::fs::File;
 use std::io;

@@ -1,5 +1,5 @@
-//! Checks whether a member can continue with its log and its tables ([decision
-//! 0019](../../../docs/decisions/0019-a-damaged-member-joins-again.md)).
+//! Checks whether a member can continue with its log and its tables
+//! (`docs/internals/decisions.md#rejoining-after-damage`).
 //!
 //! Every start reads the log's write-ahead log, opens both databases, and reads their first rows and the last log
 //! entry. A failed member leaves a marker in its directory, which makes the next start read every page. Only definite

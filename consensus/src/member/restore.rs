@@ -1,5 +1,4 @@
-//! Restores the group membership of a node that has lost its data directory ([decision
-//! 0019](../../../docs/decisions/0019-a-damaged-member-joins-again.md)).
+//! Restores the group membership of a node that has lost its data directory (`docs/internals/decisions.md#rejoining-after-damage`).
 //!
 //! Invariant (P1): the member's votes and acknowledgements are lost. The identity written here therefore has no nonce.
 //! When `start.rs` finds such an identity, it asks the group to remove the member from the Raft configuration before

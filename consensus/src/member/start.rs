@@ -6,8 +6,8 @@
 //! - A join request carries a nonce that is already durable, so that a retry after a lost reply creates no second
 //!   member.
 //! - From [`Stage::Member`] on, the member starts with an empty log only after the group has removed it from the Raft
-//!   configuration: a voter that forgot its vote could elect two leaders in one term ([decision
-//!   0019](../../../docs/decisions/0019-a-damaged-member-joins-again.md)).
+//!   configuration: a voter that forgot its vote could elect two leaders in one term
+//!   (`docs/internals/decisions.md#rejoining-after-damage`).
 //! - A member does not stand for election until its log contains its own join entry. Otherwise a member that rejoined
 //!   with an empty log could elect itself, because an early Raft configuration may list it as the only voter.
 //! - A member is bound to its key ([`OwnKey`]), which is durable before it joins.

@@ -1,5 +1,5 @@
 //! [`metrics!`](crate::metrics): the table of a crate's metrics. Each metric is declared once, with its name, type,
-//! labels and description; `docs/metrics.md` is generated from the table.
+//! labels and description; `docs/reference/metrics.md` is generated from the table.
 //!
 //! Some metrics are updated when an event occurs. Others ([`Reading`]) are set by a callback whenever `/metrics` is
 //! scraped.
@@ -164,7 +164,7 @@ pub trait MetricTable: Sized + Send + Sync + 'static {
     }
 }
 
-/// A table as `docs/metrics.md` shows it.
+/// A table as `docs/reference/metrics.md` shows it.
 #[derive(Clone, Copy, Debug)]
 pub struct Section {
     pub title: &'static str,
