@@ -33,8 +33,11 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 #[tokio::main]
 async fn main() -> Result<(), Failure> {
-    let directory: PathBuf =
-        std::env::args_os().skip(1).find(|argument| argument != "--bench").ok_or("pass the path of a directory to create")?.into();
+    let directory: PathBuf = std::env::args_os()
+        .skip(1)
+        .find(|argument| argument != "--bench")
+        .ok_or("pass the path of a directory to create")?
+        .into();
     std::fs::create_dir(&directory)?;
     let outcome = measure(&directory).await;
     std::fs::remove_dir_all(&directory)?;

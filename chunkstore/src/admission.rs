@@ -112,7 +112,13 @@ impl StoreState {
         Err(refusal.into_error(bytes))
     }
 
-    fn open(self: &Arc<Self>, handle: &DiskHandle, meta: RecordMeta, length_max: u64, reservation: Reservation) -> Open {
+    fn open(
+        self: &Arc<Self>,
+        handle: &DiskHandle,
+        meta: RecordMeta,
+        length_max: u64,
+        reservation: Reservation,
+    ) -> Open {
         Open {
             inner: Arc::clone(self),
             disk: Arc::clone(&handle.disk),

@@ -93,7 +93,9 @@ impl Error {
         match self {
             Error::Directory { .. } => Kind::Fatal,
             Error::Full { .. } => Kind::Full,
-            Error::Unwritable { .. } | Error::Unresponsive { .. } | Error::Unrecovered { .. } | Error::Closed => Kind::Retry,
+            Error::Unwritable { .. } | Error::Unresponsive { .. } | Error::Unrecovered { .. } | Error::Closed => {
+                Kind::Retry
+            }
             Error::Busy { .. } => Kind::Busy,
             Error::NotFound { .. } => Kind::NotFound,
             Error::Dropped { .. } | Error::Conflict { .. } => Kind::Conflict,

@@ -13,7 +13,6 @@ use cli::context::Context;
 use cli::output::failure::Failure;
 use common::telemetry::{self, Exporter};
 use common::time::Clock;
-use proto::error::ErrorCode;
 
 use server::probes::Owner;
 
@@ -34,7 +33,7 @@ pub(crate) fn exporter(context: &Context, process: &Owner) -> Result<Option<Expo
         return Ok(None);
     }
     let exporter = otlp::exporter(&format!("dbfs-{}", process.cluster), &process.node, None);
-    exporter.map(Some).map_err(|error| Failure::of(ErrorCode::Config, format!("cannot export traces: {error}")))
+    exporter.map(Some).map_err(|error| Failure::of(client::ErrorCode::Config, format!("cannot export traces: {error}")))
 }
 
 #[cfg(not(feature = "otlp"))]

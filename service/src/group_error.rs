@@ -26,7 +26,11 @@ pub fn group_error(error: &Error) -> RpcError {
         | Error::Fatal { .. } => {
             tracing::error!(%error, "the group failed a request");
             // `Retry`, because another member may be able to answer.
-            return RpcError::new(Kind::Retry, ErrorCode::Group, "the server cannot handle the request; see its log for the cause");
+            return RpcError::new(
+                Kind::Retry,
+                ErrorCode::Group,
+                "the server cannot handle the request; see its log for the cause",
+            );
         }
     };
     RpcError::new(error.kind(), code, error.to_string())

@@ -370,7 +370,7 @@ mod tests {
         let time = ManualTime::default();
         let reports = ClusterReports::new(time.clock());
         let full = ClusterStatus { accepts_files: false, refuses_because: "it is full".to_owned(), ..status(1) };
-        reports.record_report(OURS, Epoch::new(1), full, row(1)).unwrap();
+        reports.record_report(OURS, Epoch::new(1), FeatureLevel::FIRST, full, row(1)).unwrap();
         assert_eq!(reports.all(POLICY)[&id(1)].refuses_because.as_deref(), Some("it is full"));
         time.advance(Duration::from_secs(6));
         assert_eq!(reports.all(POLICY)[&id(1)].refuses_because.as_deref(), Some("no heartbeat for 6 s"));

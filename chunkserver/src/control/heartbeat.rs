@@ -21,8 +21,8 @@ use server::background::{PeriodicLoop, Step};
 use tokio::sync::{Notify, watch};
 
 use super::LeaderLink;
-use super::load::LoadView;
 use super::leader_orders::OrderExecutor;
+use super::load::LoadView;
 use super::scrub::ScrubProgress;
 use crate::cluster::Cluster;
 use crate::cluster::api::heartbeat::REPORTS_PER_REQUEST_MAX;

@@ -91,7 +91,9 @@ impl SmallFileMover {
             wait_millis: OUTCOME_WAIT_MILLIS,
         };
         match seal(Arc::clone(&self.cluster), request, self.ticket(file)).await?.outcome {
-            Some(Outcome::Need(_)) => Err(failed(ErrorCode::NotEnoughNodes, "a node that stored it stopped sending heartbeats")),
+            Some(Outcome::Need(_)) => {
+                Err(failed(ErrorCode::NotEnoughNodes, "a node that stored it stopped sending heartbeats"))
+            }
             Some(Outcome::Refused(refused)) if refused.code == ErrorCode::Digest => {
                 Err(RpcError::new(Kind::Corrupt, refused.code, refused.message))
             }

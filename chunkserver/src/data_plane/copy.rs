@@ -136,7 +136,9 @@ async fn fetch(
         let mut buffer = window.take().await;
         let kind = if copy.length - writer.length() >= DATA_BYTES_MAX as u64 { Work::FullFrame } else { Work::Other };
         let step = async {
-            let room = buffer.room(frame_bytes).ok_or_else(|| failure::malformed(me, "the buffer is too small for a frame"))?;
+            let room = buffer
+                .room(frame_bytes)
+                .ok_or_else(|| failure::malformed(me, "the buffer is too small for a frame"))?;
             let Some(received) = get.next(room).await.map_err(of_peer)? else {
                 return Err(failure::malformed(node, "the chunk is shorter than its recorded length"));
             };

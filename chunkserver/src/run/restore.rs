@@ -48,8 +48,8 @@ async fn owner_of_disks(config: &Config) -> Result<(DiskOwner, Vec<String>), Inv
     for directory in &config.store.directories {
         let path = directory.path.display().to_string();
         let owner = owner_at(&directory.path).await;
-        let owner =
-            owner.map_err(|error| refuse(format!("{error}; stop the node first, and remove lost disks from the list")))?;
+        let owner = owner
+            .map_err(|error| refuse(format!("{error}; stop the node first, and remove lost disks from the list")))?;
         match (owner, &found) {
             (None, _) => empty.push(path),
             (Some(owner), None) => found = Some((owner, path)),
@@ -63,7 +63,8 @@ async fn owner_of_disks(config: &Config) -> Result<(DiskOwner, Vec<String>), Inv
             (Some(_), Some(_)) => {}
         }
     }
-    let (owner, _) =
-        found.ok_or_else(|| refuse("all directories are empty, so there is nothing to restore; just start the node".to_owned()))?;
+    let (owner, _) = found.ok_or_else(|| {
+        refuse("all directories are empty, so there is nothing to restore; just start the node".to_owned())
+    })?;
     Ok((owner, empty))
 }

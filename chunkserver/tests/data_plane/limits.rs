@@ -225,7 +225,7 @@ async fn silence_keeps_nobody_out() {
     // The primary reaches its delegate, too.
     let mut connection = cluster.connect(0).await;
     put(&mut connection, &cluster.begin(1, None), &content(1000, 1)).await.unwrap();
-    assert!(cluster.nodes[0].plane.places().evicted() >= 50);
+    assert!(cluster.nodes[0].plane.slots().evicted() >= 50);
     for _ in 0..3 {
         greeted.push(cluster.connect(0).await);
     }

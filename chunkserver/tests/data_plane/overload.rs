@@ -144,8 +144,10 @@ async fn hold_all(cluster: &Cluster) -> Vec<Connection> {
         sending.send(&data, &sums).await.unwrap();
         held.push(connection);
     }
-    eventually("both puts are in progress", || cluster.nodes[0].counters().received_bytes.get() >= 2 * DATA_BYTES_MAX as u64)
-        .await;
+    eventually("both puts are in progress", || {
+        cluster.nodes[0].counters().received_bytes.get() >= 2 * DATA_BYTES_MAX as u64
+    })
+    .await;
     held
 }
 

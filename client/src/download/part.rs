@@ -136,7 +136,8 @@ impl Part {
     /// Opens or creates the part of `target` with `tag`, `length` bytes long. With `resume`, its data is kept for reuse and it may
     /// outlive a failure; otherwise it starts as zeros.
     pub(super) fn open(target: &Path, tag: &str, resume: bool, length: u64, clock: &Clock) -> Result<PartGuard, Error> {
-        let name = target.file_name().ok_or_else(|| Error::Invalid(format!("{} has no file name", target.display())))?;
+        let name =
+            target.file_name().ok_or_else(|| Error::Invalid(format!("{} has no file name", target.display())))?;
         let mut part_name = stem(name);
         part_name.push(format!("{tag}.part"));
         let path = target.with_file_name(part_name);

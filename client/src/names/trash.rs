@@ -42,10 +42,8 @@ pub struct TrashItem {
 impl TryFrom<wire::Item> for TrashItem {
     type Error = Error;
     fn try_from(item: wire::Item) -> Result<Self, Error> {
-        let path = item
-            .path
-            .parse()
-            .map_err(|_| Error::protocol(format!("a trash item with the path {:?}", item.path)))?;
+        let path =
+            item.path.parse().map_err(|_| Error::protocol(format!("a trash item with the path {:?}", item.path)))?;
         let is_file = item.kind() == EntryKind::File;
         Ok(Self {
             id: item.trash_id,

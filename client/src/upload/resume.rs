@@ -86,9 +86,9 @@ impl ResumedUpload {
     /// content.
     pub(super) fn check_source(&self, now: Option<SourceStamp>) -> Result<(), Error> {
         match self.source {
-            Some(then) if now.is_some() && now != Some(then) => Err(Error::NotResumable(
-                "the local file was replaced or modified after the upload began".to_owned(),
-            )),
+            Some(then) if now.is_some() && now != Some(then) => {
+                Err(Error::NotResumable("the local file was replaced or modified after the upload began".to_owned()))
+            }
             _ => Ok(()),
         }
     }

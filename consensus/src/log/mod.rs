@@ -279,8 +279,10 @@ impl RaftLogStorage<Types> for LogStore {
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         let durable = self.shared.durable.load(Ordering::SeqCst);
         if upto.index() > durable {
-            let reason =
-                format!("cannot purge the log up to {}: the state machine is only durable up to {durable}", upto.index());
+            let reason = format!(
+                "cannot purge the log up to {}: the state machine is only durable up to {durable}",
+                upto.index()
+            );
             self.shared.health.fail(&reason);
             return Err(io::Error::other(reason));
         }

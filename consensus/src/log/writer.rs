@@ -63,8 +63,16 @@ pub(super) fn spawn(
     health: Health,
     clock: Clock,
 ) -> io::Result<()> {
-    let writer =
-        Writer { connection, mark, shared, health, clock, committed: None, committed_written: 0, needs_checkpoint: false };
+    let writer = Writer {
+        connection,
+        mark,
+        shared,
+        health,
+        clock,
+        committed: None,
+        committed_written: 0,
+        needs_checkpoint: false,
+    };
     std::thread::Builder::new().name("raft-log".to_owned()).spawn(move || writer.run(waiting)).map(drop)
 }
 

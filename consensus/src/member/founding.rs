@@ -60,7 +60,9 @@ async fn probe_addresses(settings: &Settings, seed: &Seed) -> Option<String> {
         if now.since(told) >= LOG_INTERVAL {
             told = now;
             match unclear {
-                Some(_) => tracing::warn!(%address, "waiting to found a group: the process at this address may already belong to one"),
+                Some(_) => {
+                    tracing::warn!(%address, "waiting to found a group: the process at this address may already belong to one")
+                }
                 None => tracing::warn!(%address, "waiting to found a group: this address is not responding yet"),
             }
         }

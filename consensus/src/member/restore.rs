@@ -55,10 +55,7 @@ pub async fn restore_member(
         if ![Some(own), saved].into_iter().flatten().any(|key| keys.contains(&key)) {
             return Err(Error::Order {
                 code: ErrorCode::NodeKey,
-                reason: format!(
-                    "the group has not committed the key {own} for {} (node {node})",
-                    known.name
-                ),
+                reason: format!("the group has not committed the key {own} for {} (node {node})", known.name),
                 hint: "if the old key is lost, have an administrator accept this one: `dbfs node accept-key NODE KEY`",
             });
         }
@@ -95,7 +92,9 @@ async fn ask_group(settings: &Settings, cluster: ClusterId) -> Result<pb::Descri
     if let Some(stranger) = replies.iter().find(|reply| !is_ours(reply)) {
         let found = ClusterId::try_from(stranger.cluster_id.as_ref()).map(|id| id.to_string()).unwrap_or_default();
         return Err(Error::Refused {
-            reason: format!("the members in `join` belong to group {found}, but this node's data belongs to group {cluster}"),
+            reason: format!(
+                "the members in `join` belong to group {found}, but this node's data belongs to group {cluster}"
+            ),
         });
     }
     let leading = replies.into_iter().filter(|reply| reply.leader.is_some());

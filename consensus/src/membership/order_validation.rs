@@ -74,8 +74,7 @@ pub(crate) const HAS_ITS_KEY: Refusal = unfit(
     "it is responding, so it still has its key",
     "a running node loads a new key from its identity_dir on SIGHUP",
 );
-pub(crate) const NOT_TAKEN: Refusal =
-    unfit("it did not take over the leadership in time", "try again in a moment");
+pub(crate) const NOT_TAKEN: Refusal = unfit("it did not take over the leadership in time", "try again in a moment");
 
 const fn needed(reason: &'static str, hint: &'static str) -> Refusal {
     Refusal { code: ErrorCode::NodeNeeded, reason, hint }

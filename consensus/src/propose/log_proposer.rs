@@ -66,7 +66,9 @@ impl LogProposer {
                 Some(Ok(Ok(written))) => Ok(written.data),
                 // Refused before it was appended.
                 Some(Ok(Err(WriteError::ForwardToLeader(forward)))) => Err(match forward.leader_id {
-                    Some(leader) if leader == self.member_view.identity.node.get() => Error::retry("no quorum responded"),
+                    Some(leader) if leader == self.member_view.identity.node.get() => {
+                        Error::retry("no quorum responded")
+                    }
                     _ => self.member_view.not_leader(),
                 }),
                 Some(Ok(Err(WriteError::PreconditionFailed(_)))) => Err(self.member_view.not_leader()),

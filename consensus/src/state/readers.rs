@@ -171,12 +171,13 @@ fn run_query<T>(
     };
     let until = clock.now() + limit;
     let watcher = clock.clone();
-    let outcome = connection.progress_handler(STEPS_PER_TIMEOUT_CHECK, Some(move || watcher.now() > until)).and_then(|()| {
-        let tx = connection.transaction()?;
-        let value = query(&tx)?;
-        tx.commit()?;
-        Ok(value)
-    });
+    let outcome =
+        connection.progress_handler(STEPS_PER_TIMEOUT_CHECK, Some(move || watcher.now() > until)).and_then(|()| {
+            let tx = connection.transaction()?;
+            let value = query(&tx)?;
+            tx.commit()?;
+            Ok(value)
+        });
     let cleared = connection.progress_handler(0, None::<fn() -> bool>);
     let mut pool = pool.lock();
     if cleared.is_ok() && pool.path == path {

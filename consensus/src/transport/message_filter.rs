@@ -117,7 +117,9 @@ impl MessageFilter {
         };
         match self.elections.may_lead(vote, &voters).await {
             true => Ok(()),
-            false => self.refuse(vote.leader_id.voted_for, caller, "it claims to lead, but the voters have not elected it"),
+            false => {
+                self.refuse(vote.leader_id.voted_for, caller, "it claims to lead, but the voters have not elected it")
+            }
         }
     }
 

@@ -92,5 +92,6 @@ pub(crate) fn purge(context: &Context, home: &InstallationDir) -> Result<(), Fai
         if all.default.as_ref().is_some_and(|name| !all.profiles.contains_key(name)) {
             all.default = None;
         }
-    })
+    })?;
+    Ok(())
 }

@@ -104,7 +104,10 @@ impl Pipeline {
         let fits =
             (1..=PIPELINED_BYTES_MAX).contains(&put.data.len()) && blocks::count(put.data.len()) == put.checksums.len();
         if !fits {
-            return Err(Error::Misuse { node, what: "a pipelined put needs a small chunk with one checksum per block" });
+            return Err(Error::Misuse {
+                node,
+                what: "a pipelined put needs a small chunk with one checksum per block",
+            });
         }
         self.run(|done| Job::Put(put, done)).await
     }

@@ -40,7 +40,11 @@ pub(super) async fn handle(call: Call, request: wire::LoginRequest) -> Result<wi
         .read(move |tables| Ok((user::by_name(tables, &asked)?, user::an_administrator_exists(tables)?)))
         .await?;
     if !is_founded {
-        return Err(RpcError::new(Kind::Retry, ErrorCode::Starting, "the first administrator has not been created yet"));
+        return Err(RpcError::new(
+            Kind::Retry,
+            ErrorCode::Starting,
+            "the first administrator has not been created yet",
+        ));
     }
     let known = found.as_ref().map(|user| user.password_hash.clone());
     let known = known.filter(|_| password.len() <= PASSWORD_BYTES_MAX);

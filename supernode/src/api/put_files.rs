@@ -57,11 +57,7 @@ async fn put(
         return Err(Refusal::not_inline("it exceeds the size limit for inline files").into());
     }
     if blake3::hash(&file.content).as_bytes() != file.digest.as_ref() {
-        return Err(Refusal::invalid(
-            ErrorCode::Digest,
-            "the content does not match the digest in the request",
-        )
-        .into());
+        return Err(Refusal::invalid(ErrorCode::Digest, "the content does not match the digest in the request").into());
     }
     let path = show::path(&file.path)?;
     IdempotencyKey::try_from(file.idempotency_key.as_ref()).map_err(|error| Refusal::invalid(ErrorCode::Key, error))?;

@@ -28,10 +28,9 @@ pub(super) struct Locator<'a> {
 impl<'a> Locator<'a> {
     pub(super) async fn new(cluster: &'a Cluster, reader: Principal) -> Result<Self, RpcError> {
         let keys = cluster.context.keys();
-        let key = keys
-            .current()
-            .cloned()
-            .ok_or_else(|| RpcError::new(Kind::Retry, ErrorCode::Starting, "this node has not heard from its leader yet"))?;
+        let key = keys.current().cloned().ok_or_else(|| {
+            RpcError::new(Kind::Retry, ErrorCode::Starting, "this node has not heard from its leader yet")
+        })?;
         Ok(Self { cluster, topology: cluster.topology.view().await?, key, reader })
     }
 

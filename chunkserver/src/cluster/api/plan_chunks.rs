@@ -146,7 +146,11 @@ impl Cluster {
     async fn reserve_numbers(self: Arc<Self>, epoch: Epoch) -> Result<RangeInclusive<u64>, RpcError> {
         match self.commit(epoch, Command::ReserveNumbers(ReserveNumbers { count: NUMBERS_RESERVED })).await? {
             Reply::Numbers(reserved) => Ok(reserved.first..=reserved.last),
-            _ => Err(RpcError::new(Kind::Fatal, ErrorCode::CommandUnknown, "unexpected reply to the reservation of upload numbers")),
+            _ => Err(RpcError::new(
+                Kind::Fatal,
+                ErrorCode::CommandUnknown,
+                "unexpected reply to the reservation of upload numbers",
+            )),
         }
     }
 }

@@ -85,7 +85,8 @@ pub(crate) async fn seal(
         }
         Sealed::NeedChunks => Ok(reply(Outcome::Need(wire::NeedChunks { indices: sealed.need }))),
         Sealed::Unknown | Sealed::Malformed | Sealed::Unspecified => {
-            let message = format!("upload {upload} could not be sealed: the request contradicts the upload's recorded state");
+            let message =
+                format!("upload {upload} could not be sealed: the request contradicts the upload's recorded state");
             Err(RpcError::new(Kind::Fatal, ErrorCode::Seal, message))
         }
     }

@@ -19,9 +19,9 @@ use server::background::Step;
 use tracing::{Instrument, Span};
 
 use crate::cluster::Cluster;
+use crate::cluster::admin_orders;
 use crate::cluster::api::status;
 use crate::cluster::leadership::Leadership;
-use crate::cluster::admin_orders;
 use crate::cluster::store::upload;
 
 /// Limit on uploads, and on releases, in one message and in one command.

@@ -74,10 +74,9 @@ impl Balance<'_> {
     /// Returns the source and the target.
     pub(crate) fn place(&mut self, chunk: ChunkCopies<'_>) -> Option<(i64, i64)> {
         let nodes = holders(chunk.copies);
-        let is_settled = chunk
-            .copies
-            .iter()
-            .all(|copy| copy.state == Replica::Leaving || copy.state.counts() && copy.availability == ReplicaAvailability::Sound);
+        let is_settled = chunk.copies.iter().all(|copy| {
+            copy.state == Replica::Leaving || copy.state.counts() && copy.availability == ReplicaAvailability::Sound
+        });
         if !is_settled || nodes.len() != chunk.wanted as usize {
             return None;
         }
@@ -124,7 +123,8 @@ impl Balance<'_> {
         after.remove(&source.node);
         after.insert(target.node);
         let is_better = taken.bytes <= taken.room && taken.share() <= given.share();
-        (is_better && self.pairs_outside_copy_sets(&after) <= self.pairs_outside_copy_sets(nodes)).then_some((given, taken))
+        (is_better && self.pairs_outside_copy_sets(&after) <= self.pairs_outside_copy_sets(nodes))
+            .then_some((given, taken))
     }
 
     /// Counts the pairs of `nodes` that are not in a common copy set.

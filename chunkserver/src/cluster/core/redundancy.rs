@@ -102,7 +102,8 @@ pub(crate) fn may_drop(copies: &[Copy], copy: &Copy, wanted: u32) -> bool {
 
 /// Whether the chunk has `wanted` copies on nodes that are known to be up.
 pub(crate) fn has_enough(copies: &[Copy], wanted: u32) -> bool {
-    let sure: Vec<Copy> = copies.iter().filter(|copy| copy.availability == ReplicaAvailability::Sound).copied().collect();
+    let sure: Vec<Copy> =
+        copies.iter().filter(|copy| copy.availability == ReplicaAvailability::Sound).copied().collect();
     count(&holders(&sure)) >= wanted.max(1)
 }
 

@@ -198,7 +198,12 @@ impl RepairQueue {
     /// in progress.
     pub(crate) fn adopt(&mut self, copy: ReplicaId, node: NodeId, deficit: ReplicaDeficit, now: Instant) {
         if !self.leases.contains_key(&copy) && !self.just_ended.contains(&copy) {
-            self.lease(copy, node, ReplicaDeficit { missing: deficit.missing + 1, places: deficit.places + 1, ..deficit }, now);
+            self.lease(
+                copy,
+                node,
+                ReplicaDeficit { missing: deficit.missing + 1, places: deficit.places + 1, ..deficit },
+                now,
+            );
         }
     }
 
@@ -301,7 +306,8 @@ mod tests {
 
     use super::*;
 
-    const DEFICIT: ReplicaDeficit = ReplicaDeficit { copies: 1, has_source: true, wanted: 2, missing: 1, places: 1, length: 10 };
+    const DEFICIT: ReplicaDeficit =
+        ReplicaDeficit { copies: 1, has_source: true, wanted: 2, missing: 1, places: 1, length: 10 };
 
     fn attempt(sequence: u64) -> AttemptId {
         AttemptId::new(Epoch::new(1), sequence)

@@ -184,7 +184,9 @@ fn progress(copies: &[Copy], planned: &Move) -> Progress {
     match (at(planned.from), at(planned.to)) {
         (Some(_), None) if !planned.is_taken => Progress::Waits,
         (Some(_), Some(new)) if new.state == Replica::Writing => Progress::Copying,
-        (Some(old), Some(new)) if new.state.counts() && new.availability == ReplicaAvailability::Sound => Progress::Copied(*old),
+        (Some(old), Some(new)) if new.state.counts() && new.availability == ReplicaAvailability::Sound => {
+            Progress::Copied(*old)
+        }
         _ => Progress::Ended,
     }
 }

@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::hot_chunks::HotChunks;
 use super::moves::Moves;
-use super::queue::{ReplicaDeficit, RepairQueue};
+use super::queue::{RepairQueue, ReplicaDeficit};
 
 /// Soft state of a leader.
 #[derive(Debug, Default)]

@@ -15,7 +15,7 @@ use proto::error::RpcError;
 use rusqlite::Connection;
 use server::background::Step;
 
-use super::chunk_copies::{drop_surplus, end_copies, deficit, with_copies};
+use super::chunk_copies::{deficit, drop_surplus, end_copies, with_copies};
 use crate::cluster::Cluster;
 use crate::cluster::core::balance::free_share;
 use crate::cluster::core::outage::outage;

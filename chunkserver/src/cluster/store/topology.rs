@@ -50,7 +50,9 @@ impl ClusterTopology {
         let is_to_empty = disk.drain_ordered || node.is_some_and(|node| node.drain_ordered);
         match node.map_or(ReplicaAvailability::Away, |node| ReplicaAvailability::of(node.state, disk.present)) {
             ReplicaAvailability::Sound | ReplicaAvailability::Silent if is_to_empty => ReplicaAvailability::Draining,
-            ReplicaAvailability::Sound | ReplicaAvailability::Silent if self.doubtful.contains(&disk.disk) => ReplicaAvailability::Doubtful,
+            ReplicaAvailability::Sound | ReplicaAvailability::Silent if self.doubtful.contains(&disk.disk) => {
+                ReplicaAvailability::Doubtful
+            }
             availability => availability,
         }
     }

@@ -152,7 +152,11 @@ mod tests {
         peers.end_slowest(Some(BERT), at(10));
         assert_eq!(ended(), [true, false, true, false]);
         peers.end_slowest(Some(BERT), at(10));
-        assert_eq!(ended(), [true, false, true, false], "Bert has no slow peer left, and other users' peers are not evicted for him");
+        assert_eq!(
+            ended(),
+            [true, false, true, false],
+            "Bert has no slow peer left, and other users' peers are not evicted for him"
+        );
     }
 
     #[test]

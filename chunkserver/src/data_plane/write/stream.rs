@@ -77,7 +77,9 @@ impl Stream<'_> {
                 Some(Part::Blocks(blocks)) => self.take(blocks).await?,
                 Some(Part::End(end)) if end.length == self.length && self.length > 0 => return Ok(end),
                 Some(Part::End(_)) => {
-                    return Err(failure::malformed(self.plane.me(), "the stated length differs from the bytes sent").into());
+                    return Err(
+                        failure::malformed(self.plane.me(), "the stated length differs from the bytes sent").into()
+                    );
                 }
                 None => return Err(Ended::Abandoned),
             }

@@ -140,7 +140,11 @@ fn check_opening(at: ApplyContext<'_>, caller: &User, command: &log::OpenUpload)
     }
     let condition = condition(command);
     if condition.contradicts_itself() {
-        return Err(Refusal::invalid(ErrorCode::Condition, "the conditions contradict each other: the file must both exist and not exist").into());
+        return Err(Refusal::invalid(
+            ErrorCode::Condition,
+            "the conditions contradict each other: the file must both exist and not exist",
+        )
+        .into());
     }
     let owner = if bucket.owner == caller.id {
         caller.clone()

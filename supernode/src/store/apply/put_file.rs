@@ -20,7 +20,8 @@ use crate::store::trash::TrashRetention;
 use crate::store::{content, counter, user};
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::PutFile) -> Result<log::UploadState, ApplyError> {
-    let upload = command.upload.as_ref().ok_or_else(|| Refusal::invalid(ErrorCode::Key, "the command has no upload"))?;
+    let upload =
+        command.upload.as_ref().ok_or_else(|| Refusal::invalid(ErrorCode::Key, "the command has no upload"))?;
     let caller = user::caller(at.tables, upload.caller)?;
     let key = key(&upload.idempotency_key)?;
     if let Some(found) = session::by_key(at.tables, caller.id, key)? {
