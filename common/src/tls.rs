@@ -254,6 +254,19 @@ fn trusted(path: &Path, pem: &str) -> Result<Arc<RootCertStore>, Error> {
 mod tests {
     use super::*;
 
+    /// The builders without a provider install a default one, or panic if the application enables two.
+    #[test]
+    fn configurations_neither_need_nor_install_a_default_provider() {
+        let directory = tempfile::tempdir().unwrap();
+        let own = directory.path().join("n1");
+        Authority::open_or_create(directory.path()).unwrap().issue(&Role::Supernode, &[], &own).unwrap();
+        let identity = Identity::load(&own).unwrap();
+        identity.server_config(ALPN_CONTROL).unwrap();
+        identity.client_config(ALPN_CONTROL).unwrap();
+        client_config(&std::fs::read_to_string(own.join("ca.pem")).unwrap(), ALPN_CONTROL).unwrap();
+        assert!(CryptoProvider::get_default().is_none());
+    }
+
     #[test]
     fn an_identity_is_valid_for_its_role_alone() {
         let directory = tempfile::tempdir().unwrap();

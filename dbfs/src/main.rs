@@ -26,6 +26,8 @@ mod man;
 mod node;
 
 #[cfg(test)]
+mod compatibility;
+#[cfg(test)]
 mod fuzz;
 
 use std::process::ExitCode;

@@ -3,6 +3,8 @@
 //! regenerates the code.
 
 mod circles;
+#[cfg(test)]
+mod compatibility;
 mod components;
 mod dashboards;
 mod generate;

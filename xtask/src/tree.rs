@@ -21,6 +21,7 @@ impl SourceFile {
             || in_folder("examples")
             || self.path.ends_with("/tests.rs")
             || self.path.ends_with("/fuzz.rs")
+            || self.path.ends_with("/compatibility.rs")
     }
 
     /// Whether the file is generated, so that the house style does not apply to it.

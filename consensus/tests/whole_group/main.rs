@@ -11,4 +11,5 @@ mod orders;
 mod readers;
 mod recovery;
 mod rogues;
+mod sqlite;
 mod support;

@@ -95,6 +95,24 @@ impl Page {
     }
 }
 
+/// The other test of this folder checks the page against real output.
+#[test]
+fn released_json_fields_are_still_documented() {
+    fn list(fields: &Fields, prefix: &str, items: &mut Vec<String>) {
+        for (name, field) in fields {
+            items.push(format!("{prefix}{name}"));
+            items.extend(field.is_always.then(|| format!("{prefix}{name} is always present")));
+            items.extend(field.link.as_ref().map(|section| format!("{prefix}{name} holds {section}")));
+            list(&field.below, &format!("{prefix}{name}."), items);
+        }
+    }
+    let (page, mut items) = (Page::read(), Vec::new());
+    for section in page.0.keys() {
+        list(&page.fields_of(section), &format!("{section}: "), &mut items);
+    }
+    dbfs_tests::check_released("json-fields", items);
+}
+
 /// Parses the fields in `lines` at the indentation `depth`. Lines with a deeper indentation belong to the field
 /// before them.
 fn fields(lines: &[&str], depth: usize) -> Fields {
