@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 
 use common::address;
-use common::units::{ByteCount, Span};
+use common::units::{BLOCK_BYTES, ByteCount, CHUNK_BYTES_MAX, Span};
 use serde::{Deserialize, Serialize};
 use service::config::{Invalid, Section};
 
@@ -125,6 +125,9 @@ common::settings! {
         /// So many bytes of such content in all. Above nine tenths of it the oldest files move to the clusters; at the limit new
         /// ones go there directly.
         pub inline_total_bytes_max: ByteCount = ByteCount::mib(4 << 10),
+        /// Chunk size of new uploads. It must be the same on all supernodes: an upload fails if the size changes while it
+        /// is open.
+        pub chunk_bytes: ByteCount = ByteCount::new(CHUNK_BYTES_MAX),
         /// Disk space kept free under `data_dir`, so that deletions still commit on a full disk. While any voter has
         /// less, the group refuses commands that add data.
         pub disk_reserve_bytes: ByteCount = ByteCount::mib(256),
@@ -220,6 +223,12 @@ impl Config {
             "limits.inline_file_bytes_max",
             "write at most 32KiB: a request of a client has at most twice as much",
         )?;
+        let chunk_bytes = limits.chunk_bytes.get();
+        SECTION.require(
+            chunk_bytes.is_power_of_two() && (BLOCK_BYTES as u64..=CHUNK_BYTES_MAX).contains(&chunk_bytes),
+            "limits.chunk_bytes",
+            "write a power of two from 64KiB to 64MiB",
+        )?;
         SECTION.require(limits.page_rows_max >= PAGE_ROWS_MIN, "limits.page_rows_max", "write at least 5000")?;
         SECTION.require(
             (1..=100).contains(&self.placement.high_water_percent),
@@ -244,6 +253,17 @@ mod tests {
         let text = common::config::to_yaml(&good()).unwrap();
         assert_eq!(common::config::parse::<Config>(&text), Ok(good()));
         assert!(common::config::parse::<Config>("lisen: a").is_err());
+    }
+
+    #[test]
+    fn chunk_size_must_be_a_power_of_two_in_range() {
+        let sizes =
+            [(0, false), (32 << 10, false), (64 << 10, true), (3 << 20, false), (64 << 20, true), (128 << 20, false)];
+        for (bytes, is_valid) in sizes {
+            let mut config = good();
+            config.limits.chunk_bytes = ByteCount::new(bytes);
+            assert_eq!(config.validate().is_ok(), is_valid, "{bytes}");
+        }
     }
 
     #[test]

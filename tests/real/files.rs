@@ -5,12 +5,13 @@ use std::process::Stdio;
 
 use dbfs_tests::{Installation, Shape, digest_of, write_generated};
 
+use crate::settings::{CHUNK, SMALL_CHUNKS};
+
 const BLOCK: u64 = 64 << 10;
-const CHUNK: u64 = 64 << 20;
 
 #[test]
 fn every_size_comes_back_identical() {
-    let installation = Installation::start(Shape::FULL);
+    let installation = Installation::start_with(Shape::FULL, SMALL_CHUNKS);
     let source = installation.scratch().join("source");
     let copy = installation.scratch().join("copy");
     let sizes = [0, 1, 8191, 8192, 8193, BLOCK - 1, BLOCK, BLOCK + 1, CHUNK - 1, CHUNK, CHUNK + 1, 3 * CHUNK + 12_345];
@@ -31,6 +32,30 @@ fn every_size_comes_back_identical() {
     ranges(&installation);
     streams(&installation);
     names(&installation);
+}
+
+#[test]
+fn files_keep_their_chunk_size_when_the_setting_changes() {
+    const DEFAULT_CHUNK: u64 = 64 << 20;
+    let mut installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 3 });
+    let (source, copy) = (installation.scratch().join("source"), installation.scratch().join("copy"));
+    let mut files = Vec::new();
+    for (chunk_bytes, setting) in [(DEFAULT_CHUNK, None), (BLOCK, Some("64KiB"))] {
+        if let Some(setting) = setting {
+            installation.restart("supernode-1", &[("DBFS__SUPERNODE__LIMITS__CHUNK_BYTES", setting)]);
+            installation.leader_of("alpha");
+        }
+        let (path, digest) = (format!("/admin/{chunk_bytes}"), write_generated(&source, chunk_bytes + 1, 1));
+        installation.run(["upload", source.to_str().unwrap(), &path]).ok();
+        files.push((path, digest, chunk_bytes));
+    }
+    for (path, digest, chunk_bytes) in files {
+        let placement = installation.run(["placement", "--json", &path]).ok().json();
+        assert_eq!(placement["chunk_bytes"], chunk_bytes);
+        assert_eq!(placement["chunks"].as_array().unwrap().len(), 2);
+        installation.run(["download", &path, copy.to_str().unwrap()]).ok();
+        assert_eq!(digest_of(&copy), digest, "{path}");
+    }
 }
 
 fn ranges(installation: &Installation) {

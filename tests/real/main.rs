@@ -37,6 +37,7 @@ mod revocation;
 mod rights;
 mod rolling_upgrade;
 mod scale;
+mod settings;
 mod shared_cache;
 mod signals;
 mod stalls;

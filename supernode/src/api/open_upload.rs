@@ -9,7 +9,6 @@ use std::sync::Arc;
 use common::error::Kind;
 use common::ids::{ClusterGeneration, ClusterId, Epoch, IdempotencyKey, UploadId, UserId};
 use common::path::RemotePath;
-use common::units::CHUNK_BYTES_MAX;
 use proto::error::RpcError;
 use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
@@ -173,13 +172,14 @@ async fn reply(
     let cluster = context.registered(epoch, cluster).await?;
     let status = if opened.made { show::open_upload(id) } else { status_of(context, user, id).await? };
     let lifetime = context.config.timings.upload_ticket_lifetime;
+    let chunk_bytes = context.config.limits.chunk_bytes.get();
     let ticket = match status.state() {
         // With the ticket of a published upload, a client can still ask the cluster for the outcome.
         wire::UploadState::Open | wire::UploadState::Published => {
             let purpose = Purpose::Upload(ticket::v1::Upload {
                 upload_id: id.get(),
                 cluster_id: opened.cluster_id,
-                chunk_bytes: CHUNK_BYTES_MAX,
+                chunk_bytes,
                 size_max: opened.size_max,
                 path_hint: hint(&opened.path),
                 copies: opened.copies,
@@ -201,7 +201,7 @@ async fn reply(
         cluster: Some(show::cluster(&cluster, &context.reports)),
         ticket: ticket.into(),
         ticket_expires_in_millis: lifetime.as_millis(),
-        chunk_bytes: CHUNK_BYTES_MAX,
+        chunk_bytes,
         status: Some(status),
     })
 }
