@@ -13,16 +13,9 @@ use common::time::Clock;
 use dbfs_tests::{Installation, Role, Shape, digest_of, http_get, until, write_generated};
 use serde_json::Value;
 
-const PAGE: u64 = 4096;
+use crate::settings::{DROP_SOON, Overrides, SCRUB_SOON, SMALL_SEGMENTS};
 
-/// Silence is death soon, what is dropped is dropped soon, and disks are verified all the time.
-const FAST: [(&str, &str); 5] = [
-    ("DBFS__CHUNKSERVER__STORE__SEGMENT_BYTES", "64MiB"),
-    ("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "3s"),
-    ("DBFS__CHUNKSERVER__TIMINGS__GRANT_LIFETIME", "3s"),
-    ("DBFS__CHUNKSERVER__TIMINGS__DROP_DELAY", "3s"),
-    ("DBFS__CHUNKSERVER__TIMINGS__SCRUB_PERIOD", "4s"),
-];
+const PAGE: u64 = 4096;
 
 /// An installation with files, one of whose nodes is damaged.
 struct Damaged {
@@ -33,8 +26,8 @@ struct Damaged {
 }
 
 impl Damaged {
-    fn start(files: u64) -> Self {
-        let installation = Installation::start_with(Shape::ONE_CLUSTER, &FAST);
+    fn start(files: u64, timers: Overrides) -> Self {
+        let installation = Installation::start_with(Shape::ONE_CLUSTER, &[SMALL_SEGMENTS, DROP_SOON, timers].concat());
         let source = installation.scratch().join("source");
         let upload = |number: u64| {
             let digest = write_generated(&source, 1 + ((number * 7_919) << (number % 6)), number);
@@ -180,12 +173,12 @@ fn damage(path: &Path, way: usize, random: &Random) {
 
 #[test]
 fn damage_to_any_file_of_a_node_is_noticed() {
-    damage_each_kind(Damaged::start(12));
+    damage_each_kind(Damaged::start(12, &[]));
 }
 
 #[test]
 fn damage_to_any_file_of_a_supernode_is_noticed() {
-    let damaged = Damaged::start(3);
+    let damaged = Damaged::start(3, &[]);
     let leader = damaged.installation.leader_of("names");
     let victim = ["supernode-1", "supernode-2"].into_iter().find(|name| *name != leader).unwrap();
     damage_each_kind(Damaged { victim, ..damaged });
@@ -225,7 +218,7 @@ fn damage_each_kind(mut damaged: Damaged) {
 #[test]
 fn all_damage_of_a_node_heals_in_one_pass() {
     let corruptions = std::env::var("DBFS_CORRUPTIONS").map_or(500, |text| text.parse::<u64>().unwrap());
-    let mut damaged = Damaged::start(40);
+    let mut damaged = Damaged::start(40, SCRUB_SOON);
     damaged.kill();
     let random = Random::seeded(11);
     let mut kinds = files(&damaged.directory().join("data"));
@@ -260,7 +253,7 @@ fn copied_bytes(installation: &Installation, nodes: &[&str]) -> f64 {
 #[test]
 fn a_disk_that_holds_what_it_had_earlier_is_brought_up_to_date() {
     const LATE_BYTES: u64 = 200_000;
-    let mut damaged = Damaged::start(12);
+    let mut damaged = Damaged::start(12, &[]);
     let disk = damaged.directory().join("data/chunks");
     let aside = damaged.installation.scratch().join("aside");
     damaged.kill();

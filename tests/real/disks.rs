@@ -7,15 +7,10 @@ use serde_json::Value;
 
 use crate::paused_upload::nodes;
 use crate::repair::holders;
+use crate::settings::{DEAD_SOON, DROP_SOON, Overrides, SMALL_SEGMENTS};
 
 const NODES: [&str; 3] = ["alpha-1", "alpha-2", "alpha-3"];
 const FILE: &str = "/admin/f";
-const FAST: [(&str, &str); 4] = [
-    ("DBFS__CHUNKSERVER__STORE__SEGMENT_BYTES", "64MiB"),
-    ("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "3s"),
-    ("DBFS__CHUNKSERVER__TIMINGS__GRANT_LIFETIME", "5s"),
-    ("DBFS__CHUNKSERVER__TIMINGS__DROP_DELAY", "5s"),
-];
 
 /// An installation with one file of one chunk.
 struct WithFile {
@@ -24,8 +19,8 @@ struct WithFile {
 }
 
 impl WithFile {
-    fn start() -> Self {
-        let installation = Installation::start_with(Shape::ONE_CLUSTER, &FAST);
+    fn start(timers: Overrides) -> Self {
+        let installation = Installation::start_with(Shape::ONE_CLUSTER, &[SMALL_SEGMENTS, DROP_SOON, timers].concat());
         let digest = write_generated(&installation.scratch().join("source"), 300_000, 1);
         let this = Self { installation, digest };
         this.upload(FILE).ok();
@@ -78,7 +73,7 @@ impl WithFile {
 
 #[test]
 fn an_emptied_directory_is_a_missing_disk_until_it_is_replaced() {
-    let mut stored = WithFile::start();
+    let mut stored = WithFile::start(DEAD_SOON);
     let victim = stored.two_holders("").remove(0);
     let disk = stored.first_disk(&victim);
     assert!(stored.change_disk(&victim, "replace", &disk).err.contains("is not empty"));
@@ -103,7 +98,7 @@ fn an_emptied_directory_is_a_missing_disk_until_it_is_replaced() {
 
 #[test]
 fn commands_exchange_the_disk_of_a_running_node() {
-    let stored = WithFile::start();
+    let stored = WithFile::start(&[]);
     let node = stored.two_holders("").remove(0);
     let (old, new) = (stored.first_disk(&node), stored.installation.scratch().join("second disk"));
     assert!(stored.change_disk(&node, "remove", &old).err.contains("the only disk"));
@@ -125,7 +120,7 @@ fn commands_exchange_the_disk_of_a_running_node() {
 
 #[test]
 fn an_io_error_at_read_write_or_fsync_takes_out_the_disk_alone() {
-    let mut stored = WithFile::start();
+    let mut stored = WithFile::start(DEAD_SOON);
     let faults = DiskFaults::prepare(&stored.installation.scratch().join("faults"));
     for node in NODES {
         stored.installation.process(node).environment.extend(faults.environment());
@@ -156,7 +151,7 @@ fn an_io_error_at_read_write_or_fsync_takes_out_the_disk_alone() {
 #[test]
 fn machines_are_replaced_one_after_the_other() {
     let rounds = std::env::var("DBFS_REPLACEMENTS").map_or(2, |text| text.parse::<usize>().unwrap());
-    let mut stored = WithFile::start();
+    let mut stored = WithFile::start(DEAD_SOON);
     stored.installation.wait_until_whole();
     let mut survivor = stored.two_holders("").remove(0);
     for round in 1..=rounds {

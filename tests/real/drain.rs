@@ -4,17 +4,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use dbfs_tests::{Installation, Shape, digest_of, signal, until, write_generated};
 
-use crate::paused_upload::{PausedUpload, nodes};
+use crate::paused_upload::{PausedUpload, SOURCE_BYTES, nodes};
 use crate::restart::Ending;
+use crate::settings::{DROP_SOON, SMALL_CHUNKS, SMALL_SEGMENTS};
 
 const FOUR_NODES: Shape = Shape { supernodes: 3, clusters: 1, nodes: 4 };
-
-/// What is dropped is dropped soon.
-const FAST: [(&str, &str); 3] = [
-    ("DBFS__CHUNKSERVER__STORE__SEGMENT_BYTES", "64MiB"),
-    ("DBFS__CHUNKSERVER__TIMINGS__GRANT_LIFETIME", "3s"),
-    ("DBFS__CHUNKSERVER__TIMINGS__DROP_DELAY", "3s"),
-];
 
 /// Uploads small files until `is_over`, and returns how many.
 fn upload_meanwhile(installation: &Installation, source: &str, is_over: &AtomicBool) -> usize {
@@ -28,10 +22,10 @@ fn upload_meanwhile(installation: &Installation, source: &str, is_over: &AtomicB
 
 #[test]
 fn a_node_is_drained_under_load_switched_off_and_retired() {
-    let mut installation = Installation::start_with(FOUR_NODES, &FAST);
+    let mut installation = Installation::start_with(FOUR_NODES, &[SMALL_CHUNKS, SMALL_SEGMENTS, DROP_SOON].concat());
     let file = |name: &str| installation.scratch().join(name).to_str().unwrap().to_owned();
     let (large, small, back) = (file("large"), file("small"), file("back"));
-    let digest = write_generated(large.as_ref(), 300 << 20, 1);
+    let digest = write_generated(large.as_ref(), SOURCE_BYTES, 1);
     let small_digest = write_generated(small.as_ref(), 300_000, 2);
     installation.run(["upload", &large, "/admin/before"]).ok();
     let paused = PausedUpload::begin(&installation, &large, "/admin/across");
@@ -78,7 +72,7 @@ fn a_node_is_drained_under_load_switched_off_and_retired() {
 /// The operator edits the configuration and sends SIGHUP, as `systemctl reload` does.
 #[test]
 fn disks_are_added_and_removed_while_their_node_runs() {
-    let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &FAST);
+    let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &[SMALL_SEGMENTS, DROP_SOON].concat());
     let source = installation.scratch().join("source");
     let digest = write_generated(&source, 3 << 20, 1);
     installation.run(["upload", source.to_str().unwrap(), "/admin/f"]).ok();
@@ -117,7 +111,7 @@ fn disks_are_added_and_removed_while_their_node_runs() {
 /// A further machine joins while people upload. It is given chunks at once, and nobody notices.
 #[test]
 fn a_node_that_joins_under_load_takes_its_share() {
-    let mut installation = Installation::start_with(FOUR_NODES, &FAST);
+    let mut installation = Installation::start_with(FOUR_NODES, SMALL_SEGMENTS);
     let small = installation.scratch().join("small").to_str().unwrap().to_owned();
     let digest = write_generated(small.as_ref(), 300_000, 2);
     let leader = installation.leader_of("alpha");

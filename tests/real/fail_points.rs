@@ -9,7 +9,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use crate::paused_upload::nodes;
+use crate::paused_upload::{PausedUpload, SOURCE_BYTES, nodes};
+use crate::settings::{CHUNK, SMALL_CHUNKS};
 use common::fail::VARIABLE;
 use dbfs_tests::{Installation, Role, Shape, digest_of, until, write_generated};
 
@@ -23,13 +24,15 @@ pub(crate) const RECLAIM_SOON: &[(&str, &str)] = &[
     ("DBFS__CHUNKSERVER__TIMINGS__RECLAIM_PERIOD", "200ms"),
 ];
 
-/// Short deadlines, so that silent uploads are abandoned during a test.
-const GIVE_UP_SOON: &[(&str, &str)] = &[
-    ("DBFS__SUPERNODE__TIMINGS__UPLOAD_TICKET_LIFETIME", "3s"),
-    ("DBFS__SUPERNODE__TIMINGS__SESSION_IDLE_MAX", "3s"),
+/// The cluster abandons a silent upload during a test.
+const ABANDON_SOON: &[(&str, &str)] =
+    &[("DBFS__CHUNKSERVER__TIMINGS__GRANT_LIFETIME", "5s"), ("DBFS__CHUNKSERVER__TIMINGS__UPLOAD_SILENCE_MAX", "5s")];
+
+/// The supernodes abort an idle session during a test.
+const ABORT_SOON: &[(&str, &str)] = &[
+    ("DBFS__SUPERNODE__TIMINGS__UPLOAD_TICKET_LIFETIME", "5s"),
+    ("DBFS__SUPERNODE__TIMINGS__SESSION_IDLE_MAX", "5s"),
     ("DBFS__SUPERNODE__TIMINGS__TIDY_PERIOD", "200ms"),
-    ("DBFS__CHUNKSERVER__TIMINGS__GRANT_LIFETIME", "3s"),
-    ("DBFS__CHUNKSERVER__TIMINGS__UPLOAD_SILENCE_MAX", "3s"),
 ];
 
 /// Short deadlines, so that nodes become suspect and dead during a test, but not during a restart.
@@ -205,9 +208,9 @@ fn death_at_seal_and_publish_loses_and_doubles_nothing() {
 
 #[test]
 fn death_in_the_middle_of_a_chunk_is_gone_around() {
-    let mut walk = Walk::start(&[]);
+    let mut walk = Walk::start(SMALL_CHUNKS);
     let source = walk.source.clone();
-    walk.digest = write_generated(&source, 150 << 20, 9);
+    walk.digest = write_generated(&source, 2 * CHUNK + CHUNK / 2, 9);
     for point in ["put.primary.mid", "put.delegate.mid"] {
         walk.arm(Role::Chunkserver, point);
         let path = format!("/admin/file {}", walk.round);
@@ -304,25 +307,27 @@ fn death_at_a_restoration_brings_the_file_back_once() {
 
 #[test]
 fn death_at_an_abandonment_leaves_nothing_visible() {
-    let mut walk = Walk::start(GIVE_UP_SOON);
-    let big = walk.installation.scratch().join("big");
-    write_generated(&big, 300 << 20, 8);
-    for (role, transition) in [(Role::Chunkserver, "upload.abandoned"), (Role::Supernode, "session.aborted")] {
+    for (role, transition, timers) in
+        [(Role::Chunkserver, "upload.abandoned", ABANDON_SOON), (Role::Supernode, "session.aborted", ABORT_SOON)]
+    {
+        let mut walk = Walk::start(&[SMALL_CHUNKS, timers].concat());
+        write_generated(&walk.source, SOURCE_BYTES, 8);
+        let open_in_cluster = |walk: &Walk| walk.installation.status()?["clusters"][0]["uploads_open"].as_u64();
         for side in ["before", "after"] {
             let point = format!("{transition}:{side}");
             walk.arm(role, &point);
-            let mut child =
-                walk.installation.command().args(["upload", big.to_str().unwrap(), "/admin/f"]).spawn().unwrap();
-            until("the upload to be open", || {
-                (walk.installation.status()?["uploads_open"].as_u64()? > 0).then_some(())
-            });
-            child.kill().unwrap();
-            child.wait().unwrap();
+            let mut upload = PausedUpload::begin(&walk.installation, walk.source.to_str().unwrap(), "/admin/f");
+            if role == Role::Chunkserver {
+                until("the cluster to report the upload", || open_in_cluster(&walk).filter(|open| *open > 0));
+            }
+            upload.child.kill().unwrap();
+            upload.child.wait().unwrap();
             walk.until_hit(&point, 0);
             until("the upload to be over", || {
                 // The next leader finds the node silent too.
                 walk.installation.start_missing();
-                (walk.installation.status()?["uploads_open"] == 0).then_some(())
+                let is_closed_in_cluster = role != Role::Chunkserver || open_in_cluster(&walk)? == 0;
+                (is_closed_in_cluster && walk.installation.status()?["uploads_open"] == 0).then_some(())
             });
             assert_eq!(walk.installation.run(["stat", "/admin/f"]).code, 3, "after {point}");
         }
@@ -368,7 +373,7 @@ fn death_while_a_node_comes_back_loses_nothing() {
 #[test]
 fn death_while_a_node_is_admitted_makes_no_second_one() {
     for side in ["before", "after"] {
-        let mut walk = Walk::start(NOTICE_SOON);
+        let mut walk = Walk::start(&[]);
         walk.upload("/admin/kept");
         let point = format!("node.admitted:{side}");
         walk.arm(Role::Chunkserver, &point);

@@ -7,9 +7,9 @@ use std::time::Duration;
 use dbfs_tests::{Installation, Role, Shape, digest_of, signal, until, write_generated};
 use serde_json::Value;
 
-use crate::paused_upload::{PausedUpload, nodes};
+use crate::paused_upload::{PausedUpload, SOURCE_BYTES, nodes};
+use crate::settings::{DEAD_SOON, SMALL_CHUNKS};
 
-const LARGE: u64 = 400 << 20;
 /// Longer than any timeout between members of a group.
 const STANDSTILL: Duration = Duration::from_secs(4);
 
@@ -30,9 +30,9 @@ fn check_download(installation: &Installation, path: &str, digest: &str) {
 
 #[test]
 fn a_node_dies_while_it_receives_and_the_upload_goes_on() {
-    let mut installation = Installation::start(Shape::ONE_CLUSTER);
+    let mut installation = Installation::start_with(Shape::ONE_CLUSTER, SMALL_CHUNKS);
     let source = installation.scratch().join("source");
-    let digest = write_generated(&source, LARGE, 1);
+    let digest = write_generated(&source, SOURCE_BYTES, 1);
     let leader = installation.leader_of("alpha");
     let victim = installation
         .processes
@@ -54,9 +54,9 @@ fn a_node_dies_while_it_receives_and_the_upload_goes_on() {
 
 #[test]
 fn the_leader_dies_during_an_upload_and_the_upload_goes_on() {
-    let mut installation = Installation::start(Shape::ONE_CLUSTER);
+    let mut installation = Installation::start_with(Shape::ONE_CLUSTER, SMALL_CHUNKS);
     let source = installation.scratch().join("source");
-    let digest = write_generated(&source, LARGE, 2);
+    let digest = write_generated(&source, SOURCE_BYTES, 2);
     let leader = installation.leader_of("alpha");
     let upload = PausedUpload::begin(&installation, source.to_str().unwrap(), "/admin/f");
     installation.process(&leader).kill();
@@ -68,9 +68,9 @@ fn the_leader_dies_during_an_upload_and_the_upload_goes_on() {
 
 #[test]
 fn a_supernode_dies_during_an_upload_and_the_upload_goes_on() {
-    let mut installation = Installation::start(Shape::ONE_CLUSTER);
+    let mut installation = Installation::start_with(Shape::ONE_CLUSTER, SMALL_CHUNKS);
     let source = installation.scratch().join("source");
-    let digest = write_generated(&source, LARGE, 3);
+    let digest = write_generated(&source, SOURCE_BYTES, 3);
     let leader = installation.leader_of("names");
     let upload = PausedUpload::begin(&installation, source.to_str().unwrap(), "/admin/f");
     installation.process(&leader).kill();
@@ -84,9 +84,9 @@ fn a_supernode_dies_during_an_upload_and_the_upload_goes_on() {
 #[test]
 #[allow(clippy::disallowed_methods, reason = "time that passes is the fault here")]
 fn everything_stands_still_for_a_while_and_the_upload_goes_on() {
-    let installation = Installation::start(Shape::ONE_CLUSTER);
+    let installation = Installation::start_with(Shape::ONE_CLUSTER, SMALL_CHUNKS);
     let source = installation.scratch().join("source");
-    let digest = write_generated(&source, LARGE, 6);
+    let digest = write_generated(&source, SOURCE_BYTES, 6);
     let upload = PausedUpload::begin(&installation, source.to_str().unwrap(), "/admin/f");
     // Suspends all processes, as when a laptop is closed.
     let servers = installation.processes.iter().filter_map(|process| process.pid);
@@ -104,12 +104,11 @@ fn a_client_that_dies_leaves_nothing_visible_and_its_upload_is_abandoned() {
     let silence = [
         // A busy machine takes seconds for a chunk.
         ("DBFS__CHUNKSERVER__TIMINGS__GRANT_LIFETIME", "10s"),
-        ("DBFS__CHUNKSERVER__TIMINGS__UPLOAD_SILENCE_MAX", "20s"),
-        ("DBFS__CHUNKSERVER__TIMINGS__DROP_DELAY", "10s"),
+        ("DBFS__CHUNKSERVER__TIMINGS__UPLOAD_SILENCE_MAX", "10s"),
     ];
-    let installation = Installation::start_with(Shape::ONE_CLUSTER, &silence);
+    let installation = Installation::start_with(Shape::ONE_CLUSTER, &[SMALL_CHUNKS, &silence].concat());
     let source = installation.scratch().join("source");
-    let digest = write_generated(&source, LARGE, 4);
+    let digest = write_generated(&source, SOURCE_BYTES, 4);
     let mut upload = PausedUpload::begin(&installation, source.to_str().unwrap(), "/admin/f");
     upload.child.kill().unwrap();
     upload.child.wait().unwrap();
@@ -122,9 +121,7 @@ fn a_client_that_dies_leaves_nothing_visible_and_its_upload_is_abandoned() {
 
 #[test]
 fn an_emptied_disk_is_a_new_node_and_the_old_one_is_retired() {
-    let timings =
-        [("DBFS__CHUNKSERVER__TIMINGS__SUSPECT_AFTER", "2s"), ("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "4s")];
-    let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &timings);
+    let mut installation = Installation::start_with(Shape::ONE_CLUSTER, DEAD_SOON);
     let source = installation.scratch().join("source");
     let digest = write_generated(&source, 3 << 20, 5);
     installation.run(["upload", source.to_str().unwrap(), "/admin/f"]).ok();

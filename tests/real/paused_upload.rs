@@ -3,11 +3,16 @@
 use std::io::{Read, Write};
 use std::process::{Child, Stdio};
 
-use dbfs_tests::{Installation, Ran, until};
+use dbfs_tests::{Installation, Ran};
 use serde_json::Value;
 
-/// The pause is in the middle of a chunk of 64 MiB.
-const PAUSE_AT: u64 = 230 << 20;
+use crate::settings::CHUNK;
+
+/// The pause is in the middle of the fourth chunk. A client buffers at most two chunks of a stream, so the nodes have
+/// acknowledged the first two chunks by then.
+const PAUSE_AT: u64 = 3 * CHUNK + 5 * CHUNK / 8;
+/// A source size that leaves several chunks to send after the pause. Requires [`crate::settings::SMALL_CHUNKS`].
+pub(crate) const SOURCE_BYTES: u64 = 6 * CHUNK + CHUNK / 4;
 
 /// An upload from a pipe that has sent its first half and waits for the second.
 pub(crate) struct PausedUpload {
@@ -26,11 +31,7 @@ impl PausedUpload {
             panic!("{error}: {:?}", Ran::from(child.wait_with_output().unwrap()));
         }
         pipe.flush().unwrap();
-        until("bytes to arrive at the nodes", || {
-            let nodes = nodes(installation)?;
-            let holders = nodes.iter().filter(|node| stored(node) > 8 << 20);
-            (holders.count() >= 2).then_some(())
-        });
+
         Self { child, rest }
     }
 
@@ -48,10 +49,4 @@ pub(crate) fn nodes(installation: &Installation) -> Option<Vec<Value>> {
     let status = installation.status()?;
     let clusters = status["clusters"].as_array()?.clone();
     Some(clusters.iter().flat_map(|cluster| cluster["nodes"].as_array().cloned().unwrap_or_default()).collect())
-}
-
-/// Bytes that a node stores or is receiving.
-fn stored(node: &Value) -> u64 {
-    let load = |field: &str| node["load"][field].as_u64().unwrap_or(0);
-    load("used_bytes") + load("in_flight_bytes")
 }

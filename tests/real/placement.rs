@@ -7,7 +7,7 @@ use serde_json::Value;
 fn ten_clients_at_once_use_both_clusters() {
     let installation = Installation::start(Shape::FULL);
     let source = installation.scratch().join("source");
-    let digest = write_generated(&source, 20 << 20, 1);
+    let digest = write_generated(&source, 5 << 20, 1);
     let children: Vec<_> = (0..10)
         .map(|at| {
             let path = format!("/admin/file {at}");

@@ -9,14 +9,12 @@ use dbfs_tests::{Installation, Shape, digest_of, until, write_generated};
 use serde_json::Value;
 
 use crate::paused_upload::nodes;
+use crate::settings::{CHUNK, DEAD_SOON, DROP_SOON, Overrides, SCRUB_SOON, SMALL_CHUNKS, SMALL_SEGMENTS};
 
-/// Silence is death soon, and what is dropped is dropped soon.
-const FAST: [(&str, &str); 4] = [
-    ("DBFS__CHUNKSERVER__STORE__SEGMENT_BYTES", "64MiB"),
-    ("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "3s"),
-    ("DBFS__CHUNKSERVER__TIMINGS__GRANT_LIFETIME", "3s"),
-    ("DBFS__CHUNKSERVER__TIMINGS__DROP_DELAY", "3s"),
-];
+/// Starts an installation with small chunks and segments, and with the given timers.
+fn start(shape: Shape, timers: &[Overrides]) -> Installation {
+    Installation::start_with(shape, &[SMALL_CHUNKS, SMALL_SEGMENTS, &timers.concat()].concat())
+}
 
 /// The nodes with a copy that can be read, for each chunk of `path`.
 pub(crate) fn holders(installation: &Installation, path: &str) -> Option<Vec<Vec<String>>> {
@@ -40,7 +38,7 @@ fn wait_for_two_copies(installation: &Installation, path: &str, without: &str) {
 
 #[test]
 fn nothing_is_copied_in_an_outage_until_an_administrator_says_so() {
-    let mut installation = Installation::start_with(Shape { supernodes: 1, clusters: 1, nodes: 5 }, &FAST);
+    let mut installation = start(Shape { supernodes: 1, clusters: 1, nodes: 5 }, &[DEAD_SOON]);
     let files = installation.scratch().join("files");
     std::fs::create_dir(&files).unwrap();
     for number in 0..40 {
@@ -74,9 +72,9 @@ fn nothing_is_copied_in_an_outage_until_an_administrator_says_so() {
 
 #[test]
 fn what_a_dead_node_held_is_copied_and_what_it_brings_back_goes() {
-    let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &FAST);
+    let mut installation = start(Shape::ONE_CLUSTER, &[DEAD_SOON, DROP_SOON]);
     let source = installation.scratch().join("source");
-    let digest = write_generated(&source, 200 << 20, 1);
+    let digest = write_generated(&source, 3 * CHUNK + 1, 1);
     let small = installation.scratch().join("small");
     std::fs::create_dir(&small).unwrap();
     for number in 0..200 {
@@ -111,9 +109,9 @@ fn what_a_dead_node_held_is_copied_and_what_it_brings_back_goes() {
 /// The node comes back while its chunks are being copied.
 #[test]
 fn a_node_returns_while_it_is_replaced() {
-    let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &FAST);
+    let mut installation = start(Shape::ONE_CLUSTER, &[DEAD_SOON, DROP_SOON]);
     let source = installation.scratch().join("source");
-    let digest = write_generated(&source, 400 << 20, 5);
+    let digest = write_generated(&source, 12 * CHUNK, 5);
     installation.run(["upload", source.to_str().unwrap(), "/admin/f"]).ok();
     let leader = installation.leader_of("alpha");
     let victim =
@@ -134,7 +132,7 @@ fn a_node_returns_while_it_is_replaced() {
 /// A file with a single copy, whose node is gone for now.
 #[test]
 fn files_that_cannot_be_read_are_named() {
-    let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &FAST);
+    let mut installation = start(Shape::ONE_CLUSTER, &[DEAD_SOON]);
     let source = installation.scratch().join("source");
     write_generated(&source, 300_000, 9);
     let source = source.to_str().unwrap();
@@ -164,11 +162,11 @@ fn files_that_cannot_be_read_are_named() {
 /// Two of the three nodes with a file are lost for good, and with them the majority of the cluster.
 #[test]
 fn a_file_with_three_copies_outlives_two_nodes() {
-    let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &FAST);
+    let mut installation = start(Shape::ONE_CLUSTER, &[]);
     let set = installation.run(["bucket", "set", "admin", "--copies", "3"]).ok();
     assert!(set.out.contains("3 copies of each file that is uploaded from now on"), "{}", set.out);
     let source = installation.scratch().join("source");
-    let digest = write_generated(&source, 70 << 20, 3);
+    let digest = write_generated(&source, CHUNK + CHUNK / 8, 3);
     installation.run(["upload", source.to_str().unwrap(), "/admin/f"]).ok();
     until("three copies of each chunk", || {
         let holders = holders(&installation, "/admin/f")?;
@@ -240,8 +238,8 @@ fn remove_records(directory: &Path) {
 fn what_readers_miss_is_copied_again() {
     // Neither an inventory nor the restart of the node is to have anything copied.
     let patient =
-        [("DBFS__CHUNKSERVER__TIMINGS__INVENTORY_DELAY", "2h"), ("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "2m")];
-    let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &[&FAST[..], &patient].concat());
+        &[("DBFS__CHUNKSERVER__TIMINGS__INVENTORY_DELAY", "2h"), ("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "2m")];
+    let mut installation = start(Shape::ONE_CLUSTER, &[DROP_SOON, patient]);
     let (source, back) = (installation.scratch().join("source"), installation.scratch().join("back"));
     std::fs::create_dir(&source).unwrap();
     for number in 0..16 {
@@ -282,7 +280,7 @@ fn what_readers_miss_is_copied_again() {
 /// One copy of a chunk rots, is replaced when a read has found that, and then the other copy rots.
 #[test]
 fn a_damaged_copy_is_replaced() {
-    let installation = Installation::start_with(Shape::ONE_CLUSTER, &FAST);
+    let installation = start(Shape::ONE_CLUSTER, &[DROP_SOON]);
     let source = installation.scratch().join("source");
     let digest = write_generated(&source, 3 << 20, 7);
     installation.run(["upload", source.to_str().unwrap(), "/admin/f"]).ok();
@@ -305,8 +303,7 @@ fn a_damaged_copy_is_replaced() {
 /// The same without any read: the scrubber finds it.
 #[test]
 fn rot_that_nobody_reads_is_found_and_replaced() {
-    let often = [("DBFS__CHUNKSERVER__TIMINGS__SCRUB_PERIOD", "4s")];
-    let installation = Installation::start_with(Shape::ONE_CLUSTER, &[&FAST[..], &often].concat());
+    let installation = start(Shape::ONE_CLUSTER, &[DROP_SOON, SCRUB_SOON]);
     let source = installation.scratch().join("source");
     write_generated(&source, 3 << 20, 8);
     installation.run(["upload", source.to_str().unwrap(), "/admin/f"]).ok();

@@ -9,14 +9,15 @@ use std::time::Duration;
 use common::time::Clock;
 use dbfs_tests::{Caller, Installation, Process, Shape, digest_of, own_ports, signal, until, write_generated};
 
-use crate::paused_upload::PausedUpload;
+use crate::paused_upload::{PausedUpload, SOURCE_BYTES};
+use crate::settings::SMALL_CHUNKS;
 
 /// A command reports a missing quorum within this time.
 const TOLD_WITHIN: Duration = Duration::from_secs(10);
 
 #[test]
 fn acknowledged_files_survive_the_end_of_all_processes() {
-    let mut installation = Installation::start(Shape::FULL);
+    let mut installation = Installation::start_with(Shape::FULL, SMALL_CHUNKS);
     let source = installation.scratch().join("source");
     let mut digests = Vec::new();
     for round in 0..4_u64 {
@@ -28,7 +29,7 @@ fn acknowledged_files_survive_the_end_of_all_processes() {
         }
         // An upload that was in flight must not reappear as half a file.
         let big = installation.scratch().join("big");
-        write_generated(&big, 300 << 20, 99);
+        write_generated(&big, SOURCE_BYTES, 99);
         let unfinished = format!("/admin/unfinished {round}");
         let mut upload = PausedUpload::begin(&installation, big.to_str().unwrap(), &unfinished);
         installation.kill_all();

@@ -26,6 +26,7 @@ use dbfs_tests::{
 
 use crate::faults::retire_dead_nodes;
 use crate::restart::Ending;
+use crate::settings::SMALL_CHUNKS;
 use load::{Load, Tally};
 use plan::{BAD_NODE, BAD_SUPERNODE, Fault, SERVERS, Step, pick, plan};
 
@@ -127,7 +128,8 @@ fn report(tallies: &[Tally], healed: Duration, orphaned: usize) {
 impl Torture {
     #[allow(clippy::disallowed_methods, reason = "a test watches real processes by the real clock")]
     fn start(isolation: Isolation) -> Self {
-        let mut installation = Installation::start_with(Shape { nodes: 4, ..Shape::ONE_CLUSTER }, &FAST);
+        let mut installation =
+            Installation::start_with(Shape { nodes: 4, ..Shape::ONE_CLUSTER }, &[SMALL_CHUNKS, &FAST].concat());
         let disks = [BAD_NODE, BAD_SUPERNODE].map(|server| {
             let faults = DiskFaults::prepare(&installation.scratch().join("faults").join(server));
             installation.process(server).environment.extend(faults.environment());

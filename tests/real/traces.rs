@@ -6,6 +6,8 @@ mod collector;
 
 use dbfs_tests::{Installation, Ran, Shape, until, write_generated};
 
+use crate::settings::{CHUNK, SMALL_CHUNKS};
+
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 /// What the client says of itself.
 const CLIENT_SPAN: &str = "00f067aa0ba902b7";
@@ -14,7 +16,7 @@ const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 3 };
 /// Uploads a file of a large and a small chunk in the trace, and downloads it.
 fn transfer(installation: &Installation) {
     let (source, copy) = (installation.scratch().join("source"), installation.scratch().join("copy"));
-    write_generated(&source, (64 << 20) + 1, 1);
+    write_generated(&source, CHUNK + 1, 1);
     let [source, copy] = [source, copy].map(|path| path.to_str().unwrap().to_owned());
     for arguments in [["upload", &source, "/admin/file"], ["download", "/admin/file", &copy]] {
         let mut command = installation.command();
@@ -37,7 +39,8 @@ fn are_logged(installation: &Installation, steps: &[&str]) {
 #[cfg(not(feature = "otlp"))]
 #[test]
 fn the_id_of_a_command_is_in_the_logs_of_all_servers() {
-    let installation = Installation::start_with(SHAPE, &[("DBFS__LOG__FILTER", "info,dbfs=debug")]);
+    let installation =
+        Installation::start_with(SHAPE, &[SMALL_CHUNKS, &[("DBFS__LOG__FILTER", "info,dbfs=debug")]].concat());
     transfer(&installation);
     let calls = ["OpenUpload", "PlanChunks", "Seal", "Resolve", "GetManifest"].map(|call| format!("call=\"{call}\""));
     are_logged(&installation, &calls.each_ref().map(String::as_str));
@@ -50,7 +53,7 @@ fn the_id_of_a_command_is_in_the_logs_of_all_servers() {
 async fn a_transfer_is_one_trace() {
     let collector = collector::Collector::start().await;
     let environment = [("OTEL_EXPORTER_OTLP_ENDPOINT", collector.endpoint()), ("OTEL_BSP_SCHEDULE_DELAY", "100")];
-    let installation = Installation::start_with(SHAPE, &environment);
+    let installation = Installation::start_with(SHAPE, &[SMALL_CHUNKS, &environment].concat());
     tokio::task::block_in_place(|| transfer(&installation));
     let spans = until("the whole trace", || {
         let spans = collector.spans_of(TRACE);

@@ -19,14 +19,8 @@ use tokio::io::AsyncWriteExt;
 use super::harness::{CLUSTER, CLUSTER_ID, Cluster, attempt_id, content, eventually, get, put};
 use super::{cluster, cluster_with};
 
-fn impatient() -> DataPlaneSettings {
-    DataPlaneSettings {
-        idle_timeout: Span::millis(300),
-        progress_timeout: Span::millis(300),
-        handshake_timeout: Span::millis(300),
-        ..DataPlaneSettings::default()
-    }
-}
+/// The timeout under test. All others keep their defaults.
+const TIMEOUT: Span = Span::seconds(1);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_beyond_the_memory_are_told_to_come_back() {
@@ -79,21 +73,24 @@ async fn writes_beyond_the_memory_are_told_to_come_back() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_silent_client_is_cut() {
-    let cluster = cluster_with(2, impatient()).await;
-    let counters = cluster.nodes[0].counters();
     // An idle connection.
+    let cluster = cluster_with(1, DataPlaneSettings { idle_timeout: TIMEOUT, ..DataPlaneSettings::default() }).await;
     let mut connection = cluster.connect(0).await;
     eventually("the idle connection is ended", || !connection.is_reusable()).await;
     let request = cluster.get_request(0, 1, 0, 1);
     assert!(get(&mut connection, &request).await.is_err());
+    eventually("the idle connection is released", || cluster.nodes[0].counters().connections.get() == 0).await;
     // A put that stalls.
+    let cluster =
+        cluster_with(2, DataPlaneSettings { progress_timeout: TIMEOUT, ..DataPlaneSettings::default() }).await;
+    let counters = cluster.nodes[0].counters();
     let mut connection = cluster.connect(0).await;
     let begin = cluster.begin(1, None);
     let mut sending = connection.put(&begin).unwrap();
     let data = content(DATA_BYTES_MAX, 1);
     let sums = blocks::checksums(begin.attempt, 0, &data);
     sending.send(&data, &sums).await.unwrap();
-    eventually("the put is taken back", || counters.in_flight_bytes.get() > 0).await;
+    eventually("the put has begun", || counters.received_bytes.get() > 0).await;
     eventually("the put is taken back", || counters.in_flight_bytes.get() == 0).await;
     let sums = blocks::checksums(begin.attempt, 16, &data);
     let error = loop {
@@ -102,7 +99,12 @@ async fn a_silent_client_is_cut() {
         }
     };
     assert!(matches!(error, Error::Refused { .. } | Error::Broken { .. }), "{error}");
+    drop(connection);
+    eventually("the stalled connection is released", || counters.connections.get() == 0).await;
     // A connection that never starts TLS.
+    let cluster =
+        cluster_with(1, DataPlaneSettings { handshake_timeout: TIMEOUT, ..DataPlaneSettings::default() }).await;
+    let counters = cluster.nodes[0].counters();
     let silent = cluster.network.connect(&cluster.nodes[0].address).await.unwrap();
     let mut reader = FrameReader::new(silent);
     assert!(reader.preface().await.is_err());
@@ -111,7 +113,8 @@ async fn a_silent_client_is_cut() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reader_that_takes_nothing_is_cut() {
-    let cluster = cluster_with(1, impatient()).await;
+    let cluster =
+        cluster_with(1, DataPlaneSettings { progress_timeout: TIMEOUT, ..DataPlaneSettings::default() }).await;
     let sent = content(32 << 20, 1);
     let begin = cluster.begin_at(0, None, 1, None);
     put(&mut cluster.connect(0).await, &begin, &sent).await.unwrap();

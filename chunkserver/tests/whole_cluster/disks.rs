@@ -1,16 +1,18 @@
 //! A disk is the unit of failure: its chunks are copied elsewhere, and its node, the node's other disk and its vote go on.
 
+use chunkstore::config::StoreConfig;
 use common::disk::simulated::Faults;
 use common::units::Span;
 use proto::files::v1::seal_reply::Outcome;
 use proto::names::v1::{DiskStatus, NodeState};
 
-use super::installation::{CHUNK, Installation, content};
+use super::installation::{CHUNK, Installation, content, dead_soon, drop_soon};
 use super::repair::two_copies_are_read;
 
-async fn outlives(faults: Faults) {
-    let (installation, disks) = Installation::start_on_simulated_disks(|timings| {
-        timings.dead_after = Span::millis(1_200);
+async fn outlives(faults: Faults, disk_hang_after: Span) {
+    let (installation, disks) = Installation::start_on_simulated_disks(disk_hang_after, |timings| {
+        dead_soon(timings);
+        drop_soon(timings);
     })
     .await;
     let sent = content(1, 30 * CHUNK);
@@ -51,10 +53,14 @@ async fn outlives(faults: Faults) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_chunks_of_a_disk_that_fails_are_copied_elsewhere() {
-    outlives(Faults { calls_failing: vec![(0..u64::MAX, libc::EIO)], ..Faults::default() }).await;
+    outlives(
+        Faults { calls_failing: vec![(0..u64::MAX, libc::EIO)], ..Faults::default() },
+        StoreConfig::default().disk_hang_after,
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_chunks_of_a_disk_that_hangs_are_copied_elsewhere() {
-    outlives(Faults { calls_hanging: 0..u64::MAX, ..Faults::default() }).await;
+    outlives(Faults { calls_hanging: 0..u64::MAX, ..Faults::default() }, Span::seconds(2)).await;
 }

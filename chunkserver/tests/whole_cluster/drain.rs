@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use common::units::Span;
 use proto::files::v1::ChunkLocation;
 use proto::files::v1::seal_reply::Outcome;
 use proto::names::v1::{DiskStatus, NodeState, NodeStatus, NodeVerb};
 use proto::registry::v1::NodeOrder;
 
-use super::installation::{CHUNK, Installation, content};
+use super::installation::{CHUNK, Installation, content, drop_soon};
 
 /// What the cluster last said of the node `id`.
 fn status(installation: &Installation, id: u64) -> Option<NodeStatus> {
@@ -29,14 +28,7 @@ async fn order(installation: &Installation, node_id: u64, verb: NodeVerb, disk_i
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_leader_is_drained_switched_off_and_retired() {
-    let mut installation = Installation::start_with(|timings| {
-        timings.dead_after = Span::millis(1_200);
-        timings.drop_delay = timings.grant_lifetime;
-        // The client of the late upload is silent until then, and the next leader has not heard of it.
-        timings.mark_undo_window = Span::seconds(120);
-        timings.upload_silence_max = Span::seconds(120);
-    })
-    .await;
+    let mut installation = Installation::start_with(drop_soon).await;
     let sent = content(1, 12 * CHUNK + 9);
     let request = installation.send(1, &sent).await;
     assert!(matches!(installation.seal(&request).await, Outcome::Published(_)));
@@ -75,7 +67,7 @@ async fn the_leader_is_drained_switched_off_and_retired() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disk_is_emptied_and_used_again() {
-    let installation = Installation::start().await;
+    let installation = Installation::start_with(drop_soon).await;
     let sent = content(1, 5 * CHUNK);
     let request = installation.send(1, &sent).await;
     assert!(matches!(installation.seal(&request).await, Outcome::Published(_)));

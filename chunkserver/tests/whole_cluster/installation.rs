@@ -62,20 +62,21 @@ pub(crate) struct Running {
     task: JoinHandle<Result<(), Error>>,
 }
 
+/// Frequent reports, and the default timeouts. A test shortens only the timeout that it tests.
 fn timings() -> Timings {
-    Timings {
-        raft_heartbeat: Span::millis(50),
-        election_min: Span::millis(300),
-        election_max: Span::millis(600),
-        heartbeat_period: Span::millis(100),
-        registry_period: Span::millis(100),
-        suspect_after: Span::millis(600),
-        grant_lifetime: Span::seconds(2),
-        drop_delay: Span::seconds(2),
-        mark_undo_window: Span::millis(10),
-        reclaim_period: Span::millis(50),
-        ..Timings::default()
-    }
+    Timings { heartbeat_period: Span::millis(100), registry_period: Span::millis(100), ..Timings::default() }
+}
+
+/// For tests that wait until a replica is dropped.
+pub(crate) fn drop_soon(timings: &mut Timings) {
+    // The delay cannot be shorter than the lifetime of a grant.
+    (timings.drop_delay, timings.grant_lifetime) = (Span::seconds(2), Span::seconds(2));
+    timings.reclaim_period = Span::millis(50);
+}
+
+/// For tests that wait until a node or a disk is declared dead.
+pub(crate) fn dead_soon(timings: &mut Timings) {
+    timings.dead_after = Span::seconds(4);
 }
 
 impl Installation {
@@ -98,7 +99,10 @@ impl Installation {
     }
 
     /// Two disks in memory for each node: those of the first node, of the second, of the third.
-    pub(crate) async fn start_on_simulated_disks(change: impl Fn(&mut Timings)) -> (Self, Vec<SimulatedDisk>) {
+    pub(crate) async fn start_on_simulated_disks(
+        disk_hang_after: Span,
+        change: impl Fn(&mut Timings),
+    ) -> (Self, Vec<SimulatedDisk>) {
         let random = Random::system();
         let disk =
             |number| SimulatedDisk::new(&format!("disk {number}"), ByteCount::mib(512), Clock::real(), random.clone());
@@ -106,7 +110,7 @@ impl Installation {
         let store = StoreConfig {
             segment_bytes: ByteCount::mib(1),
             reserve_bytes: ByteCount::mib(1),
-            disk_hang_after: Span::seconds(1),
+            disk_hang_after,
             simulated: disks.clone(),
             ..StoreConfig::default()
         };

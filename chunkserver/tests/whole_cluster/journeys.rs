@@ -7,7 +7,7 @@ use common::units::Span;
 use proto::files::v1::seal_reply::Outcome;
 use proto::nodes::v1::InventoryRequest;
 
-use super::installation::{CHUNK, Installation, content};
+use super::installation::{CHUNK, Installation, content, drop_soon};
 
 fn published(outcome: Outcome) -> proto::files::v1::Published {
     match outcome {
@@ -154,7 +154,11 @@ async fn everything_is_there_after_all_nodes_were_down() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_released_goes_from_the_disks_and_nothing_else_does() {
-    let installation = Installation::start().await;
+    let installation = Installation::start_with(|timings| {
+        drop_soon(timings);
+        timings.mark_undo_window = Span::millis(10);
+    })
+    .await;
     let (gone, kept) = (content(1, 2 * CHUNK), content(2, 2 * CHUNK));
     for (upload, bytes) in [(1, &gone), (2, &kept)] {
         let request = installation.send(upload, bytes).await;
@@ -191,6 +195,8 @@ async fn another_leader_finds_what_an_upload_left_behind() {
         timings.inventory_delay = Span::millis(100);
         timings.inventory_period = Span::millis(200);
         timings.upload_silence_max = Span::seconds(2);
+        timings.mark_undo_window = Span::millis(10);
+        drop_soon(timings);
     })
     .await;
     let sent = content(1, 2 * CHUNK);

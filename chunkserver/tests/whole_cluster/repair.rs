@@ -8,7 +8,7 @@ use common::units::Span;
 use proto::files::v1::{ChunkLocation, seal_reply::Outcome};
 use proto::names::v1::NodeState;
 
-use super::installation::{CHUNK, Installation, content};
+use super::installation::{CHUNK, Installation, content, dead_soon, drop_soon};
 
 /// Waits until every chunk of the version has exactly two copies on live nodes, and returns the manifest's chunks.
 async fn two_copies(installation: &Installation, node: usize, version: u64) -> Vec<ChunkLocation> {
@@ -35,9 +35,8 @@ async fn copies(wanted: usize, installation: &Installation, node: usize, version
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_chunks_of_a_dead_node_are_copied_and_what_it_brings_back_goes() {
     let mut installation = Installation::start_with(|timings| {
-        timings.suspect_after = Span::millis(600);
-        timings.dead_after = Span::millis(1_200);
-        timings.drop_delay = timings.grant_lifetime;
+        dead_soon(timings);
+        drop_soon(timings);
     })
     .await;
     let sent = content(1, 20 * CHUNK + 99);
@@ -145,6 +144,7 @@ async fn an_empty_disk_gets_its_share() {
     let mut installation = Installation::start_with_small_disks(|timings| {
         // Enough to read the whole file with the grants of one manifest.
         (timings.grant_lifetime, timings.drop_delay) = (Span::seconds(30), Span::seconds(30));
+        timings.reclaim_period = Span::millis(50);
     })
     .await;
     let empty = (installation.leader() + 1) % 3;

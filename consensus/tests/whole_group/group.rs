@@ -415,8 +415,8 @@ async fn a_follower_with_a_full_disk_stops_what_adds_and_nothing_else() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_that_stay_away_make_room_are_forgotten_and_may_come_back() {
     let (_installation, mut nodes) = cluster(4, |settings| {
-        settings.timings.voter_replace_after = Duration::from_secs(1);
-        settings.timings.member_forget_after = Duration::from_millis(1500);
+        settings.timings.voter_replace_after = Duration::from_secs(3);
+        settings.timings.member_forget_after = Duration::from_secs(4);
         settings.timings.tick = Duration::from_millis(200);
         settings.limits.members_max = 4;
     })

@@ -213,9 +213,8 @@ async fn a_leader_that_is_deposed_answers_no_read_from_what_it_has() {
     let threads = Pausable::new();
     let (_installation, nodes) = cluster_on(Some(threads.handle()), 3, |settings| {
         settings.network = cuts.network(&settings.record.control);
-        settings.timings.propose_timeout = Duration::from_secs(1);
-        settings.timings.read_timeout = Duration::from_secs(1);
         if settings.found {
+            settings.timings.read_timeout = Duration::from_secs(3);
             settings.timings.election_min = Duration::from_secs(20);
             settings.timings.election_max = Duration::from_secs(40);
         }

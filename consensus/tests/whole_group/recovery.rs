@@ -250,8 +250,11 @@ async fn a_leader_cut_off_does_no_harm() {
     let cuts = Cuts::default();
     let (_installation, nodes) = cluster(3, |settings| {
         settings.network = cuts.network(&settings.record.control);
-        settings.timings.propose_timeout = Duration::from_secs(3);
-        settings.timings.read_timeout = Duration::from_secs(2);
+        // Only requests to the isolated leader have to time out.
+        if settings.found {
+            settings.timings.propose_timeout = Duration::from_secs(3);
+            settings.timings.read_timeout = Duration::from_secs(3);
+        }
     })
     .await;
     let at = leader(&nodes).await;
@@ -287,7 +290,7 @@ async fn a_leader_that_was_replaced_while_it_was_cut_off_follows_again() {
     let cuts = Cuts::default();
     let (_installation, nodes) = cluster(4, |settings| {
         settings.network = cuts.network(&settings.record.control);
-        settings.timings.voter_replace_after = Duration::from_secs(1);
+        settings.timings.voter_replace_after = Duration::from_secs(3);
     })
     .await;
     let at = leader(&nodes).await;

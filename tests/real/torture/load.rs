@@ -14,8 +14,8 @@ const PATHS: u64 = 6;
 const REST_MILLIS_MAX: u64 = 1_000;
 /// Commands that take longer are printed, so that the plan shows the cause.
 const SLOW_AFTER: Duration = Duration::from_secs(5);
-/// Sizes of files in bytes, each equally likely. Chunks have 64 MiB.
-const SIZES: [u64; 8] = [0, 700, 5_000, 60_000, 1 << 20, 3 << 20, 9 << 20, 70 << 20];
+/// Sizes of files in bytes, each equally likely. Chunks have 4 MiB.
+const SIZES: [u64; 8] = [0, 700, 5_000, 60_000, 1 << 20, 3 << 20, 9 << 20, 17 << 20];
 
 /// What a path can hold: a content by its digest, or `None` for no file.
 type Content = Option<String>;

@@ -64,16 +64,6 @@ fn config() -> Config {
     config
 }
 
-/// A group of one elects itself at once.
-fn timings() -> consensus::Timings {
-    consensus::Timings {
-        heartbeat: Duration::from_millis(50),
-        election_min: Duration::from_millis(150),
-        election_max: Duration::from_millis(300),
-        ..consensus::Timings::default()
-    }
-}
-
 impl Member {
     pub(super) async fn start() -> Self {
         Self::start_with(|_| {}).await
@@ -115,7 +105,7 @@ impl Member {
             join: Vec::new(),
             found: true,
             voters: 1,
-            timings: timings(),
+            timings: consensus::Timings::default(),
             limits: consensus::Limits {
                 disk_reserve_bytes: config.limits.disk_reserve_bytes.get(),
                 ..consensus::Limits::default()

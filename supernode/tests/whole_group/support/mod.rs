@@ -69,6 +69,8 @@ impl Installation {
         config.admin.user = "root".to_owned();
         config.admin.password_file = self.root.path().join("password");
         config.timings.tidy_period = Span::millis(100);
+        // The simulated clusters send heartbeats only when a test asks for one.
+        config.placement.cluster_silence_max = Span::seconds(3600);
         config
     }
 
