@@ -12,7 +12,7 @@ use common::net::{self, Listen, Network, Pending, Transport};
 use common::shutdown::Shutdown;
 use common::time::Clock;
 use common::tls::Role;
-use dbfs_tests::{Installation, Process, Shape, until, write_generated};
+use dbfs_tests::{Installation, Process, Shape, reserve, until, write_generated};
 use futures::future::BoxFuture;
 use proto::ITEMS_PER_REQUEST_MAX;
 use proto::bulk::blocks;
@@ -34,6 +34,8 @@ use crate::rights::calls::{PASSWORD, hello, login, open, small_file};
 mod latency;
 mod messages;
 
+/// A crowd keeps a core busy, so it counts as this many processes against the process limit.
+const CROWD_PROCESSES: u32 = 12;
 /// Rounds of the honest client during each crowd, at least.
 const ROUNDS: usize = 3;
 /// Silent connections to each port. A data port has fewer places for them.
@@ -412,6 +414,7 @@ fn memory(installation: &Installation) -> Vec<f64> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_honest_client_is_served_in_every_crowd() {
     common::tls::install_provider();
+    let _reservation = reserve(CROWD_PROCESSES);
     let installation = Arc::new(Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 3 }));
     let known = Arc::new(prepare(&installation, "mallory").await);
     let accomplice = Arc::new(prepare(&installation, "trudy").await);

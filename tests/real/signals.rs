@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-use dbfs_tests::{Installation, Shape, dbfs_binary, interruptible, signal, started_by, until};
+use dbfs_tests::{Installation, Shape, dbfs_binary, interruptible, reserve, signal, started_by, until};
 
 use crate::terminal::top_gives_the_terminal_back;
 
@@ -131,6 +131,7 @@ fn interrupt_a_question(installation: &Installation) {
 
 #[test]
 fn an_interrupted_demonstration_leaves_nothing_behind() {
+    let _reservation = reserve(Shape::FULL.processes());
     let place = tempfile::tempdir().unwrap();
     let mut command = Command::new(dbfs_binary());
     command.args(["demo", "--size", "64MiB"]).env("TMPDIR", place.path());

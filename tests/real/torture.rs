@@ -32,6 +32,7 @@ use plan::{BAD_NODE, BAD_SUPERNODE, Fault, SERVERS, Step, pick, plan};
 
 /// Three minutes, and what it takes to heal. The other tests with real processes take longer, and run beside it.
 const SECONDS: u64 = 180;
+const SHAPE: Shape = Shape { nodes: 4, ..Shape::ONE_CLUSTER };
 const CLIENTS: u64 = 3;
 /// How long it may take until everything has its copies again, and until nothing is left of deleted files.
 const PATIENCE: Duration = Duration::from_secs(180);
@@ -74,7 +75,7 @@ struct Torture {
 pub(super) fn run() {
     let isolation = match std::env::var_os("DBFS_TORTURE_RELAY") {
         Some(_) => Isolation::Unavailable,
-        None => isolate(Hosts::PROGRAMS),
+        None => isolate(Hosts::PROGRAMS, SHAPE.processes()),
     };
     if isolation == Isolation::Passed {
         return;
@@ -128,8 +129,7 @@ fn report(tallies: &[Tally], healed: Duration, orphaned: usize) {
 impl Torture {
     #[allow(clippy::disallowed_methods, reason = "a test watches real processes by the real clock")]
     fn start(isolation: Isolation) -> Self {
-        let mut installation =
-            Installation::start_with(Shape { nodes: 4, ..Shape::ONE_CLUSTER }, &[SMALL_CHUNKS, &FAST].concat());
+        let mut installation = Installation::start_with(SHAPE, &[SMALL_CHUNKS, &FAST].concat());
         let disks = [BAD_NODE, BAD_SUPERNODE].map(|server| {
             let faults = DiskFaults::prepare(&installation.scratch().join("faults").join(server));
             installation.process(server).environment.extend(faults.environment());

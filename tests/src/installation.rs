@@ -13,6 +13,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::binary::dbfs_binary;
+use crate::budget::{Reservation, reserve};
 use crate::ports::own_ports;
 use crate::process::{Process, Role};
 use crate::wait::until;
@@ -36,6 +37,11 @@ impl Shape {
     pub const FULL: Shape = Shape { supernodes: 3, clusters: 2, nodes: 3 };
     /// Three supernodes and one cluster of three nodes.
     pub const ONE_CLUSTER: Shape = Shape { supernodes: 3, clusters: 1, nodes: 3 };
+
+    /// The total number of server processes.
+    pub const fn processes(self) -> u32 {
+        self.supernodes + self.clusters * self.nodes
+    }
 }
 
 /// The output and the exit code of a command.
@@ -119,6 +125,7 @@ pub struct Installation {
     pub processes: Vec<Process>,
     /// The environment of every process at each start.
     environment: Vec<(String, String)>,
+    _reservation: Reservation<'static>,
 }
 
 impl Installation {
@@ -132,7 +139,7 @@ impl Installation {
     /// # Panics
     /// The installation does not start.
     pub fn start_with(shape: Shape, environment: &[(&str, &str)]) -> Self {
-        let mut installation = Self::nothing_yet(environment);
+        let mut installation = Self::prepare(shape, environment);
         let mut up = installation.up(&dbfs_binary(), shape);
         installation.begin(up.arg("--detach"));
         installation
@@ -143,7 +150,7 @@ impl Installation {
     /// # Panics
     /// The installation does not start.
     pub fn start_limited(shape: Shape, descriptors: u32) -> Self {
-        let mut installation = Self::nothing_yet(&[]);
+        let mut installation = Self::prepare(shape, &[]);
         let mut up = installation.command_of(Path::new("sh"));
         // `ulimit` sets the soft and the hard limit; `exec` then replaces the shell by the command.
         up.args(["-c", "ulimit -n \"$0\" && exec \"$@\"", &descriptors.to_string()]);
@@ -152,16 +159,22 @@ impl Installation {
         installation
     }
 
-    /// Prepares an installation that the test starts itself with [`Installation::up`].
+    /// Prepares an installation that the test starts itself with [`Installation::up`]. It counts as
+    /// [`Shape::ONE_CLUSTER`] against the process limit.
     ///
     /// # Panics
     /// The temporary directory cannot be created.
     pub fn nothing_yet(environment: &[(&str, &str)]) -> Self {
+        Self::prepare(Shape::ONE_CLUSTER, environment)
+    }
+
+    fn prepare(shape: Shape, environment: &[(&str, &str)]) -> Self {
         let own = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
         Self {
             directory: tempfile::tempdir().expect("a temporary folder"),
             processes: Vec::new(),
             environment: environment.iter().map(own).collect(),
+            _reservation: reserve(shape.processes()),
         }
     }
 

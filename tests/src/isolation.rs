@@ -3,6 +3,8 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
+use crate::budget::reserve;
+
 /// Set in the isolated process.
 const ISOLATED: &str = "DBFS_TEST_IS_ISOLATED";
 
@@ -17,11 +19,12 @@ pub enum Isolation {
     Unavailable,
 }
 
-/// Runs the calling test again in new namespaces, if `programs` (separated by spaces) are installed.
+/// Runs the calling test again in new namespaces, if `programs` (separated by spaces) are installed. The
+/// `processes` that it starts there count against the process limit of this process.
 ///
 /// # Panics
 /// The test fails there, or the caller is not on the thread of a test.
-pub fn isolate(programs: &str) -> Isolation {
+pub fn isolate(programs: &str, processes: u32) -> Isolation {
     if std::env::var_os(ISOLATED).is_some() {
         return Isolation::Inside;
     }
@@ -34,6 +37,7 @@ pub fn isolate(programs: &str) -> Isolation {
     if !isolated(&format!("hash {programs}")).output().is_ok_and(|probed| probed.status.success()) {
         return Isolation::Unavailable;
     }
+    let _reservation = reserve(processes);
     // The test harness names each thread after its test.
     let test = std::thread::current().name().expect("the thread of a test").to_owned();
     let mut again = isolated(r#"exec "$0" --exact --nocapture "$1" 2>&1"#);

@@ -13,6 +13,7 @@
 
 mod allocations;
 mod binary;
+mod budget;
 mod disk_faults;
 mod files;
 pub mod fuzz;
@@ -31,6 +32,7 @@ mod wait;
 
 pub use allocations::allocated;
 pub use binary::dbfs_binary;
+pub use budget::{Reservation, reserve};
 pub use disk_faults::{DiskFault, DiskFaults};
 pub use files::{digest_of, write_generated};
 pub use hosts::Hosts;

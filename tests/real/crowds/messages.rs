@@ -100,6 +100,7 @@ fn users(known: &Arc<Known>) -> Vec<Crowd> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_message_takes_a_servers_memory() {
     common::tls::install_provider();
+    let _reservation = reserve(CROWD_PROCESSES);
     let installation = Arc::new(Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 2 }));
     let known = Arc::new(prepare(&installation, "mallory").await);
     make_directories(&known).await;

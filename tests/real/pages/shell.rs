@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use dbfs_tests::{dbfs_binary, within};
+use dbfs_tests::{Reservation, Shape, dbfs_binary, reserve, within};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
 
@@ -20,6 +20,8 @@ pub(super) struct Shell {
     bash: Child,
     /// The number of commands so far.
     count: usize,
+    /// For the servers that the commands start.
+    _reservation: Reservation<'static>,
 }
 
 impl Shell {
@@ -30,6 +32,7 @@ impl Shell {
 
     /// As [`Shell::open`], as the last argument of the command `wrapper`.
     pub(super) fn open_in(wrapper: &[&str]) -> Self {
+        let reservation = reserve(Shape::FULL.processes());
         let home = tempfile::tempdir().unwrap();
         std::fs::create_dir(home.path().join("here")).unwrap();
         let mut bash = Command::new(wrapper[0]);
@@ -37,7 +40,7 @@ impl Shell {
         bash.args(["--noprofile", "--norc"]).process_group(0).current_dir(home.path().join("here"));
         bash.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::inherit());
         let bash = as_new_user(&mut bash, &home).spawn().unwrap();
-        Self { home, bash, count: 0 }
+        Self { home, bash, count: 0, _reservation: reservation }
     }
 
     /// Runs `command` and returns what it printed to a terminal, and its exit code.

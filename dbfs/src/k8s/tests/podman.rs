@@ -235,7 +235,7 @@ impl Drop for Podman {
 
 #[test]
 fn the_pods_of_dev_keep_a_file_through_the_loss_of_each() {
-    match isolate("podman runc kubectl iptables") {
+    match isolate("podman runc kubectl iptables", 2) {
         Isolation::Inside => {}
         Isolation::Passed => return,
         Isolation::Unavailable => {
