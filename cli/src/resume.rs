@@ -236,9 +236,7 @@ mod tests {
         };
         let unfinished = ResumeFile { path: directory.path().join("uploads/x.json"), place: Arc::new(place) };
         let kept = unfinished.keep(&Checkpoint::of(state()));
-        while unfinished.load().is_none() {
-            Clock::real().sleep(Duration::from_millis(1)).await;
-        }
+        dbfs_tests::eventually("the state to be saved", async || unfinished.load()).await;
         drop(kept);
         assert_eq!(unfinished.load(), Some(state()));
     }

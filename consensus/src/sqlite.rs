@@ -111,6 +111,8 @@ pub(crate) fn is_damage(error: &rusqlite::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
     use super::*;
 
     #[test]
@@ -122,10 +124,15 @@ mod tests {
         let reader = open_reader(&path).unwrap();
         reader.execute_batch("BEGIN; SELECT count(*) FROM t").unwrap();
         writer.execute_batch("INSERT INTO t VALUES (2)").unwrap();
-        let clock = common::time::Clock::real();
-        let begun = clock.now();
+        static HAS_WAITED: AtomicBool = AtomicBool::new(false);
+        writer
+            .busy_handler(Some(|_| {
+                HAS_WAITED.store(true, Ordering::Relaxed);
+                false
+            }))
+            .unwrap();
         assert!(!checkpoint(&writer).unwrap(), "the reader is in the way");
-        assert!(clock.now().since(begun) < BUSY_TIMEOUT / 2);
+        assert!(!HAS_WAITED.load(Ordering::Relaxed));
         reader.execute_batch("COMMIT").unwrap();
         assert!(checkpoint(&writer).unwrap());
         let wal = std::fs::metadata(directory.path().join("a.db-wal")).unwrap();

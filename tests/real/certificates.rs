@@ -80,9 +80,7 @@ fn a_node_with_a_new_key_is_heard_by_supernodes_that_start_late() {
     installation.restart("supernode-1", &[]);
     let source = installation.scratch().join("source");
     write_generated(&source, 100_000, 1);
-    until("the cluster to take a file", || {
-        (installation.run(["upload", source.to_str().unwrap(), "/admin/late"]).code == 0).then_some(())
-    });
+    until("the cluster to take a file", || installation.try_run(["upload", source.to_str().unwrap(), "/admin/late"]));
 }
 
 /// A CA with the names and the usages that cert-manager gives it.

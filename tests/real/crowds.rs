@@ -12,7 +12,7 @@ use common::net::{self, Listen, Network, Pending, Transport};
 use common::shutdown::Shutdown;
 use common::time::Clock;
 use common::tls::Role;
-use dbfs_tests::{Installation, Process, Shape, reserve, until, write_generated};
+use dbfs_tests::{Installation, Process, Shape, eventually, reserve, until, write_generated};
 use futures::future::BoxFuture;
 use proto::ITEMS_PER_REQUEST_MAX;
 use proto::bulk::blocks;
@@ -354,7 +354,7 @@ async fn besiege(
         assert!(served.iter().all(|(code, _)| *code == 0), "round {round} is served: {served:#?}");
         check();
     }
-    tokio::task::block_in_place(|| until("the crowds to have an effect", || has_effect(&acts_of).then_some(())));
+    eventually("the crowds to have an effect", async || has_effect(&acts_of)).await;
     stop.trigger();
     for caller in running {
         caller.await.unwrap();

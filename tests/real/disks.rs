@@ -86,7 +86,7 @@ fn an_emptied_directory_is_a_missing_disk_until_it_is_replaced() {
     until("its repair to be planned", || {
         stored.installation.run(["heal", "plan"]).out.contains("1 chunk with 1 of 2 copies: copy").then_some(())
     });
-    until("repair to start", || (stored.installation.run(["heal", "start"]).code == 0).then_some(()));
+    until("repair to start", || stored.installation.try_run(["heal", "start"]));
     stored.two_holders(&victim);
     assert_eq!(std::fs::read_dir(&disk).unwrap().count(), 0, "the node leaves the directory alone");
 

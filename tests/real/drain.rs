@@ -89,19 +89,19 @@ fn disks_are_added_and_removed_while_their_node_runs() {
         std::fs::write(&config, format!("{start}    directories:\n{disks}  supernodes:\n{rest}")).unwrap();
         signal(pid, "HUP");
     };
-    let disks = || -> Vec<String> {
-        let info = installation.run(["node", "info", "--json", "alpha-1"]).ok().json();
+    let disks = || -> Option<Vec<String>> {
+        let info = installation.try_run(["node", "info", "--json", "alpha-1"])?.json();
         let disks = info["disks"].as_array().unwrap().iter();
-        disks.map(|disk| disk["path"].as_str().unwrap().to_owned()).collect()
+        disks.map(|disk| disk["path"].as_str().map(str::to_owned)).collect()
     };
-    let first = disks().remove(0);
+    let first = until("the disks", disks).remove(0);
     configure(&format!("{old}{new}"));
-    until("the new disk to be used", || (disks().len() == 2).then_some(()));
+    until("the new disk to be used", || (disks()?.len() == 2).then_some(()));
 
     // The old disk still holds chunks, or may at any time.
     installation.run(["node", "drain", "--wait", "--disk", &first, "alpha-1"]).ok();
     configure(&new);
-    until("the old disk to be released", || (disks() == [added.to_str().unwrap()]).then_some(()));
+    until("the old disk to be released", || (disks()? == [added.to_str().unwrap()]).then_some(()));
     std::fs::remove_dir_all(&first).unwrap();
     let copy = installation.scratch().join("copy");
     installation.run(["download", "/admin/f", copy.to_str().unwrap()]).ok();

@@ -132,8 +132,7 @@ impl Walk {
 
     /// The nodes with a copy of the only chunk of `path`, each with the state of the copy.
     fn copies(&self, path: &str) -> Option<Vec<(String, String)>> {
-        let ran = self.installation.run(["placement", "--json", path]);
-        let placement = (ran.code == 0).then(|| ran.json())?;
+        let placement = self.installation.try_run(["placement", "--json", path])?.json();
         let copies = placement["chunks"][0]["copies"].as_array()?;
         let both = |copy: &serde_json::Value| (text(&copy["name"]), text(&copy["state"]));
         Some(copies.iter().map(both).collect())
@@ -297,7 +296,7 @@ fn death_at_a_restoration_brings_the_file_back_once() {
             // already made.
             let _ = walk.installation.run(["trash", "restore", "/admin/back"]);
             ended += walk.installation.start_missing();
-            (walk.installation.run(["stat", "/admin/back"]).code == 0).then_some(())
+            walk.installation.try_run(["stat", "/admin/back"])
         });
         walk.until_hit(&point, ended);
         walk.check("/admin/back");
@@ -463,7 +462,7 @@ fn death_at_the_report_of_a_damaged_copy_loses_nothing() {
         });
         until("the file to be served", || {
             walk.installation.start_missing();
-            (walk.installation.run(download).code == 0).then_some(())
+            walk.installation.try_run(download)
         });
         walk.check("/admin/kept");
     }

@@ -31,8 +31,8 @@ async fn a_hot_file_has_further_copies_until_it_is_cold() {
             client.download(&path, Sink::discard(), DownloadOptions::default()).await.unwrap();
         }
     });
-    let copies = |path| holders(&installation, path).unwrap().concat().len();
-    until("two further copies", || (copies("/admin/hot") == 4).then_some(()));
+    let copies = |path| Some(holders(&installation, path)?.concat().len());
+    until("two further copies", || copies("/admin/hot") == Some(4));
     eprintln!("four copies after {:.1?}", clock.now().since(begun));
     let serves = |node: u32| installation.metric(&format!("alpha-{node}"), "dbfs_data_gets_total") > 9.0;
     until("every node to serve it", || (1..=4).all(serves).then_some(()));
@@ -40,10 +40,10 @@ async fn a_hot_file_has_further_copies_until_it_is_cold() {
         (1..=4).map(|node| installation.metric_with(&format!("alpha-{node}"), metric, "hot_chunks")).sum()
     };
     until("reads from memory", || (of_cache("dbfs_cache_hits_total") > 0.0).then_some(()));
-    assert_eq!(copies("/admin/cold"), 2);
+    assert_eq!(copies("/admin/cold"), Some(2));
     assert!(!reading.is_finished(), "no read fails");
     reading.abort();
-    until("the further copies to go", || (copies("/admin/hot") == 2).then_some(()));
+    until("the further copies to go", || copies("/admin/hot") == Some(2));
     until("the chunk to leave the memory", || (of_cache("dbfs_cache_bytes") == 0.0).then_some(()));
     installation.run(["download", "/admin/hot", "-"]).ok();
 }

@@ -3,8 +3,9 @@
 
 use std::fs::File;
 use std::process::{Child, Stdio};
+use std::time::Duration;
 
-use dbfs_tests::{Installation, Process, Role, Shape, peak_memory_of, until, write_generated};
+use dbfs_tests::{Installation, Process, Role, Shape, peak_memory_of, until, within, write_generated};
 
 const SIZE: u64 = 3 << 28;
 const MIB: u64 = 1 << 20;
@@ -16,15 +17,11 @@ const CONTROL_BYTES_MAX: f64 = 8.0 * MIB as f64;
 /// Waits for a client and returns its peak memory.
 fn watch(mut child: Child) -> u64 {
     let mut peak = 0;
-    until_patiently("the transfer to end", || {
+    within(Duration::from_secs(300), "the transfer to end", || {
         peak = peak.max(peak_memory_of(child.id()));
         child.try_wait().unwrap().map(|status| assert!(status.success(), "{status}"))
     });
     peak
-}
-
-fn until_patiently(what: &str, condition: impl FnMut() -> Option<()>) {
-    dbfs_tests::within(std::time::Duration::from_secs(300), what, condition);
 }
 
 #[test]

@@ -2,7 +2,6 @@
 //! time more is on the disks than `docs/security.md` says, and after the time that it says it is gone (P8, P10).
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use common::digest::ChunkHasher;
 use common::ids::{AttemptId, ClusterId, NodeId};
@@ -10,7 +9,7 @@ use common::net::Network;
 use common::random::Random;
 use common::time::Clock;
 use common::tls::Role;
-use dbfs_tests::{Installation, Shape, until, write_generated};
+use dbfs_tests::{Installation, Shape, eventually, until, write_generated};
 use proto::bulk::blocks;
 use proto::bulk::dial::{Dialer, Target};
 use proto::bulk::error::Error;
@@ -20,7 +19,6 @@ use proto::files::v1 as files;
 use proto::files::v1::files_client::FilesClient;
 use proto::names::v1 as names;
 use proto::names::v1::names_client::NamesClient;
-use tokio::runtime::Handle;
 use tonic::transport::Channel;
 
 use crate::rights::callers::Caller;
@@ -164,8 +162,7 @@ async fn act(hostile: &mut Hostile, way: Way, round: u64, opened: &names::Upload
     };
     if round == 0 {
         // The charge for the previous way ends a little after its bytes are gone.
-        let store = || Handle::current().block_on(hostile.store(&upload));
-        tokio::task::block_in_place(|| until("the charge for freed bytes to end", store));
+        eventually("the charge for freed bytes to end", async || hostile.store(&upload).await).await;
     } else {
         hostile.store(&upload).await;
     }
@@ -219,10 +216,12 @@ async fn a_quota_limits_what_is_on_the_disks() {
         }
         expected += ROUNDS * 2 * HONEST_BYTES;
         // Heartbeats bring the numbers, so the last ones are late.
-        for _ in 0..20 {
-            Clock::real().sleep(Duration::from_millis(100)).await;
+        let reports = || installation.metric_with("supernode-1", "dbfs_requests_total", "Heartbeat");
+        let before = reports();
+        until("three more reports of the cluster", || {
             most = most.max(used(&installation));
-        }
+            reports() >= before + 3.0
+        });
         // On a busy machine an honest upload is sent again, and leaves its first attempts for a while.
         let bound = expected + HOSTILE_BYTES_MAX + ROUNDS * 2 * HONEST_BYTES;
         assert!(most <= bound, "{way:?}: {} MiB", (most - expected) / MIB);

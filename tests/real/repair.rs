@@ -18,7 +18,7 @@ fn start(shape: Shape, timers: &[Overrides]) -> Installation {
 
 /// The nodes with a copy that can be read, for each chunk of `path`.
 pub(crate) fn holders(installation: &Installation, path: &str) -> Option<Vec<Vec<String>>> {
-    let placement = installation.run(["placement", "--json", path]).ok().json();
+    let placement = installation.try_run(["placement", "--json", path])?.json();
     let copies = |chunk: &Value| {
         let copies = chunk["copies"].as_array().unwrap();
         let stored = copies.iter().filter(|copy| copy["state"] == "stored" && copy["node_state"] == "live");
@@ -149,14 +149,14 @@ fn files_that_cannot_be_read_are_named() {
     assert_eq!(installation.run(["heal", "status", "--files"]).ok().out, "");
     installation.process(&victim).kill();
     until("the file to be named", || {
-        let named = installation.run(["heal", "status", "--files"]).ok().out;
+        let named = installation.try_run(["heal", "status", "--files"])?.out;
         assert!(!named.contains("/admin/safe"), "{named}");
         named.lines().any(|path| path == lost).then_some(())
     });
     let told = installation.run(["status"]).out;
     assert!(told.contains("no copy that can be read"), "{told}");
     installation.restart(&victim, &[]);
-    until("nothing to be missed", || installation.run(["heal", "status", "--files"]).ok().out.is_empty().then_some(()));
+    until("nothing to be missed", || installation.try_run(["heal", "status", "--files"])?.out.is_empty().then_some(()));
 }
 
 /// Two of the three nodes with a file are lost for good, and with them the majority of the cluster.

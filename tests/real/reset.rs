@@ -121,9 +121,7 @@ fn a_node_that_has_lost_its_key_needs_an_administrator() {
     assert!(refused.err.contains("E_NODE_KEY"), "{}", refused.err);
     let key =
         refused.err.split([' ', ',', '\n', ':']).find(|word| word.len() == 64).expect("the digest of the new key");
-    until("the node to count as stopped", || {
-        (installation.run(["node", "accept-key", victim, key]).code == 0).then_some(())
-    });
+    until("the node to count as stopped", || installation.try_run(["node", "accept-key", victim, key]));
     reset(&installation, victim, &[]).ok();
     installation.restart(victim, &[]);
     wait_until_back(&installation, victim, &before);

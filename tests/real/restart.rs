@@ -4,16 +4,11 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
-use common::time::Clock;
 use dbfs_tests::{Caller, Installation, Process, Shape, digest_of, own_ports, signal, until, write_generated};
 
 use crate::paused_upload::{PausedUpload, SOURCE_BYTES};
 use crate::settings::SMALL_CHUNKS;
-
-/// A command reports a missing quorum within this time.
-const TOLD_WITHIN: Duration = Duration::from_secs(10);
 
 #[test]
 fn acknowledged_files_survive_the_end_of_all_processes() {
@@ -229,19 +224,18 @@ fn up_starts_what_is_missing(installation: &mut Installation) {
 fn without_a_majority_commands_end_soon(installation: &mut Installation) {
     installation.process("supernode-2").kill();
     installation.process("supernode-3").kill();
-    let clock = Clock::real();
-    let gives_up_in_time = |_| {
-        let begun = clock.now();
-        assert_eq!(installation.command().args(["list", "/admin"]).output().unwrap().status.code(), Some(5));
-        clock.now().since(begun) < TOLD_WITHIN
+    // The tests of `proto::control::follow` check on a paused clock how long a client retries.
+    let list_is_unavailable = || {
+        let ran = installation.run(["list", "/admin"]);
+        assert_eq!(ran.code, 5, "{ran:?}");
     };
-    // A client waits longer for a server whose handshake is late, as it may be on a saturated machine.
-    assert!((0..3).any(gives_up_in_time));
+    list_is_unavailable();
     let status = until("the missing majority to show", || {
         let status = installation.status()?;
         (status["health"] == "unavailable").then_some(status)
     });
     assert!(status["names"]["leader"].is_null(), "{status}");
+    list_is_unavailable();
     // The process is alive and serves, so a restart would not help.
     let probe = |path| installation.probe("supernode-1", path);
     assert_eq!((probe("/livez"), probe("/readyz"), probe("/quorumz")), (200, 200, 503));

@@ -2,14 +2,13 @@
 //! that it was given. Also while a supernode is down, and after restarts (P9).
 
 use std::process::{Child, Stdio};
-use std::time::Duration;
 
 use common::error::Kind;
 use common::ids::{AttemptId, ClusterId, NodeId};
 use common::net::Network;
 use common::time::Clock;
 use common::tls::Role;
-use dbfs_tests::{Installation, Process, Role as Tier, Shape, until, write_generated};
+use dbfs_tests::{Installation, Process, Role as Tier, Shape, eventually, transient, until, write_generated};
 use proto::bulk::dial::{Dialer, Target};
 use proto::bulk::frame::DATA_BYTES_MAX;
 use proto::bulk::message::GetRequest;
@@ -45,21 +44,17 @@ async fn ask<T, F: Future<Output = Result<tonic::Response<T>, Status>>>(
     tier: Tier,
     call: impl Fn(&Process) -> F,
 ) -> T {
-    let clock = Clock::real();
-    let begun = clock.now();
-    loop {
+    eventually("an answer", async || {
         for process in running(installation, tier) {
-            match call(process).await {
-                Ok(answer) => return answer.into_inner(),
-                Err(status) => {
-                    let error = RpcError::from(status);
-                    let lasts = clock.now().since(begun) > Duration::from_secs(60);
-                    assert!(error.kind.is_passing() && !lasts, "{error:?}");
-                }
+            let answer = call(process).await.map_err(RpcError::from);
+            assert!(answer.as_ref().err().is_none_or(|error| error.kind.is_passing()), "{:?}", answer.err());
+            if let Some(answer) = transient(answer) {
+                return Some(answer.into_inner());
             }
         }
-        clock.sleep(Duration::from_millis(50)).await;
-    }
+        None
+    })
+    .await
 }
 
 fn names_at(caller: &Caller, process: &Process) -> NamesClient<tonic::transport::Channel> {
@@ -162,18 +157,13 @@ impl Access {
 
     /// Waits until everything is refused. Otherwise the grants are good for two minutes, and the tickets for an hour.
     async fn is_over(&self, installation: &Installation) {
-        let clock = Clock::real();
-        let begun = clock.now();
-        let mut found = Vec::new();
-        while clock.now().since(begun) < Duration::from_secs(60) {
-            found = self.try_all(installation).await;
+        eventually("the ended login to be refused everywhere", async || {
+            let found = self.try_all(installation).await;
             // Grants may have expired as well.
-            if found.iter().all(|(_, outcome)| matches!(outcome, Err(Kind::Denied | Kind::Stale))) {
-                return;
-            }
-            clock.sleep(Duration::from_millis(100)).await;
-        }
-        panic!("a login that has ended: {found:#?}");
+            let is_refused = found.iter().all(|(_, outcome)| matches!(outcome, Err(Kind::Denied | Kind::Stale)));
+            if is_refused { Ok(()) } else { Err(found) }
+        })
+        .await;
     }
 }
 

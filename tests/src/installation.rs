@@ -16,7 +16,7 @@ use crate::binary::dbfs_binary;
 use crate::budget::{Reservation, reserve};
 use crate::ports::own_ports;
 use crate::process::{Process, Role};
-use crate::wait::until;
+use crate::wait::{transient, until};
 
 /// The length of each log's end that a failed test prints.
 const LOG_LINES: usize = 40;
@@ -241,10 +241,19 @@ impl Installation {
         self.caller().run(arguments)
     }
 
+    /// Runs a command in a wait condition. Returns `None` if it fails; the wait reports the failure if it times out.
+    pub fn try_run<I, S>(&self, arguments: I) -> Option<Ran>
+    where
+        I: IntoIterator<Item = S>,
+        S: AsRef<OsStr>,
+    {
+        let ran = self.run(arguments);
+        transient(if ran.code == 0 { Ok(ran) } else { Err(ran) })
+    }
+
     /// `dbfs status --json`.
     pub fn status(&self) -> Option<Value> {
-        let ran = self.run(["status", "--json"]);
-        (ran.code == 0).then(|| ran.json())
+        Some(self.try_run(["status", "--json"])?.json())
     }
 
     /// The process `name`.
@@ -264,7 +273,7 @@ impl Installation {
     pub fn wait_until_whole(&self) {
         until("the installation to be healthy", || {
             let status = self.status()?;
-            (status["health"] == "healthy").then_some(())
+            transient(if status["health"] == "healthy" { Ok(()) } else { Err(status["problems"].to_string()) })
         });
     }
 
@@ -331,7 +340,7 @@ impl Installation {
     /// The endpoint does not answer.
     pub fn metrics(&self, name: &str) -> String {
         let process = self.processes.iter().find(|process| process.name == name).expect("the process exists");
-        let answer = until("the metrics endpoint", || http_get(&process.metrics, "/metrics").ok());
+        let answer = until("the metrics endpoint", || http_get(&process.metrics, "/metrics"));
         answer.split_once("\r\n\r\n").map(|(_, body)| body.to_owned()).unwrap_or_default()
     }
 

@@ -45,4 +45,4 @@ pub use prometheus::{Prometheus, promtool};
 pub use relay::{Effect, Relay, Rule};
 pub use skip::skip;
 pub use statements::{Statement, statements, unbounded};
-pub use wait::{until, within};
+pub use wait::{Polled, eventually, eventually_within, transient, until, within};

@@ -9,6 +9,7 @@ use common::error::Kind;
 use common::ids::{ReplicaId, UserId};
 use common::units::{ByteCount, Span};
 use dbfs_chunkserver::data_plane::server::settings::DataPlaneSettings;
+use dbfs_tests::eventually;
 use proto::bulk::blocks;
 use proto::bulk::dial::{Connection, Deadlines};
 use proto::bulk::error::Error;
@@ -18,7 +19,7 @@ use proto::bulk::message::{Failure, GetRequest};
 use proto::bulk::transport::FrameWriter;
 
 use super::cluster_with;
-use super::harness::{Cluster, attempt_id, content, digest, eventually, get, put};
+use super::harness::{Cluster, attempt_id, content, digest, get, put};
 use super::limits::raw;
 
 fn cramped() -> DataPlaneSettings {
@@ -112,7 +113,7 @@ async fn a_user_whose_share_is_used_up_delays_no_other_between_nodes() {
     let mut holding = large.put(&begin).unwrap();
     holding.send(&data, &blocks::checksums(attempt_id(1), 0, &data)).await.unwrap();
     let received = || delegate.counters().received_bytes.get();
-    eventually("the delegate receives it", || received() >= DATA_BYTES_MAX as u64).await;
+    eventually("the delegate receives it", async || received() >= DATA_BYTES_MAX as u64).await;
 
     let same_user = tokio::spawn({
         let cluster = Arc::clone(&cluster);
@@ -121,7 +122,7 @@ async fn a_user_whose_share_is_used_up_delays_no_other_between_nodes() {
             put(&mut cluster.connect(0).await, &begin, &content(1000, 2)).await
         }
     });
-    eventually("it is forwarded", || primary.counters().forwarded_bytes.get() >= 1000).await;
+    eventually("it is forwarded", async || primary.counters().forwarded_bytes.get() >= 1000).await;
     for attempt in 10..20 {
         let begin = cluster.begin_of(UserId::new(2), 0, Some(1), attempt, Some(1000));
         let receipt = put(&mut cluster.connect(0).await, &begin, &content(1000, attempt)).await;
@@ -144,8 +145,10 @@ async fn hold_all(cluster: &Cluster) -> Vec<Connection> {
         sending.send(&data, &sums).await.unwrap();
         held.push(connection);
     }
-    eventually("both are at it", || cluster.nodes[0].counters().received_bytes.get() >= 2 * DATA_BYTES_MAX as u64)
-        .await;
+    eventually("both are at it", async || {
+        cluster.nodes[0].counters().received_bytes.get() >= 2 * DATA_BYTES_MAX as u64
+    })
+    .await;
     held
 }
 
@@ -168,7 +171,7 @@ async fn writers_that_do_not_write_give_way_to_those_who_wait() {
     let cluster = cluster_with(1, settings).await;
     let _held = [begin_and_stop(&cluster, 7, 1).await, begin_and_stop(&cluster, 8, 2).await];
     let received = || cluster.nodes[0].counters().received_bytes.get();
-    eventually("both are at it", || received() >= 2 * DATA_BYTES_MAX as u64).await;
+    eventually("both are at it", async || received() >= 2 * DATA_BYTES_MAX as u64).await;
     let begin = cluster.begin_of(UserId::new(9), 0, None, 3, None);
     put(&mut cluster.connect(0).await, &begin, &content(1000, 3)).await.unwrap();
     assert_eq!(cluster.nodes[0].counters().slow_peers_ended.get(), 1, "one was enough");
@@ -188,7 +191,7 @@ async fn readers_that_do_not_read_keep_no_memory_from_others() {
         stuck.push(connection);
     }
     let sent_bytes = || cluster.nodes[0].counters().sent_bytes.get();
-    eventually("they are served", || sent_bytes() > 60 << 20).await;
+    eventually("they are served", async || sent_bytes() > 60 << 20).await;
     // As long as anything still moves, memory may become free.
     let mut before = 0;
     while sent_bytes() != before {
@@ -222,7 +225,7 @@ async fn one_user_does_not_take_all_places_for_reads() {
         stuck.push(connection);
     }
     let counters = cluster.nodes[0].counters();
-    eventually("they are served", || counters.sent_bytes.get() > 3 << 20).await;
+    eventually("they are served", async || counters.sent_bytes.get() > 3 << 20).await;
     let mut connection = cluster.connect(0).await;
     let error = get(&mut connection, &get_of(&cluster, 7, 10)).await.unwrap_err();
     assert_eq!(error.kind(), Kind::Busy, "{error}");
@@ -244,7 +247,7 @@ async fn with_connections(count_max: u32) -> Cluster {
     put(&mut connection, &begin, b"x").await.unwrap();
     drop(connection);
     let counters = cluster.nodes[0].counters();
-    eventually("no connection is left", || counters.connections.get() == 0).await;
+    eventually("no connection is left", async || counters.connections.get() == 0).await;
     cluster
 }
 
@@ -281,11 +284,11 @@ async fn one_user_does_not_take_all_connections() {
     assert!(held.iter_mut().all(Connection::is_reusable));
     let mut third = cluster.connect(0).await;
     get(&mut third, &get_of(&cluster, 9, 1)).await.unwrap();
-    eventually("the first one gives way", || !held[0].is_reusable()).await;
+    eventually("the first one gives way", async || !held[0].is_reusable()).await;
     assert!(held[1].is_reusable() && held[2].is_reusable() && other.is_reusable());
     // Once a connection of the first user ends, the user may open another one.
     drop((held.pop(), third));
-    eventually("two connections end", || cluster.nodes[0].counters().connections.get() == 2).await;
+    eventually("two connections end", async || cluster.nodes[0].counters().connections.get() == 2).await;
     let mut further = cluster.connect(0).await;
     get(&mut further, &get_of(&cluster, 7, 1)).await.unwrap();
 }
@@ -307,7 +310,7 @@ async fn whoever_shows_no_grant_keeps_nobody_out() {
         get(&mut connection, &get_of(&cluster, principal, 1)).await.unwrap();
         connections.push(connection);
     }
-    eventually("the silent one has given way", || !silent.is_reusable()).await;
+    eventually("the silent one has given way", async || !silent.is_reusable()).await;
     // Now every connection has an owner, and none is evicted.
     let mut refused = cluster.connect(0).await;
     let error = get(&mut refused, &get_of(&cluster, 10, 1)).await.unwrap_err();
@@ -392,5 +395,5 @@ async fn a_transfer_that_trickles_loses_its_place() {
     };
     let failure: Failure = frame.decode().unwrap();
     assert_eq!((failure.kind, failure.code.as_str()), (Kind::Retry, "E_TOO_SLOW"));
-    eventually("all memory is back", || cluster.nodes[0].counters().in_flight_bytes.get() == 0).await;
+    eventually("all memory is back", async || cluster.nodes[0].counters().in_flight_bytes.get() == 0).await;
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use common::error::Kind;
 use common::ids::NodeId;
 use common::tls::{ALPN_BULK, Identity};
+use dbfs_tests::eventually;
 use proto::bulk::blocks;
 use proto::bulk::dial::{Deadlines, Dialer};
 use proto::bulk::error::Error;
@@ -12,7 +13,7 @@ use proto::bulk::frame::DATA_BYTES_MAX;
 use proto::bulk::message::PutBegin;
 
 use super::cluster;
-use super::harness::{CLUSTER, CLUSTER_ID, Cluster, attempt_id, content, digest, eventually, get, put};
+use super::harness::{CLUSTER, CLUSTER_ID, Cluster, attempt_id, content, digest, get, put};
 
 async fn is_stored(cluster: &Cluster, node: usize, attempt: u64) -> bool {
     let request = cluster.get_request(node, attempt, 0, 1);
@@ -125,7 +126,8 @@ async fn a_delegate_that_dies_is_named() {
     let mut connection = cluster.connect(0).await;
     let begin = cluster.begin(1, None);
     let mut sending = send_some(&mut connection, &begin, 2).await;
-    eventually("the delegate has received something", || cluster.nodes[1].counters().received_bytes.get() > 0).await;
+    eventually("the delegate has received something", async || cluster.nodes[1].counters().received_bytes.get() > 0)
+        .await;
     cluster.nodes[1].serving.abort();
     cluster.nodes[1].shutdown.trigger();
     let mut block = 32;
@@ -142,7 +144,7 @@ async fn a_delegate_that_dies_is_named() {
     assert!(error.kind().is_passing(), "{error}");
     assert!(connection.is_reusable(), "the primary is well");
     assert!(!is_stored(&cluster, 0, 1).await);
-    eventually("all memory is back", || idle(&cluster)).await;
+    eventually("all memory is back", async || idle(&cluster)).await;
 
     // The next put names the failed node, too, although nothing listens there any more.
     for (attempt, hint) in [(2, None), (3, Some(1000))] {
@@ -159,7 +161,7 @@ async fn a_client_that_goes_away_frees_everything() {
         let mut connection = cluster.connect(0).await;
         let begin = cluster.begin(attempt, None);
         let sending = send_some(&mut connection, &begin, 3).await;
-        eventually("both nodes are at it", || {
+        eventually("both nodes are at it", async || {
             cluster.nodes.iter().all(|node| node.counters().in_flight_bytes.get() > 0)
         })
         .await;
@@ -170,7 +172,7 @@ async fn a_client_that_goes_away_frees_everything() {
             sending.abort().await.unwrap();
             assert!(connection.is_reusable());
         }
-        eventually("all memory is back", || idle(&cluster)).await;
+        eventually("all memory is back", async || idle(&cluster)).await;
         for node in [0, 1] {
             assert!(!is_stored(&cluster, node, attempt).await);
         }
@@ -197,7 +199,7 @@ async fn a_reader_that_goes_away_stops_the_node() {
     reading.next(&mut buffer).await.unwrap();
     drop(connection);
     let counters = cluster.nodes[0].counters();
-    eventually("the connection is gone", || counters.connections.get() == 0).await;
+    eventually("the connection is gone", async || counters.connections.get() == 0).await;
     assert!(counters.sent_bytes.get() < sent.len() as u64);
     assert_eq!(counters.gets.get(), 0);
 }
@@ -207,8 +209,8 @@ async fn a_shutdown_is_said() {
     let cluster = cluster(1).await;
     let mut connection = cluster.connect(0).await;
     cluster.nodes[0].shutdown.trigger();
-    eventually("the connection is not handed out again", || !connection.is_reusable()).await;
-    eventually("serving ends", || cluster.nodes[0].serving.is_finished()).await;
+    eventually("the connection is not handed out again", async || !connection.is_reusable()).await;
+    eventually("serving ends", async || cluster.nodes[0].serving.is_finished()).await;
     let quick = Deadlines { connect: Duration::from_secs(1), ..Deadlines::default() };
     let dialer = cluster.dialer().with_deadlines(quick);
     let error = dialer.connect(&cluster.nodes[0].target()).await.unwrap_err();

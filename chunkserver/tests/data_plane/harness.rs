@@ -302,17 +302,6 @@ pub(crate) async fn get(connection: &mut Connection, request: &GetRequest) -> Re
     Ok(found[skip..skip + request.length as usize].to_vec())
 }
 
-/// Waits until `condition` holds; panics with `what` after ten seconds.
-pub(crate) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    let clock = Clock::real();
-    let begun = clock.now();
-    while !condition() {
-        let waited = clock.now().since(begun);
-        assert!(waited < Duration::from_secs(10), "not in time: {what}");
-        clock.sleep(Duration::from_millis(5)).await;
-    }
-}
-
 async fn open_store(path: &Path, node: NodeId, clock: &Clock) -> Store {
     let directory = DirectoryConfig { path: path.to_owned(), capacity_bytes: None };
     let config = StoreConfig { directories: vec![directory], ..StoreConfig::default() };

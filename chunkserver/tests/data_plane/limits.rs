@@ -7,6 +7,7 @@ use common::ids::NodeId;
 use common::tls::{ALPN_BULK, Identity, Role};
 use common::units::{ByteCount, Span};
 use dbfs_chunkserver::data_plane::server::settings::DataPlaneSettings;
+use dbfs_tests::eventually;
 use proto::bulk::blocks;
 use proto::bulk::error::Error;
 use proto::bulk::frame::{DATA_BYTES_MAX, FrameType, HEADER_BYTES, RequestNumber};
@@ -16,7 +17,7 @@ use proto::bulk::pool::{Limits, Pool};
 use proto::bulk::transport::{FrameReader, FrameWriter};
 use tokio::io::AsyncWriteExt;
 
-use super::harness::{CLUSTER, CLUSTER_ID, Cluster, attempt_id, content, eventually, get, put};
+use super::harness::{CLUSTER, CLUSTER_ID, Cluster, attempt_id, content, get, put};
 use super::{cluster, cluster_with};
 
 /// The timeout under test. All others keep their defaults.
@@ -24,6 +25,8 @@ const TIMEOUT: Span = Span::seconds(1);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_beyond_the_memory_are_told_to_come_back() {
+    // More than the socket buffers hold.
+    const FRAMES: u32 = 48;
     let settings = DataPlaneSettings {
         write_in_flight_bytes_max: ByteCount::mib(16),
         put_buffers_max: 3,
@@ -40,9 +43,9 @@ async fn writes_beyond_the_memory_are_told_to_come_back() {
         let data = content(DATA_BYTES_MAX, attempt);
         let sums = blocks::checksums(begin.attempt, 0, &data);
         let mut outcome = sending.send(&data, &sums).await;
-        for number in 1..4_u32 {
+        // An admitted put reads every frame. A put that waits reads none, so sending blocks until it is refused.
+        for number in 1..FRAMES {
             if outcome.is_ok() {
-                cluster.clock.sleep(Duration::from_millis(50)).await;
                 let sums = blocks::checksums(begin.attempt, number * 16, &data);
                 outcome = sending.send(&data, &sums).await;
             }
@@ -63,7 +66,7 @@ async fn writes_beyond_the_memory_are_told_to_come_back() {
         assert!(node.counters().in_flight_bytes.get() <= 8 << 20);
     }
     drop(connections);
-    eventually("all memory is back", || {
+    eventually("all memory is back", async || {
         let nodes = &cluster.nodes;
         nodes.iter().all(|node| node.counters().in_flight_bytes.get() == 0)
     })
@@ -76,10 +79,10 @@ async fn a_silent_client_is_cut() {
     // An idle connection.
     let cluster = cluster_with(1, DataPlaneSettings { idle_timeout: TIMEOUT, ..DataPlaneSettings::default() }).await;
     let mut connection = cluster.connect(0).await;
-    eventually("the idle connection is ended", || !connection.is_reusable()).await;
+    eventually("the idle connection is ended", async || !connection.is_reusable()).await;
     let request = cluster.get_request(0, 1, 0, 1);
     assert!(get(&mut connection, &request).await.is_err());
-    eventually("the idle connection is released", || cluster.nodes[0].counters().connections.get() == 0).await;
+    eventually("the idle connection is released", async || cluster.nodes[0].counters().connections.get() == 0).await;
     // A put that stalls.
     let cluster =
         cluster_with(2, DataPlaneSettings { progress_timeout: TIMEOUT, ..DataPlaneSettings::default() }).await;
@@ -90,8 +93,8 @@ async fn a_silent_client_is_cut() {
     let data = content(DATA_BYTES_MAX, 1);
     let sums = blocks::checksums(begin.attempt, 0, &data);
     sending.send(&data, &sums).await.unwrap();
-    eventually("the put has begun", || counters.received_bytes.get() > 0).await;
-    eventually("the put is taken back", || counters.in_flight_bytes.get() == 0).await;
+    eventually("the put has begun", async || counters.received_bytes.get() > 0).await;
+    eventually("the put is taken back", async || counters.in_flight_bytes.get() == 0).await;
     let sums = blocks::checksums(begin.attempt, 16, &data);
     let error = loop {
         if let Err(error) = sending.send(&data, &sums).await {
@@ -100,7 +103,7 @@ async fn a_silent_client_is_cut() {
     };
     assert!(matches!(error, Error::Refused { .. } | Error::Broken { .. }), "{error}");
     drop(connection);
-    eventually("the stalled connection is released", || counters.connections.get() == 0).await;
+    eventually("the stalled connection is released", async || counters.connections.get() == 0).await;
     // A connection that never starts TLS.
     let cluster =
         cluster_with(1, DataPlaneSettings { handshake_timeout: TIMEOUT, ..DataPlaneSettings::default() }).await;
@@ -108,7 +111,7 @@ async fn a_silent_client_is_cut() {
     let silent = cluster.network.connect(&cluster.nodes[0].address).await.unwrap();
     let mut reader = FrameReader::new(silent);
     assert!(reader.preface().await.is_err());
-    eventually("all connections are gone", || counters.connections.get() == 0).await;
+    eventually("all connections are gone", async || counters.connections.get() == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -122,7 +125,7 @@ async fn a_reader_that_takes_nothing_is_cut() {
     let request = cluster.get_request(0, 1, 0, sent.len() as u64);
     let reading = connection.get(&request).await.unwrap();
     let counters = cluster.nodes[0].counters();
-    eventually("the connection is gone", || counters.connections.get() == 0).await;
+    eventually("the connection is gone", async || counters.connections.get() == 0).await;
     drop(reading);
     assert!(counters.sent_bytes.get() < sent.len() as u64);
 }
@@ -284,7 +287,7 @@ async fn a_get_that_is_taken_back_ends() {
         }
     }
     assert!(blocks < sent.len());
-    eventually("the node is done", || cluster.nodes[0].counters().gets.get() == 1).await;
+    eventually("the node is done", async || cluster.nodes[0].counters().gets.get() == 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -331,5 +334,5 @@ async fn an_old_connection_takes_no_new_requests() {
     let target = cluster.nodes[0].target();
     let _first = pool.pipeline(&target).await.unwrap();
     let _second = pool.pipeline(&target).await.unwrap();
-    eventually("both connections are open", || cluster.nodes[0].counters().connections.get() == 2).await;
+    eventually("both connections are open", async || cluster.nodes[0].counters().connections.get() == 2).await;
 }

@@ -6,6 +6,7 @@ use common::error::Kind;
 use common::ids::{ClusterId, KeyId, NodeId};
 use common::time::Instant;
 use common::tls::{ALPN_BULK, Identity};
+use dbfs_tests::eventually;
 use proto::bulk::dial::{Dialer, Target};
 use proto::bulk::error::Error;
 use proto::bulk::grant::{DataPlaneKey, Operation};
@@ -13,7 +14,7 @@ use proto::bulk::message::{GetRequest, PutBegin};
 use proto::registry::v1::{Revocation, TicketRules};
 
 use super::cluster;
-use super::harness::{CLUSTER, CLUSTER_ID, Cluster, Node, attempt_id, content, eventually, get, put};
+use super::harness::{CLUSTER, CLUSTER_ID, Cluster, Node, attempt_id, content, get, put};
 
 async fn refused_put(cluster: &Cluster, begin: &PutBegin) -> (Kind, NodeId) {
     let mut connection = cluster.connect(0).await;
@@ -253,7 +254,7 @@ async fn grants_and_connections_end_with_their_login() {
     // Connections of the login end by themselves.
     let counters = cluster.nodes[0].counters();
     let open = || counters.connections.get();
-    eventually("only the other login's connection is left", || open() == 1).await;
+    eventually("only the other login's connection is left", async || open() == 1).await;
     assert!(get(&mut idle, &other).await.is_err());
 }
 

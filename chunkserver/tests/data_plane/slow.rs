@@ -8,13 +8,14 @@ use common::net::Connection as Stream;
 use common::time::Clock;
 use common::units::Span;
 use dbfs_chunkserver::data_plane::server::settings::DataPlaneSettings;
+use dbfs_tests::eventually;
 use proto::bulk::dial::{Connection, Deadlines, Target};
 use proto::bulk::error::Error;
 use proto::bulk::pipeline::{Pipeline, SmallPut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::cluster_with;
-use super::harness::{Cluster, content, digest, eventually, get, put};
+use super::harness::{Cluster, content, digest, get, put};
 
 /// The longest permitted wait without any progress. A whole transfer over the narrow link takes many times as long.
 const STALL: Duration = Duration::from_millis(400);
@@ -160,7 +161,7 @@ async fn a_link_that_carries_nothing_one_way_is_noticed() {
         let error = put(&mut connection, &cluster.begin(attempt, None), &sent).await.unwrap_err();
         let noticed = matches!(error, Error::Timeout { .. } | Error::Refused { .. });
         assert!(noticed, "{direction}: {error}");
-        eventually("the nodes have noticed too", idle).await;
+        eventually("the nodes have noticed too", async || idle()).await;
     }
     let link = NarrowLink::to(&cluster, 0).await;
     let mut connection = link.connect(&cluster, 0).await;

@@ -18,8 +18,8 @@ use common::tls::{self, ALPN_BULK, ALPN_CONTROL, Authority, Identity, Role};
 use common::units::{ByteCount, Span};
 use dbfs_chunkserver::config::{Addresses, Config, Timings};
 use dbfs_chunkserver::{Error, Seams, run};
-use dbfs_tests::own_ports;
 use dbfs_tests::partition::Cuts;
+use dbfs_tests::{eventually, own_ports};
 use proto::bulk::blocks;
 use proto::bulk::dial::{Dialer, Target};
 use proto::bulk::frame::DATA_BYTES_MAX;
@@ -230,17 +230,15 @@ impl Installation {
         self.eventually(&format!("{count} live nodes"), || live() == Some(true)).await;
     }
 
+    /// Waits for `condition`, and fails at once if a node exits.
     pub(crate) async fn eventually(&self, what: &str, condition: impl Fn() -> bool) {
-        let begun = self.clock.now();
-        while !condition() {
-            let waited = self.clock.now().since(begun);
-            assert!(waited < Duration::from_secs(30), "not in time: {what}");
-            for node in &self.nodes {
-                let ended = node.running.as_ref().is_some_and(|running| running.task.is_finished());
-                assert!(!ended, "a node ended by itself while waiting: {what}");
-            }
-            self.clock.sleep(Duration::from_millis(10)).await;
-        }
+        eventually(what, async || {
+            let ended =
+                self.nodes.iter().filter_map(|node| node.running.as_ref()).any(|running| running.task.is_finished());
+            assert!(!ended, "a node ended by itself while waiting: {what}");
+            condition()
+        })
+        .await;
     }
 
     pub(crate) fn cluster_id(&self) -> ClusterId {
@@ -284,13 +282,12 @@ impl Installation {
         found.map(|family| family.get_metric()[0].clone())
     }
 
-    /// Calls one node after the other until one answers. Gives up after 30 seconds.
+    /// Calls one node after the other until one answers.
     async fn ask<T, F>(&self, call: impl Fn(FilesClient<Channel>) -> F) -> Result<T, RpcError>
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
-        let begun = self.clock.now();
-        loop {
+        eventually("an answer of the leader", async || {
             let mut last = RpcError::not_leader(None);
             for node in self.nodes.iter().filter(|node| node.running.is_some()) {
                 let role = Role::Chunkserver("alpha".to_owned());
@@ -298,18 +295,16 @@ impl Installation {
                 let address = &node.config.listen.control;
                 let channel = proto::control::connect(&self.network, address, &role, tls).unwrap();
                 match call(FilesClient::new(channel)).await {
-                    Ok(reply) => return Ok(reply.into_inner()),
+                    Ok(reply) => return Ok(Ok(reply.into_inner())),
                     Err(status) => last = RpcError::from(status),
                 }
                 if !matches!(last.kind, Kind::NotLeader | Kind::Retry) {
-                    return Err(last);
+                    return Ok(Err(last));
                 }
             }
-            if self.clock.now().since(begun) > Duration::from_secs(30) {
-                return Err(last);
-            }
-            self.clock.sleep(Duration::from_millis(50)).await;
-        }
+            Err(last)
+        })
+        .await
     }
 
     pub(crate) async fn plan(&self, upload: u64, index: u32, avoid: &[u64]) -> wire::ChunkPlan {
@@ -410,8 +405,7 @@ impl Installation {
             upload_id: upload,
             receipt: Some(receipt.clone()),
         };
-        let begun = self.clock.now();
-        loop {
+        eventually("a readable copy", async || {
             let located = self.ask(|mut files| {
                 let request = request.clone();
                 async move { files.locate_chunk(request).await }
@@ -419,13 +413,12 @@ impl Installation {
             let chunk = located.await.unwrap();
             for replica in &chunk.replicas {
                 if let Ok(bytes) = self.get(&chunk, replica).await {
-                    return bytes;
+                    return Ok(bytes);
                 }
             }
-            let waited = self.clock.now().since(begun);
-            assert!(waited < Duration::from_secs(30), "no copy can be read: {chunk:?}");
-            self.clock.sleep(Duration::from_millis(20)).await;
-        }
+            Err(chunk)
+        })
+        .await
     }
 
     /// Seals the upload. Sends requested chunks again, from the copies that are left.
@@ -457,7 +450,7 @@ impl Installation {
         reply.await.unwrap().outcome.unwrap()
     }
 
-    /// Returns the manifest from `node`. Retries passing errors for up to 30 seconds.
+    /// Returns the manifest from `node`. Retries transient errors.
     pub(crate) async fn manifest(&self, node: usize, version: u64) -> Result<wire::GetManifestReply, RpcError> {
         let request = wire::GetManifestRequest {
             ticket: self.names.read_ticket(self.cluster_id(), version),
@@ -467,22 +460,15 @@ impl Installation {
         };
         let role = Role::Chunkserver("alpha".to_owned());
         let address = &self.nodes[node].config.listen.control;
-        let begun = self.clock.now();
-        loop {
+        eventually("the manifest", async || {
             let tls = Arc::clone(&self.client_tls);
             let channel = proto::control::connect(&self.network, address, &role, tls).unwrap();
-            match FilesClient::new(channel).get_manifest(request.clone()).await {
-                Ok(reply) => return Ok(reply.into_inner()),
-                Err(status) => {
-                    let error = RpcError::from(status);
-                    let late = self.clock.now().since(begun) > Duration::from_secs(30);
-                    if late || !error.kind.is_passing() {
-                        return Err(error);
-                    }
-                }
+            match FilesClient::new(channel).get_manifest(request.clone()).await.map_err(RpcError::from) {
+                Err(error) if error.kind.is_passing() => Err(error),
+                outcome => Ok(outcome.map(tonic::Response::into_inner)),
             }
-            self.clock.sleep(Duration::from_millis(50)).await;
-        }
+        })
+        .await
     }
 
     /// Reports a copy that could not be read with `read_grant`.
@@ -532,18 +518,11 @@ impl Installation {
     /// Reads a version with the manifest from `node`, each chunk from the first copy that can be read. Retries while
     /// a chunk has none: a node may not know the key of the grants yet.
     pub(crate) async fn read(&self, node: usize, version: u64) -> Vec<u8> {
-        let begun = self.clock.now();
-        loop {
+        eventually("a readable copy of each chunk", async || {
             let manifest = self.manifest(node, version).await.unwrap();
-            match self.content(&manifest).await {
-                Ok(content) => return content,
-                Err(error) => {
-                    let late = self.clock.now().since(begun) > Duration::from_secs(30);
-                    assert!(!late && error.kind().is_passing(), "a copy can be read: {error:?}");
-                }
-            }
-            self.clock.sleep(Duration::from_millis(20)).await;
-        }
+            self.content(&manifest).await.inspect_err(|error| assert!(error.kind().is_passing(), "{error:?}"))
+        })
+        .await
     }
 
     async fn content(&self, manifest: &wire::GetManifestReply) -> Result<Vec<u8>, proto::bulk::error::Error> {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use common::error::Kind;
 use common::units::Span;
+use dbfs_tests::eventually;
 use proto::files::v1::seal_reply::Outcome;
 use proto::nodes::v1::InventoryRequest;
 
@@ -166,20 +167,11 @@ async fn what_is_released_goes_from_the_disks_and_nothing_else_does() {
     }
     let before = installation.manifest(0, 1).await.unwrap();
     installation.names.release(1);
-    let mut left: Vec<_> =
+    let left: Vec<_> =
         before.chunks.iter().flat_map(|chunk| chunk.replicas.iter().map(move |replica| (chunk, replica))).collect();
     assert_eq!(left.len(), 4);
-    let begun = installation.clock.now();
-    while !left.is_empty() {
-        let mut still = Vec::new();
-        for (chunk, replica) in left {
-            if installation.get(chunk, replica).await.is_ok() {
-                still.push((chunk, replica));
-            }
-        }
-        left = still;
-        let waited = installation.clock.now().since(begun);
-        assert!(waited < std::time::Duration::from_secs(30), "not reclaimed");
+    for (chunk, replica) in left {
+        eventually("the replica is reclaimed", async || installation.get(chunk, replica).await.is_err()).await;
     }
     let chunks = || installation.names.said(|said| said.status.as_ref().map(|status| status.chunks));
     installation.eventually("two chunks are left", || chunks() == Some(2)).await;

@@ -1,10 +1,10 @@
 //! Redundancy comes back by itself.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use bytes::Bytes;
 use common::units::Span;
+use dbfs_tests::eventually;
 use proto::files::v1::{ChunkLocation, seal_reply::Outcome};
 use proto::names::v1::NodeState;
 
@@ -16,20 +16,19 @@ async fn two_copies(installation: &Installation, node: usize, version: u64) -> V
 }
 
 async fn copies(wanted: usize, installation: &Installation, node: usize, version: u64) -> Vec<ChunkLocation> {
-    let begun = installation.clock.now();
-    loop {
+    eventually(&format!("{wanted} copies of each chunk"), async || {
         let chunks = installation.manifest(node, version).await.unwrap().chunks;
         let live = |chunk: &ChunkLocation| {
             let live = chunk.replicas.iter().filter(|replica| replica.node_state() == NodeState::Live);
             live.map(|replica| replica.node_id).collect::<BTreeSet<_>>().len()
         };
         if chunks.iter().all(|chunk| live(chunk) == wanted && chunk.replicas.len() == wanted) {
-            return chunks;
+            Ok(chunks)
+        } else {
+            Err(chunks)
         }
-        let waited = installation.clock.now().since(begun);
-        assert!(waited < Duration::from_secs(30), "{wanted} copies of each chunk: {chunks:?}");
-        installation.clock.sleep(Duration::from_millis(50)).await;
-    }
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -84,8 +83,7 @@ pub(crate) async fn two_copies_are_read(
     sent: &[u8],
     missed: impl AsyncFn(Bytes),
 ) {
-    let begun = installation.clock.now();
-    loop {
+    eventually("two readable copies of each chunk", async || {
         let mut is_whole = true;
         for chunk in installation.manifest(node, 1).await.unwrap().chunks {
             let (mut found, at) = (0, chunk.index as usize * CHUNK);
@@ -99,13 +97,9 @@ pub(crate) async fn two_copies_are_read(
             }
             is_whole &= found >= 2;
         }
-        if is_whole {
-            break;
-        }
-        let waited = installation.clock.now().since(begun);
-        assert!(waited < Duration::from_secs(30), "two copies of each chunk that can be read");
-        installation.clock.sleep(Duration::from_millis(50)).await;
-    }
+        is_whole
+    })
+    .await;
 }
 
 /// Uploads end with two copies, or with one where that is all that the bucket wants. Repair makes the others, as many as there

@@ -9,11 +9,15 @@ use common::ids::Epoch;
 use common::shutdown::Shutdown;
 use common::time::Clock;
 use common::units::Span;
+use dbfs_tests::eventually_within;
 use tokio::task::JoinHandle;
 
 use super::super::Store;
 use super::lab::{IDENTITY, assert_stored, read, write};
 use super::offline::{RECORDS, two_disks};
+
+/// On the paused clock. An offline disk is retried after minutes.
+const PATIENCE: Duration = Duration::from_secs(600);
 
 /// Every call of the disk hangs from the call `from` on.
 fn hang(disk: &SimulatedDisk, from: u64) {
@@ -24,16 +28,6 @@ fn maintain(store: &Store) -> (Shutdown, JoinHandle<()>) {
     let (store, shutdown) = (store.clone(), Shutdown::new());
     let until = shutdown.clone();
     (shutdown, tokio::spawn(async move { store.maintain(until).await }))
-}
-
-async fn until(what: &str, condition: impl Fn() -> bool) {
-    for _ in 0..600 {
-        if condition() {
-            return;
-        }
-        Clock::real().sleep(Duration::from_secs(1)).await;
-    }
-    panic!("never: {what}");
 }
 
 fn all_work(store: &Store) -> bool {
@@ -67,7 +61,7 @@ async fn a_disk_that_hangs_in_a_start_joins_when_it_answers() {
             }
         }
         lab.disk().set_faults(Faults::default());
-        until("the disk joins", || all_work(&store)).await;
+        eventually_within(PATIENCE, "the disk joins", async || all_work(&store)).await;
         for sequence in (0..RECORDS).chain([20]) {
             assert_stored(&store, sequence, 100_000).await;
         }
@@ -98,8 +92,8 @@ async fn a_disk_that_hangs_stops_neither_probes_nor_checkpoints_of_another() {
     hang(hanging, 0);
     other.set_faults(Faults::default());
     let (shutdown, maintaining) = maintain(&store);
-    until("the disk that hangs is noticed", || refuses(0)).await;
-    until("the other one is probed", || !refuses(1)).await;
+    eventually_within(PATIENCE, "the disk that hangs is noticed", async || refuses(0)).await;
+    eventually_within(PATIENCE, "the other one is probed", async || !refuses(1)).await;
     let checkpoints = || {
         let names = other.names().into_iter();
         names.filter(|name| name.starts_with("checkpoint-")).collect::<Vec<_>>()
@@ -108,7 +102,7 @@ async fn a_disk_that_hangs_stops_neither_probes_nor_checkpoints_of_another() {
     for sequence in 0..10 {
         write(&store, 1_000 + sequence, 100_000).await.unwrap();
     }
-    until("the other one is checkpointed", || checkpoints() != before).await;
+    eventually_within(PATIENCE, "the other one is checkpointed", async || checkpoints() != before).await;
     shutdown.trigger();
     maintaining.await.unwrap();
     // It may report the disk, and has to end.
@@ -155,7 +149,7 @@ async fn one_operation_that_does_not_return_takes_its_disk_out() {
     store.verify(on_first).await.unwrap();
     assert_eq!(is_failing(), [true, false], "the operation has still not returned");
     lab.disk().set_faults(Faults::default());
-    until("the disk works again", || all_work(&store)).await;
+    eventually_within(PATIENCE, "the disk works again", async || all_work(&store)).await;
     shutdown.trigger();
     maintaining.await.unwrap();
 }
@@ -174,7 +168,7 @@ async fn an_epoch_waits_for_no_disk_that_hangs() {
     assert!(clock.now().since(begun) < Duration::from_secs(30));
     other.set_faults(Faults::default());
     let (shutdown, maintaining) = maintain(&store);
-    until("the disk is probed", || store.usage()[1].refuses_because.is_none()).await;
+    eventually_within(PATIENCE, "the disk is probed", async || store.usage()[1].refuses_because.is_none()).await;
     store.raise_epoch(Epoch::new(8)).await.unwrap();
     assert_eq!(store.epoch(), Epoch::new(8));
     shutdown.trigger();

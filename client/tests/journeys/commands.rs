@@ -7,6 +7,7 @@ use cli::options::Environment;
 use common::error::Kind;
 use common::shutdown::Shutdown;
 use common::time::Clock;
+use dbfs_tests::eventually;
 use proto::error::RpcError;
 use serde_json::Value;
 
@@ -316,9 +317,7 @@ async fn an_interrupted_large_upload_goes_on_where_it_stopped() {
     let bytes = content((64 << 20) + 1, 9);
     let source = user.write("large", &bytes);
     let stop = async {
-        while user.fake.world.count("plan chunks") == 0 {
-            Clock::real().sleep(Duration::from_millis(1)).await;
-        }
+        eventually("the upload to begin", async || user.fake.world.count("plan chunks") > 0).await;
         user.shutdown.trigger();
     };
     let upload = ["upload", &source, "/me/large"];

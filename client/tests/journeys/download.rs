@@ -11,6 +11,7 @@ use client::upload::Source;
 use client::{Client, Error};
 use common::error::Kind;
 use common::time::Clock;
+use dbfs_tests::eventually;
 
 use crate::fake::Fake;
 use crate::fake::data::GetFault;
@@ -392,9 +393,7 @@ async fn a_slow_reader_is_fetched_for_no_further_than_the_window() {
     let options = DownloadOptions::default();
     let (progress, stop) = (options.progress.clone(), options.shutdown.clone());
     let task = tokio::spawn(async move { client.download(&path("/me/f"), Sink::writer(Stuck), options).await });
-    while progress.now().bytes_moved == 0 {
-        tokio::task::yield_now().await;
-    }
+    eventually("the download to begin", async || progress.now().bytes_moved > 0).await;
     Clock::real().sleep(Duration::from_millis(300)).await;
     let fetched = progress.now().bytes_moved;
     // The window, and the piece that waits to be written.

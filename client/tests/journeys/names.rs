@@ -6,8 +6,9 @@ use client::names::{DeleteOptions, ListOptions, NewUser, NodeOrder, Role, Search
 use client::{Client, Error, Settings};
 use common::error::Kind;
 use common::ids::NodeId;
-use common::time::Clock;
+use common::time::{Clock, ManualTime};
 use common::units::ByteCount;
+use dbfs_tests::eventually;
 use proto::error::RpcError;
 
 use crate::fake::Fake;
@@ -49,30 +50,47 @@ async fn a_version_that_this_build_does_not_speak_is_named() {
     }
 }
 
+/// Returns a client whose timeouts and backoff follow a manual clock.
+async fn client_on_manual_time(fake: &Fake) -> (Client, ManualTime) {
+    let (mut settings, time) = (fake.settings(), ManualTime::default());
+    settings.seams.clock = time.clock();
+    (without_delay(&time, fake.client_with(settings)).await, time)
+}
+
+/// Runs `call` while `time` stands still. Fails if the call waits for that clock.
+async fn without_delay<T>(time: &ManualTime, call: impl Future<Output = T>) -> T {
+    let wake_due_sleepers = eventually("the call to end", async || {
+        time.advance(Duration::ZERO);
+        false
+    });
+    tokio::select! {
+    output = call => output,
+    () = wake_due_sleepers => unreachable!(),
+    }
+}
+
 #[tokio::test]
 async fn a_lost_supernode_is_left_at_once() {
     let fake = Fake::start(3, 3).await;
-    let client = fake.client().await;
+    let (client, time) = client_on_manual_time(&fake).await;
     client.whoami().await.unwrap();
     fake.stop_supernode(0);
     fake.world.state().names_leader = 1;
-    let clock = Clock::real();
-    let begun = clock.now();
-    client.whoami().await.unwrap();
-    client.make_directory(&path("/me/a"), Default::default()).await.unwrap();
-    assert!(clock.now().since(begun) < Duration::from_secs(2));
+    without_delay(&time, client.whoami()).await.unwrap();
+    without_delay(&time, client.make_directory(&path("/me/a"), Default::default())).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_silent_supernode_costs_less_than_two_seconds() {
     let fake = Fake::start(3, 3).await;
-    let client = fake.client().await;
-    fake.world.script("whoami", Fault::Silence(Duration::from_secs(30)));
-    let clock = Clock::real();
-    let begun = clock.now();
-    client.whoami().await.unwrap();
-    let took = clock.now().since(begun);
-    assert!(took < Duration::from_secs(2), "{took:?}");
+    let (client, time) = client_on_manual_time(&fake).await;
+    fake.world.script("whoami", Fault::Silence(Duration::from_secs(3600)));
+    let advance = async {
+        eventually("the first attempt", async || fake.world.count("whoami") > 0).await;
+        time.advance(Duration::from_millis(1_999));
+    };
+    let (answer, ()) = tokio::join!(without_delay(&time, client.whoami()), advance);
+    answer.unwrap();
 }
 
 #[tokio::test]
@@ -106,16 +124,11 @@ async fn a_group_without_a_quorum_is_given_up_once_and_for_all_calls_together() 
                 fake.world.script(call, fault.clone());
             }
         }
-        let clock = Clock::real();
-        let begun = clock.now();
         assert!(client.whoami().await.unwrap_err().kind().is_passing());
         assert!(client.stat(&path("/me/x")).await.unwrap_err().kind().is_passing());
         assert!(client.list_users().await.unwrap_err().kind().is_passing());
-        // Each later call makes one attempt, which may take its 1.5 s.
-        let took = clock.now().since(begun);
-        let tries = if matches!(fault, Fault::Silence(_)) { 3 } else { 0 };
-        let most = Duration::from_millis(1_500 + tries * 1_500);
-        assert!(took < most, "{took:?}");
+        // The calls share one deadline, so the later ones do not retry.
+        assert!(fake.world.count("stat") <= 1 && fake.world.count("list users") <= 1);
         // Calls that a single member can answer still succeed.
         client.status().await.unwrap();
     }

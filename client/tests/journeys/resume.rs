@@ -8,6 +8,7 @@ use client::Error;
 use client::upload::{OnInterrupt, Source, UploadOptions};
 use common::shutdown::Shutdown;
 use common::time::Clock;
+use dbfs_tests::eventually;
 use proto::names::v1::UploadState;
 
 use crate::fake::Fake;
@@ -34,9 +35,7 @@ impl Story {
         let bytes = content(KEPT_FROM + 1, 9);
         let source = user.write("large", &bytes);
         let stop = async {
-            while user.fake.world.count("plan chunks") == 0 {
-                Clock::real().sleep(Duration::from_millis(1)).await;
-            }
+            eventually("the upload to begin", async || user.fake.world.count("plan chunks") > 0).await;
             user.shutdown.trigger();
         };
         let arguments = ["upload", &source, "/me/large"];

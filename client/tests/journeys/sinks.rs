@@ -8,6 +8,7 @@ use std::time::Duration;
 use client::download::{DownloadOptions, Sink};
 use client::upload::Source;
 use common::time::Clock;
+use dbfs_tests::eventually;
 
 use crate::fake::Fake;
 use crate::fake::data::GetFault;
@@ -97,9 +98,7 @@ async fn a_pipe_that_nobody_reads_is_left_at_the_signal_to_end() {
     let fifo = user.local("fifo");
     pipe(&fifo);
     let stop = async {
-        while user.fake.world.count("resolve") == 0 {
-            Clock::real().sleep(Duration::from_millis(1)).await;
-        }
+        eventually("the download to begin", async || user.fake.world.count("resolve") > 0).await;
         Clock::real().sleep(Duration::from_millis(50)).await;
         user.shutdown.trigger();
     };

@@ -11,6 +11,7 @@ use client::upload::{Source, UploadReceipt};
 use client::{Client, Error};
 use common::error::Kind;
 use common::time::Clock;
+use dbfs_tests::eventually;
 
 use crate::fake::Fake;
 use crate::user::User;
@@ -176,9 +177,7 @@ async fn a_tree_that_is_told_to_end_says_so_once() {
             user.write(&format!("in/f{at}"), &content(100, at));
         }
         let stop = async {
-            while user.fake.world.state().files.len() < 3 {
-                Clock::real().sleep(Duration::from_millis(1)).await;
-            }
+            eventually("three files", async || user.fake.world.state().files.len() >= 3).await;
             user.shutdown.trigger();
         };
         let mut arguments = vec!["upload", "-r", "-j", "1"];

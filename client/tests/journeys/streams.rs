@@ -8,6 +8,7 @@ use client::{Client, Error};
 use common::error::Kind;
 use common::shutdown::Shutdown;
 use common::time::Clock;
+use dbfs_tests::eventually_within;
 use tokio::io::AsyncWriteExt;
 use tokio::task::JoinHandle;
 
@@ -181,13 +182,8 @@ async fn an_idle_stream_sends_keep_alives_within_the_lifetime_of_a_grant() {
     let upload =
         tokio::spawn(async move { client.upload(Source::stream(input), &path("/me/f"), Default::default()).await });
     let keep_alives = || fake.world.state().plan_requests.iter().filter(|request| request.chunks.is_empty()).count();
-    let waiting = async {
-        while keep_alives() < 4 {
-            Clock::real().sleep(Duration::from_millis(50)).await;
-        }
-    };
     // At the interval for long-lived grants they take 40 s.
-    Clock::real().timeout(Duration::from_secs(25), waiting).await.expect("four keep-alives");
+    eventually_within(Duration::from_secs(25), "four keep-alives", async || keep_alives() >= 4).await;
     drop(pipe);
     upload.await.unwrap().unwrap();
 }

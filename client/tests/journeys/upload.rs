@@ -10,6 +10,7 @@ use common::error::Kind;
 use common::shutdown::Shutdown;
 use common::time::Clock;
 use common::units::ByteCount;
+use dbfs_tests::eventually;
 use proto::error::RpcError;
 
 use crate::fake::Fake;
@@ -531,9 +532,7 @@ async fn a_stream_is_read_no_further_than_its_window() {
     let stop = Shutdown::new();
     let options = UploadOptions { shutdown: stop.clone(), ..UploadOptions::default() };
     let upload = tokio::spawn(async move { client.upload(source, &path("/me/f"), options).await });
-    while read.load(Ordering::SeqCst) < 2 * CHUNK {
-        tokio::task::yield_now().await;
-    }
+    eventually("two chunks to be read", async || read.load(Ordering::SeqCst) >= 2 * CHUNK).await;
     common::time::Clock::real().sleep(Duration::from_millis(300)).await;
     assert_eq!(read.load(Ordering::SeqCst), 2 * CHUNK);
     stop.trigger();

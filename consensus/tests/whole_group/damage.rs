@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use crate::orders::order;
 use crate::support::{
-    Node, Set, cluster, copy_directory, eventually, leader, propose_somewhere, retry_read, running, set, times,
+    Node, Set, cluster, copy_directory, leader, propose_somewhere, retry_read, run_for, running, set, times,
 };
 use dbfs_consensus::{Error, GroupStatus, MemberOrder, Restored, Settings, restore_member};
+use dbfs_tests::eventually;
 use dbfs_tests::partition::Cuts;
 use proto::raft_log::v1::Membership;
 
@@ -71,7 +72,7 @@ async fn a_member_with_damaged_data_fetches_it_from_the_others() {
         let lost = (at + 1) % 3;
         let id = nodes[lost].group().status().node_id;
         nodes[at].group().propose(set("k")).await.unwrap();
-        eventually("all vote", || is_voter(&nodes, at, id)).await;
+        eventually("all vote", async || is_voter(&nodes, at, id)).await;
         nodes[lost].stop().await;
         let old = nodes[lost].directory().with_extension(format!("old-{number}"));
         copy_directory(&nodes[lost].directory(), &old);
@@ -82,7 +83,7 @@ async fn a_member_with_damaged_data_fetches_it_from_the_others() {
         let at = leader(&nodes).await;
         assert!(was_removed(&nodes[at], id.get(), before), "{what}: its old votes do not count");
         assert_eq!(times(nodes[lost].group(), "k").await, number as u64 + 1, "{what}");
-        eventually("it votes again", || is_voter(&nodes, at, id)).await;
+        eventually("it votes again", async || is_voter(&nodes, at, id)).await;
 
         // The directory from before belongs to the member no more, even if the leader does not know what the member stored.
         nodes[lost].stop().await;
@@ -118,7 +119,7 @@ async fn damage_pages_and_heal(scrub_period: Duration, reads: bool) {
     if reads {
         assert!(group.scan_local(read).await.is_err());
     }
-    eventually("the member ends", || group.status().fatal.is_some()).await;
+    eventually("the member ends", async || group.status().fatal.is_some()).await;
     nodes[lost].stop().await;
     nodes[lost].start().await;
     let read = retry_read(async || nodes[lost].group().scan(read).await).await;
@@ -183,7 +184,7 @@ async fn a_founder_that_fetches_its_log_does_not_elect_itself() {
         node.start().await;
         nodes.push(node);
     }
-    eventually("all vote", || {
+    eventually("all vote", async || {
         let voters = |node: &Node| node.group().status().members.iter().filter(|member| member.voter).count();
         nodes.iter().all(|node| voters(node) == 3)
     })
@@ -196,14 +197,15 @@ async fn a_founder_that_fetches_its_log_does_not_elect_itself() {
     let founder = nodes[0].address.clone();
     others.iter().for_each(|other| cuts.break_after(other, &founder, 2 << 20));
     nodes[0].start().await;
-    eventually("it has a part of the log", || others.iter().any(|other| cuts.sent(other, &founder) >= 2 << 20)).await;
+    eventually("it has a part of the log", async || others.iter().any(|other| cuts.sent(other, &founder) >= 2 << 20))
+        .await;
     cuts.isolate(&founder, others.iter());
     // Long enough for several elections.
-    tokio::time::sleep(Duration::from_secs(4)).await;
+    run_for(nodes[1].group(), Duration::from_secs(4)).await;
     assert_eq!(nodes[0].group().status().epoch, None);
     cuts.heal();
     assert_eq!(times(nodes[0].group(), "k").await, 1);
-    eventually("all vote", || nodes.iter().any(|node| node.group().voters() == 3)).await;
+    eventually("all vote", async || nodes.iter().any(|node| node.group().voters() == 3)).await;
 }
 
 /// Two members have acknowledged a command. One is away, and the log of the other has lost its end, as if a crash had torn it.
@@ -292,7 +294,7 @@ async fn a_member_without_its_directory_comes_back_under_its_id() {
     let lost = (at + 1) % 3;
     let GroupStatus { cluster_id, node_id: id, .. } = nodes[lost].group().status();
     nodes[at].group().propose(set("k")).await.unwrap();
-    eventually("all vote", || is_voter(&nodes, at, id)).await;
+    eventually("all vote", async || is_voter(&nodes, at, id)).await;
     let running = restore_member(&nodes[lost].settings, cluster_id, id, true).await.unwrap_err();
     assert!(matches!(running, Error::Directory { .. }), "{running}");
     nodes[lost].stop().await;
@@ -316,7 +318,7 @@ async fn a_member_without_its_directory_comes_back_under_its_id() {
     let at = leader(&nodes).await;
     assert!(was_removed(&nodes[at], id.get(), before), "its old votes do not count");
     assert_eq!(times(nodes[lost].group(), "k").await, 1);
-    eventually("it votes again", || is_voter(&nodes, at, id)).await;
+    eventually("it votes again", async || is_voter(&nodes, at, id)).await;
 
     // The directory turns up again.
     nodes[lost].stop().await;

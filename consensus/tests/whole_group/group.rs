@@ -5,12 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::support::{
-    Counters, Installation, Node, cluster, epoch, eventually, leader, propose_somewhere, running, set, times,
-};
+use crate::support::{Counters, Installation, Node, cluster, epoch, leader, propose_somewhere, running, set, times};
 use common::ids::{Epoch, NodeId};
 use common::net::{Greeting, Listen, Network, reject_connections_until};
 use dbfs_consensus::{Error, Group, Role};
+use dbfs_tests::eventually;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_proposers_and_readers_agree() {
@@ -127,7 +126,7 @@ async fn time_goes_on_while_nothing_is_proposed() {
     let (_installation, nodes) = cluster(3, |settings| settings.timings.tick = Duration::from_millis(400)).await;
     let at = leader(&nodes).await;
     let (applied, now) = (nodes[at].group().status().applied, nodes[at].group().now());
-    eventually("ticks are committed everywhere", || {
+    eventually("ticks are committed everywhere", async || {
         nodes.iter().all(|node| {
             let status = node.group().status();
             status.applied > applied && status.now.since(now) > Duration::from_millis(900)
@@ -143,7 +142,7 @@ async fn ticks_leave_a_group_idle_and_a_command_changes_its_revision() {
     })
     .await;
     let groups = running(&nodes);
-    eventually("all are idle", || groups.iter().all(|group| group.is_idle())).await;
+    eventually("all are idle", async || groups.iter().all(|group| group.is_idle())).await;
     let before: Vec<_> = groups.iter().map(|group| group.revision()).collect();
     assert!(groups.iter().zip(&before).all(|(group, before)| group.status().applied > *before));
     propose_somewhere(&groups, set("k")).await;
@@ -168,13 +167,13 @@ async fn an_emptied_disk_joins_as_a_new_member_and_ends_as_voter() {
     nodes[lost].start().await;
     let new = nodes[lost].group().status().node_id;
     assert_ne!(old, new);
-    eventually("the new member votes in the place of the old", || {
+    eventually("the new member votes in the place of the old", async || {
         let status = nodes[lost].group().status();
         let voter = |node| status.member(node).is_some_and(|member| member.voter);
         voter(new) && !voter(old)
     })
     .await;
-    eventually("the old member is set aside", || {
+    eventually("the old member is set aside", async || {
         let status = nodes[at].group().status();
         status.member(old).is_some_and(|member| !member.active)
     })
@@ -192,7 +191,7 @@ async fn nobody_founds_where_a_group_is() {
     let (first_id, second_id) = (nodes[0].group().status().cluster_id, second.group().status().cluster_id);
     assert_eq!(first_id, second_id, "it joined instead");
     nodes.push(second);
-    eventually("both vote", || {
+    eventually("both vote", async || {
         let status = nodes[0].group().status();
         status.members.iter().filter(|member| member.voter).count() == 2
     })
@@ -228,7 +227,7 @@ async fn a_founder_waits_for_who_may_have_a_group_and_not_for_who_has_none() {
     let seed = starting(silent, Greeting::WithoutGroup);
     founder.start().await;
     seed.abort();
-    eventually("it founded", || founder.group().status().members.len() == 1).await;
+    eventually("it founded", async || founder.group().status().members.len() == 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -262,14 +261,14 @@ async fn a_group_that_was_founded_beside_another_ends() {
     }
     std::fs::remove_dir_all(nodes[0].directory()).unwrap();
     nodes[0].start().await;
-    eventually("it founds: it knows nobody to ask", || nodes[0].group().status().members.len() == 1).await;
+    eventually("it founds: it knows nobody to ask", async || nodes[0].group().status().members.len() == 1).await;
     nodes[0].stop().await;
     nodes[0].settings.join = addresses;
     nodes[0].start().await;
     for node in &mut nodes[1..] {
         node.start().await;
     }
-    eventually("the younger group ends", || {
+    eventually("the younger group ends", async || {
         let fatal = nodes[0].group().status().fatal;
         fatal.is_some_and(|reason| reason.contains("second group"))
     })
@@ -320,7 +319,7 @@ async fn members_find_each_other_after_all_have_moved() {
     }
     let groups = running(&nodes);
     assert_eq!(propose_somewhere(&groups, set("k")).await.times, 2);
-    eventually("the new addresses are committed", || {
+    eventually("the new addresses are committed", async || {
         let status = nodes[0].group().status();
         addresses.iter().all(|address| status.members.iter().any(|member| member.control == *address))
     })
@@ -335,7 +334,7 @@ async fn a_broken_state_machine_ends_the_member() {
     let broken = group.propose(set("break")).await;
     // The command was in the log when the member ended.
     assert!(matches!(broken, Err(Error::OutcomeUnknown)), "{broken:?}");
-    eventually("the status says so", || {
+    eventually("the status says so", async || {
         let status = group.status();
         status.role == Role::Stopped && status.fatal.is_some() && status.epoch.is_none()
     })
@@ -375,7 +374,7 @@ async fn a_leadership_begins_again_under_another_epoch() {
     let old = group.epoch().unwrap();
     group.propose_in(old, set("k")).await.unwrap();
     group.restart_epoch();
-    eventually("it leads again", || group.epoch().is_some_and(|epoch| epoch > old)).await;
+    eventually("it leads again", async || group.epoch().is_some_and(|epoch| epoch > old)).await;
     let stale = group.propose_in(old, set("k")).await.unwrap_err();
     assert!(matches!(stale, Error::Stale { .. }), "{stale:?}");
     group.propose_in(group.epoch().unwrap(), set("k")).await.unwrap();
@@ -390,7 +389,7 @@ async fn a_follower_with_a_full_disk_stops_what_adds_and_nothing_else() {
     .await;
     assert_eq!(leader(&nodes).await, 0, "the founder leads");
     let group = nodes[0].group().clone();
-    eventually("the leader hears of it", || group.check_space().is_err()).await;
+    eventually("the leader hears of it", async || group.check_space().is_err()).await;
     let short = nodes[1].group().status().node_id;
     for refused in [
         group.propose(set("k")).await,
@@ -408,7 +407,7 @@ async fn a_follower_with_a_full_disk_stops_what_adds_and_nothing_else() {
         node.settings.limits.disk_reserve_bytes = 0;
         node.start().await;
     }
-    eventually("there is space again", || group.check_space().is_ok()).await;
+    eventually("there is space again", async || group.check_space().is_ok()).await;
     assert_eq!(propose_somewhere(&running(&nodes), set("k")).await.times, 1);
 }
 
@@ -426,21 +425,21 @@ async fn members_that_stay_away_make_room_are_forgotten_and_may_come_back() {
     let last = nodes[3].group().status().node_id;
     let look = aside(last);
     nodes[3].cut_off().await;
-    eventually("it is set aside", || look(&group) == Some(false)).await;
+    eventually("it is set aside", async || look(&group) == Some(false)).await;
     // Another member can take its place, although the group still has its record.
     let kept = nodes[3].directory().with_extension("kept");
     std::fs::rename(nodes[3].directory(), &kept).unwrap();
     nodes[3].start().await;
     let replacement = nodes[3].group().status().node_id;
     assert_ne!(replacement, last);
-    eventually("it is forgotten", || look(&group).is_none()).await;
+    eventually("it is forgotten", async || look(&group).is_none()).await;
     nodes[3].cut_off().await;
     std::fs::remove_dir_all(nodes[3].directory()).unwrap();
     std::fs::rename(&kept, nodes[3].directory()).unwrap();
     nodes[3].start().await;
-    eventually("it is back under its old id", || look(&group) == Some(true)).await;
+    eventually("it is back under its old id", async || look(&group) == Some(true)).await;
     propose_somewhere(&running(&nodes), set("k")).await;
-    eventually("it takes part", || {
+    eventually("it takes part", async || {
         let status = nodes[3].group().status();
         status.node_id == last && status.applied >= group.status().applied
     })

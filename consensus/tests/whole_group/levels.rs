@@ -4,9 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::support::{Done, Installation, Node, Set, eventually, retry_read, set};
+use crate::support::{Done, Installation, Node, Set, propose_somewhere, retry_read, run_for, set};
 use common::shutdown::Shutdown;
 use dbfs_consensus::{CommandContext, Error, FeatureLevel, Group, GroupStatus, Machine};
+use dbfs_tests::eventually;
 use rusqlite::{Connection, Transaction, params};
 
 const SECOND: FeatureLevel = FeatureLevel::new(2);
@@ -105,15 +106,8 @@ impl<M: Machine> Running<M> {
 
 /// Proposes to all members in turn until one accepts the command.
 async fn propose<M: Machine>(members: &[&Running<M>], command: &M::Command) {
-    for _ in 0..1500 {
-        for member in members {
-            if member.group.propose(command.clone()).await.is_ok() {
-                return;
-            }
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    panic!("nobody took the command within 30 s");
+    let groups: Vec<_> = members.iter().map(|member| &member.group).collect();
+    propose_somewhere(&groups, command.clone()).await;
 }
 
 /// Three nodes that are not started; the first is the founder.
@@ -133,7 +127,7 @@ async fn nodes(installation: &Arc<Installation>) -> Vec<Node> {
 }
 
 async fn all_vote<M: Machine>(group: &Group<M>) {
-    eventually("all members vote", || {
+    eventually("all members vote", async || {
         let members = group.status().members;
         members.iter().filter(|member| member.voter).count() == 3
     })
@@ -172,19 +166,19 @@ async fn members_are_upgraded_one_by_one() {
     let founder = Running::start(one, New::<false>).await.unwrap();
     let second = Running::start(two, New::<false>).await.unwrap();
     propose(&[&founder, &second], &labelled("b", "")).await;
-    eventually("both know of each other's build", || {
+    eventually("both know of each other's build", async || {
         let leads = [&founder, &second].into_iter().any(|one| one.status().epoch.is_some());
         leads && founder.status().members.len() == 3
     })
     .await;
     // `background/levels.rs` runs every second.
-    tokio::time::sleep(Duration::from_millis(2500)).await;
+    run_for(&founder.group, Duration::from_millis(2500)).await;
     let leader = [&founder, &second].into_iter().find(|one| one.status().epoch.is_some());
     let refused = leader.unwrap().group.propose(labelled("c", "new")).await;
     assert!(matches!(refused, Err(Error::Level { .. })), "{refused:?}");
     let third = Running::start(three, Old).await.unwrap();
     let applied = founder.status().applied;
-    eventually("the old build follows", || third.status().applied >= applied).await;
+    eventually("the old build follows", async || third.status().applied >= applied).await;
     assert_eq!((third.status().fatal, third.status().level), (None, FeatureLevel::FIRST));
     third.stop().await;
 
@@ -192,7 +186,7 @@ async fn members_are_upgraded_one_by_one() {
     // log index.
     let third = Running::start(three, New::<false>).await.unwrap();
     let all = [&founder, &second, &third];
-    eventually("all work at the second level", || all.iter().all(|member| member.status().level == SECOND)).await;
+    eventually("all work at the second level", async || all.iter().all(|member| member.status().level == SECOND)).await;
     propose(&all, &labelled("c", "new")).await;
     let expected = [("a", "migrated among 2"), ("b", "migrated among 2"), ("c", "new")];
     let expected = expected.map(|(key, label)| (key.to_owned(), label.to_owned()));
@@ -228,11 +222,11 @@ async fn a_member_that_meets_an_unknown_command_ends() {
     let second = Running::start(two, Old).await.unwrap();
     let third = Running::start(three, Old).await.unwrap();
     all_vote(&founder.group).await;
-    eventually("the founder leads", || founder.status().epoch.is_some()).await;
+    eventually("the founder leads", async || founder.status().epoch.is_some()).await;
     let proposed = founder.group.propose(labelled("x", "new")).await;
     assert!(matches!(proposed, Err(Error::OutcomeUnknown)), "it is in no log of a majority: {proposed:?}");
     for member in [&second, &third] {
-        eventually("the old member ends", || member.status().fatal.is_some()).await;
+        eventually("the old member ends", async || member.status().fatal.is_some()).await;
         let reason = member.status().fatal.unwrap();
         assert!(reason.contains("does not know: upgrade this member"), "{reason}");
     }

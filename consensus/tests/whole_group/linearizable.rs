@@ -8,9 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::support::{Counters, cluster, cluster_on, count, eventually, leader, retry_read, set};
+use crate::support::{Counters, cluster, cluster_on, count, leader, retry_read, set};
 use common::random::Random;
 use dbfs_consensus::{Error, Group, Role};
+use dbfs_tests::eventually;
 use dbfs_tests::partition::Cuts;
 use parking_lot::Mutex;
 
@@ -132,7 +133,7 @@ async fn histories_under_partitions_are_linearizable() {
         cuts.heal();
     }
     let is_long = |history: &Vec<Operation>| history.iter().filter(|it| it.answer.is_some()).count() > 10;
-    eventually("every key has answers", || histories.lock().by_key.iter().all(is_long)).await;
+    eventually("every key has answers", async || histories.lock().by_key.iter().all(is_long)).await;
     over.store(true, Ordering::Relaxed);
     for client in clients {
         client.await.unwrap();
@@ -240,7 +241,7 @@ async fn a_leader_that_is_deposed_answers_no_read_from_what_it_has() {
         recorder.check();
     }
     cuts.heal();
-    eventually("it follows", || old.group().status().role == Role::Follower).await;
+    eventually("it follows", async || old.group().status().role == Role::Follower).await;
     assert_eq!(retry_read(async || recorder.read(old.group()).await).await, 2);
     recorder.check();
     for node in &nodes {

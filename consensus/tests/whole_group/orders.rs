@@ -1,11 +1,10 @@
 //! Tests what administrators order of members: votes and leadership move, and members are replaced one after the other for
 //! years.
 
-use std::time::Duration;
-
-use crate::support::{Node, cluster, eventually, leader, propose_somewhere, running, set, times};
+use crate::support::{Node, cluster, leader, propose_somewhere, running, set, times};
 use common::ids::NodeId;
 use dbfs_consensus::{GroupStatus, MemberOrder, VotePolicy};
+use dbfs_tests::eventually;
 
 /// Gives an order to whoever leads, until it is taken: a new member first has to catch up.
 pub(crate) async fn order(nodes: &[Node], node: NodeId, order: MemberOrder) -> String {
@@ -13,16 +12,10 @@ pub(crate) async fn order(nodes: &[Node], node: NodeId, order: MemberOrder) -> S
 }
 
 async fn until_taken(nodes: &[Node], node: NodeId, order: MemberOrder, dry_run: bool) -> String {
-    let mut refusal = String::new();
-    for _ in 0..600 {
-        let at = leader(nodes).await;
-        match nodes[at].group().order_member(node, order, dry_run).await {
-            Ok(plan) => return plan,
-            Err(error) => refusal = error.to_string(),
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    panic!("{order:?} of {node}: {refusal}");
+    eventually(&format!("{order:?} of {node}"), async || {
+        nodes[leader(nodes).await].group().order_member(node, order, dry_run).await
+    })
+    .await
 }
 
 fn voters(status: &GroupStatus) -> Vec<NodeId> {
@@ -48,7 +41,7 @@ async fn votes_and_leadership_move_by_order() {
     let refused = nodes[at].group().order_member(learner, lead, true).await.unwrap_err();
     assert!(refused.to_string().contains("no vote"), "{refused}");
     order(&nodes, learner, MemberOrder::AddVoter).await;
-    eventually("it votes in place of another", || {
+    eventually("it votes in place of another", async || {
         let now = voters(&nodes[at].group().status());
         now.contains(&learner) && now.len() == 3
     })
@@ -60,7 +53,7 @@ async fn votes_and_leadership_move_by_order() {
     assert_eq!(order(&nodes, learner, lead).await, "", "once more");
 
     order(&nodes, learner, MemberOrder::RemoveVoter).await;
-    eventually("another leads, and has its vote", || {
+    eventually("another leads, and has its vote", async || {
         let leads = nodes.iter().find(|node| node.group().status().epoch.is_some());
         leads.is_some_and(|leads| {
             let now = voters(&leads.group().status());
@@ -95,7 +88,7 @@ async fn a_group_outlives_all_of_its_members_many_times() {
         let retire = MemberOrder::Retire { accept_loss: false, revoke: number % 2 == 0 };
         let plan = order(&nodes, old, retire).await;
         assert!(plan.contains("votes in place of"), "{plan}");
-        eventually("the old member is gone", || {
+        eventually("the old member is gone", async || {
             let now = nodes[1].group().status();
             now.member(old).is_none() && voters(&now).len() == 3
         })

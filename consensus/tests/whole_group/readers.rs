@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::support::{Set, cluster, count, eventually, leader};
+use dbfs_tests::eventually;
+
+use crate::support::{Set, cluster, count, leader};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scans_keep_no_look_at_a_row_waiting() {
@@ -30,7 +32,7 @@ async fn scans_keep_no_look_at_a_row_waiting() {
             let _ = scan.await;
         }));
     }
-    eventually("scans have taken their places", || running.load(Ordering::SeqCst) >= 2).await;
+    eventually("scans have taken their places", async || running.load(Ordering::SeqCst) >= 2).await;
     for _ in 0..20 {
         let looked = group.read_local(|tables| count(tables, "x")).await;
         assert_eq!(looked.unwrap(), 0);
@@ -106,14 +108,14 @@ async fn the_end_of_the_last_query_lets_the_write_ahead_log_begin_anew() {
             query.await
         }
     });
-    eventually("a query is at work", || begun.load(Ordering::SeqCst)).await;
+    eventually("a query is at work", async || begun.load(Ordering::SeqCst)).await;
     let command = Set { key: "x".to_owned(), value: vec![7; 128 << 10] };
     group.propose(command).await.unwrap();
-    eventually("new queries wait", || group.status().reads_held > 0).await;
+    eventually("new queries wait", async || group.status().reads_held > 0).await;
     assert!(group.status().wal_bytes > 64 << 10, "the query is in the way");
     drop(release);
     assert_eq!(reader.await.unwrap().unwrap(), 0);
     // Long before the next idle checkpoint.
-    let anew = eventually("the log begins anew", || group.status().wal_bytes == 0);
+    let anew = eventually("the log begins anew", async || group.status().wal_bytes == 0);
     tokio::time::timeout(Duration::from_secs(10), anew).await.unwrap();
 }

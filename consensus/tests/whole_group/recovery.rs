@@ -7,10 +7,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    Installation, Node, Set, cluster, copy_directory, eventually, leader, propose_somewhere, running, set, times,
+    Installation, Node, Set, cluster, copy_directory, leader, propose_somewhere, run_for, running, set, times,
 };
 use common::tls::{ALPN_CONTROL, Authority, Identity, Role};
 use dbfs_consensus::{Error, Settings};
+use dbfs_tests::eventually;
 use dbfs_tests::partition::Cuts;
 use proto::raft::v1 as pb;
 use proto::raft::v1::raft_client::RaftClient;
@@ -39,14 +40,14 @@ async fn members_far_behind_are_sent_the_whole_state() {
     for _ in 0..300 {
         nodes[at].group().propose(set("k")).await.unwrap();
     }
-    eventually("the log is purged", || first_entry(&nodes[at].directory()) > 100).await;
+    eventually("the log is purged", async || first_entry(&nodes[at].directory()) > 100).await;
     nodes[behind].start().await;
     assert_eq!(times(nodes[behind].group(), "k").await, 300);
     assert_eq!(times(nodes[behind].group(), "early").await, 1);
     assert!(nodes[behind].directory().join("state-2.db").exists());
     // The new file is in use before the old one is removed.
     let old = nodes[behind].directory().join("state-1.db");
-    eventually("the old state is gone", || !old.exists()).await;
+    eventually("the old state is gone", async || !old.exists()).await;
     // The member continues from the snapshot, even after a restart.
     nodes[at].group().propose(set("k")).await.unwrap();
     nodes[behind].cut_off().await;
@@ -59,7 +60,7 @@ async fn members_far_behind_are_sent_the_whole_state() {
     assert_eq!(times(fourth.group(), "k").await, 301);
     assert_eq!(fourth.group().status().members.len(), 4);
     // The receiver replies before the sender removes its copy.
-    eventually("the copies that were sent are gone", || {
+    eventually("the copies that were sent are gone", async || {
         let files = std::fs::read_dir(nodes[at].directory()).unwrap();
         let mut names = files.map(|entry| entry.unwrap().file_name());
         !names.any(|name| name.to_string_lossy().starts_with("outgoing"))
@@ -94,7 +95,7 @@ async fn a_broken_transfer_goes_on_where_it_stopped() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     });
-    eventually("the log is purged", || first_entry(&nodes[0].directory()) > 100).await;
+    eventually("the log is purged", async || first_entry(&nodes[0].directory()) > 100).await;
     let mut joiner = Node::new(&installation, "n2").await;
     joiner.settings.join = vec![nodes[0].address.clone()];
     tune(&mut joiner.settings);
@@ -102,13 +103,13 @@ async fn a_broken_transfer_goes_on_where_it_stopped() {
     cuts.break_after(&nodes[0].address, &joiner.address, whole * 3 / 4);
     joiner.start().await;
     let applied = group.status().applied;
-    eventually("it has caught up", || joiner.group().status().applied >= applied).await;
+    eventually("it has caught up", async || joiner.group().status().applied >= applied).await;
     assert_eq!(times(joiner.group(), "large-0").await, 1);
     let sent = cuts.sent(&nodes[0].address, &joiner.address);
     assert!(sent > whole && sent < whole * 3 / 2, "{sent} bytes sent of {whole}");
     over.store(true, Ordering::SeqCst);
     proposing.await.unwrap();
-    eventually("it votes", || group.voters() == 2).await;
+    eventually("it votes", async || group.voters() == 2).await;
 }
 
 /// Copies the files of one store as a power cut would leave them: the database, then its write-ahead log. No
@@ -166,7 +167,8 @@ async fn a_power_cut_of_all_after_a_purge_loses_nothing_acknowledged() {
             tokio::spawn(copying)
         })
         .collect();
-    eventually("each log was purged twice", || nodes.iter().all(|node| first_entry(&node.directory()) > 150)).await;
+    eventually("each log was purged twice", async || nodes.iter().all(|node| first_entry(&node.directory()) > 150))
+        .await;
     // The logs are purged until the members have ended, and all at about the same time.
     futures::future::join_all(nodes.iter_mut().map(Node::cut_off)).await;
     stop.store(true, Ordering::SeqCst);
@@ -223,7 +225,7 @@ async fn a_power_cut_of_all_in_a_young_group_leaves_voters_that_know_each_other(
         copy_store(&node.directory(), &installation.root.path().join(format!("image-{name}")), "state-1.db");
         nodes.push(node);
     }
-    eventually("all vote", || {
+    eventually("all vote", async || {
         let voters = |node: &Node| node.group().status().members.iter().filter(|member| member.voter).count();
         nodes.iter().all(|node| voters(node) == 3)
     })
@@ -265,11 +267,12 @@ async fn a_leader_cut_off_does_no_harm() {
     // A command that the isolated leader accepts at first may be applied or not, but it must not be acknowledged.
     let doubtful = nodes[at].group().propose(set("doubtful")).await;
     assert!(doubtful.is_err(), "{doubtful:?}");
-    eventually("it knows that its leadership is not in force", || nodes[at].group().status().epoch.is_none()).await;
+    eventually("it knows that its leadership is not in force", async || nodes[at].group().status().epoch.is_none())
+        .await;
     let read = nodes[at].group().barrier().await;
     assert!(matches!(read, Err(Error::Retry { .. })), "{read:?}");
     let others: Vec<_> = nodes.iter().filter(|node| node.address != addresses[at]).collect();
-    eventually("another leads", || others.iter().any(|node| node.group().status().epoch.is_some())).await;
+    eventually("another leads", async || others.iter().any(|node| node.group().status().epoch.is_some())).await;
     let groups: Vec<_> = others.iter().map(|node| node.group()).collect();
     let stamped = propose_somewhere(&groups, set("k")).await.now;
     assert!(nodes[at].group().now().as_millis() <= stamped, "its clock runs ahead of nobody");
@@ -298,18 +301,18 @@ async fn a_leader_that_was_replaced_while_it_was_cut_off_follows_again() {
     let old = nodes[at].group().status().node_id;
     cuts.isolate(&addresses[at], addresses.iter().filter(|address| **address != addresses[at]));
     let others: Vec<_> = nodes.iter().filter(|node| node.address != addresses[at]).collect();
-    eventually("the old leader is set aside", || {
+    eventually("the old leader is set aside", async || {
         let status = others[0].group().status();
         status.member(old).is_some_and(|member| !member.active)
     })
     .await;
     // Until no log is sent to it any more.
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    run_for(others[0].group(), Duration::from_secs(1)).await;
     let groups: Vec<_> = others.iter().map(|node| node.group()).collect();
     propose_somewhere(&groups, set("k")).await;
     let applied = others.iter().map(|node| node.group().status().applied).max().unwrap();
     cuts.heal();
-    eventually("it follows", || nodes[at].group().status().applied >= applied).await;
+    eventually("it follows", async || nodes[at].group().status().applied >= applied).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -325,11 +328,11 @@ async fn a_follower_cut_off_and_back_disturbs_nobody() {
     let away = (at + 1) % 3;
     cuts.isolate(&addresses[away], addresses.iter().filter(|address| **address != addresses[away]));
     // Long enough for several elections, if it could start one.
-    tokio::time::sleep(Duration::from_secs(5)).await;
+    run_for(nodes[at].group(), Duration::from_secs(4)).await;
     nodes[at].group().propose(set("k")).await.unwrap();
     let refused = cuts.refused();
     assert!(refused < 500, "{refused} attempts to reach who is away");
-    eventually("it names no leader that it does not hear", || nodes[away].group().other_leader().is_none()).await;
+    eventually("it names no leader that it does not hear", async || nodes[away].group().other_leader().is_none()).await;
     cuts.heal();
     assert_eq!(times(nodes[away].group(), "k").await, 1);
     assert_eq!(nodes[at].group().status().epoch, epoch, "pre-vote keeps the leader in place");
@@ -412,7 +415,7 @@ async fn one_identity_lives_once() {
     // The original has ended: the copy can start as the member, at its own address.
     nodes[original].stop().await;
     copy.start().await;
-    eventually("the member has moved", || known(&nodes, at) == copy.address).await;
+    eventually("the member has moved", async || known(&nodes, at) == copy.address).await;
     nodes[at].group().propose(set("k")).await.unwrap();
     assert_eq!(times(copy.group(), "k").await, 2);
 
@@ -424,7 +427,7 @@ async fn one_identity_lives_once() {
     copy.stop().await;
     copy.move_elsewhere().await;
     copy.start().await;
-    eventually("the member has moved again", || known(&nodes, at) == copy.address).await;
+    eventually("the member has moved again", async || known(&nodes, at) == copy.address).await;
 }
 
 /// A voter that lost entries which it had acknowledged could help to elect a leader without them.
@@ -459,7 +462,7 @@ async fn a_copy_that_does_not_see_its_original_is_refused_by_the_leader() {
     copy.settings.network = cuts.network(&copy.address);
     cuts.isolate(&copy.address, [&original.address]);
     copy.start().await;
-    eventually("the copy ends", || {
+    eventually("the copy ends", async || {
         let fatal = copy.group().status().fatal;
         fatal.is_some_and(|reason| reason.contains(&original.address) && reason.contains("stop one of the two"))
     })

@@ -4,8 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::support::{Node, cluster, eventually, leader, propose_somewhere, running, set};
+use crate::support::{Node, cluster, leader, propose_somewhere, running, set};
 use common::tls::Identity;
+use dbfs_tests::eventually;
 use prost::Message;
 use proto::error::RpcError;
 use proto::raft::v1 as pb;
@@ -273,7 +274,7 @@ async fn a_member_that_was_away_follows_leaders_that_it_does_not_know() {
             let mut members = members.map(|node| node.group().status());
             members.all(|status| status.member(new).is_some_and(|member| member.voter))
         };
-        eventually("the new member votes", votes).await;
+        eventually("the new member votes", async || votes()).await;
         if let Some(mut node) = gone.pop() {
             node.stop().await;
         }
@@ -282,7 +283,7 @@ async fn a_member_that_was_away_follows_leaders_that_it_does_not_know() {
     away.settings.join = later.iter().map(|node| node.address.clone()).collect();
     away.start().await;
     let applied = later[leader(&later).await].group().status().applied;
-    eventually("it has caught up", || away.group().status().applied >= applied).await;
+    eventually("it has caught up", async || away.group().status().applied >= applied).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -307,7 +308,7 @@ async fn a_member_changes_its_key() {
         let status = nodes[(at + 1) % 3].group().status();
         status.member(node).unwrap().public_keys.clone()
     };
-    eventually("the old key is gone", || keys(&nodes) == [new.public_key()]).await;
+    eventually("the old key is gone", async || keys(&nodes) == [new.public_key()]).await;
     // While it is stopped: it goes on with the key that the group knows.
     let newest = installation.identity("newest");
     nodes[at].cut_off().await;
@@ -315,25 +316,25 @@ async fn a_member_changes_its_key() {
     nodes[at].start().await;
     assert_eq!(nodes[at].group().identity().public_key(), new.public_key());
     nodes[at].group().adopt_key(&newest).await.unwrap();
-    eventually("both keys count", || keys(&nodes) == [new.public_key(), newest.public_key()]).await;
+    eventually("both keys count", async || keys(&nodes) == [new.public_key(), newest.public_key()]).await;
     // Once more without a restart, and its end comes before the group has answered.
     let last = installation.identity("last");
     let adopting = nodes[at].group().adopt_key(&last);
     assert!(tokio::time::timeout(Duration::ZERO, adopting).await.is_err());
-    eventually("the key for the next start still counts", || {
+    eventually("the key for the next start still counts", async || {
         keys(&nodes) == [new.public_key(), newest.public_key(), last.public_key()]
     })
     .await;
     nodes[at].cut_off().await;
     nodes[at].start().await;
     assert_eq!(nodes[at].group().identity().public_key(), newest.public_key());
-    eventually("the group knows it", || keys(&nodes) == [newest.public_key()]).await;
+    eventually("the group knows it", async || keys(&nodes) == [newest.public_key()]).await;
     // Without the key that the group knows, it is nobody.
     nodes[at].cut_off().await;
     std::fs::remove_file(nodes[at].directory().join("key.pem")).unwrap();
     nodes[at].settings.identity = installation.identity("a stranger");
     nodes[at].start().await;
-    eventually("it ends", || nodes[at].group().status().fatal.is_some()).await;
+    eventually("it ends", async || nodes[at].group().status().fatal.is_some()).await;
     let why = nodes[at].group().status().fatal.unwrap();
     assert!(why.contains("does not have the key"), "{why}");
     propose_somewhere(&[nodes[(at + 1) % 3].group(), nodes[(at + 2) % 3].group()], set("k")).await;

@@ -10,6 +10,7 @@ use common::net::{Network, PlaceLimits};
 use common::shutdown::Shutdown;
 use common::time::Clock;
 use common::tls::{self, ALPN_CONTROL, Authority, Identity, Reloadable, Role};
+use dbfs_tests::eventually;
 use futures::stream::{self, StreamExt};
 use tokio::runtime::Handle;
 use tonic::body::Body;
@@ -230,16 +231,6 @@ fn with_memory(held_bytes_max: u64) -> Limits {
     Limits { connections: PlaceLimits { held_bytes_max, ..limits.connections }, ..limits }
 }
 
-async fn eventually(what: &str, check: impl Fn() -> bool) {
-    for _ in 0..3000 {
-        if check() {
-            return;
-        }
-        Clock::real().sleep(Duration::from_millis(10)).await;
-    }
-    panic!("not reached: {what}");
-}
-
 #[tokio::test]
 async fn a_service_for_members_reads_nothing_from_others() {
     let fixture = Fixture::start(Limits::default()).await;
@@ -277,12 +268,12 @@ async fn requests_that_do_not_end_and_replies_that_nobody_takes_have_limited_mem
     });
     let sending: Vec<_> = sending.collect();
     let refused = || counts.refused().into_iter().any(|(why, count)| why == "memory" && count >= 30);
-    eventually("most are refused", refused).await;
+    eventually("most are refused", async || refused()).await;
     assert!((4 << 20..=8 << 20).contains(&counts.held_bytes()), "{}", counts.held_bytes());
     for request in &sending {
         request.abort();
     }
-    eventually("their memory is free", || counts.held_bytes() == 0).await;
+    eventually("their memory is free", async || counts.held_bytes() == 0).await;
     // A client takes 8 MiB of replies before it reads them.
     let unread = fixture.channel(false, &Role::Supernode);
     let mut replies = Vec::new();
@@ -295,7 +286,7 @@ async fn requests_that_do_not_end_and_replies_that_nobody_takes_have_limited_mem
     assert_eq!((busy.kind, busy.code.as_str()), (Kind::Busy, "E_BUSY"));
     assert!((8..20).contains(&replies.len()), "{}", replies.len());
     drop(replies);
-    eventually("their memory is free", || counts.held_bytes() == 0).await;
+    eventually("their memory is free", async || counts.held_bytes() == 0).await;
 }
 
 #[tokio::test]

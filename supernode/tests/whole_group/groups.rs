@@ -1,9 +1,9 @@
 //! Restarts of a supernode, and the loss of one of three.
 
-use crate::support::{Client, Cluster, Installation, ROOT_PASSWORD, Supernode, eventually, hello, small_with};
+use crate::support::{Client, Cluster, Installation, ROOT_PASSWORD, Supernode, hello, small_with};
 use common::error::Kind;
-use dbfs_tests::own_ports;
 use dbfs_tests::partition::Cuts;
+use dbfs_tests::{eventually, own_ports};
 use proto::names::v1 as names;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -51,7 +51,7 @@ impl Three {
         let three = Self { installation, supernodes };
         // The first supernode founds the group and leads it; members without a vote cannot replace it.
         let root = three.client(0).login("root", ROOT_PASSWORD).await;
-        eventually("three voters", || async {
+        eventually("three voters", async || {
             let status = root.status(names::StatusRequest {}).await.ok()?;
             let voters = status.names?.members.iter().filter(|one| one.voter).count();
             (voters == 3).then_some(())
@@ -66,7 +66,7 @@ impl Three {
 
     /// Index of the leader among the remaining supernodes.
     async fn leader(&self) -> usize {
-        eventually("a leader", || async {
+        eventually("a leader", async || {
             let reply = self.client(0).hello(hello()).await.ok()?;
             let leader = reply.supernodes.into_iter().find(|one| one.leader)?;
             let at = self.supernodes.iter().position(|one| one.address == leader.control)?;
@@ -125,7 +125,7 @@ async fn an_order_for_a_cluster_follows_a_change_of_leaders() {
     };
     let pause = names::SetRepairRequest { cluster: "alpha".to_owned(), ..names::SetRepairRequest::default() };
     let (paused, ()) = tokio::join!(root.set_repair(pause), async {
-        eventually("the order to wait", || async { cluster.beat().await.order }).await;
+        eventually("the order to wait", async || cluster.beat().await.order).await;
         root.order_node(transfer).await.unwrap();
     });
     assert_eq!(paused.unwrap_err().kind, Kind::NotLeader);
@@ -150,7 +150,7 @@ async fn a_session_that_lasts_survives_its_leader_and_another_is_lost_with_it() 
     let asking = names::GetUploadRequest { upload_id: lasts, wait_millis: 0 };
     let asked = follower.get_upload(asking).await.unwrap_err();
     assert_eq!(asked.kind, Kind::NotLeader);
-    eventually("the session to be recorded", || async { follower.get_upload(asking).await.ok() }).await;
+    eventually("the session to be recorded", async || follower.get_upload(asking).await.ok()).await;
     let mut short = root.opening("/root/short").await;
     short.repeatable = true;
     let is_lost = root.open_upload(short.clone()).await.unwrap().upload_id;
@@ -163,7 +163,7 @@ async fn a_session_that_lasts_survives_its_leader_and_another_is_lost_with_it() 
     let cluster = Cluster::new(&three.installation, &address, "alpha", 1);
     cluster.beat().await;
     let both = cluster.publishing(&[lasts, is_lost]);
-    let reply = eventually("an answer", || async { cluster.publish(both.clone()).await.ok() }).await;
+    let reply = eventually("an answer", async || cluster.publish(both.clone()).await.ok()).await;
     assert!(reply.outcomes[0].published);
     assert_eq!(reply.outcomes[1].refused_code, "E_SESSION_LOST");
     // The client opens the upload again with the same key.
@@ -183,7 +183,7 @@ async fn small_files_are_kept_by_a_majority() {
     let mut three = Three::start().await;
     let leader = three.leader().await;
     let root = three.client(leader).login("root", ROOT_PASSWORD).await;
-    eventually("the group to take small files", || async {
+    eventually("the group to take small files", async || {
         (root.hello(hello()).await.ok()?.inline_file_bytes_max > 0).then_some(())
     })
     .await;
@@ -247,7 +247,7 @@ async fn two_of_three_go_on() {
     let address = three.supernodes[leader].address.clone();
     let mut next = three.client(leader);
     next.token.clone_from(&root.token);
-    let found = eventually("a read at the next leader", || async { next.stat_path("/root/before").await.ok() }).await;
+    let found = eventually("a read at the next leader", async || next.stat_path("/root/before").await.ok()).await;
     assert_eq!(found.version, before);
     let cluster = Cluster::new(&three.installation, &address, "alpha", 1);
     cluster.beat().await;
@@ -278,7 +278,7 @@ async fn a_deposed_leader_answers_no_read_from_what_it_has() {
     let addresses: Vec<String> = three.supernodes.iter().map(|one| one.address.clone()).collect();
     let others = addresses.iter().filter(|address| **address != addresses[old]);
     cuts.isolate(&addresses[old], others);
-    let next = eventually("another leads", || async {
+    let next = eventually("another leads", async || {
         for at in (0..3).filter(|at| *at != old) {
             let reply = three.client(at).hello(hello()).await.ok()?;
             let leads = |one: &names::Endpoint| one.leader && one.control == addresses[at];
@@ -354,7 +354,7 @@ async fn with_a_nearly_full_disk_only_what_frees_goes_on() {
     assert!(root.list_paths("/root", true).await.is_empty());
     // The file's version is released, and the cluster gets the release until it has recorded it.
     assert_eq!(root.empty_trash("/root").await.unwrap(), 1);
-    let released = eventually("the release", || async { cluster.beat().await.releases.first().copied() }).await;
+    let released = eventually("the release", async || cluster.beat().await.releases.first().copied()).await;
     let mut report = cluster.report();
     report.releases_recorded = released.sequence;
     assert!(cluster.send(report).await.unwrap().releases.is_empty());

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use crate::support::{Client, Cluster, ROOT_PASSWORD, eventually, hello, small};
+use crate::support::{Client, Cluster, ROOT_PASSWORD, hello, small};
 use common::error::Kind;
 use common::time::Clock;
+use dbfs_tests::eventually;
 use prost::Message;
 use proto::names::v1 as names;
 use proto::ticket::{Purpose, TicketVerifier, VerifyingKey};
@@ -29,7 +30,7 @@ async fn a_password_gives_a_token() {
     assert_eq!(code(forger.who_am_i(names::WhoAmIRequest {}).await), "E_UNAUTHENTICATED");
     let me = root.who_am_i(names::WhoAmIRequest {}).await.unwrap();
     assert_eq!((me.name.as_str(), me.role()), ("root", names::UserRole::Admin));
-    let reply = eventually("a member announces itself", || async {
+    let reply = eventually("a member announces itself", async || {
         let reply = stranger.hello(hello()).await.unwrap();
         (!reply.supernodes.is_empty()).then_some(reply)
     })
@@ -374,7 +375,7 @@ async fn trees_are_made_moved_listed_and_deleted() {
     let deleted = root.delete_path("/root/d", true, true).await.unwrap();
     assert_eq!((deleted.files, deleted.bytes), (3, 300));
     // Permanent: the releases reach the cluster without any time in the trash.
-    let releases = eventually("releases", || async {
+    let releases = eventually("releases", async || {
         let heartbeat = cluster.beat().await;
         (heartbeat.releases.len() == 3).then_some(heartbeat.releases)
     })
@@ -404,7 +405,7 @@ async fn what_was_deleted_or_replaced_comes_back() {
     assert_eq!(code(root.restore(items[1].trash_id).await), "E_EXISTS");
     assert_eq!(root.stat_path("/root/x").await.unwrap().version, second);
     assert_eq!(root.empty_trash("/root").await.unwrap(), 1);
-    let releases = eventually("releases", || async {
+    let releases = eventually("releases", async || {
         let heartbeat = cluster.beat().await;
         (!heartbeat.releases.is_empty()).then_some(heartbeat.releases)
     })
@@ -439,7 +440,7 @@ async fn who_is_over_quota_makes_room_and_who_is_disabled_learns_the_end() {
     assert_eq!(bob.empty_trash_up_to("/bob/x", Some(seen)).await.unwrap(), 0);
     assert_eq!(bob.empty_trash("/bob/x").await.unwrap(), 1);
     assert_eq!(bob.empty_trash("/bob/x").await.unwrap(), 0);
-    let opened = eventually("room", || async { bob.open_upload(more.clone()).await.ok() }).await;
+    let opened = eventually("room", async || bob.open_upload(more.clone()).await.ok()).await;
 
     let disabling = names::SetUserEnabledRequest { user: "bob".to_owned(), enabled: false };
     root.set_user_enabled(disabling).await.unwrap();

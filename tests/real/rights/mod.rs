@@ -5,11 +5,9 @@ pub(crate) mod callers;
 pub(crate) mod calls;
 mod table;
 
-use std::time::Duration;
-
 use common::error::Kind;
 use common::tls::Role;
-use dbfs_tests::{Installation, Shape};
+use dbfs_tests::{Installation, Shape, eventually};
 use proto::error::RpcError;
 use tonic::Code;
 
@@ -27,27 +25,25 @@ enum Outcome {
 
 /// Calls `method` until the answer is none that passes.
 async fn outcome(world: &World, caller: &Caller, port: &tonic::transport::Channel, method: &str) -> Outcome {
-    for _ in 0..600 {
+    eventually(&format!("{method} to answer {}", caller.name), async || {
         let Err(status) = calls::call(world, caller, port.clone(), method).await else {
-            return Outcome::Allowed;
+            return Ok(Outcome::Allowed);
         };
         if status.code() == Code::Unimplemented {
-            return Outcome::NotServed;
+            return Ok(Outcome::NotServed);
         }
         let error = RpcError::from(status);
         // A ticket whose key nobody knows gets this answer for ever; an empty one is such a ticket.
         if error.code == "E_TICKET_KEY" || error.code == "E_GRANT_EXPIRED" {
-            return Outcome::Refused;
+            return Ok(Outcome::Refused);
         }
         match error.kind {
-            Kind::Denied | Kind::NotFound => return Outcome::Refused,
-            Kind::Retry | Kind::NotLeader | Kind::Busy => {
-                common::time::Clock::real().sleep(Duration::from_millis(50)).await;
-            }
-            _ => return Outcome::Allowed,
+            Kind::Denied | Kind::NotFound => Ok(Outcome::Refused),
+            Kind::Retry | Kind::NotLeader | Kind::Busy => Err(error),
+            _ => Ok(Outcome::Allowed),
         }
-    }
-    panic!("{method} gives {} no answer", caller.name);
+    })
+    .await
 }
 
 #[test]

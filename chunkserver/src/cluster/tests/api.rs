@@ -2,13 +2,14 @@
 
 use common::error::Kind;
 use common::ids::{AttemptId, ClusterUploadSeq, DiskId, Epoch, ReplicaId, UploadId, VersionId};
+use dbfs_tests::eventually;
 use proto::bulk::grant::{Grant, Operation};
 use proto::bulk::receipt::{Copy, Receipt};
 use proto::cluster_log::v1 as log;
 use proto::files::v1 as wire;
 use wire::seal_reply::Outcome;
 
-use super::support::{CHUNK, DISK, Member, code, content, until};
+use super::support::{CHUNK, DISK, Member, code, content};
 use crate::cluster::store::upload;
 use crate::id_list;
 
@@ -46,7 +47,7 @@ async fn a_file_is_sealed_published_and_read() {
     assert_eq!(manifest.chunks.len(), 4);
     assert!(manifest.chunks.iter().all(|chunk| chunk.replicas.len() == 1));
     assert!(!manifest.chunks[3].replicas[0].grant.is_empty());
-    until("the outcome is acknowledged", || member.names.said(|said| said.recorded.contains(&11))).await;
+    eventually("the outcome is acknowledged", async || member.names.said(|said| said.recorded.contains(&11))).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -156,7 +157,7 @@ async fn an_abandoned_upload_is_never_sealed() {
     assert!(matches!(member.seal(request.clone()).await, Outcome::Abandoned(_)));
     let (kind, ended) = code(member.plan(7, 1).await.unwrap_err());
     assert_eq!((kind, ended.as_str()), (Kind::Conflict, "E_UPLOAD_ENDED"));
-    until("the names layer hears of it", || member.names.said(|said| said.abandoned.contains(&7))).await;
+    eventually("the names layer hears of it", async || member.names.said(|said| said.abandoned.contains(&7))).await;
     let receipt = &request.receipts[0];
     let item = (replica(receipt), ClusterUploadSeq::new(receipt.upload_number), VersionId::new(7));
     let mut dead: Vec<ReplicaId> = Vec::new();
@@ -172,8 +173,10 @@ async fn what_the_names_layer_aborts_is_abandoned() {
     let request = member.store(8, &content(10)).await;
     member.names.abort(8);
     member.names.abort(9);
-    until("both are reported", || member.names.said(|said| said.abandoned.contains(&8) && said.abandoned.contains(&9)))
-        .await;
+    eventually("both are reported", async || {
+        member.names.said(|said| said.abandoned.contains(&8) && said.abandoned.contains(&9))
+    })
+    .await;
     assert!(matches!(member.seal(request).await, Outcome::Abandoned(_)));
 }
 
@@ -184,7 +187,7 @@ async fn silence_ends_an_upload() {
     })
     .await;
     member.store(1, &content(10)).await;
-    until("it is abandoned", || member.names.said(|said| said.abandoned.contains(&1))).await;
+    eventually("it is abandoned", async || member.names.said(|said| said.abandoned.contains(&1))).await;
 }
 
 /// An upload whose client keeps sending requests does not become silent.
@@ -200,16 +203,13 @@ async fn an_upload_that_is_heard_is_recorded_as_heard() {
         row.unwrap().map(|row| row.heard)
     };
     let mut first = None;
-    for _ in 0..500 {
+    eventually("the upload is recorded as heard again", async || {
         member.plan(1, 0).await.unwrap();
         let now = heard().await;
-        if first.is_some() && now > first {
-            return;
-        }
         first = first.or(now);
-        member.cluster.clock.sleep(std::time::Duration::from_millis(20)).await;
-    }
-    panic!("never recorded as heard again");
+        now > first
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -239,14 +239,14 @@ async fn inventories_find_the_dead_and_only_them() {
     let reply = member.inventory(&[all[1]]).await;
     assert!(reply.drop_replicas.is_empty(), "until an operator has looked");
     let reason = || member.names.said(|said| said.status.clone()?.repair).unwrap_or_default().reclaim_held_because;
-    until("the reason to be shown", || reason().starts_with("node a1 stores chunks")).await;
+    eventually("the reason to be shown", async || reason().starts_with("node a1 stores chunks")).await;
     let accept = log::SetRepair { accept_unplanned: true, ..log::SetRepair::default() };
     let epoch = member.cluster.lead().unwrap().epoch;
     member.cluster.commit(epoch, log::command::Command::SetRepair(accept)).await.unwrap();
     member.cluster.topology.changed();
     let reply = member.inventory(&[stranger, all[1]]).await;
     assert_eq!(id_list::decode::<ReplicaId>(&reply.drop_replicas), [all[1].0], "the stranger is kept");
-    until("nothing to be held", || reason().is_empty()).await;
+    eventually("nothing to be held", async || reason().is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -276,7 +276,7 @@ async fn what_an_open_upload_stored_under_an_earlier_number_is_kept_until_it_end
         let leadership = member.cluster.lead().unwrap();
         !leadership.uploads.unrecorded().contains(&UploadId::new(2))
     };
-    until("the upload has a row", || recorded(&member)).await;
+    eventually("the upload has a row", async || recorded(&member)).await;
     assert!(member.inventory(&[item]).await.drop_replicas.is_empty());
     assert!(matches!(member.seal(request).await, Outcome::Published(_)));
     assert_eq!(member.inventory(&[item]).await.drop_replicas.len(), 1);
@@ -381,7 +381,7 @@ async fn a_silent_node_is_suspected_and_comes_back() {
         status.and_then(|status| status.nodes.first().map(|node| node.state()))
     };
     use proto::names::v1::NodeState;
-    until("it is suspected", || state(&member) == Some(NodeState::Suspect)).await;
+    eventually("it is suspected", async || state(&member) == Some(NodeState::Suspect)).await;
     member.beat().await;
-    until("it is live", || state(&member) == Some(NodeState::Live)).await;
+    eventually("it is live", async || state(&member) == Some(NodeState::Live)).await;
 }

@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use common::error::Kind;
 use common::ids::{AttemptId, DiskId, NodeId, ReplicaId};
 use common::units::{ByteCount, Span};
+use dbfs_tests::eventually;
 use proto::bulk::grant::Grant;
 use proto::cluster_log::v1 as log;
 use proto::files::v1 as wire;
 use proto::nodes::v1 as nodes;
 use wire::seal_reply::Outcome;
 
-use super::support::{CHUNK, DISK, Member, code, content, keys, until};
+use super::support::{CHUNK, DISK, Member, code, content, keys};
 use crate::id_list;
 use log::command::Command as C;
 
@@ -159,7 +160,7 @@ async fn requests_beyond_the_limit_are_told_to_come_back() {
         async move { files.seal(request).await }
     };
     let first = tokio::spawn(seal(0));
-    until("the first waits", || cluster.waiting.free() == 0).await;
+    eventually("the first waits", async || cluster.waiting.free() == 0).await;
     assert_eq!(code(seal(1).await.unwrap_err()), busy());
     // Others that do not return: they wait for a lock that the test holds, or for their turn.
     let leadership = cluster.lead().unwrap();
@@ -169,7 +170,7 @@ async fn requests_beyond_the_limit_are_told_to_come_back() {
         tokio::spawn(async move { files.plan_chunks(request).await })
     });
     let plans: Vec<_> = plans.collect();
-    until("no more may wait", || cluster.lookups.usage().used == 2).await;
+    eventually("no more may wait", async || cluster.lookups.usage().used == 2).await;
     assert_eq!(code(member.plan(8, 1).await.unwrap_err()), busy());
     drop(numbers);
     let outcomes = futures::future::join_all(plans).await;
@@ -185,7 +186,7 @@ async fn requests_beyond_the_limit_are_told_to_come_back() {
 async fn a_full_disk_takes_what_frees_and_nothing_else() {
     let member = Member::start_with(|config| config.limits.disk_reserve_bytes = ByteCount::new(u64::MAX)).await;
     let cluster = &member.cluster;
-    until("the disk counts as full", || cluster.group.check_space().is_err()).await;
+    eventually("the disk counts as full", async || cluster.group.check_space().is_err()).await;
     let refused = code(member.plan(1, 1).await.unwrap_err());
     assert_eq!(refused, (Kind::Full, "E_NO_SPACE".to_owned()));
     let leadership = cluster.lead().unwrap();

@@ -6,11 +6,12 @@ use common::error::Kind;
 use common::ids::{Digest, Epoch, UploadId, VersionId};
 use common::time::WallTime;
 use common::units::Span;
+use dbfs_tests::eventually;
 use proto::bulk::grant::DataPlaneKeys;
 use proto::cluster_log::v1 as log;
 use proto::nodes::v1 as nodes;
 
-use super::support::{DISK, Member, code, until};
+use super::support::{DISK, Member, code};
 use crate::cluster::core::write_quota::Terms;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::publish::{self, unpublished::Sealed};
@@ -40,7 +41,7 @@ async fn an_outcome_is_not_acknowledged_before_it_is_recorded() {
     let deposed = Leadership::new(Epoch::new(1), now, keys, UploadId::default(), terms);
     let deposed = Arc::new(deposed);
     let publishing = tokio::spawn(publish::run(Arc::clone(&member.cluster), Arc::clone(&deposed)));
-    until("it has asked again and again", || {
+    eventually("it has asked again and again", async || {
         // Accepted only after the previous answer has been processed.
         deposed.unpublished.add(Sealed {
             version: VersionId::new(11),

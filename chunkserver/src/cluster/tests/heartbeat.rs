@@ -12,10 +12,11 @@ use common::net::Network;
 use common::random::Random;
 use common::time::{Clock, ManualTime};
 use common::units::{ByteCount, Span};
+use dbfs_tests::eventually;
 use proto::files::v1::ReportCopiesRequest;
 use proto::files::v1::seal_reply::Outcome;
 
-use super::support::{Member, until};
+use super::support::Member;
 use crate::cluster::store::replica;
 use crate::control::heartbeat::{self, HeartbeatSender};
 use crate::control::inventory::{self, Reporter};
@@ -102,17 +103,17 @@ async fn a_node_whose_disk_hangs_stays_live() {
     let (store, disk) = open(&member, &time).await;
     publish(&member, &store, 3).await;
     let beating = tokio::spawn(heartbeat::run(beat(&member, &store)));
-    until("the epoch is durable", || store.epoch() == cluster.lead().unwrap().epoch).await;
+    eventually("the epoch is durable", async || store.epoch() == cluster.lead().unwrap().epoch).await;
 
     disk.set_faults(Faults { delay_max: Duration::from_secs(3600), ..Faults::default() });
     member.names.release(3);
     let node = cluster.node_id();
     let steps = disk.steps();
-    until("the order has reached the disk", || disk.steps() > steps).await;
+    eventually("the order has reached the disk", async || disk.steps() > steps).await;
     for _ in 0..3 {
         let heard = || cluster.lead().unwrap().node_reports()[&node].at;
         let before = heard();
-        until("the node is heard while its disk hangs", || heard() > before).await;
+        eventually("the node is heard while its disk hangs", async || heard() > before).await;
     }
     let dropped = || {
         let reclaimed = cluster.metrics.reclaimed.with_label_values(&["dropped"]);
@@ -120,7 +121,7 @@ async fn a_node_whose_disk_hangs_stays_live() {
     };
     assert_eq!(dropped(), 0);
     disk.set_faults(Faults::default());
-    until("the drop is reported", || {
+    eventually("the drop is reported", async || {
         time.advance(Duration::from_secs(3600));
         dropped() > 0
     })
@@ -138,15 +139,15 @@ async fn a_new_leader_is_heard_while_no_disk_takes_its_epoch() {
     let (store, disk) = open(&member, &time).await;
     let beating = tokio::spawn(heartbeat::run(beat(&member, &store)));
     let before = cluster.lead().unwrap().epoch;
-    until("the epoch is durable", || store.epoch() == before).await;
+    eventually("the epoch is durable", async || store.epoch() == before).await;
     disk.set_faults(Faults { calls_failing: vec![(0..u64::MAX, libc::EROFS)], ..Faults::default() });
     cluster.group.restart_epoch();
-    until("the new leader is heard", || cluster.context.epoch() > before).await;
+    eventually("the new leader is heard", async || cluster.context.epoch() > before).await;
     assert_eq!(store.epoch(), before);
     disk.set_faults(Faults::default());
     let kept = store.clone();
     let maintaining = tokio::spawn(async move { kept.maintain(common::shutdown::Shutdown::new()).await });
-    until("its epoch is durable", || store.epoch() > before).await;
+    eventually("its epoch is durable", async || store.epoch() > before).await;
     beating.abort();
     maintaining.abort();
 }
@@ -169,13 +170,7 @@ async fn state_of(member: &Member, attempt: AttemptId) -> Replica {
 
 /// Waits until the log says that the copy is damaged.
 async fn until_suspect(member: &Member, attempt: AttemptId) {
-    for _ in 0..500 {
-        if state_of(member, attempt).await == Replica::Suspect {
-            return;
-        }
-        member.cluster.clock.sleep(Duration::from_millis(20)).await;
-    }
-    panic!("the copy still counts");
+    eventually("the copy is suspect", async || state_of(member, attempt).await == Replica::Suspect).await;
 }
 
 /// A reader can make a node look at a copy. Only what the node finds counts (P5, P9).
@@ -202,7 +197,7 @@ async fn what_a_reader_reports_is_verified_by_the_node() {
         let node = member.cluster.node_id();
         assert_eq!(leadership.reported.lock().due(node), [attempt]);
         let beating = tokio::spawn(heartbeat::run(beat(&member, &store)));
-        until("the node has verified the copy", || leadership.reported.lock().due(node).is_empty()).await;
+        eventually("the node has verified the copy", async || leadership.reported.lock().due(node).is_empty()).await;
         if is_damaged || !is_stored {
             until_suspect(&member, attempt).await;
         } else {
@@ -255,7 +250,7 @@ async fn an_inventory_rids_the_disk_of_the_dead_alone() {
         let items = store.inventory(None, None, 9);
         items.iter().map(|item| item.replica.attempt()).collect::<Vec<_>>()
     };
-    until("the dead one is dropped", || !stored().contains(&dead)).await;
+    eventually("the dead one is dropped", async || !stored().contains(&dead)).await;
     let mut expected = [named, in_flight];
     expected.sort_unstable();
     assert_eq!(stored(), expected);

@@ -1,10 +1,11 @@
 //! Orders of administrators that a cluster refuses, or has carried out already.
 
 use bytes::Bytes;
+use dbfs_tests::eventually;
 use proto::names::v1::NodeVerb;
 use proto::registry::v1::NodeOrder;
 
-use super::support::{Member, until};
+use super::support::Member;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_is_needed_is_neither_drained_nor_retired() {
@@ -26,7 +27,7 @@ async fn a_node_that_is_needed_is_neither_drained_nor_retired() {
         let order = NodeOrder { node_id, verb: verb.into(), accept_loss: true, disk_id, ..NodeOrder::default() };
         let number = member.names.order(order);
         let outcome = || member.names.said(|said| said.last_order.clone());
-        until("the order has an outcome", || outcome().number == number).await;
+        eventually("the order has an outcome", async || outcome().number == number).await;
         assert_eq!(outcome().refused.unwrap_or_default().code, code, "{verb:?}");
     }
 }

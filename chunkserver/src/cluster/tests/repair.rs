@@ -1,14 +1,13 @@
 //! What the survey finds by itself, and how an administrator stops repair and verification.
 
-use std::time::Duration;
-
 use common::ids::{AttemptId, ReplicaId};
+use dbfs_tests::eventually;
 use proto::bulk::grant::{self, Grant};
 use proto::files::v1::seal_reply::Outcome;
 use proto::nodes::v1::{LeaseCopiesRequest, PlannedCopy};
 use proto::registry::v1::{ClusterOrder, RepairOrder, cluster_order::Order};
 
-use super::support::{self, DISK, Member, until};
+use super::support::{self, DISK, Member};
 use crate::cluster::orders;
 use crate::cluster::repair::chunk_copies::suspect_copies;
 use crate::data_plane::copy;
@@ -23,12 +22,12 @@ async fn chunks_that_the_queue_has_missed_are_found() {
     assert!(matches!(member.seal(request).await, Outcome::Published(_)));
     let leadership = member.cluster.lead().unwrap();
     let missing = || leadership.repairs.queue.lock().len();
-    until("the chunk lacks a copy", || missing() == 1).await;
+    eventually("the chunk lacks a copy", async || missing() == 1).await;
     // The first times it may be found because its node is new.
     for _ in 0..3 {
         leadership.repairs.queue.lock().remove(attempt);
         assert_eq!(missing(), 0);
-        until("it is found again", || missing() == 1).await;
+        eventually("it is found again", async || missing() == 1).await;
     }
 }
 
@@ -54,16 +53,11 @@ async fn lease_a_copy(member: &Member) -> PlannedCopy {
         copies_max: 1,
         ..LeaseCopiesRequest::default()
     };
-    let leasing = async {
-        loop {
-            member.beat().await;
-            if let Some(copy) = member.nodes().lease_copies(request.clone()).await.unwrap().into_inner().copies.pop() {
-                return copy;
-            }
-            cluster.clock.sleep(Duration::from_millis(20)).await;
-        }
-    };
-    cluster.clock.timeout(Duration::from_secs(60), leasing).await.expect("a copy to make")
+    eventually("a copy to make", async || {
+        member.beat().await;
+        member.nodes().lease_copies(request.clone()).await.unwrap().into_inner().copies.pop()
+    })
+    .await
 }
 
 /// A copy that gives way to users, or crosses a slow link, takes longer than other grants last. It would begin anew for ever.
@@ -95,8 +89,10 @@ async fn a_stop_cancels_the_copies_that_a_pause_lets_finish() {
 async fn nodes_hear_that_an_ordered_pass_is_cancelled() {
     let member = Member::start().await;
     member.beat().await;
-    until("the group works at the second level", || member.cluster.group.level() > consensus::FeatureLevel::FIRST)
-        .await;
+    eventually("the group works at the second level", async || {
+        member.cluster.group.level() > consensus::FeatureLevel::FIRST
+    })
+    .await;
     order(&member, RepairOrder { scrub_now: true, ..RepairOrder::default() }).await;
     assert!(member.beat().await.scrub_ordered_millis > 0);
     order(&member, RepairOrder { scrub_cancel: true, ..RepairOrder::default() }).await;

@@ -1,7 +1,6 @@
 //! One member of a cluster in this process, and a client that makes receipts as the nodes would.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use common::digest::ChunkHasher;
 use common::error::Kind;
@@ -13,6 +12,7 @@ use common::time::{Clock, ClusterTime};
 use common::tls::{self, ALPN_CONTROL, Authority, Identity, Reloadable, Role};
 use common::units::Span;
 use consensus::{Group, MemberRecord, Settings};
+use dbfs_tests::eventually;
 use proto::bulk::grant::{DataPlaneKey, DataPlaneKeys, Grant};
 use proto::bulk::receipt::{Copy, Receipt, Statement};
 use proto::control::{Limits, Routes, serve};
@@ -165,7 +165,7 @@ impl Member {
         };
         member.beat().await;
         let (names, ticket) = (&member.cluster.names, member.names.read_ticket(member.cluster_id(), 1));
-        until("the names layer is heard", || names.verify(&ticket).is_ok()).await;
+        eventually("the names layer is heard", async || names.verify(&ticket).is_ok()).await;
         member
     }
 
@@ -226,20 +226,16 @@ impl Member {
 
     pub(super) async fn beat_with(&self, disks: &[DiskId], dropped: &[ReplicaId]) -> nodes::HeartbeatReply {
         let request = self.heartbeat(disks, dropped);
-        for _ in 0..200 {
-            if let Ok(reply) = self.nodes.clone().heartbeat(request.clone()).await {
-                let reply = reply.into_inner();
-                self.cluster.context.learn(HeartbeatUpdate {
-                    time: ClusterTime::from_millis(reply.cluster_time_millis),
-                    epoch: common::ids::Epoch::new(reply.epoch),
-                    keys: keys(&reply),
-                    peers: Default::default(),
-                });
-                return reply;
-            }
-            self.cluster.clock.sleep(Duration::from_millis(20)).await;
-        }
-        panic!("no heartbeat was answered");
+        let reply = eventually("a heartbeat reply", async || self.nodes.clone().heartbeat(request.clone()).await)
+            .await
+            .into_inner();
+        self.cluster.context.learn(HeartbeatUpdate {
+            time: ClusterTime::from_millis(reply.cluster_time_millis),
+            epoch: common::ids::Epoch::new(reply.epoch),
+            keys: keys(&reply),
+            peers: Default::default(),
+        });
+        reply
     }
 
     pub(super) fn plan_request(&self, upload: u64, chunks: u32) -> wire::PlanChunksRequest {
@@ -355,15 +351,4 @@ pub(super) fn content(length: usize) -> Vec<u8> {
 pub(super) fn code(status: tonic::Status) -> (Kind, String) {
     let error = RpcError::from(status);
     (error.kind, error.code)
-}
-
-pub(super) async fn until(what: &str, condition: impl Fn() -> bool) {
-    let clock = Clock::real();
-    for _ in 0..1_000 {
-        if condition() {
-            return;
-        }
-        clock.sleep(Duration::from_millis(10)).await;
-    }
-    panic!("never: {what}");
 }

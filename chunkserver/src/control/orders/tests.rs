@@ -9,6 +9,7 @@ use common::ids::{AttemptId, ClusterId, ClusterUploadSeq, Digest, NodeId, Versio
 use common::random::Random;
 use common::time::{Clock, ManualTime};
 use common::units::ByteCount;
+use dbfs_tests::eventually;
 
 use super::*;
 use chunkstore::config::StoreConfig;
@@ -82,16 +83,6 @@ impl Lab {
     }
 }
 
-async fn eventually(what: &str, condition: impl Fn() -> bool) {
-    for _ in 0..1_000 {
-        if condition() {
-            return;
-        }
-        Clock::real().sleep(Duration::from_millis(5)).await;
-    }
-    panic!("never: {what}");
-}
-
 #[tokio::test]
 async fn a_disk_that_hangs_delays_neither_the_caller_nor_another_disk() {
     let lab = Lab::open(2).await;
@@ -99,7 +90,7 @@ async fn a_disk_that_hangs_delays_neither_the_caller_nor_another_disk() {
     let parts = lab.store.split_drops(&replicas).by_disk;
     let orders = Orders::new(lab.store.clone());
     orders.persist_epoch(EPOCH);
-    eventually("the epoch is durable", || lab.store.epoch() == EPOCH).await;
+    eventually("the epoch is durable", async || lab.store.epoch() == EPOCH).await;
     lab.hang(0);
     let hung = lab.store.usage()[0].disk;
     let expected: Vec<ReplicaId> =
@@ -109,11 +100,11 @@ async fn a_disk_that_hangs_delays_neither_the_caller_nor_another_disk() {
         orders.drop_replicas(EPOCH, &replicas);
     }
     orders.progress().await;
-    eventually("the healthy disk is done", || orders.dropped(100) == expected).await;
+    eventually("the healthy disk is done", async || orders.dropped(100) == expected).await;
     assert!(orders.0.state.lock().in_progress.contains(&Work::DropOn(hung)));
     assert!(!orders.reported(&expected));
     lab.go_on();
-    eventually("the other disk is done", || orders.dropped(100).len() == replicas.len() - expected.len()).await;
+    eventually("the other disk is done", async || orders.dropped(100).len() == replicas.len() - expected.len()).await;
 }
 
 #[tokio::test]
@@ -128,14 +119,14 @@ async fn a_disk_that_hangs_keeps_no_other_from_being_verified() {
     let expected: Vec<ReplicaId> =
         parts.iter().filter(|(disk, _)| **disk != hung).flat_map(|(_, replicas)| replicas.clone()).collect();
     orders.verify_replicas(&replicas);
-    eventually("the healthy disk is verified", || orders.verified() == expected).await;
+    eventually("the healthy disk is verified", async || orders.verified() == expected).await;
     lab.go_on();
-    eventually("all are verified", || orders.verified() == replicas).await;
+    eventually("all are verified", async || orders.verified() == replicas).await;
     orders.verify_replicas(&[unknown]);
-    eventually("what is unknown is missing", || orders.take_missing().contains(&unknown)).await;
+    eventually("what is unknown is missing", async || orders.take_missing().contains(&unknown)).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_epoch_is_durable_once_one_disk_has_it() {
     let lab = Lab::open(2).await;
     let orders = Orders::new(lab.store.clone());
@@ -143,13 +134,13 @@ async fn an_epoch_is_durable_once_one_disk_has_it() {
     lab.hang(1);
     orders.persist_epoch(Epoch::new(4));
     assert_eq!(durable(), Epoch::default());
-    eventually("one disk has it", || durable() == Epoch::new(4)).await;
+    eventually("one disk has it", async || durable() == Epoch::new(4)).await;
     lab.hang(0);
     orders.persist_epoch(Epoch::new(5));
     Clock::real().sleep(Duration::from_millis(20)).await;
     assert_eq!(durable(), Epoch::new(4), "no disk has it");
     lab.go_on();
-    eventually("the disks have it", || durable() == Epoch::new(5)).await;
+    eventually("the disks have it", async || durable() == Epoch::new(5)).await;
 }
 
 #[tokio::test]

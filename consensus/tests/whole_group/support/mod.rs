@@ -14,7 +14,7 @@ use common::tls::{self, ALPN_CONTROL, Authority, Identity, Reloadable, Role};
 use dbfs_consensus::{
     CommandContext, Error, Group, GroupStatus, Limits, Machine, MemberRecord, Settings, SpaceUse, Timings,
 };
-use dbfs_tests::own_ports;
+use dbfs_tests::{eventually, own_ports, transient};
 use proto::control::{Limits as ServerLimits, Routes, serve};
 use proto::raft::v1::raft_client::RaftClient;
 use rusqlite::{OptionalExtension, Transaction, params};
@@ -299,7 +299,7 @@ pub async fn cluster_on(
         node.start().await;
     }
     let voters = count.min(3);
-    eventually("all voters vote", || {
+    eventually("all voters vote", async || {
         let status = nodes[0].group().status();
         status.members.iter().filter(|member| member.voter).count() == voters && status.members.len() == count
     })
@@ -307,39 +307,32 @@ pub async fn cluster_on(
     (installation, nodes)
 }
 
-pub async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    for _ in 0..1500 {
-        if holds() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    panic!("did not happen within 30 s: {what}");
-}
-
 /// Waits for a leader whose epoch is in force. Returns its position in `nodes`.
 pub async fn leader(nodes: &[Node]) -> usize {
-    let mut found = 0;
-    eventually("a leader in force", || {
-        let leader = nodes.iter().position(|node| node.is_running() && node.group().status().epoch.is_some());
-        found = leader.unwrap_or_default();
-        leader.is_some()
+    eventually("a leader in force", async || {
+        nodes.iter().position(|node| node.is_running() && node.group().status().epoch.is_some())
     })
-    .await;
-    found
+    .await
+}
+
+/// Waits until `group` has committed ticks for `span` of cluster time. Use it to check that a running group does not do
+/// something: unlike a sleep, it cannot end while the group is stalled.
+pub async fn run_for<M: Machine>(group: &Group<M>, span: Duration) {
+    let begun = group.now();
+    eventually("cluster time to advance", async || group.status().now.since(begun) >= span).await;
 }
 
 /// Proposes to all members in turn until one accepts the command. Only for commands that may be applied twice.
-pub async fn propose_somewhere(nodes: &[&Group<Counters>], command: Set) -> Done {
-    for _ in 0..1500 {
+pub async fn propose_somewhere<M: Machine>(nodes: &[&Group<M>], command: M::Command) -> M::Reply {
+    eventually("a member to accept the command", async || {
         for group in nodes {
-            if let Ok(done) = group.propose(command.clone()).await {
-                return done;
+            if let Some(done) = transient(group.propose(command.clone()).await) {
+                return Some(done);
             }
         }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    panic!("nobody took the command within 30 s");
+        None
+    })
+    .await
 }
 
 pub fn running(nodes: &[Node]) -> Vec<&Group<Counters>> {
@@ -349,15 +342,11 @@ pub fn running(nodes: &[Node]) -> Vec<&Group<Counters>> {
 
 /// Repeats `read` while it asks for that, as callers do: a member that has just started may not have heard of a leader yet.
 pub async fn retry_read<T>(read: impl AsyncFn() -> Result<T, Error>) -> T {
-    let clock = Clock::real();
-    let begun = clock.now();
-    loop {
-        match read().await {
-            Err(Error::Retry { .. }) if clock.now().since(begun) < Duration::from_secs(30) => {}
-            outcome => return outcome.unwrap(),
-        }
-        clock.sleep(Duration::from_millis(20)).await;
-    }
+    eventually("a read", async || match read().await {
+        Err(error @ Error::Retry { .. }) => Err(error),
+        outcome => Ok(outcome.unwrap()),
+    })
+    .await
 }
 
 pub async fn times(group: &Group<Counters>, key: &str) -> u64 {

@@ -281,7 +281,7 @@ async fn a_pipeline_notices_that_nothing_is_answered() {
 }
 
 /// Continuous PROGRESS keeps a waiting side alive; silence makes it time out.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn progress_is_heard_and_silence_is_noticed() {
     let (mut connection, mut node) = connect();
     let data = vec![5; 1000];

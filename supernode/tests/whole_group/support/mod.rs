@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use common::net::{Listen, Network, Pending, Transport};
 use common::random::Random;
@@ -11,6 +10,7 @@ use common::time::Clock;
 use common::tls::{self, ALPN_CONTROL, Authority, Identity, Role};
 use common::units::Span;
 use dbfs_supernode::{Config, Seams};
+use dbfs_tests::eventually;
 use proto::error::RpcError;
 use proto::names::v1 as names;
 use proto::names::v1::names_client::NamesClient;
@@ -23,19 +23,6 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 pub const ROOT_PASSWORD: &str = "correct horse";
-const PATIENCE: Duration = Duration::from_secs(30);
-
-/// Polls `probe` until it returns a value; panics after [`PATIENCE`].
-pub async fn eventually<T, F: Future<Output = Option<T>>>(what: &str, mut probe: impl FnMut() -> F) -> T {
-    let begun = std::time::Instant::now();
-    loop {
-        if let Some(found) = probe().await {
-            return found;
-        }
-        assert!(begun.elapsed() < PATIENCE, "{what} did not happen");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
 
 /// Certificates and directories of one installation.
 pub struct Installation {
@@ -253,7 +240,7 @@ impl Client {
 
     /// Logs in, and retries until the installation is ready.
     pub async fn login(&self, user: &str, password: &str) -> Self {
-        eventually("login", || async { self.try_login(user, password).await.ok() }).await
+        eventually("login", async || self.try_login(user, password).await).await
     }
 
     /// Creates a user, as administrator, and logs in as that user.
@@ -418,7 +405,7 @@ impl Cluster {
     }
 
     pub async fn beat(&self) -> registry::HeartbeatReply {
-        eventually("heartbeat", || async { self.send(self.report()).await.ok() }).await
+        eventually("heartbeat", async || self.send(self.report()).await).await
     }
 
     /// What a node of the cluster needs to judge tickets.
