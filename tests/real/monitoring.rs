@@ -6,7 +6,9 @@ use std::fs::File;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
-use dbfs_tests::{Installation, Prometheus, Ran, Shape, promtool, skip, until, write_generated};
+use dbfs_tests::{
+    Installation, Prometheus, Ran, Shape, Unavailable, promtool, skip_unavailable, until, write_generated,
+};
 use serde_json::Value;
 
 use crate::full_disk::SmallDisk;
@@ -87,7 +89,8 @@ fn everything_is_seen_and_faults_fire_alerts() {
     });
 
     check_variables(&prometheus);
-    skip(
+    skip_unavailable(
+        Unavailable::Grafana,
         "Grafana does not draw the dashboards here; to see them, run: DBFS_PROMETHEUS=http://127.0.0.1:9090 \
          DBFS_MONITORING=$PWD/monitoring \
          GF_PATHS_PROVISIONING=$PWD/monitoring/grafana grafana server --homepath /usr/share/grafana",

@@ -3,7 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
-use dbfs_tests::{Installation, Process, Ran, Shape, dbfs_binary, digest_of, signal, skip, until, write_generated};
+use dbfs_tests::{
+    Installation, Process, Ran, Shape, Unavailable, dbfs_binary, digest_of, signal, skip_unavailable, until,
+    write_generated,
+};
 
 use crate::restart::{Ending, work};
 
@@ -16,10 +19,13 @@ const LEVEL_KNOWN: &str = "dbfs_raft_feature_level_known";
 #[test]
 fn each_process_is_upgraded_while_people_work() {
     let Some(previous) = std::env::var_os(PREVIOUS).map(PathBuf::from) else {
-        return skip(&format!(
-            "{PREVIOUS} is not set, so no upgrade from the previous release was tried; build it, then run \
+        return skip_unavailable(
+            Unavailable::PreviousRelease,
+            &format!(
+                "{PREVIOUS} is not set, so no upgrade from the previous release was tried; build it, then run \
              {PREVIOUS}=/path/to/its/dbfs cargo test -p dbfs --test real rolling_upgrade"
-        ));
+            ),
+        );
     };
     let mut installation = Installation::nothing_yet(&[]);
     Ran::from(installation.up(&previous, Shape::ONE_CLUSTER).arg("--detach").output().unwrap()).ok();

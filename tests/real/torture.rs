@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 
 use common::random::Random;
 use dbfs_tests::{
-    DiskFault, DiskFaults, Effect, Hosts, Installation, Isolation, Relay, Rule, Shape, isolate, signal, within,
+    DiskFault, DiskFaults, Effect, Hosts, Installation, Isolation, Relay, Rule, Shape, isolate, signal, skip, within,
 };
 
 use crate::faults::retire_dead_nodes;
@@ -75,7 +75,13 @@ struct Torture {
 pub(super) fn run() {
     let isolation = match std::env::var_os("DBFS_TORTURE_RELAY") {
         Some(_) => Isolation::Unavailable,
-        None => isolate(Hosts::PROGRAMS, SHAPE.processes()),
+        None => {
+            let isolation = isolate(Hosts::PROGRAMS, SHAPE.processes());
+            if isolation == Isolation::Unavailable {
+                skip("dropping packets needs root and iproute2; the torture test uses a relay instead");
+            }
+            isolation
+        }
     };
     if isolation == Isolation::Passed {
         return;

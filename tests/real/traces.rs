@@ -45,7 +45,10 @@ fn the_id_of_a_command_is_in_the_logs_of_all_servers() {
     let calls = ["OpenUpload", "PlanChunks", "Seal", "Resolve", "GetManifest"].map(|call| format!("call=\"{call}\""));
     are_logged(&installation, &calls.each_ref().map(String::as_str));
     are_logged(&installation, &["put{", "get{", "publish{"]);
-    dbfs_tests::skip("this build exports no traces; run: cargo test -p dbfs --features otlp --test real traces");
+    dbfs_tests::skip_unavailable(
+        dbfs_tests::Unavailable::OtlpBuild,
+        "this build exports no traces; run: cargo test -p dbfs --features otlp --test real traces",
+    );
 }
 
 #[cfg(feature = "otlp")]

@@ -43,6 +43,6 @@ pub use ports::own_ports;
 pub use process::{Process, Role, interruptible, peak_memory_of, signal, started_by};
 pub use prometheus::{Prometheus, promtool};
 pub use relay::{Effect, Relay, Rule};
-pub use skip::skip;
+pub use skip::{Unavailable, skip, skip_unavailable};
 pub use statements::{Statement, statements, unbounded};
 pub use wait::{Polled, eventually, eventually_within, transient, until, within};

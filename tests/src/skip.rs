@@ -2,8 +2,40 @@
 
 use std::io::Write;
 
+/// The complete list of prerequisites that CI cannot provide. Any other missing prerequisite fails a test in CI.
+#[derive(Clone, Copy, Debug)]
+pub enum Unavailable {
+    /// Grafana, and a person who looks at its dashboards.
+    Grafana,
+    /// A container registry with the base images of the Dockerfile.
+    ContainerRegistry,
+    /// The binary of the previous release.
+    PreviousRelease,
+    /// systemd as the init process.
+    RunningSystemd,
+    /// A second build, with the feature `otlp`.
+    OtlpBuild,
+    /// A person who runs the commands that the documentation marks as manual.
+    Operator,
+}
+
 /// Says that a test, or a part of it, is skipped, and what to install or to run instead. It is seen even if the test
 /// succeeds, unlike what `eprintln!` writes.
+///
+/// # Panics
+/// The environment has `CI=true`, where `.ci/run` must install the prerequisite.
+#[track_caller]
 pub fn skip(reason: &str) {
+    let is_ci = std::env::var_os("CI").is_some_and(|value| value == "true");
+    assert!(!is_ci, "a prerequisite is missing, and CI=true forbids skipping the test: {reason}");
+    report(reason);
+}
+
+/// Like [`skip`], but also permitted in CI.
+pub fn skip_unavailable(missing: Unavailable, reason: &str) {
+    report(&format!("{reason} [{missing:?}]"));
+}
+
+fn report(reason: &str) {
     let _ = std::io::stderr().write_all(format!("\nSKIPPED: {reason}\n").as_bytes());
 }

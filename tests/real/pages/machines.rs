@@ -1,7 +1,7 @@
 //! `docs/machines.md` on machines that are namespaces (`machines.sh`): the package of this build is installed on each, and the
 //! commands of its units run as its user. Then a machine is switched off, and all servers restart one after the other under load.
 
-use dbfs_tests::{dbfs_binary, skip};
+use dbfs_tests::{Unavailable, dbfs_binary, skip, skip_unavailable};
 
 use super::page::{Block, Command, blocks};
 use super::shell::Shell;
@@ -65,7 +65,10 @@ fn the_package_serves_from_three_machines_and_from_one() {
     for block in [install, start_alone, store_alone] {
         site.follow_on(4, &block);
     }
-    skip(&format!("{PAGE}: systemd does not run here, so the servers ran without its sandbox and its journal"));
+    skip_unavailable(
+        Unavailable::RunningSystemd,
+        &format!("{PAGE}: systemd does not run here, so the servers ran without its sandbox and its journal"),
+    );
 }
 
 fn can_create_machines() -> bool {

@@ -9,7 +9,7 @@ mod shell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use dbfs_tests::{own_ports, skip, until};
+use dbfs_tests::{Unavailable, own_ports, skip, skip_unavailable, until};
 
 use page::{Block, Command, blocks};
 use shell::Shell;
@@ -104,7 +104,7 @@ fn every_page_with_commands_is_run_or_says_why_not() {
         assert!(blocks(&read(&page)).is_empty(), "{page} has commands: name it in tests/real/pages/mod.rs");
     }
     for (page, reason) in NOT_RUN {
-        skip(&format!("type the commands of {page} by hand: it {reason}"));
+        skip_unavailable(Unavailable::Operator, &format!("type the commands of {page} by hand: it {reason}"));
     }
 }
 
@@ -141,11 +141,16 @@ impl Reader {
                 Block::Run(commands) => {
                     let (others, commands): (Vec<_>, Vec<_>) = commands.into_iter().partition(is_left_out);
                     for command in others {
-                        skip(&format!("{page}: type this on a real server: {}", command.text));
+                        skip_unavailable(
+                            Unavailable::Operator,
+                            &format!("{page}: type this on a real server: {}", command.text),
+                        );
                     }
                     commands.into_iter().for_each(|command| self.type_in(page, command));
                 }
-                Block::Left(reason) => skip(&format!("{page}: type a block by hand: {reason}")),
+                Block::Left(reason) => {
+                    skip_unavailable(Unavailable::Operator, &format!("{page}: type a block by hand: {reason}"))
+                }
             }
         }
     }

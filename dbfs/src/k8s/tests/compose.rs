@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use cli::options::Environment;
-use dbfs_tests::skip;
+use dbfs_tests::{Unavailable, skip_unavailable};
 use serde_json::{Value, json};
 
 use super::pods::text;
@@ -67,7 +67,8 @@ fn the_containers_form_three_groups_with_one_founder_each() {
             assert_eq!((&member.join, &member.supernodes), (&addresses(group), &addresses("supernodes")));
         }
     }
-    skip(
+    skip_unavailable(
+        Unavailable::ContainerRegistry,
         "the containers of compose.yaml are not started, because their image needs a registry; run: \
          docker build --file packaging/Dockerfile --tag dbfs . && packaging/setup.sh \
          && docker compose --file packaging/compose.yaml up",
