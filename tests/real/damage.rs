@@ -187,7 +187,7 @@ fn damage_to_any_file_of_a_supernode_is_noticed() {
 /// Each kind of file is damaged in one way, and with `DBFS_EVERY_DAMAGE` in all.
 fn damage_each_kind(mut damaged: Damaged) {
     let ways = if std::env::var_os("DBFS_EVERY_DAMAGE").is_some() { 4 } else { 1 };
-    let random = Random::seeded(7);
+    let random = Random::seeded(dbfs_tests::seed(7));
     let kinds: Vec<String> = files(&damaged.directory().join("data")).into_keys().collect();
     for (number, kind) in kinds.iter().enumerate() {
         for way in number..number + ways {
@@ -220,7 +220,7 @@ fn all_damage_of_a_node_heals_in_one_pass() {
     let corruptions = std::env::var("DBFS_CORRUPTIONS").map_or(500, |text| text.parse::<u64>().unwrap());
     let mut damaged = Damaged::start(40, SCRUB_SOON);
     damaged.kill();
-    let random = Random::seeded(11);
+    let random = Random::seeded(dbfs_tests::seed(11));
     let mut kinds = files(&damaged.directory().join("data"));
     kinds.retain(|kind, _| !kind.ends_with("identity") && !kind.ends_with("key.pem"));
     let kinds: Vec<Vec<PathBuf>> = kinds.into_values().collect();

@@ -1,11 +1,11 @@
 //! Random faults under load, by a plan from a seed: killed, paused and stopped servers, total outages, cut and slow networks,
 //! disks that fail, hang, fill up or rot, damaged databases, and a node that loses everything.
 //!
-//! `DBFS_TORTURE_SECONDS` sets how long it lasts and `DBFS_TORTURE_SEED` repeats the plan of an earlier run, though not
+//! `DBFS_TORTURE_SECONDS` sets how long it lasts and `DBFS_SEED` repeats the plan of an earlier run, though not
 //! what it meets. The report says what clients saw:
 //!
 //! ```text
-//! DBFS_TORTURE_SECONDS=600 cargo dbfs-torture
+//! cargo xtask soak --seconds 600 torture
 //! ```
 //!
 //! As root each server runs in a network namespace, and a cut drops packets. Otherwise, or with `DBFS_TORTURE_RELAY`, a relay holds
@@ -30,8 +30,9 @@ use crate::settings::SMALL_CHUNKS;
 use load::{Load, Tally};
 use plan::{BAD_NODE, BAD_SUPERNODE, Fault, SERVERS, Step, pick, plan};
 
-/// Three minutes, and what it takes to heal. The other tests with real processes take longer, and run beside it.
-const SECONDS: u64 = 180;
+/// The default run is short and always follows the same plan.
+const SECONDS: u64 = 60;
+const SEED: u64 = 1;
 const SHAPE: Shape = Shape { nodes: 4, ..Shape::ONE_CLUSTER };
 const CLIENTS: u64 = 3;
 /// How long it may take until everything has its copies again, and until nothing is left of deleted files.
@@ -87,12 +88,12 @@ pub(super) fn run() {
         return;
     }
     let number = |name: &str| std::env::var(name).ok().and_then(|value| value.parse().ok());
-    let seed = number("DBFS_TORTURE_SEED").unwrap_or_else(|| Random::system().below(1 << 32));
+    let seed = dbfs_tests::seed(SEED);
     let lasting = Duration::from_secs(number("DBFS_TORTURE_SECONDS").unwrap_or(SECONDS));
-    eprintln!("DBFS_TORTURE_SEED={seed}");
+
     let mut torture = Torture::start(isolation);
     let scratch = torture.installation.scratch().to_owned();
-    let client = |number| Load::new(torture.installation.caller(), &scratch, number, seed + number);
+    let client = |number| Load::new(torture.installation.caller(), &scratch, number, seed.wrapping_add(number));
     let clients: Vec<Load> = (1..=CLIENTS).map(client).collect();
     let is_over = AtomicBool::new(false);
     let mut clients: Vec<Load> = std::thread::scope(|scope| {
@@ -109,7 +110,7 @@ pub(super) fn run() {
     let tallies: Vec<Tally> = clients.into_iter().map(|client| client.tally).collect();
     report(&tallies, healed, orphans.len());
     let violations: Vec<String> = tallies.into_iter().flat_map(|tally| tally.violations).chain(orphans).collect();
-    assert!(violations.is_empty(), "DBFS_TORTURE_SEED={seed}\n{}", violations.join("\n"));
+    assert!(violations.is_empty(), "DBFS_SEED={seed}\n{}", violations.join("\n"));
 }
 
 fn report(tallies: &[Tally], healed: Duration, orphaned: usize) {

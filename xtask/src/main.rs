@@ -1,6 +1,6 @@
 //! `cargo xtask tidy` checks what a script can check of the house style, and that the generated code matches the
 //! `.proto` files. It changes nothing; it prints every finding and fails if there is one. `cargo xtask generate`
-//! regenerates the code.
+//! regenerates the code. `cargo xtask soak` runs the randomized tests for a long time.
 
 mod circles;
 mod components;
@@ -10,6 +10,7 @@ mod imports;
 mod links;
 mod rules;
 mod shapes;
+mod soak;
 mod tree;
 
 use std::path::Path;
@@ -20,8 +21,9 @@ fn main() -> ExitCode {
     match std::env::args().nth(1).as_deref() {
         Some("tidy") => tidy(root),
         Some("generate") => generate(root),
+        Some("soak") => soak(root),
         _ => {
-            eprintln!("usage: cargo xtask tidy | generate");
+            eprintln!("usage: cargo xtask tidy | generate | soak");
             ExitCode::from(2)
         }
     }
@@ -35,6 +37,16 @@ fn generate(root: &Path) -> ExitCode {
         }
         Err(error) => {
             eprintln!("generate: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn soak(root: &Path) -> ExitCode {
+    match soak::run(root, std::env::args().skip(2)) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("soak: {error:#}");
             ExitCode::FAILURE
         }
     }

@@ -104,8 +104,7 @@ async fn client(groups: Vec<Group<Counters>>, histories: Arc<Mutex<Histories>>, 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn histories_under_partitions_are_linearizable() {
-    let seed = Random::system().number();
-    println!("seed {seed}");
+    let seed = dbfs_tests::seed(1);
     let random = Random::seeded(seed);
     let cuts = Cuts::default();
     let (_installation, nodes) = cluster(3, |settings| {
