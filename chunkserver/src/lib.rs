@@ -26,6 +26,8 @@ mod id_list;
 mod replica_sum;
 mod run;
 
+#[cfg(all(feature = "measurements", not(test)))]
+pub use cluster::store::measurement::measure_inventory;
 pub use config::Config;
 pub use run::{RestoredNode, restore, run};
 pub use service::process::Error;

@@ -4,9 +4,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use dbfs_tests::{Installation, Role, Shape, digest_of, until, write_generated};
+use dbfs_tests::{Installation, Role, Shape, digest_of, is_ready, until, write_generated};
 
-use crate::damage::is_ready;
 use crate::foreground::Foreground;
 
 /// A copy of a process's directory, with a configuration that uses the copy and other ports.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use common::random::Random;
 use common::time::Clock;
-use dbfs_tests::{Installation, Role, Shape, digest_of, http_get, until, write_generated};
+use dbfs_tests::{Installation, Role, Shape, digest_of, is_ready, until, write_generated};
 use serde_json::Value;
 
 use crate::settings::{DROP_SOON, Overrides, SCRUB_SOON, SMALL_SEGMENTS};
@@ -115,11 +115,6 @@ impl Damaged {
             self.installation.wait_until_whole();
         }
     }
-}
-
-/// Whether the process serves whose probes are at `address`.
-pub(crate) fn is_ready(address: &str) -> bool {
-    http_get(address, "/readyz").is_ok_and(|answer| answer.split(' ').nth(1) == Some("200"))
 }
 
 fn is_whole(status: &Value) -> bool {

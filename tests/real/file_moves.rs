@@ -10,10 +10,10 @@ use common::fail::VARIABLE;
 use common::path::RemotePath;
 use dbfs_tests::{Installation, Role, Shape, until};
 
+use crate::clients::connect;
 use crate::fail_points::{RECLAIM_SOON, restart_all};
 use crate::many_names::for_each;
 use crate::shared_cache::read_whole;
-use crate::stalls::connect;
 
 /// Nine tenths of it stay at the supernodes: 90 files.
 const BUDGET: (&str, &str) = ("DBFS__SUPERNODE__LIMITS__INLINE_TOTAL_BYTES_MAX", "100000");

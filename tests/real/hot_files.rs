@@ -4,8 +4,8 @@ use client::download::{DownloadOptions, Sink};
 use common::time::Clock;
 use dbfs_tests::{Installation, Shape, until, write_generated};
 
+use crate::clients::connect;
 use crate::repair::holders;
-use crate::stalls::connect;
 
 const SOON: [(&str, &str); 4] = [
     ("DBFS__CHUNKSERVER__DATA_PLANE__HOT_BYTES_PER_SECOND_MIN", "1MiB"),

@@ -7,6 +7,7 @@
 
 mod access;
 mod certificates;
+mod clients;
 mod copies;
 mod crowds;
 mod damage;
@@ -24,7 +25,6 @@ mod join;
 mod json;
 mod large;
 mod many_names;
-mod measurements;
 mod monitoring;
 mod pages;
 mod paused_upload;
@@ -36,11 +36,9 @@ mod restart;
 mod revocation;
 mod rights;
 mod rolling_upgrade;
-mod scale;
 mod settings;
 mod shared_cache;
 mod signals;
-mod stalls;
 mod start_up;
 mod supernodes;
 mod terminal;

@@ -9,7 +9,7 @@ use common::path::RemotePath;
 use dbfs_tests::{Installation, Shape, until};
 use futures::StreamExt;
 
-use crate::stalls::connect;
+use crate::clients::connect;
 
 /// More than a search walks before it asks the index.
 const FILES: usize = 1500;

@@ -12,8 +12,8 @@ use dbfs_tests::{Installation, Shape, own_ports, signal, skip, until};
 use futures::stream::{self, StreamExt};
 use tokio::io::AsyncReadExt;
 
+use crate::clients::connect_with;
 use crate::foreground::Foreground;
-use crate::stalls::{connect, connect_with, median, rate};
 
 const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
 const FILES: usize = 8;
@@ -21,13 +21,13 @@ const FILES: usize = 8;
 const LIE: &str = "local keys = redis.call('KEYS', '*') local last = redis.call('GET', keys[#keys]) \
     for _, key in ipairs(keys) do last = redis.call('GETSET', key, last) end";
 
-struct Redis {
+pub(crate) struct Redis {
     process: Foreground,
     port: String,
 }
 
 impl Redis {
-    fn start(port: String) -> Option<Self> {
+    pub(crate) fn start(port: String) -> Option<Self> {
         let mut command = Command::new("redis-server");
         command.args(["--bind", "127.0.0.1", "--port", &port, "--save", ""]).stdout(Stdio::null());
         let Ok(process) = command.spawn() else {
@@ -44,12 +44,12 @@ impl Redis {
         String::from_utf8_lossy(&ran.stdout).into_owned()
     }
 
-    fn settings(&self, budget: Duration) -> CacheSettings {
+    pub(crate) fn settings(&self, budget: Duration) -> CacheSettings {
         CacheSettings { redis_url: Some(format!("redis://127.0.0.1:{}", self.port)), budget }
     }
 }
 
-fn path(number: usize) -> RemotePath {
+pub(crate) fn path(number: usize) -> RemotePath {
     format!("/admin/{number}").parse().unwrap()
 }
 
@@ -121,30 +121,4 @@ async fn the_shared_cache_changes_nothing_but_speed() {
     assert!(cat(&format!("redis://127.0.0.1:{}", redis.port)).stdout == content(9));
     let refused = cat("http://user:secret@host");
     assert!(refused.status.code() == Some(2) && !String::from_utf8_lossy(&refused.stderr).contains("secret"));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a measurement"]
-async fn what_the_shared_cache_gains() {
-    common::tls::install_provider();
-    let Some(redis) = Redis::start(own_ports(1).to_string()) else { return };
-    let no_hot_copies = [("DBFS__CHUNKSERVER__DATA_PLANE__HOT_BYTES_PER_SECOND_MIN", "0")];
-    let installation = Installation::start_with(Shape::ONE_CLUSTER, &no_hot_copies);
-    let cache = redis.settings(CacheSettings::default().budget);
-    let (plain, cached) = (connect(&installation).await, connect_with(&installation, cache).await);
-    for bytes in [20 << 10, 100 << 10, 1 << 20] {
-        plain.upload(Source::bytes(vec![1; bytes]), &path(0), UploadOptions::default()).await.unwrap();
-        let reads = async |client: &Client| {
-            let path = path(0);
-            rate(async |_| drop(client.download(&path, Sink::discard(), DownloadOptions::default()).await.unwrap()))
-                .await
-        };
-        let mut rounds = Vec::new();
-        for _ in 0..3 {
-            rounds.push([reads(&plain).await, reads(&cached).await]);
-        }
-        let [without, with] = [0, 1].map(|at| median(rounds.iter().map(|round| round[at]).collect()));
-        eprintln!("{:4} KiB: {without:.0} reads per second from the nodes, {with:.0} with the cache", bytes >> 10);
-    }
-    eprintln!("{:?}", cached.cache_counts());
 }

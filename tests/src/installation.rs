@@ -441,6 +441,11 @@ pub fn http_get(address: &str, path: &str) -> std::io::Result<String> {
     Ok(answer)
 }
 
+/// Whether the process with the metrics endpoint `address` is ready.
+pub fn is_ready(address: &str) -> bool {
+    http_get(address, "/readyz").is_ok_and(|answer| answer.split(' ').nth(1) == Some("200"))
+}
+
 impl Drop for Installation {
     fn drop(&mut self) {
         if std::thread::panicking() {

@@ -4,16 +4,12 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use common::ids::{ClusterUploadSeq, VersionId};
-use common::random::Random;
-use common::time::Clock;
-use futures::StreamExt;
 
 use super::super::Store;
-use super::super::config::{DirectoryConfig, StoreConfig};
 use super::super::index::{DiskNumber, Entry, Segment, SegmentId, State};
 use super::super::record::Layout;
 use super::super::schema::Extent;
-use super::lab::{IDENTITY, Lab, replica, write};
+use super::lab::{Lab, replica};
 
 const RECORDS: u64 = 50_000;
 
@@ -75,43 +71,4 @@ async fn an_inventory_lets_writers_in() {
         });
         assert!(found.is_empty());
     });
-}
-
-/// Writes a million small records, then opens the disk in a process of its own. Run it by hand:
-/// `cargo test --release -p dbfs-chunkstore -- --ignored --nocapture a_million`.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a measurement"]
-async fn a_million_small_records_are_opened() {
-    const DISK: &str = "DBFS_MEASURED_DISK";
-    const RECORDS: u64 = 1_000_000;
-    let clock = Clock::real();
-    let open = async |path| {
-        let directories = vec![DirectoryConfig { path, capacity_bytes: None }];
-        let config = StoreConfig { directories, ..StoreConfig::default() };
-        Store::open(&config, IDENTITY, clock.clone(), Random::system()).await.unwrap().0
-    };
-    if let Some(path) = std::env::var_os(DISK) {
-        let begun = clock.now();
-        let store = open(path.into()).await;
-        let (taken, memory) = (clock.now().since(begun), std::fs::read_to_string("/proc/self/status").unwrap());
-        let memory: Vec<&str> =
-            memory.lines().filter(|line| line.starts_with("VmHWM") || line.starts_with("VmRSS")).collect();
-        eprintln!("{} records opened in {taken:.1?}, {memory:?}", store.usage()[0].records);
-        return;
-    }
-    let directory = tempfile::tempdir().unwrap();
-    let store = open(directory.path().join("disk")).await;
-    let begun = clock.now();
-    let writes = futures::stream::iter(0..RECORDS).map(|sequence| write(&store, sequence, 100));
-    writes.buffer_unordered(256).for_each(async |stored| assert!(stored.is_ok())).await;
-    eprintln!("written in {:.1?}", clock.now().since(begun));
-    let open_alone = || {
-        let mut alone = std::process::Command::new(std::env::current_exe().unwrap());
-        let name = "tests::cost::a_million_small_records_are_opened";
-        alone.args(["--exact", name, "--ignored", "--nocapture"]).env(DISK, directory.path().join("disk"));
-        assert!(alone.status().unwrap().success());
-    };
-    store.close().await.unwrap();
-    drop(store);
-    open_alone();
 }

@@ -1,21 +1,34 @@
 //! Measures how long an honest client waits, without and with each crowd. It asserts nothing, because a busy machine decides the
 //! result. Run it by hand:
-//! `cargo test --release -p dbfs --test real -- --ignored --nocapture how_long`. `DBFS_CROWD=plans,logins` selects crowds.
+//! `cargo bench -p dbfs --bench measurements -- flood-latency`. `DBFS_CROWD=plans,logins` selects crowds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use client::Client;
 use client::upload::{Source, UploadOptions};
+use common::ids::{AttemptId, NodeId};
 use common::shutdown::Shutdown;
 use common::time::Clock;
+use common::tls::Role;
 use dbfs_tests::{Installation, Shape, write_generated};
+use proto::bulk::dial::Target;
 use proto::bulk::frame::DATA_BYTES_MAX;
+use proto::bulk::message::GetRequest;
+use proto::files::v1 as files;
+use proto::files::v1::files_client::FilesClient;
+use proto::names::v1 as names;
+use proto::names::v1::names_client::NamesClient;
 use tokio::runtime::Runtime;
+use tonic::transport::Channel;
 
-use super::*;
-use crate::stalls::{connect, median};
+use crate::clients::connect;
+use crate::crowds::{Crowd, Known, crowd, floods, prepare, strangers, users};
+use crate::rights::callers::Caller;
+use crate::rights::calls::login;
+use crate::stalls::median;
 
 /// Threads of the callers of a crowd.
 const THREADS: usize = 2;
@@ -186,9 +199,8 @@ async fn measure_within(honest: &Honest, humble: &Runtime, crowd: Vec<Crowd>) ->
     (times, acts.iter().map(|acts| acts.load(Ordering::Relaxed)).sum())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a measurement"]
-async fn how_long_an_honest_client_waits() {
+#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
+pub(crate) async fn how_long_an_honest_client_waits() {
     common::tls::install_provider();
     let installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 3 });
     let known = Arc::new(prepare(&installation, "mallory").await);

@@ -1,5 +1,5 @@
 //! Measures what repair, restarts and idleness take. It asserts nothing, because other processes share the processors. Run it
-//! by hand: `cargo test --release -p dbfs --test real -- --ignored --nocapture --test-threads 1 measurements`.
+//! by hand: `cargo bench -p dbfs --bench measurements -- NAME`.
 //!
 //! `docs/measurements.md` keeps the results.
 
@@ -11,15 +11,14 @@ use common::units::CHUNK_BYTES_MAX;
 use dbfs_tests::{Installation, Process, Shape, peak_memory_of, until, write_generated};
 use futures::stream::{self, StreamExt};
 
-use crate::stalls::connect;
+use crate::clients::connect;
 
 const GIB: u64 = 1 << 30;
 
 /// A node with 1 GiB of chunks is killed. The rate at which a file is copied between two places of the installation says what
 /// the machine can do.
-#[tokio::test]
-#[ignore = "a measurement"]
-async fn how_long_lost_redundancy_takes_to_return() {
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn how_long_lost_redundancy_takes_to_return() {
     let soon = [("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "2s")];
     let shape = Shape { supernodes: 1, clusters: 1, nodes: 4 };
     let mut installation = Installation::start_with(shape, &soon);
@@ -63,9 +62,8 @@ async fn how_long_lost_redundancy_takes_to_return() {
 }
 
 /// A node with thousands of small records is killed.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a measurement"]
-async fn how_fast_small_records_are_copied() {
+#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
+pub(crate) async fn how_fast_small_records_are_copied() {
     const FILES: usize = 10_000;
     common::tls::install_provider();
     let soon = [("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "2s")];
@@ -89,9 +87,8 @@ async fn how_fast_small_records_are_copied() {
 }
 
 /// An installation that nobody uses.
-#[tokio::test]
-#[ignore = "a measurement"]
-async fn what_idle_servers_cost() {
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn what_idle_servers_cost() {
     const LASTING: Duration = Duration::from_secs(60);
     let installation = Installation::start(Shape::ONE_CLUSTER);
     let clock = Clock::real();

@@ -1,5 +1,5 @@
-//! Measures servers with very many names or chunks. It asserts nothing about speed. Run it by hand, one test at a time:
-//! `cargo test --release -p dbfs --test real -- --ignored --nocapture --test-threads 1 scale::`. `docs/scaling.md` keeps the results.
+//! Measures servers with very many names or chunks. It asserts nothing about speed. Run it by hand:
+//! `cargo bench -p dbfs --bench measurements -- NAME`. `docs/scaling.md` keeps the results.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -8,12 +8,11 @@ use client::Client;
 use client::names::{ListOptions, SearchQuery};
 use common::path::RemotePath;
 use common::time::Clock;
-use dbfs_tests::{Installation, Shape, until, within};
+use dbfs_tests::{Installation, Shape, is_ready, until, within};
 
-use crate::damage::is_ready;
+use crate::clients::connect;
 use crate::many_names::{for_each, store};
-use crate::measurements::resident_bytes;
-use crate::stalls::connect;
+use crate::servers::resident_bytes;
 
 const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
 
@@ -33,9 +32,8 @@ fn print_memory(installation: &mut Installation, name: &str) {
     eprintln!("{} MiB resident", resident_bytes(installation.process(name).pid.unwrap()) >> 20);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "a measurement"]
-async fn a_node_with_a_million_chunks() {
+#[tokio::main(flavor = "multi_thread", worker_threads = 1)]
+pub(crate) async fn a_node_with_a_million_chunks() {
     common::tls::install_provider();
     let mut installation = Installation::start(SHAPE);
     let client = &connect(&installation).await;
@@ -66,9 +64,8 @@ INSERT INTO files SELECT 1000 + n / 1000, format('IMG_%08d.jpg', n), 1000000 + n
 COMMIT;
 ";
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "a measurement"]
-async fn a_supernode_with_ten_million_names() {
+#[tokio::main(flavor = "multi_thread", worker_threads = 1)]
+pub(crate) async fn a_supernode_with_ten_million_names() {
     common::tls::install_provider();
     for names in ["1000000", "10000000"] {
         eprintln!("{names} names");

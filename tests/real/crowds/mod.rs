@@ -31,7 +31,6 @@ use tonic::transport::Channel;
 use crate::rights::callers::Caller;
 use crate::rights::calls::{PASSWORD, hello, login, open, small_file};
 
-mod latency;
 mod messages;
 
 /// A crowd keeps a core busy, so it counts as this many processes against the process limit.
@@ -56,14 +55,14 @@ const MEMORY_KEPT_MAX: f64 = 64.0 * 1024.0 * 1024.0;
 const BUFFERS_KEPT_MAX: f64 = 4.0 * MEMORY_KEPT_MAX;
 
 /// Hostile callers of one kind, and how often they have acted.
-struct Crowd {
-    what: &'static str,
-    callers: Vec<BoxFuture<'static, ()>>,
-    acts: Arc<AtomicUsize>,
+pub(crate) struct Crowd {
+    pub(crate) what: &'static str,
+    pub(crate) callers: Vec<BoxFuture<'static, ()>>,
+    pub(crate) acts: Arc<AtomicUsize>,
 }
 
 /// `count` callers that repeat `act` until they are stopped.
-fn crowd(
+pub(crate) fn crowd(
     what: &'static str,
     count: usize,
     act: impl Fn(usize) -> BoxFuture<'static, ()> + Send + Sync + 'static,
@@ -84,9 +83,9 @@ fn crowd(
 }
 
 /// What the hostile callers know.
-struct Known {
+pub(crate) struct Known {
     /// All control ports, the supernode's first.
-    control: Vec<String>,
+    pub(crate) control: Vec<String>,
     data: Vec<Target>,
     cluster: ClusterId,
     time: u64,
@@ -104,7 +103,7 @@ impl Known {
         FilesClient::new(self.user.channel(&self.control[1], &Role::Chunkserver("alpha".to_owned())))
     }
 
-    async fn dial(&self, target: &Target) -> Option<Connection> {
+    pub(crate) async fn dial(&self, target: &Target) -> Option<Connection> {
         let tls = Arc::clone(&self.user.bulk);
         let dialer = Dialer::new(Network::tcp(None), tls, "alpha", self.cluster, None, Clock::real());
         dialer.unwrap().connect(target).await.ok()
@@ -186,7 +185,7 @@ async fn hold(mut connection: Connection) {
 }
 
 /// Callers without an account.
-fn strangers(known: &Arc<Known>) -> Vec<Crowd> {
+pub(crate) fn strangers(known: &Arc<Known>) -> Vec<Crowd> {
     let mut crowds = Vec::new();
     for address in known.control.iter().cloned().chain(known.data.iter().map(|target| target.address.clone())) {
         crowds.push(crowd("silent connections", SILENT, move |_| {
@@ -223,7 +222,7 @@ fn strangers(known: &Arc<Known>) -> Vec<Crowd> {
 }
 
 /// Callers with an account.
-fn users(known: &Arc<Known>) -> Vec<Crowd> {
+pub(crate) fn users(known: &Arc<Known>) -> Vec<Crowd> {
     let act = |what, count, act: fn(Arc<Known>, usize) -> BoxFuture<'static, ()>| {
         let known = Arc::clone(known);
         crowd(what, count, move |number| act(Arc::clone(&known), number))
@@ -293,7 +292,7 @@ fn users(known: &Arc<Known>) -> Vec<Crowd> {
 }
 
 /// A user with many requests under way.
-fn floods(known: &Arc<Known>) -> Vec<Crowd> {
+pub(crate) fn floods(known: &Arc<Known>) -> Vec<Crowd> {
     // On one connection to each server, so that the servers have most of the work.
     let (to_names, to_files, here) = (known.names(), known.files(), Arc::clone(known));
     let requests = |what, act: fn(Arc<Known>, NamesClient<Channel>, FilesClient<Channel>) -> BoxFuture<'static, ()>| {
@@ -362,7 +361,7 @@ async fn besiege(
 }
 
 /// Makes the hostile user `name` with a file and an open upload.
-async fn prepare(installation: &Installation, name: &'static str) -> Known {
+pub(crate) async fn prepare(installation: &Installation, name: &'static str) -> Known {
     let control: Vec<String> = installation.processes.iter().map(|process| process.control.clone()).collect();
     let mut user = Caller::client(installation, name, &[]);
     let mut names = NamesClient::new(user.channel(&control[0], &Role::Supernode));

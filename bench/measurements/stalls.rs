@@ -1,30 +1,19 @@
 //! Measures how long transfers wait for a node that hangs or dies. It asserts nothing, because other processes share the
-//! processors. Run it by hand: `cargo test --release -p dbfs --test real -- --ignored --nocapture stalls`.
+//! processors. Run it by hand: `cargo bench -p dbfs --bench measurements -- NAME`.
 
 use std::time::Duration;
 
+use client::Client;
 use client::download::{DownloadOptions, Sink};
 use client::upload::{Source, UploadOptions};
-use client::{CacheSettings, Client, Settings};
 use common::path::RemotePath;
 use common::time::Clock;
 use dbfs_tests::{Installation, Shape, signal};
 
+use crate::clients::connect;
+
 const FILES: usize = 40;
 const FILE_BYTES: usize = 1 << 20;
-
-pub(crate) async fn connect(installation: &Installation) -> Client {
-    connect_with(installation, CacheSettings::default()).await
-}
-
-pub(crate) async fn connect_with(installation: &Installation, cache: CacheSettings) -> Client {
-    let ca = std::fs::read_to_string(installation.data().join("ca/ca.pem")).unwrap();
-    let client =
-        Client::connect(Settings { cache, ..Settings::new(vec![installation.processes[0].control.clone()], ca) }).await;
-    let (client, password) = (client.unwrap(), installation.data().join("admin.password"));
-    client.login("admin", std::fs::read_to_string(password).unwrap().trim()).await.unwrap();
-    client
-}
 
 fn path(number: usize) -> RemotePath {
     format!("/admin/stalls/{number}").parse().unwrap()
@@ -51,9 +40,8 @@ async fn measure(what: &str, work: impl AsyncFn(usize)) {
     eprintln!("{what:36} p50 {:>9.1?}  longest {:>9.1?}", times[FILES / 2], times[FILES - 1]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a measurement"]
-async fn how_long_stalls_are() {
+#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
+pub(crate) async fn how_long_stalls_are() {
     common::tls::install_provider();
     let slow_to_judge = [("DBFS__CHUNKSERVER__TIMINGS__SUSPECT_AFTER", "20s")];
     let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &slow_to_judge);
@@ -105,15 +93,13 @@ pub(crate) async fn rate(work: impl AsyncFn(usize)) -> f64 {
     count as f64 / clock.now().since(begun).as_secs_f64()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a measurement"]
-async fn what_repair_costs_users() {
+#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
+pub(crate) async fn what_repair_costs_users() {
     what_work_costs_users("heal").await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a measurement"]
-async fn what_the_scrubber_costs_users() {
+#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
+pub(crate) async fn what_the_scrubber_costs_users() {
     what_work_costs_users("scrub").await;
 }
 

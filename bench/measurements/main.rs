@@ -1,0 +1,64 @@
+//! Measurements of real installations: `cargo bench -p dbfs --bench measurements -- NAME...`.
+//!
+//! They print figures and assert nothing about speed. Some take an hour or write tens of GB, so without a name the
+//! command only lists them.
+
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "an unexpected value ends the measurement")]
+
+mod cache;
+mod latency;
+mod records;
+mod scale;
+mod servers;
+mod stalls;
+
+// Fixtures of the real-process tests. The test functions in these modules are not compiled here.
+#[allow(dead_code, unused_imports)]
+#[path = "../../tests/real/clients.rs"]
+mod clients;
+#[allow(dead_code, unused_imports)]
+#[path = "../../tests/real/crowds/mod.rs"]
+mod crowds;
+#[allow(dead_code, unused_imports)]
+#[path = "../../tests/real/foreground.rs"]
+mod foreground;
+#[allow(dead_code, unused_imports)]
+#[path = "../../tests/real/many_names.rs"]
+mod many_names;
+#[allow(dead_code, unused_imports)]
+#[path = "../../tests/real/rights/mod.rs"]
+mod rights;
+#[allow(dead_code, unused_imports)]
+#[path = "../../tests/real/shared_cache.rs"]
+mod shared_cache;
+
+use std::process::ExitCode;
+
+const MEASUREMENTS: [(&str, fn()); 11] = [
+    ("repair-time", servers::how_long_lost_redundancy_takes_to_return),
+    ("small-record-repair", servers::how_fast_small_records_are_copied),
+    ("idle", servers::what_idle_servers_cost),
+    ("stalls", stalls::how_long_stalls_are),
+    ("repair-cost", stalls::what_repair_costs_users),
+    ("scrub-cost", stalls::what_the_scrubber_costs_users),
+    ("flood-latency", latency::how_long_an_honest_client_waits),
+    ("shared-cache", cache::what_the_shared_cache_gains),
+    ("million-chunks", scale::a_node_with_a_million_chunks),
+    ("ten-million-names", scale::a_supernode_with_ten_million_names),
+    (records::NAME, records::a_million_small_records_are_opened),
+];
+
+fn main() -> ExitCode {
+    let find = |name: String| MEASUREMENTS.into_iter().find(|(known, _)| *known == name);
+    let selected: Option<Vec<_>> =
+        std::env::args().skip(1).filter(|argument| argument != "--bench").map(find).collect();
+    if selected.as_ref().is_none_or(Vec::is_empty) {
+        eprintln!("name one or more measurements: {}", MEASUREMENTS.map(|(name, _)| name).join(", "));
+    }
+    let Some(selected) = selected else { return ExitCode::from(2) };
+    for (name, measure) in selected {
+        eprintln!("== {name}");
+        measure();
+    }
+    ExitCode::SUCCESS
+}
