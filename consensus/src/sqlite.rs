@@ -119,7 +119,7 @@ mod tests {
     fn a_checkpoint_waits_for_no_reader() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("a.db");
-        let writer = open_writer(&path, Sync::Normal).unwrap();
+        let mut writer = open_writer(&path, Sync::Normal).unwrap();
         writer.execute_batch("CREATE TABLE t (k); INSERT INTO t VALUES (1)").unwrap();
         let reader = open_reader(&path).unwrap();
         reader.execute_batch("BEGIN; SELECT count(*) FROM t").unwrap();

@@ -518,26 +518,27 @@ impl Installation {
     /// Reads a version with the manifest from `node`, each chunk from the first copy that can be read. Retries while
     /// a chunk has none: a node may not know the key of the grants yet.
     pub(crate) async fn read(&self, node: usize, version: u64) -> Vec<u8> {
-        eventually("a readable copy of each chunk", async || {
-            let manifest = self.manifest(node, version).await.unwrap();
-            self.content(&manifest).await.inspect_err(|error| assert!(error.kind().is_passing(), "{error:?}"))
-        })
-        .await
+        let mut content = Vec::new();
+        for index in 0..self.manifest(node, version).await.unwrap().chunk_count {
+            let bytes = eventually("a readable copy of the chunk", async || {
+                let chunk = self.locate(node, version, index).await;
+                let mut found = Ok(Vec::new());
+                for replica in &chunk.replicas {
+                    found = self.get(&chunk, replica).await;
+                    if found.is_ok() {
+                        break;
+                    }
+                }
+                found.inspect_err(|error| assert!(error.kind().is_passing(), "{error:?}"))
+            });
+            content.extend(bytes.await);
+        }
+        content
     }
 
-    async fn content(&self, manifest: &wire::GetManifestReply) -> Result<Vec<u8>, proto::bulk::error::Error> {
-        let mut content = Vec::new();
-        for chunk in &manifest.chunks {
-            let mut found = Ok(Vec::new());
-            for replica in &chunk.replicas {
-                found = self.get(chunk, replica).await;
-                if found.is_ok() {
-                    break;
-                }
-            }
-            content.extend(found?);
-        }
-        Ok(content)
+    /// Returns the replicas of one chunk with new grants. Short grants can expire before a whole version is read.
+    pub(crate) async fn locate(&self, node: usize, version: u64, index: u32) -> wire::ChunkLocation {
+        self.manifest(node, version).await.unwrap().chunks.swap_remove(index as usize)
     }
 }
 

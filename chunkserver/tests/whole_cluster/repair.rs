@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use common::error::Kind;
 use common::units::Span;
-use dbfs_tests::eventually;
+use dbfs_tests::{eventually, transient};
 use proto::files::v1::{ChunkLocation, seal_reply::Outcome};
 use proto::names::v1::NodeState;
 
@@ -46,8 +47,13 @@ async fn the_chunks_of_a_dead_node_are_copied_and_what_it_brings_back_goes() {
     installation.stop_node(dead).await;
     installation.live_nodes(2).await;
     for chunk in two_copies(&installation, alive, 1).await {
-        for replica in &chunk.replicas {
-            let found = installation.get(&chunk, replica).await.unwrap();
+        for copy in 0..2 {
+            let read = async || {
+                let chunk = installation.locate(alive, 1, chunk.index).await;
+                let found = installation.get(&chunk, &chunk.replicas[copy]).await;
+                found.inspect_err(|error| assert_eq!(error.kind(), Kind::Stale, "{error:?}"))
+            };
+            let found = eventually("a read before its grant expires", read).await;
             let at = chunk.index as usize * CHUNK;
             assert!(found == sent[at..at + found.len()] && found.len() as u64 == chunk.length);
         }
@@ -83,23 +89,22 @@ pub(crate) async fn two_copies_are_read(
     sent: &[u8],
     missed: impl AsyncFn(Bytes),
 ) {
-    eventually("two readable copies of each chunk", async || {
-        let mut is_whole = true;
-        for chunk in installation.manifest(node, 1).await.unwrap().chunks {
-            let (mut found, at) = (0, chunk.index as usize * CHUNK);
+    for index in 0..sent.len().div_ceil(CHUNK) {
+        eventually(&format!("two readable copies of chunk {index}"), async || {
+            let chunk = installation.locate(node, 1, index as u32).await;
+            let (mut found, at) = (0, index * CHUNK);
             for replica in &chunk.replicas {
-                let bytes = installation.get(&chunk, replica).await;
-                if bytes.is_ok_and(|bytes| bytes == sent[at..at + bytes.len()]) {
+                let bytes = transient(installation.get(&chunk, replica).await);
+                if bytes.is_some_and(|bytes| bytes == sent[at..at + bytes.len()]) {
                     found += 1;
                 } else {
                     missed(replica.grant.clone()).await;
                 }
             }
-            is_whole &= found >= 2;
-        }
-        is_whole
-    })
-    .await;
+            found >= 2
+        })
+        .await;
+    }
 }
 
 /// Uploads end with two copies, or with one where that is all that the bucket wants. Repair makes the others, as many as there

@@ -1,12 +1,10 @@
 //! End-to-end tests of the commands against the fake installation: output, exit code and stored data.
 
 use std::path::Path;
-use std::time::Duration;
 
 use cli::options::Environment;
 use common::error::Kind;
 use common::shutdown::Shutdown;
-use common::time::Clock;
 use dbfs_tests::eventually;
 use proto::error::RpcError;
 use serde_json::Value;

@@ -2,12 +2,10 @@
 
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use client::Error;
 use client::upload::{OnInterrupt, Source, UploadOptions};
 use common::shutdown::Shutdown;
-use common::time::Clock;
 use dbfs_tests::eventually;
 use proto::names::v1::UploadState;
 

@@ -10,7 +10,6 @@ use std::time::Duration;
 use client::upload::{Source, UploadReceipt};
 use client::{Client, Error};
 use common::error::Kind;
-use common::time::Clock;
 use dbfs_tests::eventually;
 
 use crate::fake::Fake;

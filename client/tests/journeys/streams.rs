@@ -7,7 +7,6 @@ use client::upload::{Source, UploadOptions, UploadReceipt};
 use client::{Client, Error};
 use common::error::Kind;
 use common::shutdown::Shutdown;
-use common::time::Clock;
 use dbfs_tests::eventually_within;
 use tokio::io::AsyncWriteExt;
 use tokio::task::JoinHandle;

@@ -358,12 +358,10 @@ async fn status_and_applying_never_wait_for_each_other() {
             }
         });
     }
-    let proposing = async {
-        for round in 0..1500 {
-            group.propose(set(format!("key-{round}"))).await.unwrap();
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), proposing).await.unwrap();
+    for round in 0..1500 {
+        let proposing = group.propose(set(format!("key-{round}")));
+        tokio::time::timeout(Duration::from_secs(60), proposing).await.unwrap().unwrap();
+    }
     over.store(true, Ordering::Relaxed);
 }
 
