@@ -269,7 +269,14 @@ fn death_during_reclaim_drops_what_was_deleted_and_nothing_else() {
             walk.upload("/admin/doomed");
             walk.settle();
             walk.arm(role, &point);
-            let ended = walk.run(&["delete", "--yes", "/admin/doomed"], &[0, 3]);
+            let mut ended = 0;
+            // Each armed leader dies in turn, and those elections together can outlast the client's deadline.
+            until("the deletion to be answered", || {
+                let (ran, died) = walk.installation.run_supervised(&["delete", "--yes", "/admin/doomed"]);
+                ended += died;
+                assert!(matches!(ran.code, 0 | 3) || (ran.code == 5 && died > 0), "{point}: {ran:?}");
+                ran.code != 5
+            });
             walk.until_hit(&point, ended);
             assert_eq!(walk.installation.run(["stat", "/admin/doomed"]).code, 3, "after {point}");
             until("the deleted file's chunk to be dropped", || {
