@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 
 use common::address;
-use common::units::{ByteCount, Span};
+use common::units::{BLOCK_BYTES, ByteCount, CHUNK_BYTES_MAX, Span};
 use serde::{Deserialize, Serialize};
 use server::config::{Invalid, Section};
 
@@ -125,6 +125,9 @@ common::settings! {
         /// Total size of inline files. Above 90 % of this limit the oldest files move to clusters. At the limit, new
         /// files go to clusters directly.
         pub inline_total_bytes_max: ByteCount = ByteCount::mib(4 << 10),
+        /// Chunk size of new uploads. It must be the same on all supernodes: an upload fails if the size changes while it
+        /// is open.
+        pub chunk_bytes: ByteCount = ByteCount::new(CHUNK_BYTES_MAX),
         /// Disk space kept free under `data_dir`, so that deletions still commit on a full disk. While any voter has
         /// less, the group refuses commands that add data.
         pub disk_reserve_bytes: ByteCount = ByteCount::mib(256),
@@ -220,6 +223,12 @@ impl Config {
             "limits.inline_file_bytes_max",
             "write at most 32KiB: client requests are limited to 64KiB",
         )?;
+        let chunk_bytes = limits.chunk_bytes.get();
+        SECTION.require(
+            chunk_bytes.is_power_of_two() && (BLOCK_BYTES as u64..=CHUNK_BYTES_MAX).contains(&chunk_bytes),
+            "limits.chunk_bytes",
+            "write a power of two from 64KiB to 64MiB",
+        )?;
         SECTION.require(limits.page_rows_max >= PAGE_ROWS_MIN, "limits.page_rows_max", "write at least 5000")?;
         SECTION.require(
             (1..=100).contains(&self.placement.high_water_percent),
@@ -244,6 +253,17 @@ mod tests {
         let text = common::config::to_yaml(&good()).unwrap();
         assert_eq!(common::config::parse::<Config>(&text), Ok(good()));
         assert!(common::config::parse::<Config>("lisen: a").is_err());
+    }
+
+    #[test]
+    fn chunk_size_must_be_a_power_of_two_in_range() {
+        let sizes =
+            [(0, false), (32 << 10, false), (64 << 10, true), (3 << 20, false), (64 << 20, true), (128 << 20, false)];
+        for (bytes, is_valid) in sizes {
+            let mut config = good();
+            config.limits.chunk_bytes = ByteCount::new(bytes);
+            assert_eq!(config.validate().is_ok(), is_valid, "{bytes}");
+        }
     }
 
     #[test]

@@ -4,19 +4,15 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
-use common::time::Clock;
 use dbfs_tests::{Caller, Installation, Process, Shape, digest_of, own_ports, signal, until, write_generated};
 
-use crate::paused_upload::PausedUpload;
-
-/// A command reports a missing quorum within this time.
-const TOLD_WITHIN: Duration = Duration::from_secs(10);
+use crate::paused_upload::{PausedUpload, SOURCE_BYTES};
+use crate::settings::SMALL_CHUNKS;
 
 #[test]
 fn acknowledged_files_survive_the_end_of_all_processes() {
-    let mut installation = Installation::start(Shape::FULL);
+    let mut installation = Installation::start_with(Shape::FULL, SMALL_CHUNKS);
     let source = installation.scratch().join("source");
     let mut digests = Vec::new();
     for round in 0..4_u64 {
@@ -28,7 +24,7 @@ fn acknowledged_files_survive_the_end_of_all_processes() {
         }
         // An upload that was in flight must not reappear as half a file.
         let big = installation.scratch().join("big");
-        write_generated(&big, 300 << 20, 99);
+        write_generated(&big, SOURCE_BYTES, 99);
         let unfinished = format!("/admin/unfinished {round}");
         let mut upload = PausedUpload::begin(&installation, big.to_str().unwrap(), &unfinished);
         installation.kill_all();
@@ -228,19 +224,18 @@ fn up_starts_what_is_missing(installation: &mut Installation) {
 fn without_a_majority_commands_end_soon(installation: &mut Installation) {
     installation.process("supernode-2").kill();
     installation.process("supernode-3").kill();
-    let clock = Clock::real();
-    let gives_up_in_time = |_| {
-        let begun = clock.now();
-        assert_eq!(installation.command().args(["list", "/admin"]).output().unwrap().status.code(), Some(5));
-        clock.now().since(begun) < TOLD_WITHIN
+    // The tests of `proto::control::follow` check on a paused clock how long a client retries.
+    let list_is_unavailable = || {
+        let ran = installation.run(["list", "/admin"]);
+        assert_eq!(ran.code, 5, "{ran:?}");
     };
-    // A client waits longer for a server whose handshake is late, as it may be on a saturated machine.
-    assert!((0..3).any(gives_up_in_time));
+    list_is_unavailable();
     let status = until("the missing majority to show", || {
         let status = installation.status()?;
         (status["health"] == "unavailable").then_some(status)
     });
     assert!(status["names"]["leader"].is_null(), "{status}");
+    list_is_unavailable();
     // The process is alive and serves, so a restart would not help.
     let probe = |path| installation.probe("supernode-1", path);
     assert_eq!((probe("/livez"), probe("/readyz"), probe("/quorumz")), (200, 200, 503));

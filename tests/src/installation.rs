@@ -13,9 +13,10 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::binary::dbfs_binary;
+use crate::budget::{Reservation, reserve};
 use crate::ports::own_ports;
 use crate::process::{Process, Role};
-use crate::wait::until;
+use crate::wait::{transient, until};
 
 /// The length of each log's end that a failed test prints.
 const LOG_LINES: usize = 40;
@@ -36,6 +37,11 @@ impl Shape {
     pub const FULL: Shape = Shape { supernodes: 3, clusters: 2, nodes: 3 };
     /// Three supernodes and one cluster of three nodes.
     pub const ONE_CLUSTER: Shape = Shape { supernodes: 3, clusters: 1, nodes: 3 };
+
+    /// The total number of server processes.
+    pub const fn processes(self) -> u32 {
+        self.supernodes + self.clusters * self.nodes
+    }
 }
 
 /// The output and the exit code of a command.
@@ -119,6 +125,7 @@ pub struct Installation {
     pub processes: Vec<Process>,
     /// The environment of every process at each start.
     environment: Vec<(String, String)>,
+    _reservation: Reservation<'static>,
 }
 
 impl Installation {
@@ -132,7 +139,7 @@ impl Installation {
     /// # Panics
     /// The installation does not start.
     pub fn start_with(shape: Shape, environment: &[(&str, &str)]) -> Self {
-        let mut installation = Self::nothing_yet(environment);
+        let mut installation = Self::prepare(shape, environment);
         let mut up = installation.up(&dbfs_binary(), shape);
         installation.begin(up.arg("--detach"));
         installation
@@ -143,7 +150,7 @@ impl Installation {
     /// # Panics
     /// The installation does not start.
     pub fn start_limited(shape: Shape, descriptors: u32) -> Self {
-        let mut installation = Self::nothing_yet(&[]);
+        let mut installation = Self::prepare(shape, &[]);
         let mut up = installation.command_of(Path::new("sh"));
         // `ulimit` sets the soft and the hard limit; `exec` then replaces the shell by the command.
         up.args(["-c", "ulimit -n \"$0\" && exec \"$@\"", &descriptors.to_string()]);
@@ -152,16 +159,22 @@ impl Installation {
         installation
     }
 
-    /// Prepares an installation that the test starts itself with [`Installation::up`].
+    /// Prepares an installation that the test starts itself with [`Installation::up`]. It counts as
+    /// [`Shape::ONE_CLUSTER`] against the process limit.
     ///
     /// # Panics
     /// The temporary directory cannot be created.
     pub fn nothing_yet(environment: &[(&str, &str)]) -> Self {
+        Self::prepare(Shape::ONE_CLUSTER, environment)
+    }
+
+    fn prepare(shape: Shape, environment: &[(&str, &str)]) -> Self {
         let own = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
         Self {
             directory: tempfile::tempdir().expect("a temporary folder"),
             processes: Vec::new(),
             environment: environment.iter().map(own).collect(),
+            _reservation: reserve(shape.processes()),
         }
     }
 
@@ -228,10 +241,19 @@ impl Installation {
         self.caller().run(arguments)
     }
 
+    /// Runs a command in a wait condition. Returns `None` if it fails; the wait reports the failure if it times out.
+    pub fn try_run<I, S>(&self, arguments: I) -> Option<Ran>
+    where
+        I: IntoIterator<Item = S>,
+        S: AsRef<OsStr>,
+    {
+        let ran = self.run(arguments);
+        transient(if ran.code == 0 { Ok(ran) } else { Err(ran) })
+    }
+
     /// `dbfs status --json`.
     pub fn status(&self) -> Option<Value> {
-        let ran = self.run(["status", "--json"]);
-        (ran.code == 0).then(|| ran.json())
+        Some(self.try_run(["status", "--json"])?.json())
     }
 
     /// The process `name`.
@@ -251,7 +273,7 @@ impl Installation {
     pub fn wait_until_whole(&self) {
         until("the installation to be healthy", || {
             let status = self.status()?;
-            (status["health"] == "healthy").then_some(())
+            transient(if status["health"] == "healthy" { Ok(()) } else { Err(status["problems"].to_string()) })
         });
     }
 
@@ -318,7 +340,7 @@ impl Installation {
     /// The endpoint does not answer.
     pub fn metrics(&self, name: &str) -> String {
         let process = self.processes.iter().find(|process| process.name == name).expect("the process exists");
-        let answer = until("the metrics endpoint", || http_get(&process.metrics, "/metrics").ok());
+        let answer = until("the metrics endpoint", || http_get(&process.metrics, "/metrics"));
         answer.split_once("\r\n\r\n").map(|(_, body)| body.to_owned()).unwrap_or_default()
     }
 
@@ -417,6 +439,11 @@ pub fn http_get(address: &str, path: &str) -> std::io::Result<String> {
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
     Ok(answer)
+}
+
+/// Whether the process with the metrics endpoint `address` is ready.
+pub fn is_ready(address: &str) -> bool {
+    http_get(address, "/readyz").is_ok_and(|answer| answer.split(' ').nth(1) == Some("200"))
 }
 
 impl Drop for Installation {

@@ -13,6 +13,7 @@
 
 mod allocations;
 mod binary;
+mod budget;
 mod disk_faults;
 mod files;
 pub mod fuzz;
@@ -26,16 +27,18 @@ mod process;
 mod prometheus;
 mod relay;
 mod released;
+mod seed;
 mod skip;
 mod statements;
 mod wait;
 
 pub use allocations::allocated;
 pub use binary::dbfs_binary;
+pub use budget::{Reservation, reserve};
 pub use disk_faults::{DiskFault, DiskFaults};
 pub use files::{digest_of, write_generated};
 pub use hosts::Hosts;
-pub use installation::{Caller, Installation, Ran, Shape, http_get};
+pub use installation::{Caller, Installation, Ran, Shape, http_get, is_ready};
 pub use isolation::{Isolation, isolate};
 pub use page::check_page;
 pub use ports::own_ports;
@@ -43,6 +46,7 @@ pub use process::{Process, Role, interruptible, peak_memory_of, signal, started_
 pub use prometheus::{Prometheus, promtool};
 pub use relay::{Effect, Relay, Rule};
 pub use released::check_released;
-pub use skip::skip;
+pub use seed::seed;
+pub use skip::{Unavailable, skip, skip_unavailable};
 pub use statements::{Statement, statements, unbounded};
-pub use wait::{until, within};
+pub use wait::{Polled, eventually, eventually_within, transient, until, within};

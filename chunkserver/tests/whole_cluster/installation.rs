@@ -18,8 +18,8 @@ use common::tls::{self, ALPN_BULK, ALPN_CONTROL, Authority, Identity, Role};
 use common::units::{ByteCount, Span};
 use dbfs_chunkserver::config::{Addresses, Config, Timings};
 use dbfs_chunkserver::{Error, Seams, run};
-use dbfs_tests::own_ports;
 use dbfs_tests::partition::Cuts;
+use dbfs_tests::{eventually, own_ports};
 use proto::bulk::blocks;
 use proto::bulk::dial::{Dialer, Target};
 use proto::bulk::frame::DATA_BYTES_MAX;
@@ -62,20 +62,21 @@ pub(crate) struct Running {
     task: JoinHandle<Result<(), Error>>,
 }
 
+/// Frequent reports, and the default timeouts. A test shortens only the timeout that it tests.
 fn timings() -> Timings {
-    Timings {
-        raft_heartbeat: Span::millis(50),
-        election_min: Span::millis(300),
-        election_max: Span::millis(600),
-        heartbeat_period: Span::millis(100),
-        registry_period: Span::millis(100),
-        suspect_after: Span::millis(600),
-        grant_lifetime: Span::seconds(2),
-        drop_delay: Span::seconds(2),
-        mark_undo_window: Span::millis(10),
-        reclaim_period: Span::millis(50),
-        ..Timings::default()
-    }
+    Timings { heartbeat_period: Span::millis(100), registry_period: Span::millis(100), ..Timings::default() }
+}
+
+/// For tests that wait until a replica is dropped.
+pub(crate) fn drop_soon(timings: &mut Timings) {
+    // The delay cannot be shorter than the lifetime of a grant.
+    (timings.drop_delay, timings.grant_lifetime) = (Span::seconds(2), Span::seconds(2));
+    timings.reclaim_period = Span::millis(50);
+}
+
+/// For tests that wait until a node or a disk is declared dead.
+pub(crate) fn dead_soon(timings: &mut Timings) {
+    timings.dead_after = Span::seconds(4);
 }
 
 impl Installation {
@@ -98,7 +99,10 @@ impl Installation {
     }
 
     /// Two in-memory disks per node, returned in node order.
-    pub(crate) async fn start_on_simulated_disks(change: impl Fn(&mut Timings)) -> (Self, Vec<SimulatedDisk>) {
+    pub(crate) async fn start_on_simulated_disks(
+        disk_hang_after: Span,
+        change: impl Fn(&mut Timings),
+    ) -> (Self, Vec<SimulatedDisk>) {
         let random = Random::system();
         let disk =
             |number| SimulatedDisk::new(&format!("disk {number}"), ByteCount::mib(512), Clock::real(), random.clone());
@@ -106,7 +110,7 @@ impl Installation {
         let store = StoreConfig {
             segment_bytes: ByteCount::mib(1),
             reserve_bytes: ByteCount::mib(1),
-            disk_hang_after: Span::seconds(1),
+            disk_hang_after,
             simulated: disks.clone(),
             ..StoreConfig::default()
         };
@@ -226,17 +230,15 @@ impl Installation {
         self.eventually(&format!("{count} live nodes"), || live() == Some(true)).await;
     }
 
+    /// Waits for `condition`, and fails at once if a node exits.
     pub(crate) async fn eventually(&self, what: &str, condition: impl Fn() -> bool) {
-        let begun = self.clock.now();
-        while !condition() {
-            let waited = self.clock.now().since(begun);
-            assert!(waited < Duration::from_secs(30), "not in time: {what}");
-            for node in &self.nodes {
-                let ended = node.running.as_ref().is_some_and(|running| running.task.is_finished());
-                assert!(!ended, "a node ended by itself while waiting: {what}");
-            }
-            self.clock.sleep(Duration::from_millis(10)).await;
-        }
+        eventually(what, async || {
+            let ended =
+                self.nodes.iter().filter_map(|node| node.running.as_ref()).any(|running| running.task.is_finished());
+            assert!(!ended, "a node ended by itself while waiting: {what}");
+            condition()
+        })
+        .await;
     }
 
     pub(crate) fn cluster_id(&self) -> ClusterId {
@@ -280,13 +282,12 @@ impl Installation {
         found.map(|family| family.get_metric()[0].clone())
     }
 
-    /// Calls one node after the other until one answers. Gives up after 30 seconds.
+    /// Calls one node after the other until one answers.
     async fn ask<T, F>(&self, call: impl Fn(FilesClient<Channel>) -> F) -> Result<T, RpcError>
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
-        let begun = self.clock.now();
-        loop {
+        eventually("an answer of the leader", async || {
             let mut last = RpcError::not_leader(None);
             for node in self.nodes.iter().filter(|node| node.running.is_some()) {
                 let role = Role::Chunkserver("alpha".to_owned());
@@ -294,18 +295,16 @@ impl Installation {
                 let address = &node.config.listen.control;
                 let channel = proto::control::connect(&self.network, address, &role, tls).unwrap();
                 match call(FilesClient::new(channel)).await {
-                    Ok(reply) => return Ok(reply.into_inner()),
+                    Ok(reply) => return Ok(Ok(reply.into_inner())),
                     Err(status) => last = RpcError::from(status),
                 }
                 if !matches!(last.kind, Kind::NotLeader | Kind::Retry) {
-                    return Err(last);
+                    return Ok(Err(last));
                 }
             }
-            if self.clock.now().since(begun) > Duration::from_secs(30) {
-                return Err(last);
-            }
-            self.clock.sleep(Duration::from_millis(50)).await;
-        }
+            Err(last)
+        })
+        .await
     }
 
     pub(crate) async fn plan(&self, upload: u64, index: u32, avoid: &[u64]) -> wire::ChunkPlan {
@@ -406,8 +405,7 @@ impl Installation {
             upload_id: upload,
             receipt: Some(receipt.clone()),
         };
-        let begun = self.clock.now();
-        loop {
+        eventually("a readable copy", async || {
             let located = self.ask(|mut files| {
                 let request = request.clone();
                 async move { files.locate_chunk(request).await }
@@ -415,13 +413,12 @@ impl Installation {
             let chunk = located.await.unwrap();
             for replica in &chunk.replicas {
                 if let Ok(bytes) = self.get(&chunk, replica).await {
-                    return bytes;
+                    return Ok(bytes);
                 }
             }
-            let waited = self.clock.now().since(begun);
-            assert!(waited < Duration::from_secs(30), "no copy can be read: {chunk:?}");
-            self.clock.sleep(Duration::from_millis(20)).await;
-        }
+            Err(chunk)
+        })
+        .await
     }
 
     /// Seals the upload. Sends requested chunks again, from the copies that are left.
@@ -453,7 +450,7 @@ impl Installation {
         reply.await.unwrap().outcome.unwrap()
     }
 
-    /// Returns the manifest from `node`. Retries transient errors for up to 30 seconds.
+    /// Returns the manifest from `node`. Retries transient errors.
     pub(crate) async fn manifest(&self, node: usize, version: u64) -> Result<wire::GetManifestReply, RpcError> {
         let request = wire::GetManifestRequest {
             ticket: self.names.read_ticket(self.cluster_id(), version),
@@ -463,22 +460,15 @@ impl Installation {
         };
         let role = Role::Chunkserver("alpha".to_owned());
         let address = &self.nodes[node].config.listen.control;
-        let begun = self.clock.now();
-        loop {
+        eventually("the manifest", async || {
             let tls = Arc::clone(&self.client_tls);
             let channel = proto::control::connect(&self.network, address, &role, tls).unwrap();
-            match FilesClient::new(channel).get_manifest(request.clone()).await {
-                Ok(reply) => return Ok(reply.into_inner()),
-                Err(status) => {
-                    let error = RpcError::from(status);
-                    let late = self.clock.now().since(begun) > Duration::from_secs(30);
-                    if late || !error.kind.is_passing() {
-                        return Err(error);
-                    }
-                }
+            match FilesClient::new(channel).get_manifest(request.clone()).await.map_err(RpcError::from) {
+                Err(error) if error.kind.is_passing() => Err(error),
+                outcome => Ok(outcome.map(tonic::Response::into_inner)),
             }
-            self.clock.sleep(Duration::from_millis(50)).await;
-        }
+        })
+        .await
     }
 
     /// Reports a copy that could not be read with `read_grant`.
@@ -528,33 +518,27 @@ impl Installation {
     /// Reads a version with the manifest from `node`, each chunk from the first copy that can be read. Retries while
     /// a chunk has none: a node may not know the key of the grants yet.
     pub(crate) async fn read(&self, node: usize, version: u64) -> Vec<u8> {
-        let begun = self.clock.now();
-        loop {
-            let manifest = self.manifest(node, version).await.unwrap();
-            match self.content(&manifest).await {
-                Ok(content) => return content,
-                Err(error) => {
-                    let late = self.clock.now().since(begun) > Duration::from_secs(30);
-                    assert!(!late && error.kind().is_passing(), "a copy can be read: {error:?}");
+        let mut content = Vec::new();
+        for index in 0..self.manifest(node, version).await.unwrap().chunk_count {
+            let bytes = eventually("a readable copy of the chunk", async || {
+                let chunk = self.locate(node, version, index).await;
+                let mut found = Ok(Vec::new());
+                for replica in &chunk.replicas {
+                    found = self.get(&chunk, replica).await;
+                    if found.is_ok() {
+                        break;
+                    }
                 }
-            }
-            self.clock.sleep(Duration::from_millis(20)).await;
+                found.inspect_err(|error| assert!(error.kind().is_passing(), "{error:?}"))
+            });
+            content.extend(bytes.await);
         }
+        content
     }
 
-    async fn content(&self, manifest: &wire::GetManifestReply) -> Result<Vec<u8>, proto::bulk::error::Error> {
-        let mut content = Vec::new();
-        for chunk in &manifest.chunks {
-            let mut found = Ok(Vec::new());
-            for replica in &chunk.replicas {
-                found = self.get(chunk, replica).await;
-                if found.is_ok() {
-                    break;
-                }
-            }
-            content.extend(found?);
-        }
-        Ok(content)
+    /// Returns the replicas of one chunk with new grants. Short grants can expire before a whole version is read.
+    pub(crate) async fn locate(&self, node: usize, version: u64, index: u32) -> wire::ChunkLocation {
+        self.manifest(node, version).await.unwrap().chunks.swap_remove(index as usize)
     }
 }
 

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use common::error::Kind;
 use common::units::Span;
+use dbfs_tests::eventually;
 use proto::files::v1::seal_reply::Outcome;
 use proto::nodes::v1::InventoryRequest;
 
-use super::installation::{CHUNK, Installation, content};
+use super::installation::{CHUNK, Installation, content, drop_soon};
 
 fn published(outcome: Outcome) -> proto::files::v1::Published {
     match outcome {
@@ -154,7 +155,11 @@ async fn everything_is_there_after_all_nodes_were_down() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_released_goes_from_the_disks_and_nothing_else_does() {
-    let installation = Installation::start().await;
+    let installation = Installation::start_with(|timings| {
+        drop_soon(timings);
+        timings.mark_undo_window = Span::millis(10);
+    })
+    .await;
     let (gone, kept) = (content(1, 2 * CHUNK), content(2, 2 * CHUNK));
     for (upload, bytes) in [(1, &gone), (2, &kept)] {
         let request = installation.send(upload, bytes).await;
@@ -162,20 +167,11 @@ async fn what_is_released_goes_from_the_disks_and_nothing_else_does() {
     }
     let before = installation.manifest(0, 1).await.unwrap();
     installation.names.release(1);
-    let mut left: Vec<_> =
+    let left: Vec<_> =
         before.chunks.iter().flat_map(|chunk| chunk.replicas.iter().map(move |replica| (chunk, replica))).collect();
     assert_eq!(left.len(), 4);
-    let begun = installation.clock.now();
-    while !left.is_empty() {
-        let mut still = Vec::new();
-        for (chunk, replica) in left {
-            if installation.get(chunk, replica).await.is_ok() {
-                still.push((chunk, replica));
-            }
-        }
-        left = still;
-        let waited = installation.clock.now().since(begun);
-        assert!(waited < std::time::Duration::from_secs(30), "not reclaimed");
+    for (chunk, replica) in left {
+        eventually("the replica is reclaimed", async || installation.get(chunk, replica).await.is_err()).await;
     }
     let chunks = || installation.names.said(|said| said.status.as_ref().map(|status| status.chunks));
     installation.eventually("two chunks are left", || chunks() == Some(2)).await;
@@ -191,6 +187,8 @@ async fn another_leader_finds_what_an_upload_left_behind() {
         timings.inventory_delay = Span::millis(100);
         timings.inventory_period = Span::millis(200);
         timings.upload_silence_max = Span::seconds(2);
+        timings.mark_undo_window = Span::millis(10);
+        drop_soon(timings);
     })
     .await;
     let sent = content(1, 2 * CHUNK);

@@ -1,14 +1,15 @@
 //! Redundancy is restored automatically.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use bytes::Bytes;
+use common::error::Kind;
 use common::units::Span;
+use dbfs_tests::{eventually, transient};
 use proto::files::v1::{ChunkLocation, seal_reply::Outcome};
 use proto::names::v1::NodeState;
 
-use super::installation::{CHUNK, Installation, content};
+use super::installation::{CHUNK, Installation, content, dead_soon, drop_soon};
 
 /// Waits until every chunk of the version has exactly two copies on live nodes, and returns the manifest's chunks.
 async fn two_copies(installation: &Installation, node: usize, version: u64) -> Vec<ChunkLocation> {
@@ -16,28 +17,26 @@ async fn two_copies(installation: &Installation, node: usize, version: u64) -> V
 }
 
 async fn copies(wanted: usize, installation: &Installation, node: usize, version: u64) -> Vec<ChunkLocation> {
-    let begun = installation.clock.now();
-    loop {
+    eventually(&format!("{wanted} copies of each chunk"), async || {
         let chunks = installation.manifest(node, version).await.unwrap().chunks;
         let live = |chunk: &ChunkLocation| {
             let live = chunk.replicas.iter().filter(|replica| replica.node_state() == NodeState::Live);
             live.map(|replica| replica.node_id).collect::<BTreeSet<_>>().len()
         };
         if chunks.iter().all(|chunk| live(chunk) == wanted && chunk.replicas.len() == wanted) {
-            return chunks;
+            Ok(chunks)
+        } else {
+            Err(chunks)
         }
-        let waited = installation.clock.now().since(begun);
-        assert!(waited < Duration::from_secs(30), "{wanted} copies of each chunk: {chunks:?}");
-        installation.clock.sleep(Duration::from_millis(50)).await;
-    }
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_chunks_of_a_dead_node_are_copied_and_what_it_brings_back_goes() {
     let mut installation = Installation::start_with(|timings| {
-        timings.suspect_after = Span::millis(600);
-        timings.dead_after = Span::millis(1_200);
-        timings.drop_delay = timings.grant_lifetime;
+        dead_soon(timings);
+        drop_soon(timings);
     })
     .await;
     let sent = content(1, 20 * CHUNK + 99);
@@ -48,8 +47,13 @@ async fn the_chunks_of_a_dead_node_are_copied_and_what_it_brings_back_goes() {
     installation.stop_node(dead).await;
     installation.live_nodes(2).await;
     for chunk in two_copies(&installation, alive, 1).await {
-        for replica in &chunk.replicas {
-            let found = installation.get(&chunk, replica).await.unwrap();
+        for copy in 0..2 {
+            let read = async || {
+                let chunk = installation.locate(alive, 1, chunk.index).await;
+                let found = installation.get(&chunk, &chunk.replicas[copy]).await;
+                found.inspect_err(|error| assert_eq!(error.kind(), Kind::Stale, "{error:?}"))
+            };
+            let found = eventually("a read before its grant expires", read).await;
             let at = chunk.index as usize * CHUNK;
             assert!(found == sent[at..at + found.len()] && found.len() as u64 == chunk.length);
         }
@@ -86,27 +90,21 @@ pub(crate) async fn two_copies_are_read(
     sent: &[u8],
     missed: impl AsyncFn(Bytes),
 ) {
-    let begun = installation.clock.now();
-    loop {
-        let mut is_whole = true;
-        for chunk in installation.manifest(node, 1).await.unwrap().chunks {
-            let (mut found, at) = (0, chunk.index as usize * CHUNK);
+    for index in 0..sent.len().div_ceil(CHUNK) {
+        eventually(&format!("two readable copies of chunk {index}"), async || {
+            let chunk = installation.locate(node, 1, index as u32).await;
+            let (mut found, at) = (0, index * CHUNK);
             for replica in &chunk.replicas {
-                let bytes = installation.get(&chunk, replica).await;
-                if bytes.is_ok_and(|bytes| bytes == sent[at..at + bytes.len()]) {
+                let bytes = transient(installation.get(&chunk, replica).await);
+                if bytes.is_some_and(|bytes| bytes == sent[at..at + bytes.len()]) {
                     found += 1;
                 } else {
                     missed(replica.grant.clone()).await;
                 }
             }
-            is_whole &= found >= 2;
-        }
-        if is_whole {
-            break;
-        }
-        let waited = installation.clock.now().since(begun);
-        assert!(waited < Duration::from_secs(30), "two copies of each chunk that can be read");
-        installation.clock.sleep(Duration::from_millis(50)).await;
+            found >= 2
+        })
+        .await;
     }
 }
 
@@ -147,6 +145,7 @@ async fn an_empty_disk_gets_its_share() {
     let mut installation = Installation::start_with_small_disks(|timings| {
         // Enough to read the whole file with the grants of one manifest.
         (timings.grant_lifetime, timings.drop_delay) = (Span::seconds(30), Span::seconds(30));
+        timings.reclaim_period = Span::millis(50);
     })
     .await;
     let empty = (installation.leader() + 1) % 3;
