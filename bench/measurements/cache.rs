@@ -11,7 +11,6 @@ use crate::stalls::{median, rate};
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 pub(crate) async fn what_the_shared_cache_gains() {
-    common::tls::install_provider();
     let Some(redis) = Redis::start(own_ports(1).to_string()) else { return };
     let no_hot_copies = [("DBFS__CHUNKSERVER__DATA_PLANE__HOT_BYTES_PER_SECOND_MIN", "0")];
     let installation = Installation::start_with(Shape::ONE_CLUSTER, &no_hot_copies);

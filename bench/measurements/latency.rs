@@ -1,5 +1,5 @@
-//! Measures how long an honest client waits, without and with each crowd. It asserts nothing, because a busy machine decides the
-//! result. Run it by hand:
+//! Measures how long an honest client waits, without and with each crowd. It asserts nothing, because a busy machine
+//! decides the result. Run it by hand:
 //! `cargo bench -p dbfs --bench measurements -- flood-latency`. `DBFS_CROWD=plans,logins` selects crowds.
 
 use std::collections::BTreeMap;
@@ -38,7 +38,8 @@ const REQUESTS: usize = 200;
 /// Too large for the supernodes to keep, so that both tiers and the data plane take part.
 const FILE_BYTES: usize = 100_000;
 
-/// A user who reads a small file again and again, each time from the beginning: path, manifest, a new connection, bytes.
+/// A user who reads a small file again and again, each time from the beginning: path, manifest, a new connection,
+/// bytes.
 struct Reader {
     known: Arc<Known>,
     caller: Caller,
@@ -152,8 +153,8 @@ fn percentile(sorted: &[Duration], percent: usize) -> Duration {
     sorted[sorted.len() * percent / 100]
 }
 
-/// A runtime for the callers of a crowd. Its threads have the lowest priority, so that the callers' own work takes little of the
-/// servers' processors.
+/// A runtime for the callers of a crowd. Its threads have the lowest priority, so that the callers' own work takes
+/// little of the servers' processors.
 fn humble() -> Runtime {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     // On Linux the priority is that of the calling thread.
@@ -161,8 +162,8 @@ fn humble() -> Runtime {
     builder.build().unwrap()
 }
 
-/// Keeps the threads of a crowd as busy as its callers do, without a request. Who wakes up waits for milliseconds until such a
-/// thread leaves its processor; callers on other machines would not cause that.
+/// Keeps the threads of a crowd as busy as its callers do, without a request. Who wakes up waits for milliseconds until
+/// such a thread leaves its processor; callers on other machines would not cause that.
 fn idlers() -> Crowd {
     crowd("nobody", THREADS, |_| {
         Box::pin(async {
@@ -201,7 +202,6 @@ async fn measure_within(honest: &Honest, humble: &Runtime, crowd: Vec<Crowd>) ->
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 pub(crate) async fn how_long_an_honest_client_waits() {
-    common::tls::install_provider();
     let installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 3 });
     let known = Arc::new(prepare(&installation, "mallory").await);
     let honest = Honest { reader: Reader::new(&installation, &known).await, writer: connect(&installation).await };

@@ -34,7 +34,6 @@ fn print_memory(installation: &mut Installation, name: &str) {
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 1)]
 pub(crate) async fn a_node_with_a_million_chunks() {
-    common::tls::install_provider();
     let mut installation = Installation::start(SHAPE);
     let client = &connect(&installation).await;
     let path = |number: usize| format!("/admin/{}/{number}", number / 1000).parse().unwrap();
@@ -50,8 +49,8 @@ pub(crate) async fn a_node_with_a_million_chunks() {
     }
 }
 
-/// Rows for `NAMES` files in directories of 1000, each a copy of the one file that is there. It takes a hundredth of the time
-/// that uploads take, and is good for reading names only.
+/// Rows for `NAMES` files in directories of 1000, each a copy of the one file that is there. It takes a hundredth of
+/// the time that uploads take, and is good for reading names only.
 const GENERATE: &str = "
 BEGIN;
 CREATE TEMP VIEW numbers AS WITH RECURSIVE all_(n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM all_ LIMIT NAMES) SELECT n FROM all_;
@@ -66,7 +65,6 @@ COMMIT;
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 1)]
 pub(crate) async fn a_supernode_with_ten_million_names() {
-    common::tls::install_provider();
     for names in ["1000000", "10000000"] {
         eprintln!("{names} names");
         let (mut installation, clock) = (Installation::start(SHAPE), Clock::real());

@@ -1,5 +1,5 @@
-//! Measures what repair, restarts and idleness take. It asserts nothing, because other processes share the processors. Run it
-//! by hand: `cargo bench -p dbfs --bench measurements -- NAME`.
+//! Measures what repair, restarts and idleness take. It asserts nothing, because other processes share the processors.
+//! Run it by hand: `cargo bench -p dbfs --bench measurements -- NAME`.
 //!
 //! `docs/performance.md` keeps the results.
 
@@ -15,8 +15,8 @@ use crate::clients::connect;
 
 const GIB: u64 = 1 << 30;
 
-/// A node with 1 GiB of chunks is killed. The rate at which a file is copied between two places of the installation says what
-/// the machine can do.
+/// A node with 1 GiB of chunks is killed. The rate at which a file is copied between two places of the installation
+/// says what the machine can do.
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn how_long_lost_redundancy_takes_to_return() {
     let soon = [("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "2s")];
@@ -65,7 +65,6 @@ pub(crate) async fn how_long_lost_redundancy_takes_to_return() {
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 pub(crate) async fn how_fast_small_records_are_copied() {
     const FILES: usize = 10_000;
-    common::tls::install_provider();
     let soon = [("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "2s")];
     let mut installation = Installation::start_with(Shape { supernodes: 1, clusters: 1, nodes: 4 }, &soon);
     let (client, clock) = (connect(&installation).await, Clock::real());

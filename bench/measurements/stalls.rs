@@ -1,5 +1,5 @@
-//! Measures how long transfers wait for a node that hangs or dies. It asserts nothing, because other processes share the
-//! processors. Run it by hand: `cargo bench -p dbfs --bench measurements -- NAME`.
+//! Measures how long transfers wait for a node that hangs or dies. It asserts nothing, because other processes share
+//! the processors. Run it by hand: `cargo bench -p dbfs --bench measurements -- NAME`.
 
 use std::time::Duration;
 
@@ -42,7 +42,6 @@ async fn measure(what: &str, work: impl AsyncFn(usize)) {
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 pub(crate) async fn how_long_stalls_are() {
-    common::tls::install_provider();
     let slow_to_judge = [("DBFS__CHUNKSERVER__TIMINGS__SUSPECT_AFTER", "20s")];
     let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &slow_to_judge);
     let first = connect(&installation).await;
@@ -103,11 +102,11 @@ pub(crate) async fn what_the_scrubber_costs_users() {
     what_work_costs_users("scrub").await;
 }
 
-/// Uploads and downloads as fast as one client can, in turns without and with the background `work`. It writes up to 60 GB.
+/// Uploads and downloads as fast as one client can, in turns without and with the background `work`. It writes up to 60
+/// GB.
 async fn what_work_costs_users(work: &str) {
     const SIZE: usize = 64 << 20;
     const ROUNDS: usize = 8;
-    common::tls::install_provider();
     let soon = [("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "3s"), ("DBFS__CHUNKSERVER__TIMINGS__SCRUB_PERIOD", "20s")];
     let shape = Shape { supernodes: 1, clusters: 1, nodes: 4 };
     let mut installation = Installation::start_with(shape, &soon);

@@ -1,7 +1,8 @@
-//! `cargo bench --bench side_by_side`: starts an installation of real processes, runs all workloads on it and on other file
-//! systems, measures the machine meanwhile, and prints a table. `docs/performance.md` says how to read it.
+//! `cargo bench --bench side_by_side`: starts an installation of real processes, runs all workloads on it and on other
+//! file systems, measures the machine meanwhile, and prints a table. `docs/performance.md` says how to read it.
 //!
-//! Owns what is started, and ends it, even after a failure or Ctrl-C. The measurements are in the library, `bench/src/`.
+//! Owns what is started, and ends it, even after a failure or Ctrl-C. The measurements are in the library,
+//! `bench/src/`.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "it is a command")]
 
@@ -88,14 +89,14 @@ fn large(text: &str) -> Result<Option<(ByteCount, usize)>, String> {
     Ok(Some((size, at_once.parse().map_err(|error| format!("{error}"))?)))
 }
 
-/// What was started for the comparison. Fields are dropped in order: peers lie in the directory of the first installation.
+/// What was started for the comparison. Fields are dropped in order: peers lie in the directory of the first
+/// installation.
 struct Running {
     peers: Vec<RunningPeer>,
     installations: Vec<(&'static str, Installation)>,
 }
 
 fn main() -> anyhow::Result<()> {
-    common::tls::install_provider();
     let args = Args::parse();
     // As many threads as the `dbfs` command has: the servers use the other processors.
     let threads = std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2));

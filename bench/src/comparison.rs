@@ -1,7 +1,7 @@
 //! Runs all workloads on all stores, round after round, and the machine's limits in each.
 //!
-//! What runs beside a measurement changes from minute to minute. So each round measures everything once, a task on one store
-//! right after the same task on the other, and ratios are formed within a round.
+//! What runs beside a measurement changes from minute to minute. So each round measures everything once, a task on one
+//! store right after the same task on the other, and ratios are formed within a round.
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,11 +1,12 @@
 //! Measures file systems, and the machine that they run on, side by side.
 //!
-//! **Owns**: the workloads, what processes cost, the limits of the machine, and the comparison of all three. Two programs
-//! use it:
+//! **Owns**: the workloads, what processes cost, the limits of the machine, and the comparison of all three. Two
+//! programs use it:
 //!
 //! - `dbfs bench` answers a user: how fast is the installation that I have? It runs one workload against it.
-//! - `cargo bench --bench side_by_side` answers who works on DBFS: how fast is this build, and what is in its way? It runs all
-//!   workloads against an installation of its own, beside other file systems, and counts the costs of all processes.
+//! - `cargo bench --bench side_by_side` answers who works on DBFS: how fast is this build, and what is in its way? It
+//!   runs all workloads against an installation of its own, beside other file systems, and counts the costs of all
+//!   processes.
 //!
 //! **Never knows**: how servers are started, or what they do inside.
 //!

@@ -38,9 +38,9 @@ pub struct Watch<'a> {
 }
 
 impl Watch<'_> {
-    /// Runs `operation` with 0, 1, 2 and so on. The first error, or `shutdown`, ends the others in an orderly way, through the
-    /// signal that each gets: a dropped upload could still publish its file later. So an error after `shutdown` may say
-    /// no more than that.
+    /// Runs `operation` with 0, 1, 2 and so on. The first error, or `shutdown`, ends the others in an orderly way,
+    /// through the signal that each gets: a dropped upload could still publish its file later. So an error after
+    /// `shutdown` may say no more than that.
     pub async fn run<F, Fut, E>(&self, shutdown: &Shutdown, load: Load, operation: F) -> Result<Sample, E>
     where
         F: Fn(u64, Shutdown) -> Fut,

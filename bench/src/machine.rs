@@ -28,8 +28,8 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Moves `bytes` through the disk of `directory` and through the network, in each way. Measures what is small for as long
-    /// as `lasting`, by each number in `at_once`.
+    /// Moves `bytes` through the disk of `directory` and through the network, in each way. Measures what is small for
+    /// as long as `lasting`, by each number in `at_once`.
     pub async fn measure(
         seams: &Seams,
         directory: &Path,
@@ -54,9 +54,9 @@ impl Machine {
         Ok(machine)
     }
 
-    /// The highest rate, in the unit of `task`, for who stores two copies on this disk, sends everything through TLS, and fsyncs
-    /// for each change. Who shares fsyncs between changes can exceed it. `None` for lists and searches, whose cost is in no
-    /// part of the machine.
+    /// The highest rate, in the unit of `task`, for who stores two copies on this disk, sends everything through TLS,
+    /// and fsyncs for each change. Who shares fsyncs between changes can exceed it. `None` for lists and searches,
+    /// whose cost is in no part of the machine.
     pub(crate) fn limit(&self, task: Task) -> Option<f64> {
         let up = (self.direct_write / 2.0).min(self.tls_two_hops);
         let down = self.tls_one_hop;

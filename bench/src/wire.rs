@@ -1,5 +1,5 @@
-//! Measures the network alone: sends the frames of the data plane through processes that neither check nor store them. All
-//! hops run in this process, on all processors, as those of a local installation share them.
+//! Measures the network alone: sends the frames of the data plane through processes that neither check nor store them.
+//! All hops run in this process, on all processors, as those of a local installation share them.
 
 use std::io;
 use std::sync::Arc;
@@ -96,8 +96,8 @@ impl Wire {
         .await
     }
 
-    /// Sends a small message and waits for the reply, again and again, on `at_once` connections; returns round trips per
-    /// second.
+    /// Sends a small message and waits for the reply, again and again, on `at_once` connections; returns round trips
+    /// per second.
     pub async fn round_trips(&self, at_once: usize, lasting: Duration) -> Result<f64, Error> {
         let wire = self.clone();
         on_all_processors(async move {

@@ -116,8 +116,8 @@ common::settings! {
         /// Time between marking an unreferenced chunk and dooming it, during which a mistake can be undone (cluster
         /// time).
         pub mark_undo_window: Span = Span::seconds(600),
-        /// Time from doom to the first drop order. At least the lifetime of a grant, so that long reads can end (cluster
-        /// time).
+        /// Time from doom to the first drop order. At least the lifetime of a grant, so that long reads can end
+        /// (cluster time).
         pub drop_delay: Span = Span::seconds(150),
         /// How long an upload that no longer owns data is remembered, so that late requests find its outcome (cluster
         /// time).

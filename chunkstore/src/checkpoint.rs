@@ -1,11 +1,11 @@
-//! Checkpoints: one disk's part of the index as a file ([`super::checkpoint_file`]), so that a start reads only what was
-//! written later.
+//! Checkpoints: one disk's part of the index as a file ([`super::checkpoint_file`]), so that a start reads only what
+//! was written later.
 //!
 //! The steps, and the reason for their order:
 //! 1. Rotate the journal. The index now contains all entries of the earlier journals.
 //! 2. Copy the index to a file with a temporary name: first the segments, then the records in slices, so that the index
-//!    is never locked for long, then the tombstones. Every record before a segment's copied end was in the index at that
-//!    time, and is copied unless it has been removed since. A record that is entered later may be copied as well;
+//!    is never locked for long, then the tombstones. Every record before a segment's copied end was in the index at
+//!    that time, and is copied unless it has been removed since. A record that is entered later may be copied as well;
 //!    recovery then finds it again in its segment. Changes during the copy have their entries in the new journal.
 //! 3. Sync the segments with punched holes, so that the bytes of records that the copy no longer lists are permanently
 //!    freed.

@@ -147,9 +147,9 @@ impl Store {
 
     /// Begins to write the record of a replica, of at most `length_max` bytes, and reserves the space. Uses `disk` if
     /// it is given, and chooses a disk otherwise. Never waits for another writer.
-    /// Errors: [`Error::Conflict`] if the replica is being written, or is stored for another upload, version or index, or on
-    /// another disk than `disk`; [`Error::Dropped`]; [`Error::Full`]; [`Error::Busy`]; [`Error::Unwritable`]; [`Error::Invalid`] for a length
-    /// of 0 or above 64 MiB.
+    /// Errors: [`Error::Conflict`] if the replica is being written, or is stored for another upload, version or index,
+    /// or on another disk than `disk`; [`Error::Dropped`]; [`Error::Full`]; [`Error::Busy`]; [`Error::Unwritable`];
+    /// [`Error::Invalid`] for a length of 0 or above 64 MiB.
     pub async fn begin(&self, meta: RecordMeta, length_max: u64, disk: Option<DiskId>) -> Result<Begun, Error> {
         Arc::clone(&self.0).begin(meta, length_max, disk).await
     }
@@ -167,9 +167,10 @@ impl Store {
         self.0.open_read(attempt, range).await
     }
 
-    /// Reads the whole record of one replica from the medium, bypassing the page cache, and verifies it. For the scrubber.
-    /// Errors: [`Error::Corrupt`] or [`Error::Damaged`] if the record is damaged; it is then marked suspect. Otherwise those
-    /// of [`Store::stored`].
+    /// Reads the whole record of one replica from the medium, bypassing the page cache, and verifies it. For the
+    /// scrubber.
+    /// Errors: [`Error::Corrupt`] or [`Error::Damaged`] if the record is damaged; it is then marked suspect. Otherwise
+    /// those of [`Store::stored`].
     pub async fn verify(&self, replica: ReplicaId) -> Result<(), Error> {
         self.0.verify(replica).await
     }
@@ -192,8 +193,8 @@ impl Store {
     }
 
     /// Persists an epoch. Must complete before the node carries out any order of that epoch.
-    /// Errors: [`Error::Stale`] if a higher epoch has been seen; [`Error::Unwritable`], [`Error::Disk`] if no disk persists
-    /// it.
+    /// Errors: [`Error::Stale`] if a higher epoch has been seen; [`Error::Unwritable`], [`Error::Disk`] if no disk
+    /// persists it.
     pub async fn raise_epoch(&self, epoch: Epoch) -> Result<(), Error> {
         self.0.raise_epoch(epoch).await
     }
@@ -201,8 +202,8 @@ impl Store {
     /// Drops replicas by order of the leader of `epoch`: at most [`drops::DROPS_PER_ORDER_MAX`]. A replica that is
     /// reported as dropped can no longer be read or written and never reappears, even if it was unknown here.
     /// Replicas on a disk that refuses writes stay. Idempotent.
-    /// Errors: [`Error::Stale`] if a higher epoch has been seen: nothing is dropped. [`Error::Unwritable`], [`Error::Disk`]
-    /// if no disk persists the epoch.
+    /// Errors: [`Error::Stale`] if a higher epoch has been seen: nothing is dropped. [`Error::Unwritable`],
+    /// [`Error::Disk`] if no disk persists the epoch.
     pub async fn drop_replicas(&self, epoch: Epoch, replicas: &[ReplicaId]) -> Result<Dropped, Error> {
         self.0.drop_replicas(epoch, replicas).await
     }

@@ -2,8 +2,9 @@
 //!
 //! | task | trigger | may change |
 //! |---|---|---|
-//! | checkpoint | every `checkpoint_period` if much changed ([`CHANGES_SHARE`]), every tenth period if anything changed, or after [`CHECKPOINT_AFTER_BYTES`] of records | checkpoint and journal files |
-//! | retry of disks that are stopped, held or offline | every tick, with backoff | their state; a probe file; everything that recovery changes |
+//! | checkpoint | every `checkpoint_period` if much changed ([`CHANGES_SHARE`]) | checkpoint and journal files |
+//! | checkpoint | every 10 periods if anything changed, or after [`CHECKPOINT_AFTER_BYTES`] | the same files |
+//! | disk retry | every tick, with backoff, if a disk is stopped, held or offline | its state and files; a probe file |
 //! | retry of hole punching and of deleting empty segments | every tick | bytes of dropped records only |
 //! | free space of the file systems | every tick | the counts that admit writers |
 

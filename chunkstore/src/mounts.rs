@@ -2,8 +2,8 @@
 //! mistake the empty directory of a lost or unmounted disk for a new disk. That would hide the loss and could fill the
 //! wrong file system.
 //!
-//! One file per data directory, named after the checksum of its path, contains the path of the mount point. An empty file
-//! beside it tells a running store that the operator has replaced the disk.
+//! One file per data directory, named after the checksum of its path, contains the path of the mount point. An empty
+//! file beside it tells a running store that the operator has replaced the disk.
 
 use std::ffi::OsString;
 use std::io;

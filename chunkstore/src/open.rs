@@ -308,8 +308,8 @@ impl StoreState {
         }
     }
 
-    /// Starts the tasks of an opened disk. Returns whether it is new. The disk is held until its recovery is merged into
-    /// the index. Returns `None` if the disk cannot be used; the slot then holds the reason.
+    /// Starts the tasks of an opened disk. Returns whether it is new. The disk is held until its recovery is merged
+    /// into the index. Returns `None` if the disk cannot be used; the slot then holds the reason.
     pub(super) fn attach<'a>(&self, slot: &'a DataDirectory, opened: Opened) -> Option<(&'a DiskHandle, bool)> {
         // Held throughout, so that two copies of one disk are not attached at the same time.
         let mut tasks = self.tasks.lock();

@@ -79,8 +79,8 @@ impl Reader {
 
     /// Returns the next blocks, at most [`BLOCKS_PER_PART_MAX`], or `None` at the end of the range. Waits while all
     /// read buffers are in use.
-    /// Errors: [`Error::Corrupt`] (the record is then marked suspect), [`Error::Dropped`] if the record was dropped in the
-    /// meantime, [`Error::Disk`].
+    /// Errors: [`Error::Corrupt`] (the record is then marked suspect), [`Error::Dropped`] if the record was dropped in
+    /// the meantime, [`Error::Disk`].
     pub async fn next(&mut self) -> Result<Option<Part>, Error> {
         let Range { start, end } = self.next_blocks();
         if start == end {

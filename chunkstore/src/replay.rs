@@ -194,8 +194,8 @@ fn damaged_end(found: &Found, next: u64) -> u64 {
     if found.length > 0 || next == u64::MAX { found.end.min(next) } else { next }
 }
 
-/// Persists the intact records `whole` of a segment, and truncates the file at `truncate_at` if given. Returns whether it
-/// was truncated. A failed truncation loses nothing: the next start repeats it.
+/// Persists the intact records `whole` of a segment, and truncates the file at `truncate_at` if given. Returns whether
+/// it was truncated. A failed truncation loses nothing: the next start repeats it.
 async fn persist_recovered(
     disk: &Disk,
     name: SegmentName,

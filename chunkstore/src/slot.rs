@@ -5,7 +5,8 @@
 //! ([`super::disk_retry`]). While a disk is offline, the index counts it as held: an unknown attempt may be on it and
 //! is therefore never reported as absent. An unresponsive directory is offline until it responds.
 //!
-//! Invariant: after a failed fsync in a directory, this process does not open it again, unless the operator has replaced its disk.
+//! Invariant: after a failed fsync in a directory, this process does not open it again, unless the operator has
+//! replaced its disk.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};

@@ -85,9 +85,9 @@ impl Writer {
     /// and `checksums` has one [`block_checksum`] for each. This method verifies them; the caller need not. Bytes
     /// that begin at a page boundary in memory (a frozen `AlignedBuf`, or a slice of it at whole blocks) are written
     /// without a copy. Waits while too many writes are in flight. After an error the writer can only be dropped.
-    /// Errors: [`Error::Corrupt`], [`Error::Disk`]; [`Error::Dropped`] if the replica was dropped meanwhile, so that it takes
-    /// no more space; [`Error::Invalid`] for more than `length_max` bytes, for a number of
-    /// checksums that differs from the number of blocks, and for anything after a short block.
+    /// Errors: [`Error::Corrupt`], [`Error::Disk`]; [`Error::Dropped`] if the replica was dropped meanwhile, so that it
+    /// takes no more space; [`Error::Invalid`] for more than `length_max` bytes, for a number of checksums that differs
+    /// from the number of blocks, and for anything after a short block.
     pub async fn append(&mut self, bytes: Bytes, checksums: &[u64]) -> Result<(), Error> {
         let open = self.open.as_mut().ok_or(Error::Closed)?;
         let outcome = open.append(bytes, checksums).await;

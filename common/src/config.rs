@@ -1,8 +1,8 @@
 //! Configuration: defaults, then a YAML file, then the environment, then flags. Unknown keys are refused.
 //!
-//! A configuration is a struct with `#[serde(default, deny_unknown_fields)]`, declared with [`settings!`](crate::settings);
-//! sizes and durations have types from [`crate::units`]. Overrides name a key by its dotted path:
-//! `chunkserver.store.segment_bytes=64MiB`.
+//! A configuration is a struct with `#[serde(default, deny_unknown_fields)]`, declared with
+//! [`settings!`](crate::settings); sizes and durations have types from [`crate::units`]. Overrides name a key by its
+//! dotted path: `chunkserver.store.segment_bytes=64MiB`.
 
 use std::path::{Path, PathBuf};
 

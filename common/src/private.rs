@@ -34,8 +34,9 @@ fn remedy(path: &Path, mode: u32, is_read_only: bool) -> String {
 /// root can share it with this process. A directory with the sticky bit passes, because users cannot replace each
 /// other's files there. A missing or unreadable file is not an error here: the code that opens it reports that.
 ///
-/// Container platforms mount secrets from memory, read-only, with any mode (Docker: 0444, Kubernetes: 0644, or 0440 with
-/// an `fsGroup`). These pass: only the processes of the container have the mount, and none of them can change the mode.
+/// Container platforms mount secrets from memory, read-only, with any mode (Docker: 0444, Kubernetes: 0644, or 0440
+/// with an `fsGroup`). These pass: only the processes of the container have the mount, and none of them can change the
+/// mode.
 ///
 /// # Errors
 /// Other users have access.

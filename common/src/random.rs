@@ -78,8 +78,8 @@ pub const fn splitmix(seed: u64, index: u64) -> u64 {
     mix(seed.wrapping_add(index.wrapping_mul(SPLITMIX_STEP)))
 }
 
-/// One step of SplitMix64: a bijection that spreads neighbouring numbers apart. Its values are part of the wire and disk
-/// formats.
+/// One step of SplitMix64: a bijection that spreads neighbouring numbers apart. Its values are part of the wire and
+/// disk formats.
 pub const fn mix(number: u64) -> u64 {
     let mut z = number.wrapping_add(SPLITMIX_STEP);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -1,5 +1,5 @@
-//! Everything that this crate persists or puts into the log, with its tags and versions (P12). The messages are those of
-//! `proto/proto/raft_log.proto`; no other file of the crate defines a format.
+//! Everything that this crate persists or puts into the log, with its tags and versions (P12). The messages are those
+//! of `proto/proto/raft_log.proto`; no other file of the crate defines a format.
 //!
 //! In a member's directory:
 //!

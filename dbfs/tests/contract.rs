@@ -7,7 +7,7 @@
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-use common::tls::{Authority, Role, install_provider};
+use common::tls::{Authority, Role};
 use tempfile::TempDir;
 
 /// A separate home directory for one test, without settings from the environment.
@@ -48,7 +48,6 @@ impl Place {
 
     /// Writes a valid configuration of a supernode, with `more` lines in its section.
     fn supernode(&self, more: &str) -> String {
-        install_provider();
         let authority = Authority::open_or_create(self.0.path()).unwrap();
         let identity = self.0.path().join("identity");
         authority.issue(&Role::Supernode, &[], &identity).unwrap();
@@ -252,7 +251,6 @@ fn a_damaged_profile_is_left_as_it_is() {
 #[test]
 fn nobody_there_can_be_tried_again() {
     let place = Place::new();
-    install_provider();
     Authority::open_or_create(place.0.path()).unwrap();
     let unused = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = unused.local_addr().unwrap().to_string();
@@ -287,7 +285,6 @@ fn nobody_there_can_be_tried_again() {
 #[test]
 fn endpoints_that_are_no_addresses_are_told() {
     let place = Place::new();
-    install_provider();
     Authority::open_or_create(place.0.path()).unwrap();
     let ca = place.path("ca.pem");
     for (endpoint, instead) in [

@@ -1,7 +1,8 @@
 //! Limits concurrent requests: a bounded number run, a bounded number wait for a bounded time, and the rest fail with
 //! `Busy` and a retry delay (P10).
 //!
-//! Invariant: a permit ([`RequestPermit`]) is a guard that moves with the work, so that it is released however the work ends.
+//! Invariant: a permit ([`RequestPermit`]) is a guard that moves with the work, so that it is released however the work
+//! ends.
 
 use std::time::Duration;
 

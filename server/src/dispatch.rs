@@ -33,8 +33,8 @@ use crate::metrics::RequestMetrics;
 /// The reply to a call, once it is ready.
 pub type Answer<'a, R> = BoxFuture<'a, Result<Response<R>, Status>>;
 
-/// Implements a gRPC service for a tuple struct around an `Arc<$state>`. Each call has a closure from that `Arc` and the request to an
-/// [`Answer`].
+/// Implements a gRPC service for a tuple struct around an `Arc<$state>`. Each call has a closure from that `Arc` and
+/// the request to an [`Answer`].
 ///
 /// The closures are defined as constants, separate from the method signatures. With the lifetime bounds that
 /// `async_trait` declares, the compiler would prove again for each method that the state is `Sync`, which takes longer
@@ -126,7 +126,8 @@ impl Dispatcher {
         Box::pin(self.answer(lane, received, Box::pin(handler)).map_ok(move |reply| reply.map(typed)))
     }
 
-    /// Boxed and not generic, so that it is compiled once, and not for each call of each service (`docs/contributing.md#build-time`).
+    /// Boxed and not generic, so that it is compiled once, and not for each call of each service
+    /// (`docs/contributing.md#build-time`).
     fn answer<'a>(&'a self, lane: &'a Admission, received: Received, handler: AnyHandler) -> Answer<'a, AnyReply> {
         Box::pin(self.run(lane, received, handler))
     }

@@ -74,7 +74,8 @@ impl<H: Ord + Clone> FairQueue<H> {
         })))
     }
 
-    /// Changes the share of the capacity that one holder may have. A holder that has more keeps it until its requests end.
+    /// Changes the share of the capacity that one holder may have. A holder that has more keeps it until its requests
+    /// end.
     pub fn set_share(&self, percent: u32) {
         {
             let mut state = self.0.lock();

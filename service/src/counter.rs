@@ -32,7 +32,8 @@ impl Counter {
         self.advance(tables, 1)
     }
 
-    /// Adds `count` and returns the new value. Two statements are faster than `RETURNING`, for which SQLite builds a table.
+    /// Adds `count` and returns the new value. Two statements are faster than `RETURNING`, for which SQLite builds a
+    /// table.
     pub fn advance(self, tables: &Connection, count: u64) -> rusqlite::Result<u64> {
         self.add(tables, amount(count)?)?;
         self.get(tables)

@@ -1,4 +1,5 @@
-//! Uploads that a leader opens without a commit, in either tier (`docs/internals/decisions.md#uploads-open-without-a-commit`).
+//! Uploads that a leader opens without a commit, in either tier
+//! (`docs/internals/decisions.md#uploads-open-without-a-commit`).
 //!
 //! Such an upload takes its number from a block that an earlier commit reserved ([`ReservedNumbers`]), and exists only
 //! in the leader's memory ([`OpenUploads`]). Its row is written by the command that ends it, or by a separate command

@@ -125,8 +125,8 @@ common::settings! {
         /// Total size of inline files. Above 90 % of this limit the oldest files move to clusters. At the limit, new
         /// files go to clusters directly.
         pub inline_total_bytes_max: ByteCount = ByteCount::mib(4 << 10),
-        /// Chunk size of new uploads. It must be the same on all supernodes: an upload fails if the size changes while it
-        /// is open.
+        /// Chunk size of new uploads. It must be the same on all supernodes: an upload fails if the size changes while
+        /// it is open.
         pub chunk_bytes: ByteCount = ByteCount::new(CHUNK_BYTES_MAX),
         /// Disk space kept free under `data_dir`, so that deletions still commit on a full disk. While any voter has
         /// less, the group refuses commands that add data.

@@ -15,7 +15,8 @@ server::metrics! {
         loops: LoopMetrics;
         /// Logins, by outcome: `ok`, `wrong`, or `delayed` after too many wrong passwords.
         logins: IntCounterVec = "dbfs_logins_total" ["outcome"],
-        /// Look-ups in the shared cache that clients have reported, by outcome: `hit`, `miss`, `wrong` or `unavailable`.
+        /// Look-ups in the shared cache that clients have reported, by outcome: `hit`, `miss`, `wrong` or
+        /// `unavailable`.
         shared_cache_lookups: IntCounterVec = "dbfs_shared_cache_lookups_total" ["outcome"],
         /// Versions that this process released from the trash as leader.
         versions_released: IntCounter = "dbfs_versions_released_total",

@@ -1,9 +1,9 @@
 //! A model of the replicas of one chunk on three nodes, while repair, the return of a node, a drain and doom race.
 //!
-//! The rules are those of `core/redundancy.rs`, `store/drop_order.rs` and `store/apply/` in `chunkserver/src/cluster/`; the
-//! transitions are those of `common::lifecycle`. A leader may propose any command at any time, which covers stale plans,
-//! rebalancing, expired leases, `heal stop` and changes of the leader. Orders and reports arrive at any later time, or
-//! again. One node dies and returns at will, once without its records; one node is drained and kept at will.
+//! The rules are those of `core/redundancy.rs`, `store/drop_order.rs` and `store/apply/` in `chunkserver/src/cluster/`;
+//! the transitions are those of `common::lifecycle`. A leader may propose any command at any time, which covers stale
+//! plans, rebalancing, expired leases, `heal stop` and changes of the leader. Orders and reports arrive at any later
+//! time, or again. One node dies and returns at will, once without its records; one node is drained and kept at will.
 //!
 //! Left out: several disks per node, placement, the undo window, the hold during an outage, and progress.
 

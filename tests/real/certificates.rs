@@ -1,5 +1,5 @@
-//! Certificates are renewed and the CA is replaced while people work. No command of theirs fails. The first CA is another one than
-//! that of `dbfs cert`, as cert-manager makes it.
+//! Certificates are renewed and the CA is replaced while people work. No command of theirs fails. The first CA is
+//! another one than that of `dbfs cert`, as cert-manager makes it.
 
 use std::path::Path;
 use std::sync::atomic::AtomicBool;

@@ -109,8 +109,8 @@ fn a_copied_directory_runs_neither_beside_its_original_nor_in_its_place() {
     let source = installation.scratch().join("source");
     let digest = write_generated(&source, 9 << 20, 1);
     installation.run(["upload", source.to_str().unwrap(), "/admin/f"]).ok();
-    // The copy is out of date once its original has stored more, and the leader knows. The status alone may be from before the
-    // restart. Ticks follow each other slowly enough for the leader to have the answer to the earlier one.
+    // The copy is out of date once its original has stored more, and the leader knows. The status alone may be from
+    // before the restart. Ticks follow each other slowly enough for the leader to have the answer to the earlier one.
     for name in originals.iter().chain(&originals) {
         let appended = || installation.metric(name, "dbfs_raft_log_bytes_total");
         let before = appended();

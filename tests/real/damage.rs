@@ -1,5 +1,5 @@
-//! Files of a node or a supernode change behind its back: each kind by itself, all at once, and a disk that holds what it had earlier. Nothing
-//! wrong is served. What others have comes back, and what only the node had is named.
+//! Files of a node or a supernode change behind its back: each kind by itself, all at once, and a disk that holds what
+//! it had earlier. Nothing wrong is served. What others have comes back, and what only the node had is named.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -49,7 +49,8 @@ impl Damaged {
         self.installation.process(self.victim).kill();
     }
 
-    /// Starts the node. Returns `None` once all is well, and what its log says if it does not start or leaves its disk alone.
+    /// Starts the node. Returns `None` once all is well, and what its log says if it does not start or leaves its disk
+    /// alone.
     fn start_again(&mut self) -> Option<String> {
         let log = self.installation.process(self.victim).log.clone();
         let known = std::fs::metadata(&log).unwrap().len() as usize;
@@ -244,7 +245,8 @@ fn copied_bytes(installation: &Installation, nodes: &[&str]) -> f64 {
     nodes.iter().map(|node| installation.metric(node, "dbfs_data_copied_bytes_total")).sum()
 }
 
-/// Only the disk goes back in time, not the node: it lacks chunks that the log has on it, and has some that were deleted.
+/// Only the disk goes back in time, not the node: it lacks chunks that the log has on it, and has some that were
+/// deleted.
 #[test]
 fn a_disk_that_holds_what_it_had_earlier_is_brought_up_to_date() {
     const LATE_BYTES: u64 = 200_000;

@@ -67,7 +67,6 @@ fn elections(installation: &Installation, member: &str) -> usize {
 
 #[test]
 fn a_crowd_of_clients_takes_no_process_from_its_group() {
-    tls::install_provider();
     let mut installation = Installation::start_limited(Shape::ONE_CLUSTER, DESCRIPTORS);
     let source = installation.scratch().join("source");
     write_generated(&source, 3 << 20, 1);

@@ -1,4 +1,5 @@
-//! Small files move from the supernodes to a cluster. They can be read all the time, although a leader dies at every step.
+//! Small files move from the supernodes to a cluster. They can be read all the time, although a leader dies at every
+//! step.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -43,7 +44,6 @@ fn in_cluster(installation: &Installation) -> Option<(usize, u64)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn they_move_to_a_cluster_whichever_leader_dies() {
-    common::tls::install_provider();
     let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &[RECLAIM_SOON, &[BUDGET]].concat());
     let client = connect(&installation).await;
     let points = [

@@ -16,7 +16,8 @@ const SMALL: [(&str, &str); 2] =
 pub(crate) struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// Restarts `node` with such a file system of 256 MiB as its only disk. Returns `None` where this process may not mount anything.
+    /// Restarts `node` with such a file system of 256 MiB as its only disk. Returns `None` where this process may not
+    /// mount anything.
     pub(crate) fn give_to(installation: &mut Installation, node: &str) -> Option<Self> {
         let at = installation.scratch().join("small");
         std::fs::create_dir(&at).unwrap();

@@ -16,7 +16,6 @@ const SOON: [(&str, &str); 4] = [
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hot_file_has_further_copies_until_it_is_cold() {
-    common::tls::install_provider();
     let installation = Installation::start_with(Shape { supernodes: 1, clusters: 1, nodes: 4 }, &SOON);
     let source = installation.scratch().join("source");
     write_generated(&source, 50_000, 1);

@@ -1,4 +1,5 @@
-//! Many operations on names at once: they share requests, and each has its own outcome. Searches find what was just stored.
+//! Many operations on names at once: they share requests, and each has its own outcome. Searches find what was just
+//! stored.
 
 use client::Client;
 use client::download::{DownloadOptions, Sink};
@@ -34,7 +35,6 @@ async fn search(client: &Client, pattern: &str) -> Vec<RemotePath> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_of_many_operations_has_its_own_outcome() {
-    common::tls::install_provider();
     let installation = Installation::start(Shape::ONE_CLUSTER);
     let supernodes = || installation.processes[..3].iter().map(|process| process.name.as_str());
     let has_index = |name| installation.metric(name, "dbfs_search_index_ready") > 0.0;

@@ -1,5 +1,5 @@
-//! A real Prometheus watches a real installation with the rules and dashboards of `monitoring/`: every expression yields
-//! something, and real faults fire alerts.
+//! A real Prometheus watches a real installation with the rules and dashboards of `monitoring/`: every expression
+//! yields something, and real faults fire alerts.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -131,7 +131,8 @@ fn everything_is_seen_and_faults_fire_alerts() {
     fires("DbfsMemberDown", killed);
 }
 
-/// Evaluates `label_values(SERIES, LABEL)` of each variable as Grafana does, with a value chosen for the variables before it.
+/// Evaluates `label_values(SERIES, LABEL)` of each variable as Grafana does, with a value chosen for the variables
+/// before it.
 fn check_variables(prometheus: &Prometheus) {
     let mut checked = 0;
     for file in files("dashboards") {
@@ -184,7 +185,8 @@ fn use_everything(installation: &Installation, source: &str) {
     installation.run(["list", "/admin"]).ok();
 }
 
-/// Every expression of the rules and dashboards. An alert yields nothing if all is well, so its comparisons yield 0 or 1 here.
+/// Every expression of the rules and dashboards. An alert yields nothing if all is well, so its comparisons yield 0 or
+/// 1 here.
 fn expressions(prometheus: &Prometheus) -> BTreeSet<String> {
     let mut all = BTreeSet::new();
     for file in files("dashboards") {

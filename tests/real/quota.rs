@@ -1,5 +1,6 @@
 //! A hostile client stores as much as it can with a small quota, in several ways, while an honest user uploads. At no
-//! time more is on the disks than `docs/reference/limits.md` says, and after the time that it says it is gone (P8, P10).
+//! time more is on the disks than `docs/reference/limits.md` says, and after the time that it says it is gone (P8,
+//! P10).
 
 use std::sync::Arc;
 
@@ -189,7 +190,6 @@ fn used(installation: &Installation) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_quota_limits_what_is_on_the_disks() {
-    common::tls::install_provider();
     let shape = Shape { supernodes: 1, clusters: 1, nodes: 3 };
     let installation = Arc::new(Installation::start_with(shape, &TIMINGS));
     let mut hostile = Hostile::new(&installation).await;

@@ -232,8 +232,8 @@ fn remove_records(directory: &Path) {
     }
 }
 
-/// A node has lost its records and does not know. Users who read once are served by the other nodes, and what they missed is
-/// copied again, long before an inventory or the scrubber looks for it.
+/// A node has lost its records and does not know. Users who read once are served by the other nodes, and what they
+/// missed is copied again, long before an inventory or the scrubber looks for it.
 #[test]
 fn what_readers_miss_is_copied_again() {
     // Neither an inventory nor the restart of the node is to have anything copied.

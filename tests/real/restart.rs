@@ -40,8 +40,8 @@ fn acknowledged_files_survive_the_end_of_all_processes() {
     }
 }
 
-/// Only the configurations say where everybody is now. The members' records, the names layer's rows and the profile of the
-/// client still name the old addresses.
+/// Only the configurations say where everybody is now. The members' records, the names layer's rows and the profile of
+/// the client still name the old addresses.
 #[test]
 fn an_installation_moves_to_other_addresses_all_at_once() {
     let mut installation = Installation::start(Shape::ONE_CLUSTER);
@@ -104,8 +104,8 @@ fn a_rolling_restart_fails_no_command() {
     assert!(rounds > 0);
 }
 
-/// Uploads, downloads and deletes a file until `is_over`. Returns how often. Every command has to succeed. `scratch` is for this
-/// call alone.
+/// Uploads, downloads and deletes a file until `is_over`. Returns how often. Every command has to succeed. `scratch` is
+/// for this call alone.
 pub(crate) fn work(caller: &Caller, scratch: &Path, is_over: &AtomicBool) -> u32 {
     let file = |name: &str| scratch.join(name).to_str().unwrap().to_owned();
     let (source, back) = (file("source"), file("back"));

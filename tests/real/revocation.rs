@@ -1,5 +1,5 @@
-//! A login that has ended is refused everywhere: at supernodes, at every member of a cluster, and by nodes for the grants
-//! that it was given. Also while a supernode is down, and after restarts (P9).
+//! A login that has ended is refused everywhere: at supernodes, at every member of a cluster, and by nodes for the
+//! grants that it was given. Also while a supernode is down, and after restarts (P9).
 
 use std::process::{Child, Stdio};
 
@@ -190,7 +190,6 @@ fn add_users(installation: &Installation, source: &str, users: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_login_that_has_ended_is_refused_everywhere() {
-    common::tls::install_provider();
     let mut installation = Installation::start(Shape::ONE_CLUSTER);
     let source = installation.scratch().join("source");
     write_generated(&source, LARGE, 1);

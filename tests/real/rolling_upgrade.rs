@@ -1,4 +1,5 @@
-//! An installation of the previous release is upgraded, one process after the other, while people work with both commands.
+//! An installation of the previous release is upgraded, one process after the other, while people work with both
+//! commands.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
@@ -12,7 +13,8 @@ use crate::restart::{Ending, work};
 
 /// The program of the previous release.
 const PREVIOUS: &str = "DBFS_PREVIOUS";
-/// The feature level at which a group works, and the highest one that a build knows (`docs/internals/decisions.md#feature-levels`).
+/// The feature level at which a group works, and the highest one that a build knows
+/// (`docs/internals/decisions.md#feature-levels`).
 const LEVEL: &str = "dbfs_raft_feature_level";
 const LEVEL_KNOWN: &str = "dbfs_raft_feature_level_known";
 
@@ -92,8 +94,8 @@ fn is_over(process: &mut Process) -> bool {
     !process.is_running()
 }
 
-/// Starts the process `name` with the program `previous`, which knows the feature level `known`. It works again if the group is at
-/// this level, and is refused with a line that says what to do if the level has risen.
+/// Starts the process `name` with the program `previous`, which knows the feature level `known`. It works again if the
+/// group is at this level, and is refused with a line that says what to do if the level has risen.
 fn go_back(installation: &mut Installation, name: &str, previous: &Path, known: f64) {
     let level = installation.metric(name, LEVEL);
     end(installation, name);

@@ -71,7 +71,6 @@ pub(crate) async fn read_whole(client: &Client, path: &RemotePath) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_shared_cache_changes_nothing_but_speed() {
-    common::tls::install_provider();
     let Some(redis) = Redis::start(own_ports(1).to_string()) else { return };
     let installation = Installation::start(SHAPE);
     let client = connect_with(&installation, redis.settings(Duration::from_secs(1))).await;

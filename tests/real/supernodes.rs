@@ -16,7 +16,8 @@ impl Drop for Added {
     }
 }
 
-/// Starts `supernode-4` as `docs/operate/nodes-and-disks.md` describes it, with the configuration of `supernode-2` for the rest.
+/// Starts `supernode-4` as `docs/operate/nodes-and-disks.md` describes it, with the configuration of `supernode-2` for
+/// the rest.
 fn add_supernode(installation: &mut Installation) -> Added {
     let at = |name: &str| installation.scratch().join(name).display().to_string();
     let (identity, data, port) = (at("identity of supernode-4"), at("data of supernode-4"), own_ports(2));

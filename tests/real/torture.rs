@@ -1,5 +1,5 @@
-//! Random faults under load, by a plan from a seed: killed, paused and stopped servers, total outages, cut and slow networks,
-//! disks that fail, hang, fill up or rot, damaged databases, and a node that loses everything.
+//! Random faults under load, by a plan from a seed: killed, paused and stopped servers, total outages, cut and slow
+//! networks, disks that fail, hang, fill up or rot, damaged databases, and a node that loses everything.
 //!
 //! `DBFS_TORTURE_SECONDS` sets how long it lasts and `DBFS_SEED` repeats the plan of an earlier run, though not
 //! what it meets. The report says what clients saw:
@@ -8,8 +8,8 @@
 //! cargo xtask soak --seconds 600 torture
 //! ```
 //!
-//! As root each server runs in a network namespace, and a cut drops packets. Otherwise, or with `DBFS_TORTURE_RELAY`, a relay holds
-//! bytes back.
+//! As root each server runs in a network namespace, and a cut drops packets. Otherwise, or with `DBFS_TORTURE_RELAY`, a
+//! relay holds bytes back.
 
 mod load;
 mod plan;
@@ -40,8 +40,8 @@ const PATIENCE: Duration = Duration::from_secs(180);
 /// What a disk without chunks may hold more than a new one: heads of segments, and the journal.
 const OWN_FILES_BYTES_MAX: u64 = 8 << 20;
 
-/// Everything that normally takes minutes or days happens within seconds: deletion, repair, inventories and scrubbing meet the faults.
-/// Each time in the table "Data left by" of `docs/reference/limits.md` has to fit into [`PATIENCE`].
+/// Everything that normally takes minutes or days happens within seconds: deletion, repair, inventories and scrubbing
+/// meet the faults. Each time in the table "Data left by" of `docs/reference/limits.md` has to fit into [`PATIENCE`].
 const FAST: [(&str, &str); 13] = [
     ("DBFS__SUPERNODE__TIMINGS__TRASH_KEEP", "500ms"),
     ("DBFS__SUPERNODE__TIMINGS__TIDY_PERIOD", "200ms"),
@@ -282,7 +282,8 @@ impl Torture {
         }
     }
 
-    /// Describes what outlasts the deletion of all files, a line each: files, uploads, chunks, and disks that are not empty.
+    /// Describes what outlasts the deletion of all files, a line each: files, uploads, chunks, and disks that are not
+    /// empty.
     fn left(&self) -> Vec<String> {
         let Some(status) = self.installation.status() else { return vec!["orphaned: no status".to_owned()] };
         let counts = ["/files", "/uploads_open", "/clusters/0/uploads_open", "/clusters/0/chunks"];

@@ -1,5 +1,5 @@
-//! The id of a command is in the logs of all servers that work for it. With the feature `otlp` they also export what they did to a
-//! collector in this process.
+//! The id of a command is in the logs of all servers that work for it. With the feature `otlp` they also export what
+//! they did to a collector in this process.
 
 #[cfg(feature = "otlp")]
 mod collector;

@@ -1,20 +1,28 @@
-//! This build opens what each release has written: `tests/fixtures/` holds a small installation of every one, with a
-//! supernode, a chunkserver and some files.
+//! This build opens the data of every release: `tests/fixtures/` holds one small installation per format version.
 //!
-//! An upgrade of a running installation is a restart of each process in turn (`restart.rs`).
+//! `rolling_upgrade.rs` tests the upgrade of a running installation.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use dbfs_tests::{Installation, Ran, Shape, digest_of, until, write_generated};
+use dbfs_tests::{Installation, Ran, Shape, dbfs_binary, digest_of, until, write_generated};
 
 use crate::restart::move_to_own_ports;
 
-const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
-/// Stands in the archive for the directory of the installation.
+/// Supernodes store small files inline only if there are at least three of them.
+const SHAPE: Shape = Shape { supernodes: 3, clusters: 1, nodes: 1 };
+/// The placeholder for the directory of the installation in an archive.
 const PLACE: &str = "/installation-of-the-fixture";
-/// The length of each file: without a chunk, and with a record of each layout (`docs/internals/formats.md`).
+/// The length of each file: empty, and one for each record layout (`docs/internals/formats.md`).
 const LENGTHS: [u64; 3] = [0, 100, 70_000];
+
+/// With this limit, the oldest of the [`SMALL_FILES`] move to the cluster, and the others stay inline.
+const INLINE_LIMIT: (&str, &str) = ("DBFS__SUPERNODE__LIMITS__INLINE_TOTAL_BYTES_MAX", "10000");
+const SMALL_FILES: u64 = 10;
+const SMALL_BYTES: u64 = 980;
+/// The fixtures that have only the files of [`LENGTHS`].
+const MINIMAL: [&str; 2] = ["level-1.tar.gz", "0.1.0.tar.gz"];
+const PASSWORD: &str = "password of the fixture";
 
 fn fixtures() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("tests/fixtures")
@@ -34,24 +42,42 @@ fn replace(data: &Path, from: &str, to: &str) {
     }
 }
 
-/// Run it once for each release, and commit what it writes:
-/// `cargo test -p dbfs --test real write_the_data_of_this_release -- --ignored`
+/// Writes `tests/fixtures/$DBFS_FIXTURE.tar.gz`, with the binary in `DBFS_PREVIOUS` or else with this build.
 #[test]
-#[ignore = "writes the fixture of a new release"]
+#[ignore = "writes the fixture of a new format version"]
 fn write_the_data_of_this_release() {
-    let installation = Installation::start(SHAPE);
+    let name = std::env::var("DBFS_FIXTURE").expect("DBFS_FIXTURE names the fixture");
+    let archive = fixtures().join(format!("{name}.tar.gz"));
+    assert!(!archive.exists(), "a fixture is never replaced");
+    let program = std::env::var_os("DBFS_PREVIOUS").map_or_else(dbfs_binary, PathBuf::from);
+    let mut installation = Installation::nothing_yet(&[INLINE_LIMIT]);
+    Ran::from(installation.up(&program, SHAPE).arg("--detach").output().unwrap()).ok();
+    installation.adopt();
+    let caller = installation.caller().with_program(&program);
     let source = installation.scratch().join("source");
+    let upload = |path: &str, length, seed| {
+        write_generated(&source, length, seed);
+        caller.run(["upload", source.to_str().unwrap(), path]).ok();
+    };
     for length in LENGTHS {
-        write_generated(&source, length, length);
-        installation.run(["upload", source.to_str().unwrap(), &format!("/admin/kept/{length}")]).ok();
+        upload(&format!("/admin/kept/{length}"), length, length);
     }
+    for number in 0..SMALL_FILES {
+        upload(&format!("/admin/small/{number}"), SMALL_BYTES, number);
+    }
+    let is_in_cluster = |path: &str| caller.run(["stat", "--json", path]).out.contains("\"alpha\"");
+    until("the oldest small file to move", || is_in_cluster("/admin/small/0"));
+    assert!(!is_in_cluster(&format!("/admin/small/{}", SMALL_FILES - 1)));
+    let password = installation.scratch().join("password");
+    std::fs::write(&password, PASSWORD).unwrap();
+    let mut add = caller.command();
+    add.args(["user", "add", "ann", "--password-stdin"]).stdin(std::fs::File::open(password).unwrap());
+    Ran::from(add.output().unwrap()).ok();
     let data = installation.data();
     let place = data.to_str().unwrap();
     installation.run(["down", "--data", place]).ok();
     until("all processes to end", || installation.processes.iter().all(|process| !process.is_running()).then_some(()));
     replace(&data, place, PLACE);
-    std::fs::create_dir_all(fixtures()).unwrap();
-    let archive = fixtures().join(format!("{}.tar.gz", env!("CARGO_PKG_VERSION")));
     tar(&["-C", place, "--exclude=ballast", "--exclude=logs", "-czf", archive.to_str().unwrap(), "."]);
 }
 
@@ -70,11 +96,26 @@ fn data_of_every_release_is_read() {
         installation.run(["up", "--detach", "--data", place]).ok();
         installation.adopt();
         let (source, copy) = (installation.scratch().join("source"), installation.scratch().join("copy"));
+        let check = |path: &str, length, seed| {
+            let digest = write_generated(&source, length, seed);
+            installation.run(["download", path, copy.to_str().unwrap()]).ok();
+            assert_eq!(digest_of(&copy), digest, "{path} of {}", archive.display());
+        };
         for length in LENGTHS {
-            let digest = write_generated(&source, length, length);
-            installation.run(["download", &format!("/admin/kept/{length}"), copy.to_str().unwrap()]).ok();
-            assert_eq!(digest_of(&copy), digest, "{length} bytes of {}", archive.display());
+            check(&format!("/admin/kept/{length}"), length, length);
+        }
+        if !MINIMAL.iter().any(|name| archive.ends_with(name)) {
+            for number in 0..SMALL_FILES {
+                check(&format!("/admin/small/{number}"), SMALL_BYTES, number);
+            }
+            let mut whoami = installation.command();
+            whoami.args(["whoami", "--json"]).envs([("DBFS_USER", "ann"), ("DBFS_PASSWORD", PASSWORD)]);
+            assert!(Ran::from(whoami.output().unwrap()).ok().out.contains("\"ann\""));
         }
         installation.run(["upload", source.to_str().unwrap(), "/admin/new"]).ok();
+        until("the supernodes to learn that the cluster is at the latest feature level", || {
+            let reported = installation.metric(&installation.leader_of("names"), "dbfs_cluster_feature_level");
+            reported > 1.0 && reported == installation.metric("alpha-1", "dbfs_raft_feature_level_known")
+        });
     }
 }

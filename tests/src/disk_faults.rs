@@ -32,8 +32,8 @@ pub struct DiskFaults {
 }
 
 impl DiskFaults {
-    /// Prepares faults for a server whose environment will contain [`DiskFaults::environment`]. `scratch` is for the files
-    /// of this type alone.
+    /// Prepares faults for a server whose environment will contain [`DiskFaults::environment`]. `scratch` is for the
+    /// files of this type alone.
     ///
     /// # Panics
     /// There is no C compiler.

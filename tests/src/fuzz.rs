@@ -170,8 +170,8 @@ pub fn run(targets: &[Target]) {
     }
 }
 
-/// Runs the targets under libFuzzer, which begins with their valid inputs (`tests/libfuzzer`). The first byte of an input selects
-/// the target.
+/// Runs the targets under libFuzzer, which begins with their valid inputs (`tests/libfuzzer`). The first byte of an
+/// input selects the target.
 #[cfg(fuzzing)]
 fn run_guided(targets: &[Target], corpus: &std::path::Path) {
     for (at, target) in targets.iter().enumerate() {

@@ -1,5 +1,6 @@
-//! Puts each server of an installation on a host of its own: a network namespace on a bridge. A cut drops packets without a word,
-//! so connections time out and back off as they do between machines. Only for a test that is [`isolate`](crate::isolate)d.
+//! Puts each server of an installation on a host of its own: a network namespace on a bridge. A cut drops packets
+//! without a word, so connections time out and back off as they do between machines. Only for a test that is
+//! [`isolate`](crate::isolate)d.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

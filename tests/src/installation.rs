@@ -104,7 +104,12 @@ impl Caller {
         I: IntoIterator<Item = S>,
         S: AsRef<OsStr>,
     {
-        Ran::from(self.command_of(&self.program).args(arguments).output().expect("dbfs runs"))
+        Ran::from(self.command().args(arguments).output().expect("dbfs runs"))
+    }
+
+    /// The command with the installation's profile.
+    pub fn command(&self) -> Command {
+        self.command_of(&self.program)
     }
 
     fn command_of(&self, program: &Path) -> Command {
@@ -347,7 +352,8 @@ impl Installation {
     /// Reads a metric of the process `name` from its endpoint, and returns the sum of its samples.
     ///
     /// # Panics
-    /// The endpoint does not answer, or `docs/reference/metrics.md` does not have the metric: its sum would be 0 whatever happens.
+    /// The endpoint does not answer, or `docs/reference/metrics.md` does not have the metric: its sum would be 0
+    /// whatever happens.
     pub fn metric(&self, name: &str, metric: &str) -> f64 {
         self.metric_with(name, metric, "")
     }

@@ -1,8 +1,8 @@
 //! The harness of the end-to-end tests, with real processes and faults, and of the fuzz targets ([`fuzz`]).
 //!
 //! **Owns**: starting an installation of the real binary on separate loopback ports in a temporary directory, running
-//! commands against it, killing and restarting single processes, cutting the network between them ([`Hosts`], [`Relay`]), failing their disks
-//! ([`DiskFaults`]), and cleaning up.
+//! commands against it, killing and restarting single processes, cutting the network between them ([`Hosts`],
+//! [`Relay`]), failing their disks ([`DiskFaults`]), and cleaning up.
 //!
 //! **Does not own**: anything inside a process. Tests observe only commands, exit codes, metrics and files.
 //!

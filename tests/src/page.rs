@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-/// Compares the page `docs/reference/NAME` with `fresh`. With `DBFS_WRITE_PAGES` in the environment it is written instead.
+/// Compares the page `docs/reference/NAME` with `fresh`. With `DBFS_WRITE_PAGES` in the environment it is written
+/// instead.
 ///
 /// # Panics
 /// They differ, or the page cannot be read or written.

@@ -1,8 +1,8 @@
 //! A network between the servers of an installation that a test can cut or slow down, each direction by itself.
 //!
 //! Every server binds a port that nobody knows, and advertises one at which this relay listens. What a cut holds back
-//! arrives once it ends, as TCP repeats what was lost. The relay finds out who opened a connection from the kernel's table of
-//! sockets, so that it needs no root and the servers run unchanged.
+//! arrives once it ends, as TCP repeats what was lost. The relay finds out who opened a connection from the kernel's
+//! table of sockets, so that it needs no root and the servers run unchanged.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,4 +1,5 @@
-//! The one way for tests to wait: poll a condition until it holds. [`until`] blocks, and [`eventually`] is its async form.
+//! The one way for tests to wait: poll a condition until it holds. [`until`] blocks, and [`eventually`] is its async
+//! form.
 //!
 //! An error is treated as transient: polling continues, and the timeout message reports the last error. A condition
 //! returns its error as `Err`, or passes it through [`transient`] if it returns an `Option`.

@@ -3,12 +3,13 @@
 //! | loop | period key | trigger | what it may change |
 //! |---|---|---|---|
 //! | [`load`] | - (1 s) | - | this node's view of its own CPU and memory |
-//! | [`heartbeat`] | `heartbeat_period` | a new leader; orders carried out | the node's view of its cluster; through [`leader_orders`], which a heartbeat never waits for: the epoch on the disks, ordered drops |
+//! | [`heartbeat`] | `heartbeat_period` | a new leader; finished orders | the node's view of its cluster |
+//! | [`leader_orders`] | - | a heartbeat reply, without blocking heartbeats | the disks' epoch; drops replicas |
 //! | [`ticket_rules`] | `registry_period` | - | the node's view of the names layer |
 //! | [`copies`] | - | the leader has copies to make | on the disks: new replicas |
-//! | [`small_files`] | - (0.5 s) | this node leads, and the supernodes hold too many small files | creates uploads, like a client |
+//! | [`small_files`] | - (0.5 s) | on the leader: the supernodes hold too many small files | creates uploads |
 //! | [`scrub`] | `scrub_period` | - | marks damaged records |
-//! | [`inventory`] | `inventory_period` | `inventory_delay` after the start, or after a new leader | on the disks: ordered drops |
+//! | [`inventory`] | `inventory_period` | `inventory_delay` after the start or a new leader | drops replicas |
 //!
 //! Updates [`crate::node`]. Makes no decisions: orders come from a leader and carry its epoch, and the node refuses
 //! epochs below the highest one that its disks have recorded (P7).

@@ -1,7 +1,9 @@
-//! While this node leads: takes over small files from supernodes that hold too many of them (`docs/internals/decisions.md#inline-files`).
+//! While this node leads: takes over small files from supernodes that hold too many of them
+//! (`docs/internals/decisions.md#inline-files`).
 //!
-//! The leader acts as the client of an upload that the supernodes have opened: it plans the one chunk, sends it to the primary and
-//! seals it. Invariant (P1): the supernodes keep the content until they publish the upload, so that any step may fail.
+//! The leader acts as the client of an upload that the supernodes have opened: it plans the one chunk, sends it to the
+//! primary and seals it. Invariant (P1): the supernodes keep the content until they publish the upload, so that any
+//! step may fail.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

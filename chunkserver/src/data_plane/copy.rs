@@ -92,7 +92,8 @@ async fn copy_chunk(plane: &DataPlane, copy: &PlannedCopy) -> Result<Stored, Fai
     Ok(stored)
 }
 
-/// Appends a small chunk to `writer`. All small copies from `node` share one connection, and their requests leave in batches.
+/// Appends a small chunk to `writer`. All small copies from `node` share one connection, and their requests leave in
+/// batches.
 async fn fetch_small(
     plane: &DataPlane,
     copy: &PlannedCopy,

@@ -1,8 +1,8 @@
 //! The bulk data plane: transfers chunk bytes between clients, this node's disks, and the node of the other replica.
 //!
 //! [`server`] accepts connections and admits requests, [`write`] receives a chunk and forwards it to the delegate,
-//! [`read`] sends a chunk, [`copy`] fetches one from another node and is throttled under client load ([`copy_pace`]). The frames are those of `proto::bulk`;
-//! docs/internals/formats.md specifies them. Read [`server`] first.
+//! [`read`] sends a chunk, [`copy`] fetches one from another node and is throttled under client load ([`copy_pace`]).
+//! The frames are those of `proto::bulk`; docs/internals/formats.md specifies them. Read [`server`] first.
 
 pub mod server;
 

@@ -1,5 +1,5 @@
-//! The disks of a node, and the parts of the process that work on them: the data plane, and the loops that report to the
-//! leader.
+//! The disks of a node, and the parts of the process that work on them: the data plane, and the loops that report to
+//! the leader.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -27,8 +27,8 @@ pub struct RestoredNode {
 /// Prepares a stopped node to rejoin its cluster, at its next start, as the node that owns its disks. With `dry_run`,
 /// only checks whether that is possible.
 ///
-/// Errors: [`Error::Config`] if the disks cannot be read, are in use, or belong to no node or to several; [`Error::Group`] as
-/// [`restore_member`].
+/// Errors: [`Error::Config`] if the disks cannot be read, are in use, or belong to no node or to several;
+/// [`Error::Group`] as [`restore_member`].
 pub async fn restore(config: &Config, seams: &Seams, dry_run: bool) -> Result<RestoredNode, Error> {
     config.validate()?;
     let (owner, empty) = owner_of_disks(config).await?;

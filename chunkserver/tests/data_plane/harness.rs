@@ -109,7 +109,6 @@ impl Cluster {
         settings: DataPlaneSettings,
         network: Network,
     ) -> Self {
-        tls::install_provider();
         let authority = Authority::open_or_create(directory.path()).unwrap();
         let clock = Clock::real();
         let key = DataPlaneKey::new(KeyId::new(1), &[7; 32]);

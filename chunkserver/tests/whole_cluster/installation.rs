@@ -118,7 +118,6 @@ impl Installation {
     }
 
     async fn start_on(store: StoreConfig, capacity_bytes: Option<ByteCount>, change: impl Fn(&mut Timings)) -> Self {
-        tls::install_provider();
         if std::env::var("DBFS_LOG").is_ok() {
             let _ = common::telemetry::start("info");
         }

@@ -83,7 +83,8 @@ async fn lose_records(installation: &mut Installation, node: usize) {
     installation.live_nodes(3).await;
 }
 
-/// Waits until two copies of each chunk of version 1 can be read. `missed` is called with the grant of each that cannot.
+/// Waits until two copies of each chunk of version 1 can be read. `missed` is called with the grant of each that
+/// cannot.
 pub(crate) async fn two_copies_are_read(
     installation: &Installation,
     node: usize,

@@ -7,16 +7,17 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use common::error::Kind;
-use common::ids::{ClusterId, Digest, DiskId, IdempotencyKey, NodeId, UploadId, VersionId};
+use common::ids::{AttemptId, ClusterId, Digest, DiskId, IdempotencyKey, NodeId, UploadId, UserId, VersionId};
 use common::net::Network;
 use common::path::RemotePath;
 use common::random::Random;
 use common::shutdown::Shutdown;
-use common::time::{Clock, WallTime};
+use common::time::{Clock, ClusterTime, WallTime};
 use common::units::ByteCount;
 use dbfs_client::download::{
     ByteRange, DamagedFile, DownloadOptions, DownloadReport, MissingRange, PlacedChunk, PlacedCopy, Placement,

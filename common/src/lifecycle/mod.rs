@@ -14,7 +14,8 @@
 //! |---|---|---|
 //! | [`Session`] | open -> published, refused or aborted | names log |
 //! | [`Upload`] | open -> sealed or abandoned | cluster log |
-//! | [`Version`] | sealed -> published or refused; published <-> trashed -> released; refused, released -> gone | names log; gone: cluster log |
+//! | [`Version`] | sealed -> published or refused; published <-> trashed -> released | names log |
+//! | [`Version`] | refused or released -> gone | cluster log |
 //! | [`Chunk`] | live <-> marked -> doomed -> dropped | cluster log |
 //! | [`Replica`] | writing -> stored <-> suspect -> leaving -> tombstoned | cluster log; tombstoned: the node |
 //! | [`Node`] | joining -> live <-> suspect -> dead -> joining; live <-> draining -> drained -> gone | cluster log |

@@ -168,7 +168,8 @@ pub struct CertificateContent {
 }
 
 impl CertificateContent {
-    /// 2000-01-01 to 2099-12-31: wide enough that a wrong clock locks nobody out. Renewal, not expiry, retires an identity.
+    /// 2000-01-01 to 2099-12-31: wide enough that a wrong clock locks nobody out. Renewal, not expiry, retires an
+    /// identity.
     pub(super) const ALWAYS: (WallTime, WallTime) =
         (WallTime::from_millis(946_684_800_000), WallTime::from_millis(4_102_358_400_000));
 

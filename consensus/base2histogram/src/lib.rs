@@ -1,7 +1,9 @@
-//! Replaces openraft's dependency of this name by histograms that record nothing (`[patch]` in the workspace's manifest).
+//! Replaces openraft's dependency of this name by histograms that record nothing (`[patch]` in the workspace's
+//! manifest).
 //!
-//! openraft creates histograms even without its feature `runtime-stats`, which alone reads them. The first real histogram builds
-//! look-up tables for all 16 precisions: 25 MiB that every server keeps. This crate has only what openraft names without that feature.
+//! openraft creates histograms even without its feature `runtime-stats`, which alone reads them. The first real
+//! histogram builds look-up tables for all 16 precisions: 25 MiB that every server keeps. This crate has only what
+//! openraft names without that feature.
 
 use std::fmt;
 use std::marker::PhantomData;

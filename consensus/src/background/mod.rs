@@ -6,8 +6,9 @@
 //! | `voters` | 500 ms | the leader | adds, promotes, replaces and removes members |
 //! | `levels` | 1 s | the leader | raises the feature level once all members know a higher one |
 //! | `presence` | 1 s | every member | announces this member's record; learns the addresses of others |
-//! | `maintenance` | 1 s | every member | fsyncs the state machine, purges the log, verifies pages (`scrub`), measures disk space |
-//! | `ticks` | a change; half of `timings.election_min`, or `timings.heartbeat` | every member | stops Raft's timer while the leader is heard; sends the leader's heartbeats |
+//! | `maintenance` | 1 s | every member | fsyncs the state, purges the log, scrubs pages, measures disk space |
+//! | `ticks` | half of `timings.election_min` | followers | stops Raft's timer while the leader is heard |
+//! | `ticks` | `timings.heartbeat` | the leader | sends heartbeats |
 //! | `publish` | a change; 500 ms | every member | the status that watchers receive |
 
 pub(crate) mod leadership;

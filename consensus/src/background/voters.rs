@@ -130,7 +130,8 @@ async fn execute(proposer: &LogProposer, step: Step, view: &View) -> Result<(), 
 }
 
 /// Removes a member that has lost its log from the Raft configuration, as voter and as learner. Returns once the
-/// removal is committed. From then on, no member relies on its earlier acknowledgements or votes (`docs/internals/decisions.md#rejoining-after-damage`). [`run`] adds it again as a learner.
+/// removal is committed. From then on, no member relies on its earlier acknowledgements or votes
+/// (`docs/internals/decisions.md#rejoining-after-damage`). [`run`] adds it again as a learner.
 pub(crate) async fn remove(proposer: &LogProposer, node: u64) -> Result<(), Error> {
     let mut membership = {
         let metrics = proposer.raft.server_metrics();

@@ -102,7 +102,8 @@ impl<M: Machine> Group<M> {
         Box::pin(self.run_query(freshness, kind, query).map_ok(typed))
     }
 
-    /// Boxed and not generic over the query, so that it is compiled once, and not for each caller (`docs/contributing.md#build-time`).
+    /// Boxed and not generic over the query, so that it is compiled once, and not for each caller
+    /// (`docs/contributing.md#build-time`).
     fn run_query(
         &self,
         freshness: Freshness,

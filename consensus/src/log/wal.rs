@@ -2,8 +2,9 @@
 //! ignores the rest. That is correct after a crash, when the last transaction may be torn. But if the medium damaged an
 //! earlier frame, durable transactions are silently lost. ([`super::end_mark`] detects a loss at the very end.)
 //!
-//! The two can be told apart because every commit to `log.db` is fsynced before the next one begins (`synchronous=FULL`):
-//! a crash tears at most one transaction. The format is that of <https://www.sqlite.org/fileformat2.html#walformat>.
+//! The two can be told apart because every commit to `log.db` is fsynced before the next one begins
+//! (`synchronous=FULL`): a crash tears at most one transaction. The format is that of
+//! <https://www.sqlite.org/fileformat2.html#walformat>.
 
 use std::io;
 use std::path::Path;

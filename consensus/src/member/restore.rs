@@ -1,4 +1,5 @@
-//! Restores the group membership of a node that has lost its data directory (`docs/internals/decisions.md#rejoining-after-damage`).
+//! Restores the group membership of a node that has lost its data directory
+//! (`docs/internals/decisions.md#rejoining-after-damage`).
 //!
 //! Invariant (P1): the member's votes and acknowledgements are lost. The identity written here therefore has no nonce.
 //! When `start.rs` finds such an identity, it asks the group to remove the member from the Raft configuration before

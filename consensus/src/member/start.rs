@@ -2,7 +2,8 @@
 //!
 //! Invariants:
 //! - A group is founded once: only with an empty directory, only if the settings say so, and only if the
-//!   processes at all other addresses in `join` belong to none (`founding.rs`). The cluster id is durable before the first entry.
+//!   processes at all other addresses in `join` belong to none (`founding.rs`). The cluster id is durable before the
+//!   first entry.
 //! - A join request carries a nonce that is already durable, so that a retry after a lost reply creates no second
 //!   member.
 //! - From [`Stage::Member`] on, the member starts with an empty log only after the group has removed it from the Raft
@@ -11,8 +12,8 @@
 //! - A member does not stand for election until its log contains its own join entry. Otherwise a member that rejoined
 //!   with an empty log could elect itself, because an early Raft configuration may list it as the only voter.
 //! - A member is bound to its key ([`OwnKey`]), which is durable before it joins.
-//! - Only one process acts as a given member ([`duplicate_identity`]): a copied directory does not start while the original runs,
-//!   and an old copy never starts.
+//! - Only one process acts as a given member ([`duplicate_identity`]): a copied directory does not start while the
+//!   original runs, and an old copy never starts.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,8 +1,9 @@
-//! Sends the heartbeats for one member on a stream that stays open. Every linearizable read waits for a heartbeat, and a new
-//! stream costs several times as much as a message on an open one.
+//! Sends the heartbeats for one member on a stream that stays open. Every linearizable read waits for a heartbeat, and
+//! a new stream costs several times as much as a message on an open one.
 //!
-//! Invariant (P2): a heartbeat gets its own reply, never the late reply to an earlier one, which would confirm a leadership that
-//! may have ended since. So a stream carries another heartbeat only after the previous one was answered.
+//! Invariant (P2): a heartbeat gets its own reply, never the late reply to an earlier one, which would confirm a
+//! leadership that may have ended since. So a stream carries another heartbeat only after the previous one was
+//! answered.
 
 use std::time::Duration;
 
@@ -34,8 +35,8 @@ struct OpenStream {
 }
 
 impl Heartbeats {
-    /// Sends `heartbeat`, on a stream from `open` if there is none or it has broken. Returns `None` if the member ends the stream
-    /// without a reply. Dropping the future closes the stream.
+    /// Sends `heartbeat`, on a stream from `open` if there is none or it has broken. Returns `None` if the member ends
+    /// the stream without a reply. Dropping the future closes the stream.
     pub(super) async fn send<F: Future<Output = RpcResult<ReplyStream>>>(
         &mut self,
         heartbeat: AppendEntriesRequest<Types>,

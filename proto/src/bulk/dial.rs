@@ -270,7 +270,8 @@ impl Connection {
         while_moving(&self.clock, limit, count, writing, || reader.buffer_arrived()).await
     }
 
-    /// Fills `into` with the data of the last frame, whose head is `head`, and verifies it (P3). Reports progress to the sender.
+    /// Fills `into` with the data of the last frame, whose head is `head`, and verifies it (P3). Reports progress to
+    /// the sender.
     pub(super) async fn receive(&mut self, attempt: AttemptId, head: &DataHead, into: &mut [u8]) -> Result<(), Error> {
         let node = self.target.node;
         let (reader, writer, activity) = (&mut self.reader, &mut self.writer, &self.activity);

@@ -1,8 +1,9 @@
 //! The accept loop of the control plane.
 //!
 //! Invariant (P10): a slow, silent or hostile peer never delays the next connection, and clients cannot use the
-//! connection slots reserved for nodes ([`ConnectionSlots`]). Handshakes and client connections run on a separate runtime,
-//! because the tasks of one runtime share a queue in which a heartbeat would wait behind a flood of client requests.
+//! connection slots reserved for nodes ([`ConnectionSlots`]). Handshakes and client connections run on a separate
+//! runtime, because the tasks of one runtime share a queue in which a heartbeat would wait behind a flood of client
+//! requests.
 
 use std::io;
 use std::pin::Pin;
@@ -66,8 +67,8 @@ common::settings! {
 }
 
 /// Serves `routes` on `listener` until `shutdown` is triggered; then running calls have `shutdown_grace` to end.
-/// Requests carry their [`Peer`] among their extensions. Callers with a certificate of the installation are served on the
-/// current runtime, all others on `clients`.
+/// Requests carry their [`Peer`] among their extensions. Callers with a certificate of the installation are served on
+/// the current runtime, all others on `clients`.
 ///
 /// # Errors
 /// The server failed; the listener is closed.

@@ -1,4 +1,5 @@
-//! Checks access by certificate, limits of connections and messages, and shutdown, over loopback with real certificates.
+//! Checks access by certificate, limits of connections and messages, and shutdown, over loopback with real
+//! certificates.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -108,7 +108,8 @@ impl Call {
         }
     }
 
-    /// Checks that this supernode leads, and that the peer is the leader of cluster `id` in `epoch`. Returns the supernode's epoch.
+    /// Checks that this supernode leads, and that the peer is the leader of cluster `id` in `epoch`. Returns the
+    /// supernode's epoch.
     pub(super) async fn require_cluster_leader(&self, id: ClusterId, epoch: Epoch) -> Result<Epoch, RpcError> {
         let ours = self.context.leading()?;
         let cluster = self.context.registered(ours, id).await?;

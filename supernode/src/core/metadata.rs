@@ -26,8 +26,8 @@ pub(crate) struct Metadata(BTreeMap<String, String>);
 
 impl Metadata {
     /// Checks `entries` against the limits.
-    /// Errors: `Invalid`: too many entries, too many bytes, an empty key or one with control characters, or an invalid value
-    /// for a key that is reserved for the system.
+    /// Errors: `Invalid`: too many entries, too many bytes, an empty key or one with control characters, or an invalid
+    /// value for a key that is reserved for the system.
     pub(crate) fn new(entries: impl IntoIterator<Item = (String, String)>) -> Result<Self, Refusal> {
         let all: BTreeMap<String, String> = entries.into_iter().collect();
         let refuse = |message: String| Err(Refusal::invalid(ErrorCode::Metadata, message));

@@ -1,4 +1,5 @@
-//! The search index: finds the ranges of file names that may contain a text (`docs/internals/decisions.md#search-index`).
+//! The search index: finds the ranges of file names that may contain a text
+//! (`docs/internals/decisions.md#search-index`).
 //!
 //! Each supernode derives its index from its tables, asynchronously and in a separate database. The index only speeds
 //! up searches: while it is missing, damaged or being built, they walk the tree.

@@ -243,8 +243,8 @@ fn create_name_changes(connection: &Connection) -> rusqlite::Result<()> {
     })
 }
 
-/// From this feature level on, the names group keeps the content of small files and the latest changes of names, and the role of a
-/// user can be changed.
+/// From this feature level on, the names group keeps the content of small files and the latest changes of names, and
+/// the role of a user can be changed.
 pub(crate) const SECOND: FeatureLevel = FeatureLevel::new(2);
 
 /// Added by feature level [`THIRD`]: the uploads that move content from `contents` to clusters.

@@ -1,5 +1,5 @@
-//! Callers at the control ports who send requests without their end, requests that become large when they are decoded, and
-//! who take no replies. The memory of the servers stays within its limit, and an honest client is served.
+//! Callers at the control ports who send requests without their end, requests that become large when they are decoded,
+//! and who take no replies. The memory of the servers stays within its limit, and an honest client is served.
 
 use futures::stream::{self, StreamExt};
 use proto::names::v1::{ListReply, ListRequest, MakeDirectoryRequest};
@@ -99,7 +99,6 @@ fn users(known: &Arc<Known>) -> Vec<Crowd> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_message_takes_a_servers_memory() {
-    common::tls::install_provider();
     let _reservation = reserve(CROWD_PROCESSES);
     let installation = Arc::new(Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 2 }));
     let known = Arc::new(prepare(&installation, "mallory").await);

@@ -43,15 +43,16 @@ const SILENT: usize = 300;
 const CALLERS: usize = 8;
 /// Requests of each kind and account that are under way at the same time on one connection.
 const REQUESTS: usize = 200;
-/// Connections of each account to data ports that do nothing further. Those of two accounts are more than there are places.
+/// Connections of each account to data ports that do nothing further. Those of two accounts are more than there are
+/// places.
 const HELD: usize = 150;
 /// No buffer on the way holds the hostile user's file.
 const FILE_BYTES: u64 = 48 << 20;
 
 /// What a process may have more after a crowd than before, in bytes.
 const MEMORY_KEPT_MAX: f64 = 64.0 * 1024.0 * 1024.0;
-/// The same for a node that has served transfers: its allocator keeps some of the buffers for writes and reads, of which
-/// there are up to 128 MiB each.
+/// The same for a node that has served transfers: its allocator keeps some of the buffers for writes and reads, of
+/// which there are up to 128 MiB each.
 const BUFFERS_KEPT_MAX: f64 = 4.0 * MEMORY_KEPT_MAX;
 
 /// Hostile callers of one kind, and how often they have acted.
@@ -74,7 +75,8 @@ pub(crate) fn crowd(
             loop {
                 act(number).await;
                 acts.fetch_add(1, Ordering::Relaxed);
-                // When a test fails, its runtime ends: every act then fails at once, and only a task that yields can be stopped.
+                // When a test fails, its runtime ends: every act then fails at once, and only a task that yields can be
+                // stopped.
                 tokio::task::yield_now().await;
             }
         })
@@ -319,8 +321,8 @@ pub(crate) fn floods(known: &Arc<Known>) -> Vec<Crowd> {
     ]
 }
 
-/// Serves the honest client while `crowds` act, and runs `check` after each round. The crowds continue until `has_effect` is content
-/// with how often each has acted.
+/// Serves the honest client while `crowds` act, and runs `check` after each round. The crowds continue until
+/// `has_effect` is content with how often each has acted.
 async fn besiege(
     installation: &Arc<Installation>,
     source: &str,
@@ -412,7 +414,6 @@ fn memory(installation: &Installation) -> Vec<f64> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_honest_client_is_served_in_every_crowd() {
-    common::tls::install_provider();
     let _reservation = reserve(CROWD_PROCESSES);
     let installation = Arc::new(Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 3 }));
     let known = Arc::new(prepare(&installation, "mallory").await);

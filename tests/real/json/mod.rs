@@ -14,8 +14,8 @@ use serde_json::Value;
 
 use page::Page;
 
-/// The smallest installation that still works after it has lost a cluster, and in which a node can be drained and another can
-/// have its vote.
+/// The smallest installation that still works after it has lost a cluster, and in which a node can be drained and
+/// another can have its vote.
 const SHAPE: Shape = Shape { supernodes: 1, clusters: 2, nodes: 4 };
 
 struct Contract {
@@ -85,8 +85,8 @@ impl Contract {
         std::os::unix::fs::symlink("a", at("TREE/link")).unwrap();
     }
 
-    /// Expands a word of a row: a word in capitals is a local file, `@` the address of a supernode, `@data` the directory of the installation, `#` the fingerprint of
-    /// its CA.
+    /// Expands a word of a row: a word in capitals is a local file, `@` the address of a supernode, `@data` the
+    /// directory of the installation, `#` the fingerprint of its CA.
     fn word(&self, word: &str) -> String {
         let first = word.split('/').next().unwrap_or_default();
         if first.len() > 1 && first.chars().all(|c| c.is_ascii_uppercase()) {

@@ -90,7 +90,8 @@ fn on(n: u32, text: &str) -> String {
 struct Site(Reader);
 
 impl Site {
-    /// Creates the network, a file to store, and the package that the page shows for `build`, of the program under test.
+    /// Creates the network, a file to store, and the package that the page shows for `build`, of the program under
+    /// test.
     fn create(build: &Command) -> Self {
         let mut site = Self(Reader { shell: Shell::open_in(&ISOLATED), replaced: Vec::new() });
         let (root, program) = (root().display().to_string(), dbfs_binary().display().to_string());

@@ -1,8 +1,8 @@
 # Machines for the commands of docs/install/linux.md, with stand-ins for apt, ssh, sudo and systemctl.
 #
-# `machines.rs` reads this file into a shell that has namespaces of its own for the network, mounts and processes, so that
-# everything ends with that shell. Machine N has the address 10.0.0.N, a host name, and the files below $MACHINES/N as its /etc
-# and /var/lib. All machines share the working directory.
+# `machines.rs` reads this file into a shell that has namespaces of its own for the network, mounts and processes, so
+# that everything ends with that shell. Machine N has the address 10.0.0.N, a host name, and the files below $MACHINES/N
+# as its /etc and /var/lib. All machines share the working directory.
 
 export MACHINES=$HOME/machines PATH=$PATH:/usr/sbin:/sbin
 

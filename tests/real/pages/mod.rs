@@ -44,8 +44,8 @@ const NOT_RUN: [(&str, &str); 5] = [
     ("docs/operate/monitoring.md", "needs Prometheus and Grafana; `monitoring.rs` tests the rules with Prometheus"),
 ];
 
-/// Commands that are not run wherever they are: programs that are not on every machine or need its administrator, and what
-/// needs a node without a vote.
+/// Commands that are not run wherever they are: programs that are not on every machine or need its administrator, and
+/// what needs a node without a vote.
 const LEFT_OUT: [&str; 9] = [
     "curl",
     "dbfs cluster remove-voter GROUP",

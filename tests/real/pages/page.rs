@@ -1,7 +1,7 @@
 //! The commands of a page, with the output that it shows.
 //!
-//! In a block of `console`, lines after `$ ` are commands, and the others show what they print. A block of `bash` is one
-//! command, and fails at its first step that does. A comment right before a block concerns the test alone:
+//! In a block of `console`, lines after `$ ` are commands, and the others show what they print. A block of `bash` is
+//! one command, and fails at its first step that does. A comment right before a block concerns the test alone:
 //! `<!-- before: COMMANDS -->` makes what a reader has already; `<!-- not run: REASON -->` leaves the block out.
 
 /// One command as the page has it.
@@ -55,7 +55,8 @@ fn block(comment: &str, mut commands: Vec<Command>) -> Block {
     Block::Run(commands)
 }
 
-/// The commands of a `console` block. One goes on in the next line after a backslash, and until the `EOF` that it names.
+/// The commands of a `console` block. One goes on in the next line after a backslash, and until the `EOF` that it
+/// names.
 fn console(body: &[&str]) -> Vec<Command> {
     let mut commands: Vec<Command> = Vec::new();
     for line in body {
@@ -84,7 +85,8 @@ impl Command {
         self.text.contains("after a few seconds")
     }
 
-    /// Whether `printed` and the exit code are what the page shows. Words are compared; one with `...` stands for any words.
+    /// Whether `printed` and the exit code are what the page shows. Words are compared; one with `...` stands for any
+    /// words.
     pub(super) fn fits(&self, printed: &str, code: i32) -> bool {
         let words = |text: &'_ str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
         let succeeds = !self.shown.starts_with("error[");

@@ -356,8 +356,8 @@ fn manifest(version: u64, ticket: &[u8]) -> files::GetManifestRequest {
     files::GetManifestRequest { ticket: ticket.to_vec().into(), version, first_index: 0, limit: None }
 }
 
-/// Uses the grant for `operation`. Users show their own ones. Those between nodes are good, and every caller has them and
-/// says that it is the node that they name.
+/// Uses the grant for `operation`. Users show their own ones. Those between nodes are good, and every caller has them
+/// and says that it is the node that they name.
 pub(crate) async fn transfer(world: &World, caller: &Caller, operation: Operation) -> Result<(), Error> {
     let (forwarded, me) = (AttemptId::new(world.epoch, 1), Some(world.data.node));
     let between_nodes = |attempt| world.grant(operation, attempt).seal(&world.key);

@@ -53,7 +53,6 @@ fn every_limit_has_its_row() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_caller_gets_what_the_table_says() {
-    common::tls::install_provider();
     table::check_frames();
     let grants = table::grants();
     let methods = table::methods();

@@ -36,7 +36,8 @@ pub(super) enum Fault {
     CutTo(Server),
     /// Both.
     Isolate(Server),
-    /// The server and the other servers do not hear each other, while clients reach all: it may go on as the leader that it was.
+    /// The server and the other servers do not hear each other, while clients reach all: it may go on as the leader
+    /// that it was.
     Separate(Server),
     /// The first server does not hear the second one.
     CutBetween(Server, Server),

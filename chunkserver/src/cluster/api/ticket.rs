@@ -15,7 +15,8 @@ use crate::cluster::Cluster;
 const CHUNK_BYTES_MIN: u64 = 1024;
 
 impl Cluster {
-    /// Checks that the verified ticket is for the upload `upload` at this cluster. Returns its content and its principal.
+    /// Checks that the verified ticket is for the upload `upload` at this cluster. Returns its content and its
+    /// principal.
     /// Errors: the ticket is for something else.
     pub(super) fn upload_ticket(&self, ticket: Body, upload: u64) -> Result<(Upload, Principal), RpcError> {
         let principal = ticket.principal();
@@ -31,8 +32,8 @@ impl Cluster {
         Ok((said, principal))
     }
 
-    /// Checks that the verified ticket allows reading `version` at this cluster. Returns the number under which this cluster
-    /// knows the version, and the principal.
+    /// Checks that the verified ticket allows reading `version` at this cluster. Returns the number under which this
+    /// cluster knows the version, and the principal.
     /// Errors: as [`Cluster::upload_ticket`].
     pub(super) fn read_ticket(&self, ticket: Body, version: u64) -> Result<(VersionId, Principal), RpcError> {
         let principal = ticket.principal();

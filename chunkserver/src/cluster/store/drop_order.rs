@@ -83,7 +83,8 @@ fn replicas(tables: &Connection, query: &str, parameters: impl Params) -> rusqli
     Ok(found.into_iter().map(|(attempt, generation)| ReplicaId::new(attempt, generation)).collect())
 }
 
-/// Orders the drop of a replica. A later order replaces an earlier one: a surplus copy of a chunk that is doomed is useless.
+/// Orders the drop of a replica. A later order replaces an earlier one: a surplus copy of a chunk that is doomed is
+/// useless.
 pub(super) fn add(tables: &Connection, of: &ReplicaRow, reason: Reason, due: ClusterTime) -> rusqlite::Result<()> {
     let statement = "INSERT OR REPLACE INTO drops (disk, attempt, generation, due_millis, surplus)
                      VALUES (?1, ?2, ?3, ?4, ?5)";

@@ -70,7 +70,6 @@ impl Member {
     }
 
     pub(super) async fn start_with(change: impl FnOnce(&mut Config)) -> Self {
-        tls::install_provider();
         let directory = tempfile::tempdir().unwrap();
         let authority = Authority::open_or_create(directory.path()).unwrap();
         let load = |role: Role, name: &str| {

@@ -95,7 +95,8 @@ impl SettledRanges {
         self.contents.insert((disk, range.first), range);
     }
 
-    /// Records that the leader of `epoch` has settled all `items`, which are whole ranges and follow `after` on the disk.
+    /// Records that the leader of `epoch` has settled all `items`, which are whole ranges and follow `after` on the
+    /// disk.
     pub(super) fn add(&mut self, epoch: Epoch, mut after: Option<ReplicaId>, items: &[InventoryItem]) {
         for range in items.chunk_by(|one, next| first_of(one) == first_of(next)) {
             if let (Some(first), Some(content)) = (range.first(), RangeContent::of(after, range)) {

@@ -70,7 +70,8 @@ impl ReadHeat {
         self.state.lock().hot.contains(&attempt)
     }
 
-    /// Returns the hot chunks of a node with `records` chunks, the hottest first. Begins the next window when one is over.
+    /// Returns the hot chunks of a node with `records` chunks, the hottest first. Begins the next window when one is
+    /// over.
     pub(crate) fn hot(&self, records: u64, now: Instant) -> Vec<AttemptId> {
         let mut state = self.state.lock();
         let lasted = now.since(state.since);

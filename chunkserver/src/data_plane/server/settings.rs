@@ -33,8 +33,8 @@ common::settings! {
         pub transfer_grace: Span = Span::seconds(60),
         /// A put or a get with a lower average rate is ended, because it holds memory that others need.
         pub bytes_per_second_min: ByteCount = ByteCount::new(2 << 10),
-        /// Time limit for one disk operation of a put, and for the time from its last byte to the receipt. The put fails
-        /// if a disk takes longer.
+        /// Time limit for one disk operation of a put, and for the time from its last byte to the receipt. The put
+        /// fails if a disk takes longer.
         pub finish_timeout: Span = Span::seconds(15),
         /// Requests in progress on one connection.
         pub requests_per_connection_max: u32 = 512,

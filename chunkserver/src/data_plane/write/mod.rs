@@ -45,8 +45,8 @@ impl From<Failure> for Ended {
     }
 }
 
-/// Awaits one step of one replica. If it exceeds `finish_timeout`, the put or the copy fails with an error that names the node
-/// `replica_node`.
+/// Awaits one step of one replica. If it exceeds `finish_timeout`, the put or the copy fails with an error that names
+/// the node `replica_node`.
 pub(crate) async fn in_time<T>(
     plane: &DataPlane,
     replica_node: NodeId,

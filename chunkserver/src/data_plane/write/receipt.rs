@@ -11,8 +11,8 @@ use super::admitted_put::AdmittedPut;
 use crate::data_plane::server::DataPlane;
 use chunkstore::record::Stored;
 
-/// Signs this node's statement that `stored` is on stable storage, and adds that of the delegate, if there is one. Fails
-/// if the delegate's signature is not genuine or covers another statement.
+/// Signs this node's statement that `stored` is on stable storage, and adds that of the delegate, if there is one.
+/// Fails if the delegate's signature is not genuine or covers another statement.
 pub(super) fn of(
     plane: &DataPlane,
     admitted: &AdmittedPut,

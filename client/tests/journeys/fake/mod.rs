@@ -17,7 +17,7 @@ use client::{Client, Settings};
 use common::net::Network;
 use common::shutdown::Shutdown;
 use common::time::Clock;
-use common::tls::{ALPN_BULK, ALPN_CONTROL, Authority, Identity, Reloadable, Role, install_provider};
+use common::tls::{ALPN_BULK, ALPN_CONTROL, Authority, Identity, Reloadable, Role};
 use proto::files::v1::files_server::FilesServer;
 use proto::names::v1::names_server::NamesServer;
 use proto::trash::v1::trash_server::TrashServer;
@@ -48,7 +48,6 @@ impl Drop for Fake {
 impl Fake {
     /// Starts `supernodes` supernodes and one cluster of `nodes` nodes. The first of each leads.
     pub(crate) async fn start(supernodes: usize, nodes: usize) -> Self {
-        install_provider();
         let directory = tempfile::tempdir().unwrap();
         let authority = Authority::open_or_create(directory.path()).unwrap();
         let issue = |role: &Role, name: &str| {

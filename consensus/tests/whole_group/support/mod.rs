@@ -10,7 +10,7 @@ use common::net::{Listen, Network};
 use common::random::Random;
 use common::shutdown::Shutdown;
 use common::time::Clock;
-use common::tls::{self, ALPN_CONTROL, Authority, Identity, Reloadable, Role};
+use common::tls::{ALPN_CONTROL, Authority, Identity, Reloadable, Role};
 use dbfs_consensus::{
     CommandContext, Error, Group, GroupStatus, Limits, Machine, MemberRecord, Settings, SpaceUse, Timings,
 };
@@ -106,7 +106,6 @@ pub struct Installation {
 
 impl Installation {
     pub fn new() -> Arc<Self> {
-        tls::install_provider();
         if std::env::var("DBFS_LOG").is_ok() {
             let _ = common::telemetry::start("info");
         }
@@ -197,7 +196,8 @@ impl Node {
         Ok(())
     }
 
-    /// Closes the listener until the node starts. Others then find its address unreachable, and do not wait for an answer.
+    /// Closes the listener until the node starts. Others then find its address unreachable, and do not wait for an
+    /// answer.
     pub fn vacate(&mut self) {
         self.listener = None;
     }
@@ -340,7 +340,8 @@ pub fn running(nodes: &[Node]) -> Vec<&Group<Counters>> {
     running.map(Node::group).collect()
 }
 
-/// Repeats `read` while it asks for that, as callers do: a member that has just started may not have heard of a leader yet.
+/// Repeats `read` while it asks for that, as callers do: a member that has just started may not have heard of a leader
+/// yet.
 pub async fn retry_read<T>(read: impl AsyncFn() -> Result<T, Error>) -> T {
     eventually("a read", async || match read().await {
         Err(error @ Error::Retry { .. }) => Err(error),

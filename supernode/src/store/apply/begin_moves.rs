@@ -1,4 +1,5 @@
-//! Opens uploads that move the content of the oldest inline files to a cluster (`docs/internals/decisions.md#inline-files`).
+//! Opens uploads that move the content of the oldest inline files to a cluster
+//! (`docs/internals/decisions.md#inline-files`).
 //!
 //! A move is an ordinary upload without a user, so it ends, is reported and is reclaimed like any other. Only its
 //! publication differs (`finish_move.rs`). Until then the names group keeps the content.

@@ -12,7 +12,8 @@
 //! | PutFile | `put_file` | -> session.published, version.published, version.trashed |
 //! | BeginMoves | `begin_moves` | -> session open, session.aborted |
 //! | CloseUploads, ReserveUploads, RecordUploads | `opening` | -> session open |
-//! | AbortUpload, AbandonedUploads, ExpireSessions | `abort_upload` `abandoned_uploads` `expire_sessions` | session.aborted |
+//! | AbortUpload, AbandonedUploads | `abort_upload` `abandoned_uploads` | session.aborted |
+//! | ExpireSessions | `expire_sessions` | session.aborted |
 //! | Publish | `publish` `finish_move` | session.published, session.refused, version.published, version.trashed |
 //! | Forget | `forget` | deletes rows that no accepted key can ask for |
 //! | MakeDirectory, Rename, Delete | `make_directory` `rename` `delete` | version.trashed |

@@ -32,7 +32,6 @@ pub struct Installation {
 
 impl Installation {
     pub fn new() -> Arc<Self> {
-        tls::install_provider();
         if std::env::var("DBFS_LOG").is_ok() {
             let _ = common::telemetry::start("info");
         }

@@ -8,7 +8,8 @@
 //! | ReserveNumbers, TouchUploads, AbandonsReported | `../upload` | |
 //! | OpenUpload, AbandonUploads | `open_upload` `abandon_uploads` | -> upload open; upload.abandoned |
 //! | Seal | `seal` | upload.sealed, replica.stored |
-//! | PublishOutcomes, ReleaseVersions | `publish_outcomes` `release_versions` | version.published, version.refused, version.released |
+//! | PublishOutcomes | `publish_outcomes` | version.published, version.refused |
+//! | ReleaseVersions | `release_versions` | version.released |
 //! | MarkVersions | `mark_versions` | chunk.marked |
 //! | DoomChunks | `doom_chunks` | chunk.doomed, chunk.spared, replica.leaving |
 //! | ChunksDropped | `chunks_dropped` | replica.tombstoned, chunk.dropped, version.gone |
@@ -54,8 +55,8 @@ pub(crate) use forget_replicas::is_useless;
 pub(crate) use move_nodes::event_of;
 
 /// Applies `command`.
-/// Errors: an SQLite error, or a command of a newer build: the member must stop. Any other problem with a command is reported
-/// as a reply.
+/// Errors: an SQLite error, or a command of a newer build: the member must stop. Any other problem with a command is
+/// reported as a reply.
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Command) -> rusqlite::Result<log::Reply> {
     let Some(command) = &command.command else {
         return Err(unreadable("a command of a newer build is in the cluster's log: upgrade this member"));
