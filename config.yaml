@@ -12,13 +12,15 @@ log:
 metrics:
   # host:port to bind. Empty: disabled.
   listen: ""
-  # GET /metrics needs this bearer token; probes do not. Empty: no token. Only this user may read a file that sets it.
+  # Bearer token for GET /metrics; probes need none. Empty: no token. A file that sets it must be readable only by its
+  # owner.
   token: ""
 
 # The TCP connections of this process.
 network:
-  # Congestion control, for example cubic, which takes less CPU than bbr between near machines. Unless the server runs as root, it
-  # must be in net.ipv4.tcp_allowed_congestion_control. Empty: the kernel's default. Commands read DBFS_CONGESTION_CONTROL.
+  # Congestion control algorithm, for example cubic, which uses less CPU than bbr on a local network. Unless the server
+  # runs as root, it must be listed in net.ipv4.tcp_allowed_congestion_control. Empty: the kernel's default. Client
+  # commands read DBFS_CONGESTION_CONTROL instead.
   congestion_control: ""
 
 # A supernode: dbfs supernode --config FILE
@@ -38,10 +40,10 @@ supernode:
   # Address that other processes connect to. Empty: the bound address, or for 0.0.0.0 and [::] the local address from
   # which this process reaches the seeds.
   advertise: ""
-  # Found a new names group if data_dir contains none, as soon as all others in `join` run and say that they belong to
-  # none. Set this on exactly one supernode.
+  # Found a new names group if data_dir contains none, once all peers in `join` are running and report that they belong
+  # to no group. Set this on exactly one supernode.
   found: false
-  # Addresses of supernodes whose group this one joins if it is new.
+  # Addresses of the supernodes through which a new supernode joins.
   join: []
   # Number of voting supernodes: 1, 3 or 5.
   voters: 3
@@ -71,7 +73,7 @@ supernode:
     tidy_period: 5s
   # Choice of the cluster for new files.
   placement:
-    # A cluster that uses more than this share of its disk space gets no new files, in percent.
+    # A cluster gets no new files once its disk usage exceeds this percentage.
     high_water_percent: 90
     # A cluster without a heartbeat for this time gets no new files.
     cluster_silence_max: 5s
@@ -99,14 +101,15 @@ supernode:
     page_rows_max: 20000
     # Open uploads per user.
     uploads_open_per_user_max: 10000
-    # Refused or aborted uploads per user that are still remembered; at this number the user cannot open another one.
+    # Refused or aborted uploads remembered per user. At this limit the user cannot open another upload.
     uploads_failed_per_user_max: 10000
-    # Files and directories per user, including those in the trash. Each KiB of their metadata counts as another one.
+    # Files and directories per user, including those in the trash. Each KiB of metadata counts as one more entry.
     entries_per_user_max: 10000000
-    # The supernodes keep the content of files up to this size themselves: such a file takes one commit. At most 32 KiB; 0 for none.
-    # With fewer than three voters they keep none.
+    # Files up to this size are stored inline on the supernodes, in a single commit. At most 32 KiB; 0 disables this.
+    # With fewer than three voters, no files are stored inline.
     inline_file_bytes_max: 16 KiB
-    # Total size of these files. Above nine tenths of it the oldest move to the clusters; at the limit new ones go there directly.
+    # Total size of inline files. Above 90 % of it, the oldest move to the clusters; at the limit, new files go there
+    # directly.
     inline_total_bytes_max: 4 GiB
     # Free space to keep under data_dir, so that deletions can be persisted when the disk is full. If any voting
     # supernode has less, the group refuses all commands that add data.
@@ -141,10 +144,10 @@ chunkserver:
     control: ""
     # Bulk data plane: host:port.
     data: ""
-  # Found a new cluster if data_dir contains none, as soon as all others in `join` run and say that they belong to none.
-  # Set this on exactly one node of a cluster.
+  # Found a new cluster if data_dir contains none, once all peers in `join` are running and report that they belong to
+  # no cluster. Set this on exactly one node of a cluster.
   found: false
-  # Control addresses of nodes whose cluster this one joins if it is new.
+  # Control addresses of the nodes through which a new node joins its cluster.
   join: []
   # Number of voting nodes: 1, 3 or 5.
   voters: 3
@@ -159,7 +162,7 @@ chunkserver:
     directories: []
     # Bytes to keep free on every disk, so that deletions can be persisted when it is full.
     reserve_bytes: 256 MiB
-    # A segment file of this length takes no further record.
+    # A segment file is closed to new records at this size.
     segment_bytes: 256 MiB
     # Chunks that one disk receives at once; further ones are refused as busy.
     writers_per_disk_max: 32
@@ -167,21 +170,21 @@ chunkserver:
     direct_io: true
     # I/O operations that run at once per disk.
     io_threads_per_disk: 8
-    # A disk on which one operation takes longer fails: it takes no writes, and its chunks are copied to other disks, until
-    # the operation returns.
+    # A disk is treated as failed while an operation on it has taken longer than this. It accepts no writes, and its
+    # chunks are copied to other disks, until the operation returns.
     disk_hang_after: 10s
-    # How often a disk's index is checkpointed if at least a sixteenth of its records changed. Any smaller change is
+    # How often a disk's index is checkpointed if at least 1/16 of its records changed. Any smaller change is
     # checkpointed after ten periods. A longer period means a longer replay after a crash.
     checkpoint_period: 1m
     # Memory for blocks that are being read.
     read_buffer_bytes_max: 128 MiB
   # Limits and deadlines of the bulk data plane (P10).
   data_plane:
-    # Connections that have presented neither a valid grant nor a node's certificate, those in their handshake included.
-    # Beyond it the address with the most of them loses one for each new one, silent ones first.
+    # Connections that have presented neither a valid grant nor a node certificate, including those still in the
+    # handshake. At the limit, each new connection evicts one from the address that has the most, idle ones first.
     unauthenticated_connections_max: 256
-    # Connections that have presented a valid grant. Beyond it the user with the most of them loses one to a user with
-    # fewer; others are refused as busy.
+    # Connections that have presented a valid grant. At the limit, a user with fewer connections evicts one from the
+    # user who has the most; other connections are refused as busy.
     client_connections_max: 512
     # Connections from other nodes of the cluster, limited separately, so that many clients cannot block traffic
     # between nodes.
@@ -190,50 +193,48 @@ chunkserver:
     handshake_timeout: 5s
     # A connection without a request is closed after this time.
     idle_timeout: 90s
-    # A connection is closed if no byte moves for this time while blocks are due or a response waits to be sent.
+    # A connection is closed if it makes no progress for this time while blocks are expected or a response is pending.
     progress_timeout: 30s
-    # How often a node reports to its client that payload arrives, or that a request waits for its turn.
+    # How often a node tells its client that payload is arriving or that a request is still queued.
     progress_period: 1s
-    # A put or a get may take this time, plus the time that its bytes need at bytes_per_second_min.
+    # Time limit for a put or get, in addition to the time that its bytes need at bytes_per_second_min.
     transfer_grace: 1m
-    # A put or a get with a lower average rate is ended, because it holds memory that others need.
+    # A put or get with a lower average rate is aborted, because it holds memory that other requests need.
     bytes_per_second_min: 2 KiB
     # Time limit for one disk operation of a put, and for the time from its last byte to the receipt. The put fails if
     # a disk takes longer.
     finish_timeout: 15s
     # Requests in progress on one connection.
     requests_per_connection_max: 512
-    # How long a connection takes new requests. Then its peer opens another one with the certificates of that time.
+    # How long a connection accepts new requests. The peer then reconnects, using the current certificates.
     connection_age_max: 1h
     # Memory for bytes that are being received: half for clients, half for other nodes, so that two nodes that forward
     # to each other cannot deadlock.
     write_in_flight_bytes_max: 128 MiB
     # Buffers of 1 MiB that one large put may hold.
     put_buffers_max: 3
-    # The share of one principal, in percent: of the memory for puts, of the concurrent gets, and of the client
-    # connections.
+    # The percentage of put memory, concurrent gets and client connections that one principal may use.
     principal_share_percent: 75
-    # How long a put or a get waits for its turn before it is refused as busy. Its client gets PROGRESS frames
-    # meanwhile.
+    # How long a put or get may be queued before it is refused as busy. Its client receives PROGRESS frames meanwhile.
     admission_wait_max: 30s
     # How long a client that was refused as busy should wait before it retries.
     busy_retry_after: 200ms
-    # Gets in progress; further ones wait for their turn.
+    # Gets in progress; further ones are queued.
     gets_in_flight_max: 128
     # Connections from this node to other nodes of its cluster.
     delegate_connections_max: 128
-    # A chunk is hot, and gets two further copies, if its readers cost this node this much per second and far more than
-    # those of its other chunks. Each request counts as 256 KiB. 0: no chunk is hot.
+    # A chunk is hot, and gets two extra copies, if it is read from this node at this rate and far more than the node's
+    # other chunks. Each request counts as 256 KiB. 0 disables hot chunks.
     hot_bytes_per_second_min: 32 MiB
-    # Memory for the bytes of hot chunks. 0: they are read from the page cache like all others.
+    # Cache memory for hot chunks. 0: they are read through the page cache like other chunks.
     hot_cache_bytes_max: 128 MiB
   # Periods and deadlines.
   timings:
     # How often the Raft leader sends heartbeats to its members.
     raft_heartbeat: 200ms
-    # A member without a heartbeat from a leader starts an election after a random time, from this...
+    # Minimum election timeout. A member that hears from no leader starts an election after a random timeout.
     election_min: 1s
-    # ...up to this.
+    # Maximum election timeout.
     election_max: 2s
     # How often a node sends a heartbeat to its leader.
     heartbeat_period: 500ms
@@ -243,11 +244,11 @@ chunkserver:
     suspect_after: 2s
     # A node without a heartbeat for this time is declared dead: its replicas no longer count.
     dead_after: 30s
-    # A chunk that has not been hot for this time loses its further copies.
+    # A chunk that has not been hot for this time loses its extra copies.
     cold_after: 1m
     # An upload without a request from its client for this time is abandoned (cluster time).
     upload_silence_max: 10m
-    # Lifetime of a grant, which permits to write or read one chunk (cluster time).
+    # Lifetime of a grant, which permits writing or reading one chunk (cluster time).
     grant_lifetime: 2m
     # Time between marking an unreferenced chunk and dooming it, in which a mistake can be undone (cluster time).
     mark_undo_window: 10m
@@ -261,12 +262,12 @@ chunkserver:
     # How often a node reports to its leader the replicas that the leader has not settled yet. Every 24th report
     # contains all replicas.
     inventory_period: 10m
-    # Time between the start of a node, or of a leadership, and such a report. Until then no surplus copy goes.
+    # Delay from a node's start or a leader change to the next such report. No surplus copy is dropped before then.
     inventory_delay: 2s
-    # Within this time every stored record is read and verified, whether anybody asks for it or not (cluster time).
+    # Every stored record is read and verified at least once in this time (cluster time).
     scrub_period: 14d
-    # What was on a disk that has been away for this long is forgotten, once its chunks have their copies elsewhere (cluster
-    # time).
+    # The replicas on a disk that has been offline for this long are forgotten, once its chunks have been re-replicated
+    # (cluster time).
     forget_disk_after: 7d
     # How often the data-plane key is replaced (cluster time).
     key_period: 1d
@@ -279,11 +280,11 @@ chunkserver:
     # Open uploads in this cluster.
     uploads_open_max: 100000
     # Bytes that a user with a quota may have in unfinished uploads, beyond twice the quota. Further ones are refused
-    # with Busy. Without a quota: bytes that may be sent again, beyond a quarter of the free space.
+    # with Busy. For a user without a quota: bytes that may be resent, beyond 25 % of the free space.
     quota_spare_bytes: 8 MiB
     # Memory for cached manifests. They are immutable, so cached ones are always valid.
     manifest_cache_bytes_max: 64 MiB
-    # Threads for Raft and the requests of other nodes. The control requests of clients have as many of their own.
+    # Threads for Raft and requests from other nodes. Client control requests get a separate pool of the same size.
     control_threads: 2
     # Threads for the data plane.
     data_threads: 2

@@ -1,10 +1,10 @@
-# Prometheus for an installation that was started by hand: put the `metrics.listen` of each process below. For one of `dbfs up`,
-# `dbfs monitoring prometheus --rules monitoring/rules` prints this with the right addresses.
+# Prometheus configuration for a manually started installation: list each process's `metrics.listen` below. For an
+# installation from `dbfs up`, run `dbfs monitoring prometheus --rules monitoring/rules` instead.
 global: {scrape_interval: 15s, evaluation_interval: 15s}
 rule_files: [rules/*.yml]
 scrape_configs:
   - job_name: dbfs
-    # Where the processes have a `metrics.token`:
+    # If the processes set `metrics.token`:
     # authorization: {credentials_file: dbfs.token}
     static_configs:
       - targets: ['127.0.0.1:7301', '127.0.0.1:7302', '127.0.0.1:7303'] # supernodes

@@ -1,9 +1,9 @@
-# The image of DBFS: one static program and nothing else. In the root of the repository:
+# The DBFS image, which contains only a static binary. Build it from the repository root:
 #   docker build --file packaging/Dockerfile --tag dbfs .
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /source
 COPY . .
-# Only for the target, so that the macros of the compiler stay dynamic.
+# Set only for the target, so that procedural macros stay dynamically linked.
 ENV RUSTFLAGS="-C target-feature=+crt-static"
 RUN target=$(rustc -vV | sed -n 's/^host: //p') \
     && cargo build --locked --profile dist --bin dbfs --target "$target" \

@@ -10,14 +10,14 @@ x-process: &process
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   restart: unless-stopped
-  # SIGTERM hands leadership over and closes the disks.
+  # On SIGTERM a server transfers leadership and closes its disks.
   stop_grace_period: 2m
   configs:
     - {source: dbfs, target: /etc/dbfs/config.yaml}
 
 x-supernode: &supernode
   <<: *process
-  # The first one founds the group, if none of the others belongs to one.
+  # The first member founds the group, if no other member belongs to one.
   command: [supernode, --config=/etc/dbfs/config.yaml, --found=supernode-1]
 
 x-alpha: &alpha
@@ -88,7 +88,7 @@ services:
 configs:
   dbfs: {file: ./config.yaml}
 
-# Fixed addresses, which this machine reaches, too: `dbfs login 10.77.7.11:7001`.
+# Fixed addresses that are also reachable from the host: `dbfs login 10.77.7.11:7001`.
 networks:
   default:
     ipam:

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Creates what the containers of compose.yaml need: a CA, an identity for each, and the first administrator's password.
-# What is there already stays. DOCKER=podman uses podman.
+# Creates the CA, the identities and the first administrator's password for the containers of compose.yaml. Existing
+# files are kept. Set DOCKER=podman to use podman.
 set -eu
 cd "$(dirname "$0")"
 umask 077

@@ -1,4 +1,4 @@
-//! The whole command line, and the messages for arguments that do not parse.
+//! The top-level command line, and error reporting for invalid arguments.
 
 use std::ffi::OsString;
 use std::time::Duration;
@@ -8,9 +8,9 @@ use clap::{CommandFactory, FromArgMatches, Parser};
 use cli::options::Options;
 use cli::output::failure::{Exit, Failure};
 
-use crate::{bench, cert, completion, debug, demo, doctor, k8s, local, man, monitoring, node, role};
+use crate::{bench, cert, completion, debug, demo, doctor, help, k8s, local, man, monitoring, node, role};
 
-/// A distributed file system: one binary, one command to start, and no acknowledged file is ever lost.
+/// A replicated, self-healing distributed file system in one binary.
 #[derive(Clone, Debug, Parser)]
 #[command(
     name = "dbfs",
@@ -20,14 +20,15 @@ use crate::{bench, cert, completion, debug, demo, doctor, k8s, local, man, monit
     arg_required_else_help = true,
     disable_help_subcommand = true,
     after_help = "\
-First run:
-  dbfs up                      an installation on this machine, ready in seconds
-  dbfs upload FILE /admin/     store a file
-  dbfs demo                    watch it survive the loss of a node and of a leader
+Getting started:
+  dbfs up                    start a local installation
+  dbfs upload FILE /admin/   store a file
+  dbfs demo                  watch DBFS survive node failures
 
-`dbfs explain CODE` explains the code of an error.
-Exit codes: 0 ok, 1 other, 2 usage, 3 not found, 4 not allowed, 5 unavailable (try again),
-6 conflict, 7 quota or no space, 8 integrity, 9 partial, 130 interrupted."
+`dbfs COMMAND --help` describes a command, and `dbfs explain CODE` explains an error code.
+
+Exit codes: 0 ok, 1 other, 2 usage, 3 not found, 4 not allowed, 5 unavailable (try again), 6 conflict, \
+7 quota or no space, 8 integrity, 9 partial, 130 interrupted."
 )]
 pub(crate) struct CommandLine {
     #[command(flatten)]
@@ -36,7 +37,7 @@ pub(crate) struct CommandLine {
     pub(crate) command: Command,
 }
 
-/// What to do.
+/// The top-level commands. Each must also be listed in a group in `help.rs`.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum Command {
     #[command(flatten)]
@@ -55,7 +56,7 @@ pub(crate) enum Command {
     Cert(cert::Args),
     Monitoring(monitoring::Args),
     K8s(k8s::Args),
-    /// Prints a configuration file with every key, its default and a comment
+    /// Prints a commented configuration file with all defaults
     ConfigDefaults,
     Completion(completion::Args),
     Man(man::Args),
@@ -67,12 +68,12 @@ impl Command {
         matches!(self, Command::Supernode(_) | Command::Chunkserver(_))
     }
 
-    /// Whether this continues after the reader of its output has gone. Commands of `cli` decide that for themselves.
+    /// Whether the command continues after its stdout is closed. Commands of `cli` decide this themselves.
     pub(crate) const fn ignores_closed_output(&self) -> bool {
         self.is_role() || matches!(self, Command::Up(_) | Command::Down(_) | Command::Demo(_) | Command::Cert(_))
     }
 
-    /// Whether this runs until a signal ends it.
+    /// Whether the command runs until it receives a signal.
     pub(crate) const fn serves(&self) -> bool {
         match self {
             Command::Up(args) => !args.detaches(),
@@ -80,7 +81,7 @@ impl Command {
         }
     }
 
-    /// How long a graceful shutdown may take after a signal; `None`: until all of its processes have ended.
+    /// How long a graceful shutdown may take after a signal. `None` means no limit.
     pub(crate) const fn grace(&self) -> Option<Duration> {
         match self {
             Command::Client(command) => Some(cli::grace(command)),
@@ -95,7 +96,9 @@ impl Command {
 /// process.
 pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<CommandLine, Exit> {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
-    let matches = without_empty_variables(CommandLine::command()).try_get_matches_from(&arguments);
+    let try_parse = |command: clap::Command| without_empty_variables(command).try_get_matches_from(&arguments);
+    // Clap returns help as an error. Rendering the groups takes time, so do it only if the first attempt fails.
+    let matches = try_parse(CommandLine::command()).or_else(|_| try_parse(help::with_groups(CommandLine::command())));
     matches
         .and_then(|matches| CommandLine::from_arg_matches(&matches))
         .map_err(|error| report(&error, arguments.iter().any(|argument| argument == "--json")))
@@ -113,7 +116,7 @@ fn without_empty_variables(command: clap::Command) -> clap::Command {
 fn report(error: &clap::Error, json: bool) -> Exit {
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
-            // A closed stdout cannot be reported to anybody.
+            // There is nowhere to report a closed stdout.
             let _ = error.print();
             return Exit::Ok;
         }
@@ -138,7 +141,7 @@ fn report(error: &clap::Error, json: bool) -> Exit {
     Exit::Usage
 }
 
-/// The error without the usage text behind it. Missing arguments are on lines of their own.
+/// Returns the error on one line, without the usage text. Clap lists missing arguments on separate lines.
 fn in_one_line(text: &str) -> String {
     let lines = text.lines().map(str::trim).take_while(|line| !line.is_empty());
     lines.collect::<Vec<_>>().join(" ")
@@ -158,12 +161,13 @@ The output of `--help` for every command. This page is generated from the code.
     fn the_page_says_what_help_prints() {
         fn add(command: &clap::Command, page: &mut String) {
             let is_whole = command.get_name() == "dbfs";
-            // The options of every command are shown once.
+            // Global options are shown only once.
             let shown = command.clone().term_width(130).mut_args(|argument| {
                 let is_shown_above = argument.is_global_set() && !is_whole;
                 argument.hide(is_shown_above).hide_env_values(true)
             });
-            let help = shown.clone().render_help();
+            let mut shown = if is_whole { help::with_groups(shown) } else { shown };
+            let help = shown.render_help();
             let name = command.get_bin_name().unwrap_or("dbfs");
             *page += &format!("\n## {name}\n\n```text\n{}\n```\n", help.to_string().trim_end());
             command.get_subcommands().for_each(|below| add(below, page));
@@ -173,6 +177,22 @@ The output of `--help` for every command. This page is generated from the code.
         whole.build();
         add(&whole, &mut page);
         dbfs_tests::check_page("commands.md", &page);
+    }
+
+    /// Clap wraps help to the terminal's width. Only blank lines and indented examples may follow a line break.
+    #[test]
+    fn help_paragraphs_have_no_hard_line_breaks() {
+        fn check(command: &clap::Command) {
+            for text in [command.get_long_about(), command.get_after_help()].into_iter().flatten() {
+                let text = text.to_string();
+                let is_prose = |line: &str| !line.is_empty() && !line.starts_with(' ');
+                for (line, next) in text.lines().zip(text.lines().skip(1)) {
+                    assert!(!is_prose(line) || !is_prose(next), "{}: {line}", command.get_name());
+                }
+            }
+            command.get_subcommands().for_each(check);
+        }
+        check(&CommandLine::command());
     }
 
     #[test]

@@ -16,7 +16,7 @@ pub(crate) struct Args {
     shell: clap_complete::Shell,
 }
 
-/// Runs the command. `whole` is the command line of the program.
+/// `whole` is the top-level `dbfs` command.
 pub(crate) fn run(context: &Context, mut whole: clap::Command, args: &Args) -> Result<(), Failure> {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut whole, "dbfs", &mut script);

@@ -1,4 +1,4 @@
-//! The configuration file: one struct for the whole, a section per crate, unknown keys refused.
+//! The configuration file, with one section per crate. Unknown keys are rejected.
 //!
 //! `config.yaml` at the root of the repository lists every key with its default and a comment; a test compares it
 //! with the code.
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 /// `config.yaml` at the root of the repository.
 pub(crate) const DEFAULTS_TEXT: &str = include_str!("../../config.yaml");
 
-/// Prints the file with every key; with `--json` only the keys and their defaults.
+/// Prints the commented default configuration, or with `--json` only the keys and values.
 pub(crate) fn print_defaults(context: &Context) -> Result<(), Failure> {
     if context.console.is_json() {
         return context.console.document(&Config::default());
@@ -22,7 +22,7 @@ pub(crate) fn print_defaults(context: &Context) -> Result<(), Failure> {
     context.console.raw(DEFAULTS_TEXT.as_bytes())
 }
 
-/// The whole file. A process reads the sections that concern it.
+/// The whole file. Each process reads only its own sections.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Config {
@@ -54,14 +54,14 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    /// The congestion control of the server's connections, if one is set.
-    /// Errors: the kernel has none of that name.
+    /// The congestion control algorithm for the server's connections, if one is set. Fails if the kernel does not offer
+    /// it.
     pub(crate) fn congestion_control(&self) -> Result<Option<String>, Failure> {
         let name = &self.congestion_control;
         match std::fs::read_to_string("/proc/sys/net/ipv4/tcp_available_congestion_control") {
             _ if name.is_empty() => Ok(None),
             Ok(known) if !known.split_whitespace().any(|known| known == name) => {
-                let message = format!("network.congestion_control: the kernel has no '{name}', only: {}", known.trim());
+                let message = format!("network.congestion_control: '{name}' is not available; the kernel offers: {}", known.trim());
                 Err(Failure::of(ErrorCode::Config, message))
             }
             _ => Ok(Some(name.clone())),
@@ -70,7 +70,7 @@ impl Network {
 }
 
 impl Config {
-    /// Gives the servers the name of this machine where they have none.
+    /// Sets each empty `host` to this machine's host name.
     pub(crate) fn name_host(&mut self) {
         for named in [&mut self.supernode.host, &mut self.chunkserver.host] {
             if named.is_empty() {
@@ -80,8 +80,8 @@ impl Config {
     }
 }
 
-/// The name of this machine, the default of `host`. It is not the name of a node: two nodes of one machine must not
-/// count as two machines.
+/// This machine's host name, the default for `host`. The node name would be wrong here: two nodes on one machine must
+/// count as one failure domain.
 pub(crate) fn host() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }

@@ -1,4 +1,4 @@
-//! The limit of open files: every connection and every segment needs a descriptor.
+//! Raises the open file limit: every connection and every segment needs a descriptor.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 

@@ -23,7 +23,7 @@ chunkserver:
 fn read(bytes: &[u8]) -> Option<Config> {
     let config: Config = parse(std::str::from_utf8(bytes).ok()?).ok()?;
     let mut alone = config.clone();
-    // Without peers no name is looked up.
+    // Remove the peers, so that validation does no DNS lookups.
     for peers in [&mut alone.supernode.join, &mut alone.chunkserver.join, &mut alone.chunkserver.supernodes] {
         peers.clear();
     }

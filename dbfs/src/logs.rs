@@ -26,7 +26,7 @@ pub(crate) fn start(context: &Context, filter: &str, exporter: Option<Exporter>)
     started.map_err(|error| error.to_string())
 }
 
-/// Exports the traces of the server `process`, if its environment names a collector.
+/// Creates a trace exporter for the server `process`, if the environment configures a collector.
 #[cfg(feature = "otlp")]
 pub(crate) fn exporter(context: &Context, process: &Owner) -> Result<Option<Exporter>, Failure> {
     if !otlp::is_configured(|name| context.environment.get(name)) {
@@ -37,7 +37,7 @@ pub(crate) fn exporter(context: &Context, process: &Owner) -> Result<Option<Expo
 }
 
 #[cfg(not(feature = "otlp"))]
-#[allow(clippy::unnecessary_wraps, reason = "with the feature it can fail")]
+#[allow(clippy::unnecessary_wraps, reason = "it can fail with the otlp feature")]
 pub(crate) const fn exporter(_context: &Context, _process: &Owner) -> Result<Option<Exporter>, Failure> {
     Ok(None)
 }

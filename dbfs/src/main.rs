@@ -1,9 +1,10 @@
 //! `dbfs`, the one binary: the commands of `cli`, the server roles, and a local installation of real processes.
 //!
-//! Owns the process itself: arguments, signals, logs, exit codes, configuration files, child processes. Does not own
-//! storage or any decision. Read `command_line.rs` first, then `role.rs`, then `local/mod.rs`.
+//! Owns process-level concerns: arguments, signals, logs, exit codes, configuration files and child processes. It
+//! contains no storage logic. Read `command_line.rs` first, then `role.rs`, then `local/mod.rs`.
 
 mod command_line;
+mod help;
 
 mod config;
 mod descriptors;
@@ -44,7 +45,7 @@ use common::time::Clock;
 use local::launch::RUNTIME_THREADS;
 use proto::error::ErrorCode;
 
-/// Added to a command's own grace period after a signal, before the process exits without it.
+/// Extra time after a command's grace period before the process exits anyway.
 const END_WITHIN: Duration = Duration::from_millis(500);
 
 fn main() -> ExitCode {
@@ -62,8 +63,8 @@ fn main() -> ExitCode {
         Err(error) => return cannot(&context, "start threads", &error).into(),
     };
     let grace_exceeded = grace_exceeded(line.command.grace(), shutdown.clone(), context.seams.clock.clone());
-    // Runs on the runtime's threads, which also serve its connections: the main thread would have to be woken for
-    // every reply.
+    // Run the command on the runtime's threads, which also drive its connections. On the main thread, every reply would
+    // need a cross-thread wake-up.
     let work = runtime.spawn({
         let context = Arc::clone(&context);
         async move {
@@ -78,7 +79,7 @@ fn main() -> ExitCode {
             };
             let serves = line.command.serves();
             match Box::pin(run(&context, line)).await {
-                // For a server, SIGTERM is the regular end (exit 0) and Ctrl-C an interruption (exit 130).
+                // For a server, SIGTERM is a normal shutdown (exit 0) and Ctrl-C is an interruption (exit 130).
                 Ok(()) if serves && interrupted.is_set() => Exit::Interrupted,
                 Ok(()) => Exit::Ok,
                 Err(failure) => fail(&context, &failure),
@@ -100,8 +101,8 @@ fn main() -> ExitCode {
     exit.into()
 }
 
-/// Waits until a command has exceeded its grace period after the signal, for example because it waits for a reply. The
-/// process then exits without it. `None` is no limit.
+/// Completes when a command is still running after its shutdown grace period, for example because it waits for a reply.
+/// The process then exits anyway. `None` means no limit.
 async fn grace_exceeded(grace: Option<Duration>, shutdown: Shutdown, clock: Clock) {
     let Some(grace) = grace else {
         return std::future::pending().await;
@@ -119,8 +120,8 @@ fn cannot(context: &Context, what: &str, error: &std::io::Error) -> Exit {
     fail(context, &Failure::of(ErrorCode::Process, format!("cannot {what}: {error}")))
 }
 
-/// Sets the number of runtime threads. A client uses half of the processors: the others serve hashing, which has its
-/// own threads, and servers on the same machine. More threads would mostly wake each other.
+/// Sets the number of runtime threads. A client uses half of the cores and leaves the rest to its hashing threads and
+/// to servers on the same machine. More threads would mostly add wake-ups.
 fn threads(command: &Command) -> tokio::runtime::Builder {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let is_set = std::env::var_os(RUNTIME_THREADS).is_some();
@@ -145,7 +146,7 @@ async fn run(context: &Context, line: CommandLine) -> Result<(), Failure> {
             _ => "info,dbfs_client=debug",
         };
         let started = logs::start(context, filter, None);
-        started.map_err(|error| Failure::usage(format!("DBFS_LOG is not a filter: {error}")))?;
+        started.map_err(|error| Failure::usage(format!("DBFS_LOG is not a valid filter: {error}")))?;
     }
     let grace = line.command.grace();
     let result = match line.command {
@@ -166,6 +167,6 @@ async fn run(context: &Context, line: CommandLine) -> Result<(), Failure> {
         Command::Completion(args) => completion::run(context, CommandLine::command(), &args),
         Command::Man(args) => man::run(context, CommandLine::command(), &args),
     };
-    // Prints what was done so far, even if the command failed later.
+    // Flush the output even if the command failed.
     result.and(context.console.finish())
 }

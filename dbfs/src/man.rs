@@ -5,19 +5,19 @@ use std::path::PathBuf;
 use cli::context::Context;
 use cli::output::failure::Failure;
 
-/// Writes the manual pages: one for dbfs, one for each of its commands.
+/// Writes the manual pages.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   dbfs man ~/.local/share/man/man1
   man dbfs-upload")]
 pub(crate) struct Args {
-    /// The directory to write them to; created if it does not exist
+    /// Output directory; created if it does not exist
     #[arg(value_name = "DIR")]
     directory: PathBuf,
 }
 
-/// Runs the command. `whole` is the command line of the program.
+/// `whole` is the top-level `dbfs` command.
 pub(crate) fn run(context: &Context, whole: clap::Command, args: &Args) -> Result<(), Failure> {
     let failed = |error: std::io::Error| Failure::local("cannot write", &args.directory, &error);
     std::fs::create_dir_all(&args.directory).map_err(failed)?;

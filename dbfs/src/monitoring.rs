@@ -1,4 +1,4 @@
-//! `dbfs monitoring`: what Prometheus needs to know of an installation, and the page with all metrics.
+//! `dbfs monitoring`: prints a Prometheus configuration or the metrics reference.
 
 use std::fmt::Write;
 use std::path::PathBuf;
@@ -23,7 +23,7 @@ member, they identify that member. Labels contain names of calls, disks, nodes, 
 never paths.
 ";
 
-/// Prints what Prometheus needs to watch an installation.
+/// Prints a Prometheus configuration or the metrics reference.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -32,16 +32,16 @@ pub(crate) struct Args {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Command {
-    /// Prints the configuration with which Prometheus watches the local installation
+    /// Prints a Prometheus configuration for the local installation
     Prometheus {
         /// The installation's directory. Default: $XDG_DATA_HOME/dbfs/local
         #[arg(long, value_name = "DIR")]
         data: Option<PathBuf>,
-        /// The directory with the rules, `monitoring/rules` in the sources of DBFS. Default: no rules
+        /// The rules directory, `monitoring/rules` in the DBFS sources. Default: no rules
         #[arg(long, value_name = "DIR")]
         rules: Option<PathBuf>,
     },
-    /// Prints the page with every metric, its type, its labels and what it means
+    /// Prints every metric with its type, labels and description
     Metrics,
 }
 
@@ -51,7 +51,7 @@ pub(crate) fn run(context: &Context, args: Args) -> Result<(), Failure> {
             let home = installation_dir(context, data)?;
             let Some(plan) = home.plan()? else {
                 let message = format!("there is no installation in {}", home.path().display());
-                return Err(Failure::of(ErrorCode::NotRunning, message).hint("name its directory with --data"));
+                return Err(Failure::of(ErrorCode::NotRunning, message).hint("pass its directory with --data"));
             };
             let rules = match rules {
                 Some(rules) => {
@@ -96,7 +96,7 @@ fn page() -> String {
             let _ = writeln!(text, "| `{name}` | {kind} | {} | {} |", labels.join(", "), help.trim());
         }
     }
-    text + "\nAs every program that Prometheus watches, each process also has `process_cpu_seconds_total`, \
+    text + "\nEach process also exports the standard metrics `process_cpu_seconds_total`, \
             `process_resident_memory_bytes`,\n`process_open_fds`, `process_max_fds` and others that begin with `process_`.\n"
 }
 

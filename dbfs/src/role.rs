@@ -26,7 +26,7 @@ use tokio::sync::watch;
 use crate::config::{self, Config};
 use crate::{logs, signals};
 
-/// A file in the `data_dir` of a node that asks it to read its disks from the configuration again. The node deletes it.
+/// Creating this file in a node's `data_dir` makes the node reload its list of disks. The node then deletes the file.
 pub(crate) const RELOAD_FILE: &str = "reload";
 /// How often a node looks for that file.
 const RELOAD_PERIOD: Duration = Duration::from_secs(2);
@@ -37,13 +37,13 @@ pub(crate) struct Args {
     /// The configuration file
     #[arg(long, value_name = "FILE")]
     pub(crate) config: PathBuf,
-    /// Found the group if all others in `join` run and have none; with =NAME only if that is the name of this process
+    /// Found the group if all peers in `join` are running and belong to none. With =NAME, only if this process is NAME
     #[arg(long, value_name = "NAME", require_equals = true, value_parser = NonEmptyStringValueParser::new())]
     found: Option<Option<String>>,
-    /// Set a key of the configuration, for example log.filter=debug (repeatable)
+    /// Override a configuration key, for example log.filter=debug (repeatable)
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) set: Vec<String>,
-    /// End when stdin closes, because the process that started this one has ended
+    /// Exit when stdin closes, which means that the parent process has exited
     #[arg(long, hide = true)]
     lifeline: bool,
     /// The file that stderr is redirected to; it is rotated
@@ -52,7 +52,7 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    /// Whether `--found` is meant for the process `name`.
+    /// Whether `--found` applies to the process `name`.
     pub(crate) fn founds(&self, name: &str) -> bool {
         self.found.as_ref().is_some_and(|wanted| wanted.as_ref().is_none_or(|wanted| wanted == name))
     }
@@ -73,13 +73,13 @@ pub(crate) async fn supernode(context: &Context, args: Args) -> Result<(), Failu
     ended.map_err(|error| explain("supernode", error.kind(), &error))
 }
 
-/// The process as its metrics and traces name it. Without a name, its address counts, as it does for its group.
+/// Identifies the process in metrics and traces. An unnamed process is identified by its address, as in its Raft group.
 fn owner(cluster: &str, names: [&String; 3]) -> probes::Owner {
     let node = names.into_iter().find(|name| !name.is_empty());
     probes::Owner { cluster: cluster.to_owned(), node: node.cloned().unwrap_or_default() }
 }
 
-/// Starts the endpoint for metrics and probes. Returns what the server takes from this process.
+/// Starts the endpoint for metrics and probes, and returns the server's dependencies.
 async fn observe(context: &Context, config: &Config, owner: &probes::Owner) -> Result<supernode::Seams, Failure> {
     let mut seams = seams(context);
     probes::serve(&config.metrics, owner, &seams).await.map_err(|error| match error {
@@ -93,7 +93,7 @@ async fn observe(context: &Context, config: &Config, owner: &probes::Owner) -> R
     Ok(seams)
 }
 
-/// What a server takes from this process.
+/// The dependencies that this process provides to a server.
 pub(crate) fn seams(context: &Context) -> supernode::Seams {
     supernode::Seams {
         clock: context.seams.clock.clone(),
@@ -126,7 +126,7 @@ pub(crate) async fn chunkserver(context: &Context, args: Args) -> Result<(), Fai
     ended.map_err(|error| explain("chunkserver", error.kind(), &error))
 }
 
-/// Reads the configuration again at SIGHUP and when the file `request` appears, and passes on which disks it names.
+/// Reloads the configuration on SIGHUP or when the file `request` appears, and publishes its list of disks.
 async fn reread_disks(
     context: &Context,
     args: &Args,
@@ -143,13 +143,13 @@ async fn reread_disks(
         match config::load(&args.config, &context.environment, &args.set) {
             Ok(config) => drop(disks.send_replace(config.chunkserver.store)),
             Err(failure) => {
-                tracing::error!(error = failure.message, "the configuration is invalid; the disks stay as they are");
+                tracing::error!(error = failure.message, "the configuration is invalid; keeping the current disks");
             }
         }
     }
 }
 
-/// Reads the configuration and starts the log. Also returns what `owner` says of the configuration.
+/// Reads the configuration and starts logging. Returns the configuration and the result of `owner` for it.
 fn prepare(
     context: &Context,
     args: &Args,
@@ -161,7 +161,7 @@ fn prepare(
     let owner = owner(&config);
     let exporter = logs::exporter(context, &owner)?;
     logs::start(context, &config.log.filter, exporter).map_err(|error| {
-        Failure::of(ErrorCode::Config, format!("log.filter is not a filter: {error}"))
+        Failure::of(ErrorCode::Config, format!("log.filter is not a valid filter: {error}"))
             .hint("use for example info, or info,dbfs_consensus=debug")
     })?;
     if cfg!(not(feature = "otlp")) && context.environment.get("OTEL_EXPORTER_OTLP_ENDPOINT").is_some() {
@@ -179,7 +179,7 @@ fn prepare(
     Ok((config, owner))
 }
 
-/// Checks the role's configuration, its identity, and that others cannot read its keys.
+/// Validates the role's configuration and identity, and checks that other users cannot read its keys.
 pub(crate) fn check(valid: Result<(), impl Error + 'static>, identity: &Path, data: &Path) -> Result<(), Failure> {
     valid.map_err(|error| Failure::of(ErrorCode::Config, chain(&error)))?;
     Identity::load(identity).map_err(|error| match error {
@@ -189,8 +189,8 @@ pub(crate) fn check(valid: Result<(), impl Error + 'static>, identity: &Path, da
     Ok(check_private_files(data)?)
 }
 
-/// Maps the error of a role to a failure with a hint. An error kind says little about what an operator can do, so
-/// this distinguishes the most frequent causes by the error of the operating system.
+/// Maps a role's error to a failure with a hint. The error kind alone says little about the fix, so the most common
+/// causes are recognized by their OS error.
 pub(crate) fn explain(role: &str, kind: Kind, error: &(dyn Error + 'static)) -> Failure {
     let causes = || std::iter::successors(Some(error), |&error| error.source());
     if let Some(consensus::Error::Directory { path, reason }) = causes().find_map(|error| error.downcast_ref()) {

@@ -1,7 +1,8 @@
-//! Signals and the lifeline: how a process learns that it has to end.
+//! Shutdown triggers: signals and the lifeline.
 //!
-//! The first SIGINT or SIGTERM starts a graceful shutdown, the second exits at once. SIGHUP ends a command. A server
-//! reloads its certificates and the list of its disks instead, since SIGHUP may only mean that the session which started it has closed.
+//! The first SIGINT or SIGTERM starts a graceful shutdown; the second exits immediately. SIGHUP ends a command. A
+//! server instead reloads its certificates and its list of disks, because SIGHUP may only mean that its terminal has
+//! closed.
 //!
 //! The lifeline is a pipe from `dbfs up` to the stdin of each role that it started. When the parent dies, for
 //! whatever reason, the pipe closes and the role ends too, so that no process is left over. A parent that leaves its
@@ -59,7 +60,7 @@ pub(crate) fn listen(shutdown: &Shutdown, hangup: Hangup) -> std::io::Result<Int
     let (shutdown, interrupted) = (shutdown.clone(), Interrupted::default());
     let first = interrupted.clone();
     tokio::spawn(async move {
-        // The shutdown may have another cause, which makes the first signal no second one.
+        // Count signals separately: the shutdown may already have been triggered by something else.
         let mut is_second = false;
         loop {
             let by_interrupt = tokio::select! {
@@ -85,7 +86,7 @@ pub(crate) fn listen(shutdown: &Shutdown, hangup: Hangup) -> std::io::Result<Int
     Ok(interrupted)
 }
 
-/// Waits for the next signal; for ever if `signal` is `None`.
+/// Waits for the next signal, or forever if `signal` is `None`.
 async fn next(signal: &mut Option<Signal>) {
     match signal {
         Some(signal) => {

@@ -162,6 +162,17 @@ fn every_command_has_help() {
 }
 
 #[test]
+fn main_help_groups_the_commands() {
+    let place = Place::new();
+    for help in [place.dbfs(&["--help"]).out(), place.dbfs(&["-h"]).out(), place.dbfs(&[]).err()] {
+        for heading in ["Files", "Access", "Cluster", "Servers", "Tools", "Options"] {
+            assert!(help.contains(&format!("\n\n{heading}:\n")), "{heading} in {help}");
+        }
+    }
+    assert!(place.dbfs(&["uplaod"]).err().contains("'upload'"));
+}
+
+#[test]
 fn what_is_no_command_line_ends_with_2() {
     let place = Place::new();
     assert_eq!(place.dbfs(&[]).code(), 2);
@@ -233,7 +244,7 @@ fn closed_streams_are_noticed() {
     // An open stream is accepted, even if it is `/dev/null`.
     run("upload - /me/x </dev/null").fails(2, "E_NO_PROFILE");
     run("version <&- >/dev/null").succeeds();
-    // A command whose purpose is not its output still does its work.
+    // A command that only reports on stdout still does its work.
     run(&format!("cert init --ca-dir {} >&-", place.path("ca"))).succeeds();
 }
 
@@ -315,7 +326,7 @@ fn an_address_that_nobody_can_connect_to_is_not_announced() {
         ended.fails(2, "E_CONFIG").hints();
         assert!(!place.0.path().join("data").exists(), "{more}");
     }
-    // Bound to all addresses, without a seed from which to derive the address for others.
+    // Bound to all interfaces, with no seed from which to derive an advertised address.
     let place = Place::new();
     let config = place.supernode("");
     let ended = place.dbfs(&["supernode", "--config", &config, "--set", "supernode.listen=0.0.0.0:0"]);

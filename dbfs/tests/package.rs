@@ -1,4 +1,4 @@
-//! The Debian package of this build: it installs and upgrades itself, and the files of users outlive it.
+//! Tests the Debian package: it installs and upgrades, and user data survives its removal.
 //! `tests/real/pages/machines.rs` starts its servers.
 
 // Tests may panic: an unexpected value has to fail the test.
@@ -21,7 +21,7 @@ fn run(command: &mut Command) -> Output {
     output
 }
 
-/// Whether these programs are there. Says which test is skipped if one is not.
+/// Whether all `programs` are installed. Reports the test as skipped if not.
 fn are_installed(programs: &[&str]) -> bool {
     let missing = programs.iter().find(|program| Command::new(program).arg("--version").output().is_err());
     if let Some(program) = missing {
@@ -38,7 +38,8 @@ fn build(directory: &Path) -> PathBuf {
     String::from_utf8(run(&mut command).stdout).unwrap().trim_end().into()
 }
 
-/// Runs dpkg on the packages below `root`. Their scripts run outside of it, so that nothing else has to be installed there.
+/// Runs dpkg with `root` as its root directory. Maintainer scripts run outside it, so nothing else has to be installed
+/// there.
 fn dpkg(root: &Path, action: &str, package: &Path) -> String {
     let options = ["--force-script-chrootless", "--force-depends", "--log=/dev/null"];
     let mut command = Command::new("dpkg");

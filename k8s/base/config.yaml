@@ -1,8 +1,8 @@
-# The configuration of every pod. `dbfs config-defaults` prints all keys with their defaults. What differs from pod to
-# pod (names, addresses, hosts, zones) is in the environment of the containers, which takes precedence.
+# The configuration shared by all pods. `dbfs config-defaults` prints all keys with their defaults. Per-pod values
+# (names, addresses, hosts, zones) are set in the containers' environment, which takes precedence.
 
 metrics:
-  # Probes and metrics, without encryption. network.yaml lets only Prometheus in.
+  # Probes and metrics, unencrypted. network.yaml admits only Prometheus.
   listen: 0.0.0.0:9100
 
 supernode:
@@ -20,5 +20,5 @@ chunkserver:
   supernodes: ["supernode-0.supernodes:7001", "supernode-1.supernodes:7001", "supernode-2.supernodes:7001"]
   voters: 3
   store:
-    # A directory below the mount point, because file systems have files of their own there (lost+found).
+    # Use a directory below the mount point, because a file system's root contains lost+found.
     directories: [{path: /var/lib/dbfs/chunks/store}]

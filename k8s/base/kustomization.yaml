@@ -1,5 +1,5 @@
-# What every installation has: the namespace, the supernodes, who may connect, and the configuration of all processes.
-# The nodes of a cluster are in cluster/. See docs/install/kubernetes.md.
+# Common to every installation: the namespace, the supernodes, the network policy and the shared configuration. The
+# nodes of a cluster are in cluster/. See docs/install/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: dbfs
@@ -8,7 +8,7 @@ resources:
   - service-account.yaml
   - supernodes.yaml
   - network.yaml
-# The name of the ConfigMap contains a hash of the file, so that a change restarts the pods, one after the other.
+# The ConfigMap's name contains a hash of the file, so a change triggers a rolling restart.
 configMapGenerator:
   - name: dbfs-config
     files: [config.yaml]

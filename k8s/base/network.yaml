@@ -1,5 +1,5 @@
-# Pods of this namespace reach each other and the name service, and nothing else. Who may reach them: pods with the label
-# `dbfs-client: "true"`, in any namespace, and Prometheus in the namespace `monitoring`.
+# Pods in this namespace can reach only each other and DNS. They accept connections from pods labelled `dbfs-client:
+# "true"` in any namespace, and from Prometheus in the namespace `monitoring`.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,5 +1,5 @@
-# The names group. All supernodes start at once, in any order; supernode-0 founds the group, and only if each of the
-# others is there and says that it belongs to none.
+# The names group. All supernodes start in parallel. supernode-0 founds the group, but only if every other supernode is
+# running and reports that it belongs to no group.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -23,7 +23,7 @@ spec:
       serviceAccountName: dbfs
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # SIGTERM hands leadership over, which takes at most 5 s, and closes the databases.
+      # On SIGTERM the supernode transfers leadership (at most 5 s) and closes its databases.
       terminationGracePeriodSeconds: 60
       securityContext: &user
         runAsNonRoot: true
@@ -45,7 +45,7 @@ spec:
           labelSelector:
             matchLabels: *labels
       initContainers:
-        # Issues the certificate of this pod. The CA's key is mounted here alone.
+        # Issues this pod's certificate. The CA key is mounted only in this container.
         - name: identity
           image: dbfs
           imagePullPolicy: IfNotPresent
@@ -95,8 +95,8 @@ spec:
           ports:
             - {name: control, containerPort: 7001}
             - {name: metrics, containerPort: 9100}
-          # A pod has started once its group has a quorum: an update waits for that before it restarts the next one. It
-          # may wait for a day, because a restart does not bring the other members back.
+          # A pod counts as started once its group has a quorum, so a rolling update waits for that before the next pod.
+          # The probe waits up to a day, because restarting this pod would not bring the other members back.
           startupProbe:
             httpGet: {path: /quorumz, port: metrics}
             periodSeconds: 2
@@ -110,7 +110,7 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           securityContext: *container
-          # No limit for the processor: a member that is throttled misses heartbeats.
+          # No CPU limit: a throttled member misses heartbeats.
           resources:
             requests: {cpu: 250m, memory: 512Mi}
             limits: {memory: 2Gi}
@@ -140,7 +140,7 @@ spec:
         resources:
           requests: {storage: 20Gi}
 ---
-# Gives each supernode its name. A pod is found before it is ready: the group needs it to become ready.
+# Gives each supernode a DNS name, published before the pod is ready because the group needs it to form a quorum.
 apiVersion: v1
 kind: Service
 metadata:
@@ -156,7 +156,7 @@ spec:
     - {name: control, port: 7001, targetPort: control}
     - {name: metrics, port: 9100, targetPort: metrics}
 ---
-# What clients connect to first: dbfs.dbfs.svc:7001.
+# The entry point for clients: dbfs.dbfs.svc:7001.
 apiVersion: v1
 kind: Service
 metadata:
@@ -169,7 +169,7 @@ spec:
   ports:
     - {name: control, port: 7001, targetPort: control}
 ---
-# One at a time, so that a majority stays.
+# Evict one pod at a time, to keep a quorum.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -1,4 +1,4 @@
-# Input for every alert, and what it then says: promtool test rules monitoring/tests/alerts.yml
+# Test input and expected output for every alert: promtool test rules monitoring/tests/alerts.yml
 rule_files: [../rules/recorded.yml, ../rules/alerts.yml]
 evaluation_interval: 1m
 tests:

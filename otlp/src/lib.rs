@@ -1,10 +1,9 @@
-//! Exports the spans of this process to an OpenTelemetry collector (OTLP over gRPC), for the feature `otlp` of the command.
+//! Exports this process's spans to an OpenTelemetry collector (OTLP over gRPC). Used by the `otlp` feature of `dbfs`.
 //!
-//! **Owns**: the translation of spans, and the SDK, which samples them, collects them and sends them in batches. The SDK reads
-//! the standard `OTEL_` variables.
+//! Owns span conversion and the SDK, which samples and batches the spans. The SDK reads the standard `OTEL_` variables.
 //!
-//! **Never knows**: which requests there are. It exports the spans that `proto::trace_span!` opens on behalf of a caller, with
-//! the ids that they have there, because other processes know them already.
+//! Knows nothing about request types. It exports the spans that `proto::trace_span!` opens on behalf of a caller. They
+//! keep their ids, because other processes already refer to them.
 
 use std::cell::Cell;
 use std::fmt::Debug;
@@ -31,18 +30,18 @@ use tracing_subscriber::registry::LookupSpan;
 
 /// The variables that turn the export on.
 const ENDPOINTS: [&str; 2] = ["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT"];
-/// How long the last spans of a process may take to leave.
+/// The time limit for flushing spans at exit.
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Whether the environment, in which `variable` looks a name up, names a collector.
+/// Whether the environment configures a collector. `variable` looks up an environment variable.
 pub fn is_configured<'a>(variable: impl Fn(&str) -> Option<&'a str>) -> bool {
     let is_set = |name: &&str| variable(name).is_some_and(|value| !value.is_empty());
     ENDPOINTS.iter().any(is_set)
         && variable("OTEL_SDK_DISABLED").is_none_or(|value| !value.eq_ignore_ascii_case("true"))
 }
 
-/// An exporter for the process `instance` of `service`, to `endpoint` or to that of the environment. Must be called within a
-/// runtime, on which it sends.
+/// Creates an exporter for the process `instance` of `service`. It sends to `endpoint`, or else to the endpoint in the
+/// environment. Must be called within the Tokio runtime that will do the sending.
 ///
 /// # Errors
 /// The endpoint is invalid, or needs TLS.
@@ -55,7 +54,7 @@ pub fn exporter(service: &str, instance: &str, endpoint: Option<&str>) -> Result
     let process = Resource::builder_empty()
         .with_service_name(service.to_owned())
         .with_attribute(KeyValue::new("service.instance.id", instance.to_owned()))
-        // What the operator says counts more.
+        // Attributes from the environment take precedence.
         .with_detector(Box::new(EnvResourceDetector::new()));
     let process = match std::env::var("OTEL_SERVICE_NAME") {
         Ok(service) if !service.is_empty() => process.with_service_name(service),
@@ -70,7 +69,7 @@ pub fn exporter(service: &str, instance: &str, endpoint: Option<&str>) -> Result
     Ok(spans.with_filter(filter_fn(is_exported).with_max_level_hint(LevelFilter::DEBUG)).boxed())
 }
 
-/// Spans of traces, and what is logged within them from the level `info`.
+/// Selects trace spans, and events at level `info` or above.
 fn is_exported(metadata: &Metadata<'_>) -> bool {
     match metadata.is_span() {
         true => metadata.fields().field("trace.span").is_some(),
@@ -78,7 +77,7 @@ fn is_exported(metadata: &Metadata<'_>) -> bool {
     }
 }
 
-/// Sends what the exporter of this process still has. Blocks, for a limited time.
+/// Sends the remaining spans. Blocks for at most `FLUSH_TIME_MAX`.
 pub fn flush() {
     tracing::dispatcher::get_default(|log| {
         if let Some(export) = log.downcast_ref::<SpanExport>()
@@ -213,7 +212,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for SpanExport {
 }
 
 thread_local! {
-    /// The id of the span that this thread builds: the SDK takes it from its generator alone.
+    /// The id of the span being built on this thread. The SDK accepts ids only from its generator.
     static GIVEN: Cell<u64> = const { Cell::new(0) };
 }
 

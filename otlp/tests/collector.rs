@@ -1,4 +1,4 @@
-//! Spans arrive at a collector as the servers number them.
+//! Spans arrive at a collector with the ids that the servers assigned.
 
 // Tests may panic: an unexpected value has to fail the test.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
@@ -28,7 +28,7 @@ async fn spans_arrive_with_their_ids() {
             tracing::debug!("a detail");
         });
         outer.record("code", "E_BUSY");
-        // Nobody asked for these.
+        // These spans have no caller and are not exported.
         trace_span!(INFO, "request", TraceParent::new(&random), call = "Heartbeat").in_scope(|| {});
         tracing::info_span!("other").in_scope(|| {});
     }

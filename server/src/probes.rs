@@ -1,4 +1,4 @@
-//! The metrics endpoint: `GET /metrics` in Prometheus' text format, and answers for probes.
+//! The metrics endpoint: `GET /metrics` in the Prometheus text format, and health probes.
 //!
 //! | path | answers 200 while | otherwise |
 //! |---|---|---|
@@ -6,10 +6,10 @@
 //! | `/readyz` | the role has opened its data and serves requests | 503: send it no requests yet |
 //! | `/quorumz` | its Raft group has a quorum | 503: check the other members; a restart of this one does not help |
 //!
-//! Invariant (P10): connections are limited in number and in time, and can only read metrics and probe results. Silent
-//! ones give way to probes, so that nobody makes a supervisor restart the process, and those with an answer in progress
-//! give way last. The endpoint is plain HTTP, so it is off unless configured, and belongs on a loopback or private
-//! address. Metrics can require a token; probes never do.
+//! Invariant (P10): connections are limited in number and duration, and can only read metrics and probe results. Idle
+//! connections are evicted first and those with a response in progress last, so a flood cannot block probes and make a
+//! supervisor restart the process. The endpoint is plain HTTP, so it is disabled by default and should be bound to a
+//! loopback or private address. Metrics can require a token; probes never do.
 
 use std::time::Duration;
 
@@ -43,13 +43,13 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// `host:port` to serve metrics on; empty: nowhere.
+    /// The `host:port` to bind. Empty disables the endpoint.
     pub listen: String,
-    /// Readers of `/metrics` must show it as a bearer token; empty: everybody may read.
+    /// The bearer token required for `/metrics`. Empty allows anonymous access.
     pub token: String,
 }
 
-/// Who the process is. Series that do not say whom they are about get these labels.
+/// Identifies the process. These labels are added to every series that does not set them itself.
 #[derive(Clone, Debug)]
 pub struct Owner {
     /// Its cluster, or `supernodes`.
@@ -97,9 +97,9 @@ pub async fn serve(config: &Config, owner: &Owner, seams: &Seams) -> Result<(), 
 struct Sources {
     registry: Registry,
     readiness: Readiness,
-    /// The digest of the token that readers of the metrics must show.
+    /// The digest of the token required for `/metrics`.
     token: Option<blake3::Hash>,
-    /// Those of the process.
+    /// The `cluster` and `node` labels of the process.
     labels: Vec<LabelPair>,
 }
 
@@ -136,7 +136,7 @@ fn may_read_metrics<B>(request: &Request<B>, token: Option<blake3::Hash>) -> boo
 fn answer<B>(request: &Request<B>, sources: &Sources) -> hyper::http::Result<Response<Full<Bytes>>> {
     let (status, text) = match (request.method(), request.uri().path()) {
         (&Method::GET, "/metrics") if !may_read_metrics(request, sources.token) => {
-            (StatusCode::UNAUTHORIZED, "show the token at metrics.token\n".to_owned())
+            (StatusCode::UNAUTHORIZED, "send metrics.token as a bearer token\n".to_owned())
         }
         (&Method::GET, "/metrics") => match TextEncoder::new().encode_to_string(&all(sources)) {
             Ok(text) => (StatusCode::OK, text),
@@ -144,7 +144,7 @@ fn answer<B>(request: &Request<B>, sources: &Sources) -> hyper::http::Result<Res
         },
         (&Method::GET | &Method::HEAD, "/livez" | "/healthz") => (StatusCode::OK, "ok\n".to_owned()),
         (&Method::GET | &Method::HEAD, "/readyz") => {
-            probe(sources.readiness.is_ready(), "the process does not serve yet\n")
+            probe(sources.readiness.is_ready(), "the process is not ready\n")
         }
         (&Method::GET | &Method::HEAD, "/quorumz") => {
             probe(sources.readiness.has_quorum(), "the Raft group of the process has no quorum\n")
@@ -159,8 +159,8 @@ fn probe(holds: bool, otherwise: &str) -> (StatusCode, String) {
     if holds { (StatusCode::OK, "ok\n".to_owned()) } else { (StatusCode::SERVICE_UNAVAILABLE, otherwise.to_owned()) }
 }
 
-/// The metrics of the role, and those of the process (CPU, memory, open files), which the `prometheus` crate
-/// collects. Each series gets the labels of the process that it has none of.
+/// Gathers the role's metrics and the standard process metrics (CPU, memory, open files). Adds the process's labels to
+/// each series that lacks them.
 fn all(sources: &Sources) -> Vec<MetricFamily> {
     let mut families = sources.registry.gather();
     families.extend(prometheus::gather());

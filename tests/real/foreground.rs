@@ -52,7 +52,7 @@ fn up_in_the_foreground_outlives_its_program_and_bears_another_up() {
     let before = pid(&installation, "alpha-1").unwrap();
     signal(before, "KILL");
     until("the node to be started again", || pid(&installation, "alpha-1").filter(|now| *now != before));
-    until("it to say so", || says(&log, "the program was replaced").then_some(()));
+    until("it to say so", || says(&log, "the dbfs binary was replaced").then_some(()));
     installation.leader_of("alpha");
 
     // A process that cannot start is retried after a pause, or when another `dbfs up` asks for it.
@@ -60,7 +60,7 @@ fn up_in_the_foreground_outlives_its_program_and_bears_another_up() {
     let whole = std::fs::read_to_string(&config).unwrap();
     std::fs::write(&config, "chunkserver: {colour: red}\n").unwrap();
     signal(pid(&installation, "alpha-1").unwrap(), "KILL");
-    until("it to be given up", || says(&log, "ended again and again").then_some(()));
+    until("it to be given up", || says(&log, "keeps failing").then_some(()));
     let data = installation.data();
     let up = ["up", "--data", data.to_str().unwrap()];
     let ran = installation.run(up);
@@ -68,7 +68,7 @@ fn up_in_the_foreground_outlives_its_program_and_bears_another_up() {
     std::fs::write(&config, whole).unwrap();
     let supernode = pid(&installation, "supernode-1").unwrap();
     let ran = installation.run(up).ok();
-    assert!(ran.err.contains("starting what is missing: alpha-1"), "{}", ran.err);
+    assert!(ran.err.contains("starting the missing processes: alpha-1"), "{}", ran.err);
     assert!(ran.out.contains("runs already"), "{}", ran.out);
     assert_eq!(pid(&installation, "supernode-1"), Some(supernode));
     installation.leader_of("alpha");

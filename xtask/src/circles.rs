@@ -1,15 +1,15 @@
-//! No circle of imports between the files of a crate: what two files both need stands in a file below both.
+//! Finds import cycles between the files of a crate. An item that two files both need belongs in a third file.
 //!
-//! A file imports another if it names an item that is *defined* there, by a `use` or by a path; re-exports are followed
-//! to the definition, and neither they nor `mod` lines are imports. A parent module counts like any other file. Calls of methods do not count: the
-//! `impl` blocks of one type may stand in several files.
+//! A file imports another if it refers to an item *defined* there, through a `use` or a path. Re-exports are followed
+//! to the definition; neither they nor `mod` lines count as imports. A parent module counts like any other file. Method
+//! calls do not count, because the `impl` blocks of one type may be spread over several files.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::imports::{Imports, Path};
 use crate::tree::{SourceFile, Tree};
 
-/// How many re-exports lead to a definition at most.
+/// The longest chain of re-exports that is followed.
 const RE_EXPORTS_MAX: usize = 8;
 
 /// For each file the files it imports, with the line of the first import.
@@ -32,12 +32,12 @@ fn findings(mut graph: Graph<'_>) -> Vec<String> {
     findings
 }
 
-/// The files of the shortest circle; the first stands at the end again.
+/// The files of the shortest cycle, with the first file repeated at the end.
 fn shortest_circle<'a>(graph: &Graph<'a>) -> Option<Vec<&'a str>> {
     graph.keys().filter_map(|file| way(graph, file, file)).min_by_key(Vec::len)
 }
 
-/// The shortest way along imports, of one step at least.
+/// The shortest import path of at least one step.
 fn way<'a>(graph: &Graph<'a>, from: &str, to: &str) -> Option<Vec<&'a str>> {
     let (&start, _) = graph.get_key_value(from)?;
     let mut ways = VecDeque::from([vec![start]]);
@@ -80,7 +80,7 @@ fn graph(files: &[SourceFile]) -> Graph<'_> {
     graph
 }
 
-/// The module that a file below `src/` holds.
+/// The module path of a file below `src/`.
 fn module(inside: &str) -> Path {
     let mut path: Path = inside.trim_end_matches(".rs").split('/').map(str::to_owned).collect();
     if path.last().is_some_and(|last| last == "mod") || inside == "lib.rs" || inside == "main.rs" {
@@ -94,7 +94,8 @@ fn module(inside: &str) -> Path {
 struct Modules<'a>(BTreeMap<Path, (&'a str, Imports)>);
 
 impl<'a> Modules<'a> {
-    /// The file that defines the item which `path` names within `module`. None for a module or another crate's item.
+    /// The file that defines the item at `path`, resolved from `module`. `None` for a module or an item of another
+    /// crate.
     fn definer(&self, module: &Path, path: &[String], re_exports_max: usize) -> Option<&'a str> {
         let mut at = module.clone();
         let mut is_rooted = false;

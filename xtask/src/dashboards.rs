@@ -1,7 +1,7 @@
 //! Generates the Grafana dashboards in `monitoring/dashboards/` from `monitoring/dashboards.yaml`.
 //!
-//! Grafana wants some 30 lines for a panel; the source has one. So ids, places, units and the data source are right by
-//! construction. `tidy` fails if a dashboard is out of date.
+//! A panel takes about 30 lines of Grafana JSON but one line in the source. Ids, positions, units and the data source
+//! are generated, so they are always consistent. `tidy` fails if a dashboard is out of date.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -24,9 +24,9 @@ struct Dashboard {
     /// The name of its file, without `.json`.
     file: String,
     title: String,
-    /// The labels by which the reader selects.
+    /// The labels that the user can filter by.
     variables: Vec<String>,
-    /// Labels with one value, which the dashboard is about.
+    /// Labels that have a fixed value on this dashboard.
     #[serde(default)]
     constants: BTreeMap<String, String>,
     rows: Vec<Row>,
@@ -60,7 +60,7 @@ enum PanelKind {
     Chart,
     /// The last value.
     Stat,
-    /// The legends of what there is.
+    /// Only the legends of the existing series.
     Names,
 }
 
@@ -177,7 +177,7 @@ fn selection(label: &str) -> String {
     format!("{label}=~\"${label}\"")
 }
 
-/// Prints a line for each key, and for each panel, so that changes can be read.
+/// Prints one line per key and per panel, to keep diffs readable.
 fn print(dashboard: &Value) -> String {
     let keys = dashboard.as_object().into_iter().flatten().map(|(key, value)| match value {
         Value::Array(items) if key == "panels" => {
@@ -195,7 +195,7 @@ mod tests {
 
     use super::*;
 
-    /// Checks what Grafana would accept and show wrongly.
+    /// Checks for mistakes that Grafana would accept but display incorrectly.
     #[test]
     fn dashboards_have_no_mistakes() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();

@@ -45,7 +45,7 @@ fn write_to(root: &Path, folder: &str, code: &BTreeMap<String, String>) -> Resul
     Ok(code.len())
 }
 
-/// One finding per file that differs from what is generated now.
+/// Returns one finding per file that is out of date.
 pub(crate) fn stale(root: &Path) -> Result<Vec<String>> {
     let each: Result<Vec<_>> = folders(root)?.iter().map(|(folder, files)| stale_in(root, folder, files)).collect();
     Ok(each?.concat())

@@ -1,12 +1,12 @@
-//! Reads which names a Rust file takes from elsewhere: its `use` statements, and the paths in its code. Comments,
-//! strings and the inline tests do not count.
+//! Extracts the imports of a Rust file: its `use` statements and the paths in its code. Ignores comments, strings and
+//! inline tests.
 
 use std::collections::BTreeMap;
 
 /// `crate::a::b` as its segments.
 pub(crate) type Path = Vec<String>;
 
-/// What one file names.
+/// The imports of one file.
 #[derive(Default)]
 pub(crate) struct Imports {
     /// The names that `use` statements bind, each with the path it stands for.
@@ -23,7 +23,7 @@ impl Imports {
         let (mut before, mut statement_is_public) = ("", false);
         while let Some(((token, line), after)) = rest.split_first() {
             rest = after;
-            // `+ use<'a>` in a type is no statement.
+            // `+ use<'a>` in a type is not a `use` statement.
             if token == "use" && before != "+" {
                 let mut found = Vec::new();
                 rest = use_tree(rest, &Path::new(), &mut found);
@@ -52,7 +52,7 @@ impl Imports {
     }
 }
 
-/// Reads `a::{b, c as d};` behind `prefix`; returns what follows it.
+/// Parses a use tree such as `a::{b, c as d};` under `prefix`. Returns the remaining tokens.
 fn use_tree<'a>(
     mut rest: &'a [(String, usize)],
     prefix: &Path,
@@ -95,7 +95,8 @@ fn is_name(token: &str) -> bool {
     token.starts_with(|first: char| first.is_alphabetic() || first == '_')
 }
 
-/// Names, `::` and single signs, each with its line; without comments, strings, characters and lifetimes.
+/// Splits code into identifiers, `::` and punctuation, each with its line number. Skips comments, strings, character
+/// literals and lifetimes.
 fn tokens<'a>(lines: impl Iterator<Item = (usize, &'a str)>) -> Vec<(String, usize)> {
     let mut tokens = Vec::new();
     let mut in_string = false;

@@ -1,5 +1,5 @@
-//! The links between the pages of the documentation: each leads to a file, and to a heading in it, from the repository and
-//! from the book alike. `book/` has the same pages at the same places, by symbolic links, so links are followed there.
+//! Checks that every link in the documentation resolves to a file and heading, both in the repository and in the book.
+//! `book/` mirrors the pages at the same paths through symbolic links.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,11 +21,11 @@ pub(crate) fn check(tree: &Tree) -> Vec<String> {
             let target = if path.is_empty() { place.clone() } else { resolve(place, path) };
             let mut find = |what: &str| findings.push(format!("{}:{line}: {link} {what}", page.path));
             match files.get(&target) {
-                None => find("is no file of the repository"),
+                None => find("is not a file in the repository"),
                 Some(_) if !tree.root.join(BOOK).join(&target).is_file() => {
                     find("is not in the book: link it from book/")
                 }
-                Some(file) if !heading.is_empty() && !anchors(&file.text).contains(heading) => find("is no heading"),
+                Some(file) if !heading.is_empty() && !anchors(&file.text).contains(heading) => find("matches no heading"),
                 Some(_) => {}
             }
             if page.path == SUMMARY {
@@ -35,11 +35,11 @@ pub(crate) fn check(tree: &Tree) -> Vec<String> {
     }
     let pages = files.iter().filter(|(place, page)| place.ends_with(".md") && page.path != SUMMARY);
     let missing = pages.filter(|(place, _)| !chapters.contains(*place) && !place.starts_with(TESTS));
-    findings.extend(missing.map(|(_, page)| format!("{}: is no chapter of the book: name it in {SUMMARY}", page.path)));
+    findings.extend(missing.map(|(_, page)| format!("{}: is not a chapter of the book: add it to {SUMMARY}", page.path)));
     findings
 }
 
-/// The links of a page to files, with their lines.
+/// The file links of a page, with their line numbers.
 fn links(text: &str) -> impl Iterator<Item = (usize, &str)> {
     prose(text).flat_map(|(number, line)| {
         let in_text = line.split("](").skip(1).filter_map(|rest| rest.split(')').next());
@@ -72,7 +72,7 @@ fn resolve(from: &str, link: &str) -> String {
     parts.join("/")
 }
 
-/// The names by which browsers find the headings of a page.
+/// The anchors of a page's headings.
 fn anchors(text: &str) -> BTreeSet<String> {
     let headings =
         prose(text).filter_map(|(_, line)| line.strip_prefix('#')?.trim_start_matches('#').strip_prefix(' '));

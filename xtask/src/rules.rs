@@ -1,4 +1,4 @@
-//! One function per rule; each returns its findings. Order: shape of files, dependencies between crates, words.
+//! The `tidy` rules, one function each: file structure, crate dependencies, and forbidden words.
 
 use crate::tree::{SourceFile, Tree};
 
@@ -53,7 +53,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<String> {
 fn long_files(file: &SourceFile) -> Vec<String> {
     let lines = file.product_lines().count();
     if file.is_rust() && !file.is_test() && lines > PRODUCT_LINES_MAX {
-        return vec![format!("{}: {lines} product lines; stop at {PRODUCT_LINES_MAX}", file.path)];
+        return vec![format!("{}: {lines} lines of product code; the limit is {PRODUCT_LINES_MAX}", file.path)];
     }
     Vec::new()
 }
@@ -61,7 +61,7 @@ fn long_files(file: &SourceFile) -> Vec<String> {
 fn missing_headers(file: &SourceFile) -> Vec<String> {
     let needs_one = file.is_rust() && file.text.lines().count() > HEADER_FROM_LINES;
     if needs_one && !file.text.starts_with("//!") {
-        return vec![format!("{}:1: a long file opens with a //! header that says why it exists", file.path)];
+        return vec![format!("{}:1: a long file must start with a //! header that states its purpose", file.path)];
     }
     Vec::new()
 }
@@ -72,7 +72,7 @@ fn empty_names(file: &SourceFile) -> Vec<String> {
         stem.rsplit_once("_v").is_some_and(|(_, number)| number.bytes().all(|byte| byte.is_ascii_digit()))
     });
     if EMPTY_NAMES.contains(&name) || twin {
-        return vec![format!("{}: the name says nothing; name it after what it does", file.path)];
+        return vec![format!("{}: the file name is too generic; name it after its purpose", file.path)];
     }
     Vec::new()
 }
@@ -82,12 +82,12 @@ fn glob_imports(file: &SourceFile) -> Vec<String> {
         let line = line.trim_start();
         line.starts_with("use ") && line.ends_with("::*;") && line != "use super::*;"
     };
-    findings(file, file.is_rust(), bad, "import names, not everything")
+    findings(file, file.is_rust(), bad, "glob import; import items by name")
 }
 
 fn stubs(file: &SourceFile) -> Vec<String> {
     let bad = |line: &str| line.contains("todo!(") || line.contains("unimplemented!(");
-    findings(file, file.is_rust() && !file.path.starts_with("xtask/"), bad, "a stub is not a feature")
+    findings(file, file.is_rust() && !file.path.starts_with("xtask/"), bad, "stub; implement or remove it")
 }
 
 fn crate_edges(file: &SourceFile) -> Vec<String> {
@@ -118,7 +118,7 @@ fn impure_core(file: &SourceFile) -> Vec<String> {
 
 fn foreign_words(file: &SourceFile) -> Vec<String> {
     let bad = |line: &str| FOREIGN_WORDS.iter().any(|word| line.contains(word));
-    findings(file, file.path != "Cargo.lock", bad, "name no registry host")
+    findings(file, file.path != "Cargo.lock", bad, "do not name a registry host")
 }
 
 fn code_literals(file: &SourceFile) -> Vec<String> {
@@ -132,7 +132,7 @@ fn openraft_users(tree: &Tree) -> Vec<String> {
         .iter()
         .filter(|file| file.is_rust() && !file.path.starts_with("consensus/") && !file.path.starts_with("xtask/"))
         .flat_map(|file| {
-            findings(file, true, |line: &str| line.contains("openraft::"), "openraft stays inside consensus")
+            findings(file, true, |line: &str| line.contains("openraft::"), "only consensus may use openraft")
         })
         .collect()
 }

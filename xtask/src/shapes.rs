@@ -1,5 +1,5 @@
-//! Generates `proto/src/generated/request_shapes.rs`: which parts of each request can repeat, so that a server computes
-//! how much memory a request takes before it decodes it.
+//! Generates `proto/src/generated/request_shapes.rs`, which describes the repeated fields of each request. A server
+//! uses it to compute a request's size in memory before decoding it.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use anyhow::{Context, Result};
 use protox::prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use protox::prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 
-/// Size of an entry of a map in memory: two strings, and what the map needs for them.
+/// The size of a map entry in memory: two strings plus the map's overhead.
 const MAP_ENTRY_BYTES: usize = 96;
 
-/// The shapes of all requests that are one message, by the path of their call.
+/// The shapes of all non-streaming requests, by gRPC path.
 pub(crate) fn of_requests(descriptors: &FileDescriptorSet) -> Result<String> {
     let mut types = BTreeMap::new();
     for file in &descriptors.file {
@@ -43,7 +43,7 @@ fn rust_path(name: &str) -> String {
 }
 
 fn shape(types: &BTreeMap<String, &DescriptorProto>, name: &str) -> Result<String> {
-    let message = types.get(name).with_context(|| format!("{name} is no message of a package"))?;
+    let message = types.get(name).with_context(|| format!("{name} is not a top-level message"))?;
     let mut fields = String::new();
     for field in &message.field {
         if let Some(content) = field_shape(types, message, field)? {
@@ -54,7 +54,7 @@ fn shape(types: &BTreeMap<String, &DescriptorProto>, name: &str) -> Result<Strin
     Ok(format!("Shape {{ bytes: size_of::<{path}>(), fields: &[{}] }}", fields.trim_end_matches(", ")))
 }
 
-/// The shape of a field; `None` if its size in memory is part of its message, whatever it contains.
+/// The shape of a field, or `None` if its size is fixed and already counted in its message.
 fn field_shape(
     types: &BTreeMap<String, &DescriptorProto>,
     message: &DescriptorProto,

@@ -28,7 +28,7 @@ impl SourceFile {
         self.path.split('/').any(|part| part == "generated")
     }
 
-    /// The lines before the inline test module. A test module in a file of its own ends nothing.
+    /// The lines before the inline test module. A `#[cfg(test)] mod name;` declaration does not end them.
     pub(crate) fn product_lines(&self) -> impl Iterator<Item = (usize, &str)> {
         let following = self.text.lines().skip(1).chain([""]);
         (1..)

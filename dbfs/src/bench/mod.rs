@@ -1,8 +1,7 @@
 //! `dbfs bench`: measures an installation, and compares it with the limits of the machine's disk and network.
 //!
-//! Owns its workload and the report. Deletes everything that it stores. Prints the durability and the congestion control
-//! with the results, because these mean nothing without them. How loads, disk and network are measured is in the crate
-//! `bench`, which also says when to use what.
+//! Owns the workload and the report, and deletes every file that it uploads. The report includes the durability and the
+//! congestion control algorithm, because the results depend on both. The measurement code is in the `bench` crate.
 //!
 //! Read `transfers.rs` for the workload.
 
@@ -24,7 +23,7 @@ use common::units::ByteCount;
 use numbers::{Report, Workload};
 use proto::error::ErrorCode;
 
-/// Less would measure how transfers begin; more would not change the result.
+/// Bounds on the baseline size. A smaller run would measure start-up costs; a larger one would not change the result.
 const BASELINE_BYTES_MIN: u64 = 64 << 20;
 const BASELINE_BYTES_MAX: u64 = 2 << 30;
 
@@ -34,10 +33,10 @@ const BASELINE_BYTES_MAX: u64 = 2 << 30;
     group = clap::ArgGroup::new("workload").required(true).args(["large", "small"]),
     after_help = "\
 Examples:
-  dbfs bench --large --size 1GiB --baseline      GiB/s of one large file, and of disk and wire alone
-  dbfs bench --small --files 5000                1 KiB files per second, 16 clients at once
+  dbfs bench --large --size 1GiB --baseline   one large file, with baselines
+  dbfs bench --small --files 5000             1 KiB files, 16 at a time
 
-The numbers depend on what else the machine does. A local installation shares disk and CPU with the client."
+Results depend on other load. A local installation shares its disk and CPU with the client."
 )]
 pub(crate) struct Args {
     /// Upload and download large files
@@ -46,19 +45,19 @@ pub(crate) struct Args {
     /// Upload and download many small files
     #[arg(long)]
     small: bool,
-    /// Size of each file (default 1GiB, small: 1KiB)
+    /// Size of each file (default 1GiB, or 1KiB with --small)
     #[arg(long, value_name = "SIZE")]
     size: Option<ByteCount>,
-    /// How many files (default 1, small: 2000)
+    /// Number of files (default 1, or 2000 with --small)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     files: Option<u64>,
-    /// Files at once (default 1, small: 16)
+    /// Number of concurrent transfers (default 1, or 16 with --small)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=256))]
     parallel: Option<u64>,
-    /// Also measure the disk alone and the wire alone, with as many bytes, and print the ratio
+    /// Also measure raw disk and network throughput, and compare the upload with them
     #[arg(long)]
     baseline: bool,
-    /// Where the disk is measured. Default: the directory of the local installation
+    /// Directory for the disk baseline. Default: the directory of the local installation
     #[arg(long, value_name = "DIR")]
     disk: Option<PathBuf>,
     /// Congestion control of the client's sockets, for example cubic; default: the kernel's
@@ -88,7 +87,7 @@ pub(crate) async fn run(context: &Context, mut args: Args) -> Result<(), Failure
     report?.print(&context.console)
 }
 
-/// Never drops a request that stores something: it could still be applied after the directory was deleted.
+/// Never cancels a write request: it could still be applied after the directory has been deleted.
 async fn measure(
     context: &Context,
     connection: &Connection,
@@ -111,13 +110,13 @@ async fn measure(
     Ok(report)
 }
 
-/// The rates of the disk alone and of the network alone, in bytes per second.
+/// Measures raw disk and network throughput, in bytes per second.
 async fn baselines(context: &Context, directory: &Path, bytes: ByteCount) -> Result<(f64, f64), Failure> {
     let Seams { clock, network, .. } = &context.seams;
     let bytes = ByteCount::new(bytes.get().clamp(BASELINE_BYTES_MIN, BASELINE_BYTES_MAX));
-    context.console.note("baseline: the disk alone");
+    context.console.note("measuring the disk baseline");
     let disk = bench::disk::writes(clock, directory, bytes, Mode::Direct).await.map_err(failure)?;
-    context.console.note("baseline: the wire alone");
+    context.console.note("measuring the network baseline");
     let wire = Wire::tls(clock.clone(), network.clone()).map_err(failure)?;
     Ok((disk, wire.throughput(Chain::TwoHops, bytes).await.map_err(failure)?))
 }
@@ -142,12 +141,12 @@ fn disk_directory(context: &Context, args: &Args) -> Result<PathBuf, Failure> {
     target
         .profile
         .and_then(|(_, profile)| profile.data_dir)
-        .ok_or_else(|| Failure::usage("the disk of the nodes is not known").hint("name a directory on it with --disk"))
+        .ok_or_else(|| Failure::usage("cannot tell which disk the nodes use").hint("pass a directory on it with --disk"))
 }
 
 async fn clean_up(context: &Context, connection: &Connection, place: &RemotePath) {
     let options = DeleteOptions { recursive: true, permanent: true, if_version: None };
     if let Err(error) = connection.client.delete(place, options).await {
-        context.console.warn(&format!("{place} could not be deleted: {error}"));
+        context.console.warn(&format!("cannot delete {place}: {error}"));
     }
 }

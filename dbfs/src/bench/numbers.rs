@@ -9,12 +9,12 @@ use client::names::ClusterState;
 use common::units::ByteCount;
 use serde::Serialize;
 
-/// The numbers that define a run.
+/// The parameters of a run.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Workload {
     pub(super) size: ByteCount,
     pub(super) files: u64,
-    /// Files at once.
+    /// The number of concurrent transfers.
     pub(super) parallel: u64,
 }
 
@@ -25,16 +25,16 @@ pub(super) struct Report {
     file_bytes: u64,
     files: u64,
     parallel: u64,
-    /// Copies of every chunk before an upload is acknowledged: the minimum of all clusters.
+    /// Replicas written before an upload is acknowledged (the minimum over all clusters).
     copies: u32,
     /// Whether any cluster runs with reduced durability.
     reduced_durability: bool,
     /// Congestion control of the client's sockets.
     congestion_control: String,
     pub(super) phases: Vec<Phase>,
-    /// The disk alone, in bytes per second: direct writes of 1 MiB, then one fsync.
+    /// Raw disk throughput: direct writes of 1 MiB, then one fsync.
     disk_bytes_per_second: Option<f64>,
-    /// The network alone, in bytes per second: two TLS hops that discard the data.
+    /// Raw network throughput: two TLS hops that discard the data.
     wire_bytes_per_second: Option<f64>,
     /// The upload rate divided by the limit of the machine: half the disk's rate (two copies) or the network's rate,
     /// whichever is lower.
@@ -85,7 +85,7 @@ impl Report {
         }
     }
 
-    /// Compares the upload with the rates of the disk alone and of the network alone.
+    /// Compares the upload rate with raw disk and network throughput.
     pub(super) fn compare(&mut self, disk: f64, wire: f64) {
         let limit = (disk / 2.0).min(wire);
         self.ratio = self.phases.first().map(|upload| upload.bytes_per_second / limit);

@@ -1,4 +1,4 @@
-//! Identities on disk, as `dbfs cert` and `dbfs node join` issue, find and check them.
+//! Issues, finds and checks identity directories for `dbfs cert` and `dbfs node join`.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -18,17 +18,17 @@ pub(super) struct CaDirectory {
     pub(super) path: PathBuf,
 }
 
-/// Opens the CA in `directory`.
+/// Opens the CA in `directory`. Fails if there is none.
 pub(super) fn open_authority(directory: &Path) -> Result<Authority, Failure> {
     if !directory.join("ca.key").exists() {
         let message = format!("there is no CA in {}", directory.display());
         return Err(Failure::new(Exit::NotFound, ErrorCode::Identity, message)
-            .hint("name the directory with ca.key, or create a CA with `dbfs cert init --ca-dir DIR`"));
+            .hint("pass the directory that contains ca.key, or create a CA with `dbfs cert init --ca-dir DIR`"));
     }
     Ok(Authority::open_or_create(directory)?)
 }
 
-/// Has the CA in `ca` issue an identity in `to`, which only this user can read.
+/// Issues an identity from the CA in `ca` and writes it to `to`, readable only by this user.
 pub(crate) fn issue(ca: &Path, content: &CertificateContent, to: &Path) -> Result<(), Failure> {
     let authority = open_authority(ca)?;
     expected_name(&content.role)?;
@@ -37,28 +37,29 @@ pub(crate) fn issue(ca: &Path, content: &CertificateContent, to: &Path) -> Resul
     Ok(authority.issue_with(content, false, to)?)
 }
 
-/// What the certificate of the identity in `directory` states.
+/// Reads the certificate of the identity in `directory`.
 pub(super) fn read(directory: &Path) -> Result<CertificateContent, Failure> {
     check_private(directory)?;
     let certificate = certificate_in(directory)
         .map_err(|error| Failure::new(Exit::NotFound, ErrorCode::Identity, common::error::chain(&error)))?;
     CertificateContent::read(&certificate).ok_or_else(|| {
-        let message = format!("the certificate in {} is not one of `dbfs cert issue`", directory.display());
-        Failure::of(ErrorCode::Identity, message).hint("issue another one: `dbfs cert issue`")
+        let message = format!("the certificate in {} was not issued by `dbfs cert issue`", directory.display());
+        Failure::of(ErrorCode::Identity, message).hint("issue a new one with `dbfs cert issue`")
     })
 }
 
-/// Fails unless the others trust what `authority` issues, as far as the identity in `directory` shows.
+/// Fails unless the identity in `directory` was issued by `authority` or trusts it.
 pub(super) fn check_trust(authority: &Authority, directory: &Path) -> Result<(), Failure> {
     if authority.has_issued(directory)? || authority.is_trusted_in(directory)? {
         return Ok(());
     }
     let message = format!("{} does not trust this CA, so the other servers may not either", directory.display());
     Err(Failure::of(ErrorCode::Rotation, message)
-        .hint("name the CA that issued it, or replace that: `dbfs cert rotate --help`"))
+        .hint("use the CA that issued the identity, or rotate the CA: see `dbfs cert rotate --help`"))
 }
 
-/// The identities in `directory` and below it, in the order of their names. Servers may change other files there meanwhile.
+/// Finds all identities in and below `directory`, sorted by name. Tolerates files that a running server removes during
+/// the search.
 pub(super) fn find_below(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
     let mut found = Vec::new();
     for entry in WalkDir::new(directory).sort_by_file_name() {
@@ -75,7 +76,7 @@ pub(super) fn find_below(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
         true => Err(Failure::new(
             Exit::NotFound,
             ErrorCode::Identity,
-            format!("no identity is below {}", directory.display()),
+            format!("no identity found in {}", directory.display()),
         )),
         false => Ok(found),
     }

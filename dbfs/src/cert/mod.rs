@@ -17,16 +17,17 @@ use serde_json::json;
 use crate::local::provision::create_private;
 use identity::CaDirectory;
 
-/// Creates the installation's CA and the identities of its processes, and replaces them.
+/// Manages the CA and the server certificates.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
-Keep ca.key offline: whoever has it can impersonate any server of the installation. A server needs only its own
-directory with ca.pem, node.pem and node.key, and takes a new certificate within 5 s, without a restart.
+Keep ca.key offline: anyone who has it can impersonate any server of the installation. A server needs only its own \
+directory with ca.pem, node.pem and node.key. It loads a new certificate within 5 s, without a restart.
 
-  dbfs cert init --ca-dir /secure/ca
-  dbfs cert issue --ca-dir /secure/ca --supernode --host s1.example.org /etc/dbfs/identity
-  dbfs cert issue --ca-dir /secure/ca --chunkserver alpha --host n1.example.org /etc/dbfs/identity
-  dbfs cert renew --ca-dir /secure/ca --all --before 30d /etc/dbfs")]
+Examples:
+  dbfs cert init --ca-dir ca
+  dbfs cert issue --ca-dir ca --supernode --host s1.example.org ids/s1
+  dbfs cert issue --ca-dir ca --chunkserver alpha --host n1.example.org ids/n1
+  dbfs cert renew --ca-dir ca --all --before 30d ids")]
 pub(crate) struct Args {
     #[command(subcommand)]
     verb: Verb,
@@ -38,7 +39,7 @@ enum Verb {
     Init(CaDirectory),
     /// Issues an identity: ca.pem, node.pem and node.key
     Issue(IssueArgs),
-    /// Renews the certificate of an identity: name, hosts, lifetime and key stay as they are
+    /// Renews the certificate of an identity, keeping its name, hosts, lifetime and key
     Renew(RenewArgs),
     Rotate(rotate::Args),
     /// Shows the fingerprint of a CA certificate, as `dbfs login` does
@@ -54,20 +55,20 @@ enum Verb {
 struct IssueArgs {
     #[command(flatten)]
     ca: CaDirectory,
-    /// For a supernode
+    /// Issue it for a supernode
     #[arg(long)]
     supernode: bool,
-    /// For a chunkserver of this cluster
+    /// Issue it for a chunkserver of this cluster
     #[arg(long, value_name = "CLUSTER")]
     chunkserver: Option<String>,
-    /// A host name or address that the identity is also valid for (repeatable)
+    /// An additional host name or address for the certificate (repeatable)
     #[arg(long, value_name = "HOST")]
     host: Vec<String>,
-    /// How long it is valid, for example 365d. Default: until 2099
+    /// Validity period, for example 365d. Default: until 2099
     #[arg(long, value_name = "TIME")]
     valid_for: Option<Span>,
-    /// Where to write the identity; a key that is there already is kept
-    #[arg(value_name = "DIR")]
+    /// Output directory; an existing key is kept
+    #[arg(value_name = "IDENTITY_DIR")]
     to: PathBuf,
 }
 
@@ -75,26 +76,26 @@ struct IssueArgs {
 struct RenewArgs {
     #[command(flatten)]
     ca: CaDirectory,
-    /// Renew every identity below DIR
+    /// Renew every identity below IDENTITY_DIR
     #[arg(long, conflicts_with = "host")]
     all: bool,
-    /// Renew only what expires within this time, for example 30d
+    /// Renew only certificates that expire within this time, for example 30d
     #[arg(long, value_name = "TIME")]
     before: Option<Span>,
-    /// The host names and addresses from now on (repeatable). Default: as before
+    /// New host names and addresses (repeatable). Default: unchanged
     #[arg(long, value_name = "HOST")]
     host: Vec<String>,
-    /// How long it is valid from now on, for example 365d. Default: as long as before
+    /// New validity period, for example 365d. Default: unchanged
     #[arg(long, value_name = "TIME")]
     valid_for: Option<Span>,
-    /// Create a new key, too. The server has its group learn it
+    /// Also create a new key. The server registers it with its Raft group
     #[arg(long)]
     new_key: bool,
     /// Print what would be renewed
     #[arg(short = 'n', long)]
     dry_run: bool,
-    /// The identity, or with --all a directory with identities
-    #[arg(value_name = "DIR")]
+    /// The identity directory, or with --all a directory that contains identities
+    #[arg(value_name = "IDENTITY_DIR")]
     identity: PathBuf,
 }
 
@@ -106,7 +107,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             let certificate = ca.path.join("ca.pem");
             for path in [&certificate, &ca.path.join("ca.key")] {
                 if path.exists() {
-                    let message = format!("{} exists already; it was not changed", path.display());
+                    let message = format!("{} already exists and was not changed", path.display());
                     return Err(Failure::of(ErrorCode::Exists, message).hint("use another directory for a new CA"));
                 }
             }
@@ -166,16 +167,22 @@ fn renew(context: &Context, args: &RenewArgs) -> Result<(), Failure> {
         let (directory, name) = (directory.display().to_string(), content.role.server_name());
         rows.push(json!({ "identity": directory, "name": name, "renewed": is_due }));
     }
-    context.console.answer(&json!({ "identities": rows, "dry_run": args.dry_run }), || {
-        let line = |(directory, content, is_due): &(&PathBuf, CertificateContent, bool)| {
-            let outcome = match (*is_due, args.dry_run) {
-                (true, false) => "renewed",
-                (true, true) => "would be renewed",
-                (false, _) => "kept",
-            };
-            format!("{}  {}  {outcome}", directory.display(), content.role.server_name())
+    let cells = |(directory, content, is_due): &(&PathBuf, CertificateContent, bool)| {
+        let outcome = match (*is_due, args.dry_run) {
+            (true, false) => "renewed",
+            (true, true) => "would be renewed",
+            (false, _) => "kept",
         };
-        renewals.iter().map(line).collect::<Vec<_>>().join("\n")
+        vec![directory.display().to_string(), content.role.server_name(), outcome.to_owned()]
+    };
+    let console = &context.console;
+    if console.is_screen() && !console.is_json() {
+        let mut table = vec![["IDENTITY", "NAME", "RESULT"].map(str::to_owned).to_vec()];
+        table.extend(renewals.iter().map(cells));
+        return console.table(&table, &[]);
+    }
+    console.answer(&json!({ "identities": rows, "dry_run": args.dry_run }), || {
+        renewals.iter().map(|renewal| cells(renewal).join("  ")).collect::<Vec<_>>().join("\n")
     })
 }
 

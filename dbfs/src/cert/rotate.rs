@@ -1,8 +1,8 @@
-//! `dbfs cert rotate`: replaces the CA while the installation runs. First every server trusts both CAs, then the new one
-//! issues their certificates, and last the old one goes.
+//! `dbfs cert rotate`: replaces the CA of a running installation. First every server trusts both CAs, then the new CA
+//! reissues their certificates, and finally the old CA is removed.
 //!
-//! Invariants: a step changes nothing before the one before it is complete in every identity that it is given. Each can be
-//! repeated, also after it was interrupted: `common::tls::Authority` keeps how far the last one came.
+//! Invariants: a step changes nothing until the previous step is complete in every given identity. Every step can be
+//! repeated, even after an interruption, because `common::tls::Authority` records the progress.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,38 +16,38 @@ use serde_json::json;
 use super::identity::{self, CaDirectory};
 use crate::doctor;
 
-/// By then a server uses the files in its identity directory.
-const TAKEN_WITHIN: Duration = Duration::from_secs(15);
-const ASK_PERIOD: Duration = Duration::from_secs(1);
+/// The time within which a server loads changed files from its identity directory.
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_PERIOD: Duration = Duration::from_secs(1);
 
 /// Replaces the CA of a running installation, in three steps.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
-DIR holds the identities of all servers, or copies of them that you bring to the servers after each step.
+DIR contains the identities of all servers. If these are copies, distribute them to the servers after each step.
 
-  dbfs cert rotate start --ca-dir ca DIR       every server trusts both CAs
-  dbfs cert rotate renew --ca-dir ca DIR       the new CA issues their certificates
-  dbfs cert rotate finish --ca-dir ca DIR      nobody trusts the old CA any more")]
+  dbfs cert rotate start --ca-dir ca DIR    trust both CAs
+  dbfs cert rotate renew --ca-dir ca DIR    reissue the certificates
+  dbfs cert rotate finish --ca-dir ca DIR   remove the old CA")]
 pub(super) struct Args {
-    /// The step
+    /// The step to run
     step: Step,
     #[command(flatten)]
     ca: CaDirectory,
-    /// For the last step: do not ask the running servers whether they use their new certificates
+    /// With `finish`: do not check that the running servers use their new certificates
     #[arg(long)]
     offline: bool,
-    /// Directories with the identities of all servers. None where they are issued at each start, as on Kubernetes
+    /// Directories with all server identities. Omit if they are issued at each start, as on Kubernetes
     #[arg(value_name = "DIR")]
     directories: Vec<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 enum Step {
-    /// Create a new CA beside the old one, and have every server trust both
+    /// Create a new CA and make every server trust both CAs
     Start,
-    /// Have the new CA issue the certificate of every server
+    /// Reissue every server certificate from the new CA
     Renew,
-    /// Have no server trust the old CA any more, and delete its key
+    /// Stop trusting the old CA and delete its key
     Finish,
 }
 
@@ -115,15 +115,15 @@ fn check_issued(authority: &Authority, identities: &[PathBuf]) -> Result<(), Fai
     }
     for directory in identities {
         if !authority.has_issued(directory)? {
-            return Err(missing(&format!("{} has no certificate of the new CA yet", directory.display()), "renew"));
+            return Err(missing(&format!("{} has no certificate from the new CA yet", directory.display()), "renew"));
         }
     }
     Ok(())
 }
 
-/// Waits until every server shows a certificate of the new CA.
+/// Waits until every server presents a certificate issued by the new CA.
 async fn await_servers(context: &Context, authority: &Authority) -> Result<(), Failure> {
-    const OFFLINE: &str = "to go on without asking the servers, use --offline";
+    const OFFLINE: &str = "use --offline to skip this check";
     let (clock, trusted) = (&context.seams.clock, authority.own_certificate_pem());
     let begun = clock.now();
     loop {
@@ -134,12 +134,12 @@ async fn await_servers(context: &Context, authority: &Authority) -> Result<(), F
         let Some(first) = others.first() else {
             return Ok(());
         };
-        if clock.now().since(begun) > TAKEN_WITHIN {
-            let message = format!("not every server shows a certificate of the new CA: {first}");
-            let hint = format!("bring the new identities to all servers, and start those that do not run; {OFFLINE}");
+        if clock.now().since(begun) > RELOAD_TIMEOUT {
+            let message = format!("not every server presents a certificate from the new CA: {first}");
+            let hint = format!("copy the new identities to all servers and start any that are stopped; {OFFLINE}");
             return Err(Failure::of(ErrorCode::Rotation, message).hint(hint));
         }
-        clock.sleep(ASK_PERIOD).await;
+        clock.sleep(POLL_PERIOD).await;
     }
 }
 
@@ -151,7 +151,7 @@ fn finish(authority: Authority, identities: &[PathBuf]) -> Result<Authority, Fai
     Ok(alone.drop_old_keys()?)
 }
 
-/// The error of a step whose predecessor `step` is not complete.
+/// The error for a step that was run before the earlier `step` was complete.
 fn missing(what: &str, step: &str) -> Failure {
     Failure::of(ErrorCode::Rotation, what).hint(format!("run `dbfs cert rotate {step}` first, with the same arguments"))
 }

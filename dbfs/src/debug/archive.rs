@@ -1,4 +1,4 @@
-//! The archive of `dbfs debug bundle`: texts in a `tar.gz`, and what is in it.
+//! Writes the `tar.gz` archive of `dbfs debug bundle` and tracks its contents.
 
 use std::fs::File;
 use std::io;
@@ -38,8 +38,7 @@ pub(super) struct Missing {
 }
 
 impl Archive {
-    /// Creates the file `path`, which only this user can read.
-    /// Errors: there is such a file, or it cannot be written.
+    /// Creates `path`, readable only by this user. Fails if the file exists or cannot be written.
     pub(super) fn create(path: &Path, created: WallTime) -> Result<Self, Failure> {
         let file = File::options().write(true).create_new(true).mode(0o600).open(path);
         let file = file.map_err(|error| Failure::local("cannot create", path, &error))?;
@@ -47,7 +46,7 @@ impl Archive {
         Ok(Self { path: path.to_owned(), tar, created, contents: Contents::default() })
     }
 
-    /// Adds `text` as the file `name`, or records why there is none.
+    /// Adds `text` as the file `name`, or records why the file is missing.
     pub(super) fn add(&mut self, name: &str, text: Result<String, String>) -> Result<(), Failure> {
         match text {
             Ok(text) => {
@@ -68,7 +67,7 @@ impl Archive {
         appended.map_err(|error| Failure::local("cannot write", &self.path, &error))
     }
 
-    /// Ends the file.
+    /// Completes the archive and syncs it to disk.
     pub(super) fn finish(self) -> Result<Contents, Failure> {
         let ended =
             self.tar.into_inner().and_then(GzEncoder::finish).and_then(|file: File| common::disk::sync_file(&file));

@@ -1,4 +1,4 @@
-//! `dbfs debug bundle`: collects what a report of a defect needs, without secrets.
+//! `dbfs debug bundle`: collects diagnostics for a bug report, with secrets redacted.
 
 mod archive;
 mod redact;
@@ -26,10 +26,10 @@ use redact::Redactor;
 
 /// How long a process may take to answer with its metrics.
 const METRICS_WAIT_MAX: Duration = Duration::from_secs(10);
-/// The end of each log that is included.
+/// How much of the end of each log is included.
 const LOG_BYTES_MAX: u64 = 1 << 20;
 
-/// Collects what a report of a defect needs.
+/// Collects diagnostics for a bug report.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -44,13 +44,13 @@ enum Command {
 /// Writes version, status, findings, configuration, metrics and logs to one file, without secrets.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
-Configurations, metrics and logs are those of the installation that `dbfs up` made on this machine. On the machine of
-another server, name its files:
+By default, configurations, metrics and logs come from the local installation of `dbfs up`. For any other server, \
+run the command on its machine and pass its files:
 
   dbfs debug bundle --config /etc/dbfs/s1.yaml --log s1.log
 
-Passwords, keys, tokens and tickets are taken out, and without --names the names of users and files, too.
-Look through the file before you publish it: names of nodes, addresses and directories stay.")]
+Passwords, keys, tokens and tickets are redacted. So are user names and file names, unless you pass --names. Node \
+names, addresses and directories are kept, so review the bundle before you publish it.")]
 struct BundleArgs {
     /// The file to write; it must not exist. Default: dbfs-bundle-TIME.tar.gz
     #[arg(value_name = "FILE.tar.gz")]
@@ -58,10 +58,10 @@ struct BundleArgs {
     /// Keep the names of users and files
     #[arg(long)]
     names: bool,
-    /// The configuration file of a server on this machine; may be given several times
+    /// The configuration file of a server on this machine (repeatable)
     #[arg(long, value_name = "FILE")]
     config: Vec<PathBuf>,
-    /// A log; may be given several times
+    /// A log file (repeatable)
     #[arg(long, value_name = "FILE")]
     log: Vec<PathBuf>,
     /// The directory of the local installation. Default: $XDG_DATA_HOME/dbfs/local
@@ -69,13 +69,13 @@ struct BundleArgs {
     data: Option<PathBuf>,
 }
 
-/// A file on this machine, and what it is called in the archive.
+/// A local file and its name in the archive.
 struct Named {
     name: String,
     path: PathBuf,
 }
 
-/// What is read on this machine.
+/// The local files to include.
 struct Files {
     configs: Vec<Named>,
     logs: Vec<Named>,
@@ -88,12 +88,12 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         let time: String = human::date(now).chars().filter(char::is_ascii_digit).collect();
         format!("dbfs-bundle-{time}.tar.gz").into()
     });
-    let files = on_this_machine(context, &args)?;
+    let files = find_local_files(context, &args)?;
     let archive = Archive::create(&file, now)?;
     let contents = match fill(context, archive, &files, args.names).await {
         Ok(contents) => contents,
         Err(failure) => {
-            // A part of it is of no use. The failure says why it could not be written.
+            // An incomplete archive is useless, so remove it.
             let _ = std::fs::remove_file(&file);
             return Err(failure);
         }
@@ -108,12 +108,12 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     })
 }
 
-/// Adds everything that can be had.
+/// Adds all available diagnostics to the archive.
 async fn fill(context: &Context, mut archive: Archive, files: &Files, names: bool) -> Result<Contents, Failure> {
     let configs: Vec<Result<Config, Failure>> =
         files.configs.iter().map(|file| config::load(&file.path, &context.environment, &[])).collect();
     let mut redactor = Redactor { keeps_names: names, ..Redactor::default() };
-    know_secrets(context, &mut redactor, configs.iter().flatten());
+    collect_secrets(context, &mut redactor, configs.iter().flatten());
     archive.add("version.json", Ok(version()))?;
     add_installation(context, &mut archive, &mut redactor).await?;
     for (Named { name, path }, config) in files.configs.iter().zip(&configs) {
@@ -135,8 +135,8 @@ async fn fill(context: &Context, mut archive: Archive, files: &Files, names: boo
     archive.finish()
 }
 
-/// The servers and the logs that the arguments name, or those of the local installation.
-fn on_this_machine(context: &Context, args: &BundleArgs) -> Result<Files, Failure> {
+/// The configurations and logs given as arguments, or else those of the local installation.
+fn find_local_files(context: &Context, args: &BundleArgs) -> Result<Files, Failure> {
     let named = |path: &PathBuf, name: Option<&OsStr>| Named {
         name: name.unwrap_or(path.as_os_str()).to_string_lossy().into_owned(),
         path: path.clone(),
@@ -153,9 +153,9 @@ fn on_this_machine(context: &Context, args: &BundleArgs) -> Result<Files, Failur
     Ok(Files { configs, logs })
 }
 
-/// Collects the secrets that are in the profiles, the environment and the `configs`, and the directories of the latter.
-fn know_secrets<'a>(context: &Context, redactor: &mut Redactor, configs: impl Iterator<Item = &'a Config>) {
-    // Without profiles there are no secrets in them.
+/// Gives the redactor the secrets from the profiles, the environment and `configs`, and the directories in `configs`.
+fn collect_secrets<'a>(context: &Context, redactor: &mut Redactor, configs: impl Iterator<Item = &'a Config>) {
+    // Profiles that cannot be read contribute no secrets.
     let profiles = context.environment.profiles().and_then(|store| Ok(store.load()?)).unwrap_or_default();
     let profiles = profiles.profiles.into_values().flat_map(|profile| [profile.token, profile.password]);
     let variables = ["DBFS_PASSWORD", "DBFS_NEW_PASSWORD", "DBFS_TOKEN"];
@@ -186,13 +186,13 @@ fn version() -> String {
     format!("{version:#}\n")
 }
 
-/// Adds what the installation says about itself, as far as this user may see it.
+/// Adds the installation's status and the doctor's findings, as far as this user may see them.
 async fn add_installation(context: &Context, archive: &mut Archive, redactor: &mut Redactor) -> Result<(), Failure> {
     let status = async {
         let client = context.connection_without_quorum().await?.client;
-        // Without them, fewer names are known that must not get out.
+        // If the users cannot be listed, fewer names can be redacted.
         let users = client.list_users().await.into_iter().flatten().map(|user| user.name);
-        // The usual first administrator has the name of a key in configurations.
+        // Keep "admin", the usual first administrator: it is also a configuration key.
         redactor.users.extend(users.filter(|user| user != "admin"));
         let installation = client.status().await?;
         let (health, problems) = health::assess(&installation);
@@ -219,16 +219,16 @@ fn end_of(path: &Path) -> io::Result<String> {
     let mut end = Vec::new();
     file.take(LOG_BYTES_MAX).read_to_end(&mut end)?;
     let text = String::from_utf8_lossy(&end);
-    // What is left of the first line may begin within a secret.
+    // Drop the partial first line: it may start in the middle of a secret.
     let whole = if begin == 0 { &text } else { text.split_once('\n').map_or("", |(_, whole)| whole) };
     Ok(whole.to_owned())
 }
 
-/// Asks a process for its metrics.
+/// Fetches the metrics of a process.
 async fn metrics(context: &Context, config: &server::probes::Config) -> Result<String, String> {
     let (address, token) = (&config.listen, &config.token);
     if address.is_empty() {
-        return Err("the process has no address for metrics".to_owned());
+        return Err("metrics.listen is not set".to_owned());
     }
     let asking = async {
         let mut stream = context.seams.network.connect(address).await?;
@@ -260,7 +260,7 @@ mod tests {
 
     use super::*;
 
-    /// Every text of a bundle, after its name.
+    /// The name and text of every file in a bundle.
     fn unpacked(file: &Path) -> String {
         let mut text = String::new();
         let mut archive = tar::Archive::new(GzDecoder::new(File::open(file).unwrap()));

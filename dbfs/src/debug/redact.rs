@@ -1,35 +1,35 @@
-//! Takes secrets out of texts that leave the machine, and the names of users and files. Pure.
+//! Redacts secrets, user names and file names from text that leaves the machine. Does no I/O.
 //!
-//! It would rather take out too much: a line that says less can be asked for again, a password cannot be taken back.
+//! Errs on the side of redacting too much: a missing detail can be requested later, but a leak cannot be undone.
 
-/// What is in the place of a secret.
+/// The placeholder for a secret.
 const SECRET: &str = "[redacted]";
-/// What is in the place of a user's or file's name.
+/// The placeholder for a user name or file name.
 const NAME: &str = "[name]";
 
-/// Keys whose values are secrets end with one of these, in lower case.
+/// Lower-case suffixes of keys whose values are secrets.
 const SECRET_KEYS: [&str; 9] =
     ["password", "passwd", "secret", "token", "ticket", "grant", "key", "authorization", "credentials"];
 /// Keys whose values are names of users.
 const NAME_KEYS: [&str; 4] = ["user", "owner", "bucket", "caller"];
-/// A word with letters of both cases and digits is taken for a key or a token from this length on.
+/// A word of at least this length with upper case, lower case and digits is treated as a key or token.
 const RANDOM_LENGTH_MIN: usize = 32;
 
-/// What is known about the place that the texts come from.
+/// The known secrets and names to redact.
 #[derive(Debug, Default)]
 pub(super) struct Redactor {
-    /// Secrets that this machine knows.
+    /// Secrets found on this machine.
     pub(super) secrets: Vec<String>,
-    /// Whether names of users and files stay.
+    /// Whether user names and file names are kept.
     pub(super) keeps_names: bool,
-    /// Users that this user can see.
+    /// The user names visible to the current user.
     pub(super) users: Vec<String>,
-    /// Local directories of the installation. Every other absolute path in a log may be that of a stored file.
+    /// Local directories of the installation. Any other absolute path in a log may name a stored file.
     pub(super) directories: Vec<String>,
 }
 
 impl Redactor {
-    /// `text` without secrets, and without names unless they are to stay.
+    /// Redacts secrets in `text`, and names unless `keeps_names` is set.
     pub(super) fn clean(&self, text: &str) -> String {
         let mut text = without_pem(text);
         for secret in self.secrets.iter().filter(|secret| !secret.is_empty()) {
@@ -39,13 +39,13 @@ impl Redactor {
         text.lines().map(line).collect()
     }
 
-    /// As [`Redactor::clean`], for a log, which may name stored files.
+    /// Like [`Redactor::clean`], but also redacts paths of stored files.
     pub(super) fn clean_log(&self, text: &str) -> String {
         let text = self.clean(text);
         if self.keeps_names { text } else { text.lines().map(|line| self.without_paths(line) + "\n").collect() }
     }
 
-    /// Replaces the values of keys that say what they are: `key=value`, `key: value`, `"key": "value"`.
+    /// Redacts the values of sensitive keys: `key=value`, `key: value`, `"key": "value"`.
     fn without_values(&self, line: &str) -> String {
         let mut clean = String::new();
         let mut rest = line;
@@ -90,7 +90,8 @@ impl Redactor {
         })
     }
 
-    /// Ends `line` before the first path that may be that of a stored file: such a path may have spaces.
+    /// Truncates `line` at the first path that may name a stored file. Such a path may contain spaces, so its end is
+    /// unknown.
     fn without_paths(&self, line: &str) -> String {
         let begins_path = |(at, _): &(usize, &str)| {
             let (before, path) = line.split_at(*at);
@@ -122,7 +123,7 @@ fn value_length(text: &str, ends_with_line: bool) -> usize {
     spaces + end.unwrap_or(value.len())
 }
 
-/// Replaces words, which consist of characters that are `inside`, where `replacement` has something else.
+/// Replaces each word for which `replacement` returns a value. A word is a run of characters that satisfy `inside`.
 fn replace_words(
     line: &str,
     inside: impl Fn(char) -> bool,
@@ -140,8 +141,8 @@ fn replace_words(
     clean + rest
 }
 
-/// Replaces keys and certificates in PEM, also where the ends of their lines are escaped. An unfinished one takes all that
-/// follows with it.
+/// Redacts PEM keys and certificates, including those with escaped line breaks. An unterminated block is redacted to
+/// the end of the text.
 fn without_pem(text: &str) -> String {
     const BEGIN: &str = "-----BEGIN ";
     const END: &str = "-----END ";

@@ -1,5 +1,4 @@
-//! The installation of the demonstration, in a temporary directory, and a way to run commands against it as a user
-//! would.
+//! The demo's temporary installation, and a helper that runs commands against it as a user would.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -20,7 +19,7 @@ use crate::local::layout::{Durability, InstallationDir, Plan, Size};
 use crate::local::process;
 use crate::local::{provision, up};
 
-/// A node counts as dead after this silence; short, so that the demonstration does not take long.
+/// Silence after which a node is declared dead. Short, to keep the demo quick.
 const DEAD_AFTER: Span = Span::seconds(5);
 /// The disk space that the demonstration needs, as a multiple of the size of one large file: two sources, two copies
 /// of each, the downloads, and a reserve.
@@ -40,7 +39,7 @@ impl Drop for Running {
 
 /// The installation, its temporary directory and its environment.
 pub(super) struct DemoEnvironment {
-    /// With an environment whose home is the temporary directory.
+    /// Its environment uses the temporary directory as `HOME`.
     pub(super) context: Context,
     pub(super) plan: Plan,
     pub(super) processes: Option<LocalProcesses>,
@@ -99,7 +98,7 @@ impl DemoEnvironment {
         self.directory.path()
     }
 
-    /// A path for a file of the demonstration itself.
+    /// The path of a scratch file in the temporary directory.
     pub(super) fn place(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
@@ -166,7 +165,7 @@ impl DemoEnvironment {
         if status.code() == Some(expected.number().into()) {
             return Ok(());
         }
-        let message = format!("dbfs {shown} ended with {status}, not with {}", expected.number());
+        let message = format!("dbfs {shown} ended with {status}; expected status {}", expected.number());
         Err(Failure::of(ErrorCode::Demo, message))
     }
 
@@ -186,5 +185,5 @@ impl DemoEnvironment {
 }
 
 fn stopped() -> Failure {
-    Failure::of(ErrorCode::NotRunning, "the demonstration's installation does not run")
+    Failure::of(ErrorCode::NotRunning, "the demo installation is not running")
 }

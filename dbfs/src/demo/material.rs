@@ -18,15 +18,14 @@ const GENERATED_FILES: usize = 200;
 
 /// A directory to upload, with the digests of its files.
 #[derive(Clone, Debug)]
-pub(super) struct Material {
+pub(super) struct SampleFiles {
     pub(super) root: PathBuf,
     /// BLAKE3 of every file, by its path below the root.
     pub(super) digests: BTreeMap<String, Digest>,
 }
 
-/// Returns the files of `here` if it is a git checkout within the limits, otherwise files that it generates in
-/// `aside`.
-pub(super) fn find(here: &Path, aside: &Path) -> Result<Material, Failure> {
+/// Returns the files in `here` if it is a git checkout within the limits. Otherwise generates files in `aside`.
+pub(super) fn find(here: &Path, aside: &Path) -> Result<SampleFiles, Failure> {
     if here.join(".git").exists()
         && let Some(files) = working_files(here)
     {
@@ -62,12 +61,12 @@ fn working_files(root: &Path) -> Option<Vec<String>> {
     (!files.is_empty()).then_some(files)
 }
 
-fn digest_all(root: PathBuf, files: &[String]) -> Result<Material, Failure> {
+fn digest_all(root: PathBuf, files: &[String]) -> Result<SampleFiles, Failure> {
     let mut digests = BTreeMap::new();
     for path in files {
         digests.insert(path.clone(), digest(&root.join(path))?);
     }
-    Ok(Material { root, digests })
+    Ok(SampleFiles { root, digests })
 }
 
 /// Computes the BLAKE3 digest of a file.

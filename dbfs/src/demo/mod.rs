@@ -1,5 +1,4 @@
-//! `dbfs demo`: starts a real installation in a temporary directory, stores and reads real files, and kills processes
-//! meanwhile.
+//! `dbfs demo`: starts an installation in a temporary directory, and kills processes while it stores and reads files.
 //!
 //! Owns the scenario and its checks; the work is done by the public commands and the client library. Invariant: no
 //! process and no file is left over, even after a failure or Ctrl-C, unless the user asks to keep the directory.
@@ -20,16 +19,16 @@ use environment::DemoEnvironment;
 
 const SIZE: Size = Size { supernodes: 3, clusters: 2, nodes: 3 };
 
-/// Shows what DBFS does: stores real files, kills a node and a leader meanwhile, and verifies every byte.
+/// Stores files, kills a node and a leader, and verifies every byte.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
-Starts nine processes in a temporary directory on loopback, takes less than a minute, and leaves nothing behind. The
-exit code is 0 only if every check passes.")]
+Starts nine processes on loopback in a temporary directory, and removes them afterwards. Takes less than a minute. \
+The exit code is 0 only if every check passes.")]
 pub(crate) struct Args {
     /// Keep the directory with all logs
     #[arg(long)]
     keep: bool,
-    /// Size of each of the two large files; the second has at least 80 MiB
+    /// Size of each of the two large files; the second is at least 80 MiB
     #[arg(long, value_name = "SIZE", default_value = "300MiB")]
     size: common::units::ByteCount,
 }
@@ -50,5 +49,5 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let text = format!("All checks passed in {elapsed}; nothing was left behind.");
     context.console.line("")?;
     context.console.line(&context.console.paint_out(Colour::Green, &text))?;
-    context.console.line("`dbfs up` starts an installation that stays.")
+    context.console.line("Run `dbfs up` to start a persistent installation.")
 }

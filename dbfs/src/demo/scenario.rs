@@ -18,12 +18,12 @@ use proto::error::ErrorCode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::environment::DemoEnvironment;
-use super::material::{self, LEFT_OUT, Material};
+use super::material::{self, LEFT_OUT, SampleFiles};
 
 const POLL: Duration = Duration::from_millis(20);
 /// How long each recovery may take.
 const HEAL_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long it may take to copy what two nodes held.
+/// The time limit for re-replicating the chunks of two dead nodes.
 const COPIES_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// More than one chunk, so that one is acknowledged while the rest is still being sent.
@@ -33,7 +33,7 @@ const TREE: &str = "/admin/files";
 const FIRST: &str = "/admin/large-1.bin";
 const SECOND: &str = "/admin/large-2.bin";
 
-/// Runs all steps. A check that fails ends them with `E_DEMO`.
+/// Runs all steps. Stops with `E_DEMO` at the first failed check.
 pub(super) async fn run(demo: &mut DemoEnvironment, size: ByteCount) -> Result<(), Failure> {
     let second = size.max(SECOND_MIN);
     demo.check_space(second)?;
@@ -42,22 +42,22 @@ pub(super) async fn run(demo: &mut DemoEnvironment, size: ByteCount) -> Result<(
     let large = [demo.place("large-1.bin"), demo.place("large-2.bin")];
     let digests = [material::generate(&large[0], size, 1)?, material::generate(&large[1], second, 2)?];
 
-    demo.print_step("1. An installation: three supernodes, two clusters of three nodes, nine processes")?;
+    demo.print_step("1. Start three supernodes and two clusters of three nodes")?;
     let client = demo.start().await?;
 
     store(demo, &client, &material, &large[0]).await?;
     read_names(demo, &client, &material).await?;
-    let dead = lose_a_node(demo, &client, &large[1], digests[1]).await?;
-    let deposed = lose_a_leader(demo, &client, &dead.cluster).await?;
+    let dead = kill_node(demo, &client, &large[1], digests[1]).await?;
+    let deposed = kill_leader(demo, &client, &dead.cluster).await?;
     let killed = [dead.name, deposed];
-    regain_copies(demo, &client, &killed).await?;
+    await_repair(demo, &client, &killed).await?;
     verify(demo, &material, &digests).await?;
     change(demo, &client).await?;
     demo.print_step("9. The status shows the dead nodes")?;
     demo.dbfs(&["status"], Exit::Ok).await
 }
 
-async fn store(demo: &DemoEnvironment, client: &Client, material: &Material, large: &Path) -> Result<(), Failure> {
+async fn store(demo: &DemoEnvironment, client: &Client, material: &SampleFiles, large: &Path) -> Result<(), Failure> {
     demo.print_step("2. Store files: a tree of small ones, and a large one")?;
     let root = material.root.display().to_string();
     let mut upload = vec!["upload", "-r", &root, TREE];
@@ -70,18 +70,18 @@ async fn store(demo: &DemoEnvironment, client: &Client, material: &Material, lar
     let options = ListOptions { recursive: true, ..ListOptions::default() };
     let stored = client.list(&path(TREE)?, options).all().await?;
     expect(stored.len() == material.digests.len(), || {
-        format!("{} files were uploaded, {} are there", material.digests.len(), stored.len())
+        format!("{} files were uploaded, but {} are listed", material.digests.len(), stored.len())
     })?;
     for entry in &stored {
         let below = entry.path.as_str().strip_prefix(TREE).unwrap_or_default().trim_start_matches('/');
         expect(entry.digest().as_ref() == material.digests.get(below), || {
-            format!("{} has another digest than its source", entry.path)
+            format!("the digest of {} differs from its source", entry.path)
         })?;
     }
     demo.print_result(&format!("{} stored, each with the digest of its source", count(stored.len())))
 }
 
-async fn read_names(demo: &DemoEnvironment, client: &Client, material: &Material) -> Result<(), Failure> {
+async fn read_names(demo: &DemoEnvironment, client: &Client, material: &SampleFiles) -> Result<(), Failure> {
     demo.print_step("3. List, search, and show where the chunks of the large file are")?;
     demo.dbfs(&["list", "-l", "/admin"], Exit::Ok).await?;
     demo.dbfs(&["search", "/admin", "*.bin", "--size", "+1K"], Exit::Ok).await?;
@@ -105,14 +105,14 @@ struct Killed {
     cluster: String,
 }
 
-async fn lose_a_node(
+async fn kill_node(
     demo: &mut DemoEnvironment,
     client: &Client,
     large: &Path,
     expected: Digest,
 ) -> Result<Killed, Failure> {
-    demo.print_step("4. Lose a node while a large file is stored")?;
-    // The last byte is sent once the node is dead, so that the upload cannot end before.
+    demo.print_step("4. Kill a node during a large upload")?;
+    // Hold back the last byte until the node is dead, so that the upload cannot finish early.
     let unreadable = |error: std::io::Error| Failure::local("cannot read", large, &error);
     let file = std::fs::File::open(large).map_err(unreadable)?;
     let size = file.metadata().map_err(unreadable)?.len();
@@ -137,11 +137,11 @@ async fn lose_a_node(
         ByteCount::new(at.bytes_done),
         ByteCount::new(size),
     ))?;
-    // Fails only if the upload has ended, which then says why.
+    // The write fails only if the upload has already ended; its own error is reported below.
     let _ = rest.write_all(&last).await;
     drop(rest);
     let receipt = upload.await.map_err(|error| wrong(format!("the upload panicked: {error}")))??;
-    expect(receipt.digest == expected, || format!("{SECOND} has another digest than its source"))?;
+    expect(receipt.digest == expected, || format!("the digest of {SECOND} differs from its source"))?;
     expect(receipt.durability.is_some_and(|durability| durability.copies >= 2), || {
         format!("{SECOND} was acknowledged with fewer than two copies: {:?}", receipt.durability)
     })?;
@@ -169,8 +169,8 @@ async fn first_primary(
     }
 }
 
-async fn lose_a_leader(demo: &mut DemoEnvironment, client: &Client, not_in: &str) -> Result<String, Failure> {
-    demo.print_step("5. Lose the leader of the other cluster")?;
+async fn kill_leader(demo: &mut DemoEnvironment, client: &Client, not_in: &str) -> Result<String, Failure> {
+    demo.print_step("5. Kill the leader of the other cluster")?;
     let clock = demo.context.seams.clock.clone();
     let status = client.status().await?;
     let cluster = status
@@ -202,9 +202,9 @@ async fn lose_a_leader(demo: &mut DemoEnvironment, client: &Client, not_in: &str
     }
 }
 
-/// Waits until the killed nodes count as dead and every chunk has two copies on others.
-async fn regain_copies(demo: &DemoEnvironment, client: &Client, killed: &[String]) -> Result<(), Failure> {
-    demo.print_step("6. Redundancy comes back by itself")?;
+/// Waits until the killed nodes are declared dead and every chunk has two copies on other nodes.
+async fn await_repair(demo: &DemoEnvironment, client: &Client, killed: &[String]) -> Result<(), Failure> {
+    demo.print_step("6. Wait for automatic repair")?;
     let clock = &demo.context.seams.clock;
     let began = clock.now();
     let mut died = None;
@@ -217,7 +217,7 @@ async fn regain_copies(demo: &DemoEnvironment, client: &Client, killed: &[String
             if status.clusters.iter().all(|cluster| cluster.under_replicated_chunks == 0) {
                 let elapsed = human::span(clock.now().since(died));
                 return demo.print_result(&format!(
-                    "every chunk has two copies again, {elapsed} after both nodes were given up"
+                    "every chunk has two copies again, {elapsed} after both nodes were declared dead"
                 ));
             }
         }
@@ -228,7 +228,7 @@ async fn regain_copies(demo: &DemoEnvironment, client: &Client, killed: &[String
     }
 }
 
-async fn verify(demo: &DemoEnvironment, material: &Material, large: &[Digest; 2]) -> Result<(), Failure> {
+async fn verify(demo: &DemoEnvironment, material: &SampleFiles, large: &[Digest; 2]) -> Result<(), Failure> {
     demo.print_step("7. Read everything back with two nodes dead, and compare every byte")?;
     let back = demo.place("back");
     let to = format!("{}/", back.display());
@@ -263,7 +263,7 @@ async fn change(demo: &DemoEnvironment, client: &Client) -> Result<(), Failure> 
     })?;
     demo.dbfs(&["delete", note], Exit::Ok).await?;
     demo.dbfs(&["stat", note], Exit::NotFound).await?;
-    demo.print_result("updated in one step, and gone after the delete")
+    demo.print_result("updated atomically, then deleted")
 }
 
 fn node_name(status: &Installation, cluster: &str, node: NodeId) -> Result<String, Failure> {

@@ -1,14 +1,13 @@
-//! What a check found.
+//! The result of a check.
 
 use serde::Serialize;
 
-/// What one check found.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(crate) struct Finding {
     pub(super) state: State,
-    /// One sentence about one thing.
+    /// One sentence that describes the result.
     pub(super) text: String,
-    /// What to do about it; empty if everything is well.
+    /// The suggested fix; empty if the check passed.
     pub(super) fix: String,
 }
 
@@ -16,7 +15,7 @@ pub(crate) struct Finding {
 #[serde(rename_all = "lowercase")]
 pub(super) enum State {
     Ok,
-    /// It works, and could be better.
+    /// Works, but could be improved.
     Hint,
     Problem,
 }

@@ -1,4 +1,4 @@
-//! Checks an installation from outside, by its status and by a connection to each of its addresses.
+//! Checks an installation from a client: reads its status and connects to each server address.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use super::servers;
 
 /// How long a server may take to accept a connection.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
-/// A disk whose fsync takes longer on average makes every upload slow.
+/// An average fsync latency above this slows down every upload.
 const SYNC_MAX: Duration = Duration::from_millis(100);
 
 pub(super) async fn check(context: &Context) -> Result<Vec<Finding>, Failure> {
@@ -37,23 +37,23 @@ pub(super) async fn check(context: &Context) -> Result<Vec<Finding>, Failure> {
             vec![Finding::ok(format!("all {} addresses of the servers can be reached from here", reached.addresses))]
         }
         false => {
-            let remedy = "check that it runs, its `advertise` address, and firewalls between";
+            let remedy = "check that the server is running, its `advertise` address, and any firewalls";
             reached.unreachable.into_iter().map(|text| Finding::problem(text, remedy)).collect()
         }
     });
     let expiring = reached.expiring.into_iter();
-    findings.extend(expiring.map(|text| Finding::problem(text, "renew it where the CA is: `dbfs cert renew`")));
+    findings.extend(expiring.map(|text| Finding::problem(text, "run `dbfs cert renew` on the machine with the CA")));
     Ok(findings)
 }
 
-/// Asks every server of the installation for its certificate. Returns a sentence for each address that shows none of the CA
-/// with the certificate `ca_pem`.
+/// Connects to every server. Returns a message for each address that does not present a certificate from the CA
+/// `ca_pem`.
 pub(crate) async fn untrusted_servers(context: &Context, ca_pem: &str) -> Result<Vec<String>, Failure> {
     let installation = context.connection_without_quorum().await?.client.status().await?;
     Ok(reach_all(context, ca_pem, &installation).await?.unreachable)
 }
 
-/// What the status of `installation` says.
+/// Derives findings from the status of `installation`.
 fn judge(installation: &Installation) -> Vec<Finding> {
     let finding = |Problem { health, text, fix, .. }| match health {
         Health::Healthy => Finding::hint(text, fix),
@@ -74,30 +74,30 @@ fn judge(installation: &Installation) -> Vec<Finding> {
     }
     if hosts.len() > 1 {
         found.extend(members(installation).filter(|(member, _)| is_loopback(&member.control)).map(|(member, _)| {
-            let text = format!("{} announces {}, which only its own machine can reach", member.name, member.control);
+            let text = format!("{} advertises {}, which only its own machine can reach", member.name, member.control);
             Finding::problem(text, "set `advertise` in its configuration to an address that the others can reach")
         }));
     }
     found
 }
 
-/// How many voters of a group may still fail.
+/// Reports how many more voter failures a group can tolerate.
 fn margin<'a>(group: &str, members: impl Iterator<Item = &'a Member>) -> Finding {
     let voters: Vec<_> = members.filter(|member| member.voter).collect();
     let answering = voters.iter().filter(|member| member.replication == Replication::UpToDate).count();
     match answering.checked_sub(voters.len() / 2 + 1) {
         None => Finding::problem(
             format!("{answering} of {} voters of {group} answer: no majority", voters.len()),
-            "start the others: what they store is still there",
+            "start the other voters; their data is still on disk",
         ),
         Some(0) if voters.len() > 1 => Finding::problem(
-            format!("{answering} of {} voters of {group} answer: none of them may fail", voters.len()),
-            "start the others, or replace them: `dbfs node ls` shows them",
+            format!("{answering} of {} voters of {group} answer: another failure would lose the quorum", voters.len()),
+            "start or replace the other voters; `dbfs node ls` lists them",
         ),
         Some(0) => {
-            Finding::hint(format!("{group} has a single voter: if it fails, everything waits"), "run three of them")
+            Finding::hint(format!("{group} has a single voter: if it fails, the group is unavailable"), "run three voters")
         }
-        Some(more) => Finding::ok(format!("{group} can do without {more} more of the voters")),
+        Some(more) => Finding::ok(format!("{group} can lose {more} more of the voters")),
     }
 }
 
@@ -105,11 +105,11 @@ fn margin<'a>(group: &str, members: impl Iterator<Item = &'a Member>) -> Finding
 fn spread(cluster: &ClusterState) -> Finding {
     let (name, durability) = (&cluster.name, cluster.durability);
     if durability.copies < 2 {
-        return Finding::hint(format!("cluster {name} promises a single copy of each chunk"), "add nodes");
+        return Finding::hint(format!("cluster {name} guarantees only one copy of each chunk"), "add nodes");
     }
     if durability.hosts < 2 {
         let text = format!("all copies of a chunk of cluster {name} are on one machine");
-        return Finding::hint(text, "run nodes on at least two machines, or give each its own `host` if they are");
+        return Finding::hint(text, "run nodes on at least two machines; if they already are, give each machine its own `host`");
     }
     let zones = if durability.zones > 1 { "zones" } else { "machines" };
     Finding::ok(format!("the copies of a chunk of cluster {name} are on different {zones}"))
@@ -120,23 +120,23 @@ fn judge_disk(node: &str, disk: &DiskInfo) -> Option<Finding> {
     let sync = Duration::from_micros(disk.sync_micros);
     if sync > SYNC_MAX {
         let text = format!("{name} takes {} to make data durable", human::span(sync));
-        return Some(Finding::hint(text, "check the disk, and what else uses it"));
+        return Some(Finding::hint(text, "check the disk and other load on it"));
     }
     let is_nearly_full = disk.capacity.get() > 0 && disk.free.get() < disk.capacity.get() / 10;
     is_nearly_full
         .then(|| Finding::hint(format!("{name} has only {} left", disk.free), "add disks or nodes, or delete files"))
 }
 
-/// What connections to all servers show.
+/// The results of connecting to all servers.
 struct Reached {
     addresses: usize,
-    /// A sentence for each address that cannot be reached.
+    /// A message for each unreachable address.
     unreachable: Vec<String>,
-    /// A sentence for each server whose certificate expires soon.
+    /// A message for each server whose certificate expires soon.
     expiring: Vec<String>,
 }
 
-/// Opens a TLS connection to each address that a server announces.
+/// Opens a TLS connection to each advertised address.
 async fn reach_all(context: &Context, ca_pem: &str, installation: &Installation) -> Result<Reached, Failure> {
     let connector = |alpn| tls::client_config(ca_pem, alpn).map(|config| TlsConnector::from(Arc::new(config)));
     let failed = |error: tls::Error| Failure::of(ErrorCode::Identity, common::error::chain(&error));
@@ -147,7 +147,7 @@ async fn reach_all(context: &Context, ca_pem: &str, installation: &Installation)
     });
     let reached = addresses.map(|(member, role, (connector, address))| async move {
         let shown = shown_certificate(context, connector, address, &role, ANSWER_MAX).await;
-        // It has the same certificate at both of its ports.
+        // A server has the same certificate on both ports, so report its expiry only once.
         let is_first = *address == member.control;
         let unreachable = |reason| format!("{} cannot be reached from here at {address}: {reason}", member.name);
         shown.map_err(unreachable).map(|shown| expires_soon(context, &member.name, &shown).filter(|_| is_first))

@@ -1,5 +1,5 @@
-//! Checks a machine for the server with a given configuration: its identity, its disks, its limits, its ports, and the
-//! addresses that it needs. Works while the server runs, and before its first start.
+//! Checks that this machine can run a server with a given configuration: identity, disks, limits, ports and peers.
+//! Works both while the server runs and before its first start.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -29,17 +29,17 @@ use crate::config::{self, Config};
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// Each connection and each segment takes a descriptor.
 const DESCRIPTORS_MIN: u64 = 65_536;
-/// Synchronised writes that are timed; the median counts.
+/// The number of fsyncs to time. The median is reported.
 const SYNCS: usize = 15;
-/// An fsync that takes longer makes every upload slow.
+/// An fsync latency above this slows down every upload.
 const SYNC_SLOW: Duration = Duration::from_millis(50);
-/// No medium without a cache that survives a power cut is faster.
-const SYNC_DOUBTFUL: Duration = Duration::from_micros(15);
-/// The type of overlayfs (`statfs(2)`), which is lost with its container.
+/// Only a disk with a write cache can sync faster than this, and the cache may not survive a power cut.
+const SYNC_SUSPICIOUSLY_FAST: Duration = Duration::from_micros(15);
+/// The `statfs(2)` type of overlayfs, whose content is deleted with its container.
 const OVERLAY: FsWord = 0x794c_7630;
 
-/// A directory of the server, and the free space that it is to keep.
-struct Place {
+/// A server directory and the free space reserved on it.
+struct ServerDirectory {
     key: &'static str,
     path: PathBuf,
     reserve: ByteCount,
@@ -61,7 +61,7 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
             vec![port("listen", &supernode.listen), port("metrics.listen", &metrics.listen)],
             supernode.data_dir.clone(),
         ));
-        places.push(Place { key: "data_dir", path: supernode.data_dir, reserve: supernode.limits.disk_reserve_bytes });
+        places.push(ServerDirectory { key: "data_dir", path: supernode.data_dir, reserve: supernode.limits.disk_reserve_bytes });
         peers.extend(supernode.join);
     }
     if !chunkserver.data_dir.as_os_str().is_empty() || !is_supernode {
@@ -71,19 +71,19 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
         let own =
             vec![port("listen.control", control), port("listen.data", data), port("metrics.listen", &metrics.listen)];
         servers.push((own, chunkserver.data_dir.join("group")));
-        places.push(Place {
+        places.push(ServerDirectory {
             key: "data_dir",
             path: chunkserver.data_dir,
             reserve: chunkserver.limits.disk_reserve_bytes,
         });
         let reserve = chunkserver.store.reserve_bytes;
         let disks = chunkserver.store.directories.into_iter();
-        places.extend(disks.map(|disk| Place { key: "store.directories", path: disk.path, reserve }));
+        places.extend(disks.map(|disk| ServerDirectory { key: "store.directories", path: disk.path, reserve }));
         peers.extend(chunkserver.join.into_iter().chain(chunkserver.supernodes));
     }
     let clock = context.seams.clock.clone();
     let judging = tokio::task::spawn_blocking(move || {
-        let mut found: Vec<Finding> = places.iter().map(|place| judge_place(&clock, place)).collect();
+        let mut found: Vec<Finding> = places.iter().map(|place| check_directory(&clock, place)).collect();
         found.extend(find_shared_disks(&places));
         found.extend(servers.iter().flat_map(|(own, group)| ports::check(own, group)));
         found.push(judge_descriptors());
@@ -111,8 +111,8 @@ fn judge_identity(directory: &Path) -> Finding {
     }
 }
 
-/// Checks a directory: whether it can be written to, what it is on, how much space is left, and how long an fsync takes.
-fn judge_place(clock: &Clock, place: &Place) -> Finding {
+/// Checks a directory's write access, file system type, free space and fsync latency.
+fn check_directory(clock: &Clock, place: &ServerDirectory) -> Finding {
     let (key, path) = (place.key, place.path.display());
     // The server creates a missing directory.
     let there = place.path.ancestors().find(|above| above.is_dir()).unwrap_or(Path::new("/"));
@@ -124,34 +124,34 @@ fn judge_place(clock: &Clock, place: &Place) -> Finding {
         }
         (_, Err(error)) => {
             let text = format!("{key} {path} cannot be written to: {error}");
-            return Finding::problem(text, "give the directory to the user who runs the server");
+            return Finding::problem(text, "make the server's user the owner of the directory");
         }
     };
     let volatile = match statfs(there) {
         Ok(found) if is_in_memory(found.f_type) => Some("in memory"),
-        Ok(found) if found.f_type == OVERLAY => Some("the layer of a container"),
+        Ok(found) if found.f_type == OVERLAY => Some("in a container's writable layer"),
         _ => None,
     };
     if let Some(what) = volatile {
-        let text = format!("{key} {path} is {what}: its content is lost with it");
-        return Finding::problem(text, "name a directory on a disk");
+        let text = format!("{key} {path} is {what}, so its content is not persistent");
+        return Finding::problem(text, "use a directory on a disk");
     }
     if free < place.reserve {
         let text = format!("{key} {path} has {free} left, less than its reserve of {}", place.reserve);
-        return Finding::problem(text, "make room: the server takes no new data there");
+        return Finding::problem(text, "free some space; until then the server stores no new data there");
     }
     if sync > SYNC_SLOW {
         let text = format!("{key} {path} takes {} to make data durable", human::span(sync));
         return Finding::hint(text, "use a faster disk, or find out what else uses it");
     }
-    if sync < SYNC_DOUBTFUL {
-        let text = format!("{key} {path} says after {sync:.1?} that data is durable, faster than most disks can");
+    if sync < SYNC_SUSPICIOUSLY_FAST {
+        let text = format!("{key} {path} completes an fsync in {sync:.1?}, which is faster than most disks");
         return Finding::hint(text, "make sure that its cache survives a power cut");
     }
     Finding::ok(format!("{key} {path}: {free} left, data is durable after {sync:.1?}"))
 }
 
-/// The median time in which a small write becomes durable in `directory`.
+/// Measures the median fsync latency of a small write in `directory`.
 #[allow(clippy::disallowed_methods, reason = "what the file contains does not matter, only the time")]
 fn time_syncs(clock: &Clock, directory: &Path) -> io::Result<Duration> {
     let mut file: File = tempfile::tempfile_in(directory)?;
@@ -167,14 +167,14 @@ fn time_syncs(clock: &Clock, directory: &Path) -> io::Result<Duration> {
 }
 
 /// Chunk directories on one file system fail together, although each counts as a disk.
-fn find_shared_disks(places: &[Place]) -> Option<Finding> {
+fn find_shared_disks(places: &[ServerDirectory]) -> Option<Finding> {
     let disks = places.iter().filter(|place| place.key == "store.directories");
     let mut known: Vec<(u64, &Path)> = Vec::new();
     for place in disks {
         let Ok(device) = place.path.metadata().map(|found| found.dev()) else { continue };
         if let Some((_, other)) = known.iter().find(|(one, _)| *one == device) {
             let text = format!("{} and {} are on one file system", other.display(), place.path.display());
-            return Some(Finding::hint(text, "name one directory for each disk: one of them is enough here"));
+            return Some(Finding::hint(text, "configure only one directory per disk"));
         }
         known.push((device, &place.path));
     }
@@ -185,25 +185,25 @@ fn judge_descriptors() -> Finding {
     let most = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
     let text = format!("a process may open {most} files");
     match most < DESCRIPTORS_MIN {
-        true => Finding::hint(text, format!("allow {DESCRIPTORS_MIN}: LimitNOFILE= in its unit, or limits.conf")),
+        true => Finding::hint(text, format!("raise it to {DESCRIPTORS_MIN} with LimitNOFILE= or limits.conf")),
         false => Finding::ok(text),
     }
 }
 
-/// Asks systemd whether the clock is synchronised; `None` where nobody knows.
+/// Asks systemd whether the clock is synchronised. Returns `None` if that is unknown.
 fn judge_clock() -> Option<Finding> {
     let asked = Command::new("timedatectl").args(["show", "--property=NTPSynchronized", "--value"]).output().ok()?;
     match asked.stdout.trim_ascii() {
         b"yes" => Some(Finding::ok("the clock is synchronised")),
         b"no" => {
-            let text = "the clock is not synchronised: the times of files and logs will differ between machines";
+            let text = "the clock is not synchronised: file and log timestamps will differ between machines";
             Some(Finding::hint(text, "run chrony or systemd-timesyncd"))
         }
         _ => None,
     }
 }
 
-/// Connects to the servers that this one has to find at its start.
+/// Connects to the peers that this server needs at start-up.
 async fn reach_all(context: &Context, peers: &[String]) -> Vec<Finding> {
     let reached = peers.iter().map(|address| async move {
         let connecting = context.seams.network.connect(address);
@@ -213,7 +213,7 @@ async fn reach_all(context: &Context, peers: &[String]) -> Vec<Finding> {
                 format!("{address} cannot be reached: {error}"),
                 "start the server there, if it should run",
             ),
-            None => Finding::problem(format!("{address} does not answer"), "check the address, and firewalls between"),
+            None => Finding::problem(format!("{address} does not answer"), "check the address and any firewalls"),
         }
     });
     join_all(reached).await
@@ -224,14 +224,14 @@ mod tests {
     use super::super::finding::State;
     use super::*;
 
-    fn place(path: &Path, reserve: ByteCount) -> Place {
-        Place { key: "data_dir", path: path.to_owned(), reserve }
+    fn place(path: &Path, reserve: ByteCount) -> ServerDirectory {
+        ServerDirectory { key: "data_dir", path: path.to_owned(), reserve }
     }
 
     #[test]
     fn a_place_is_judged_before_it_exists() {
         let directory = tempfile::tempdir_in(".").unwrap();
-        let judged = |reserve| judge_place(&Clock::real(), &place(&directory.path().join("new/data"), reserve));
+        let judged = |reserve| check_directory(&Clock::real(), &place(&directory.path().join("new/data"), reserve));
         assert_ne!(judged(ByteCount::default()).state, State::Problem);
         assert!(judged(ByteCount::new(u64::MAX)).text.contains("less than its reserve"));
         assert!(!directory.path().join("new").exists(), "nothing is left behind");
@@ -239,7 +239,7 @@ mod tests {
 
     #[test]
     fn memory_is_no_disk() {
-        let judged = judge_place(&Clock::real(), &place(Path::new("/dev/shm/dbfs"), ByteCount::default()));
+        let judged = check_directory(&Clock::real(), &place(Path::new("/dev/shm/dbfs"), ByteCount::default()));
         assert!(judged.state == State::Problem && judged.text.contains("in memory"), "{judged:?}");
     }
 
@@ -248,7 +248,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let disk = |name: &str| {
             std::fs::create_dir(directory.path().join(name)).unwrap();
-            Place { key: "store.directories", ..place(&directory.path().join(name), ByteCount::default()) }
+            ServerDirectory { key: "store.directories", ..place(&directory.path().join(name), ByteCount::default()) }
         };
         assert!(find_shared_disks(&[disk("a")]).is_none());
         assert!(find_shared_disks(&[disk("b"), disk("c")]).unwrap().text.contains("one file system"));

@@ -1,5 +1,5 @@
-//! `dbfs doctor`: checks a whole installation, or the machine of one of its servers, and says what to do about what it
-//! finds. It changes nothing but a small file, which it deletes again, to time a disk.
+//! `dbfs doctor`: checks an installation or a server's machine, and suggests fixes. It changes nothing, except that it
+//! writes a temporary file to time each disk.
 
 mod finding;
 mod installation;
@@ -17,24 +17,28 @@ use finding::{Finding, State};
 pub(crate) use installation::untrusted_servers;
 use proto::error::ErrorCode;
 
-/// Checks an installation, or a machine for a server, and says what to do.
+/// Checks an installation or a server's machine and suggests fixes.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
-Without --config it checks the installation that you are logged in to, as seen from here: health, how many members may
-still fail, whether copies are on different machines, disks, certificates that expire within 30 days, and whether every
-server can be reached. It also compares the versions, feature levels and clocks of the servers.
+Without --config, checks the installation that you are logged in to: health, remaining fault tolerance, whether \
+copies are on different machines, disks, certificates that expire within 30 days, and whether every server is \
+reachable. It also compares the versions, feature levels and clocks of the servers.
 
+With --config, checks this machine for that server, whether or not the server is running.
+
+Examples:
   dbfs doctor
-  dbfs doctor --config /etc/dbfs/chunkserver.yaml      on the machine of that server, running or not
+  dbfs doctor --config /etc/dbfs/chunkserver.yaml
 
-The exit code is 1 if there is a problem. Hints alone do not change it.")]
+The exit code is 1 if there is a problem. Hints do not affect it.")]
 pub(crate) struct Args {
     /// The configuration file of a server on this machine
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 }
 
-/// What is found on the machine of the server with the configuration `file`, or at the installation. The worst comes first.
+/// Checks this machine against the server configuration `file`, or else the installation. Returns the most severe
+/// findings first.
 pub(crate) async fn check(context: &Context, file: Option<&Path>) -> Result<Vec<Finding>, Failure> {
     let mut findings = match file {
         Some(file) => machine::check(context, file).await?,

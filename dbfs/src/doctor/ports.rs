@@ -1,4 +1,4 @@
-//! Checks that a server can listen at the addresses of its configuration.
+//! Checks that a server can bind its configured addresses.
 
 use std::fs::{File, TryLockError};
 use std::io::ErrorKind;
@@ -24,8 +24,8 @@ pub(super) fn check(ports: &[Port], group: &Path) -> Vec<Finding> {
     let judged = bound.iter().map(|(Port { key, address }, listener)| match listener {
         Ok(_) => Finding::ok(format!("{key} {address} is free")),
         Err(error) if error.kind() != ErrorKind::AddrInUse => Finding::problem(
-            format!("{key} {address} cannot be listened at: {error}"),
-            "name an address of this machine, and a port from 1024 on",
+            format!("cannot bind {key} {address}: {error}"),
+            "use an address of this machine and a port of 1024 or higher",
         ),
         Err(_) if runs() => Finding::ok(format!("{key} {address} is in use, and the server runs")),
         Err(_) => Finding::problem(

@@ -1,7 +1,7 @@
-//! Asks every server for its build and its clock, and compares them.
+//! Compares the versions, feature levels and clocks of all servers.
 //!
-//! Invariant: a slow answer never counts as a wrong clock. A server reads its clock at some time between the request and the
-//! reply, so only a reading outside of that interval proves a difference.
+//! Invariant: a slow reply is never reported as clock skew. A server reads its clock between the request and the reply,
+//! so only a reading outside that interval proves skew.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,20 +21,20 @@ use tonic::Code;
 use super::finding::Finding;
 
 const ANSWER_MAX: Duration = Duration::from_secs(5);
-/// As for the alert `DbfsClockSkew`.
+/// The same threshold as in the `DbfsClockSkew` alert.
 const SKEW_MAX: Duration = Duration::from_secs(5);
-const FINISH_UPGRADE: &str = "upgrade the older servers, one after the other";
+const FINISH_UPGRADE: &str = "upgrade the older servers one at a time";
 
 struct Answer<'a> {
     server: &'a str,
-    /// `None` if its build does not have the call.
+    /// `None` if the server's version does not implement the call.
     reply: Option<InspectReply>,
     /// The clock of this machine before the request and after the reply.
     sent_millis: u64,
     received_millis: u64,
 }
 
-/// Leaves out servers that do not answer: the check of their addresses reports them.
+/// Skips servers that do not respond: the reachability check reports them.
 pub(super) async fn compare(
     context: &Context,
     ca_pem: &str,
@@ -90,7 +90,7 @@ fn judge_levels(answers: &[Answer<'_>]) -> Option<Finding> {
     Some(Finding::ok(format!("the servers work at their highest feature level: {levels}")))
 }
 
-/// Prints each value once, with the servers that have it.
+/// Lists each distinct value with the servers that report it.
 fn list<'a>(values: impl Iterator<Item = (String, &'a str)>) -> String {
     let mut servers: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (value, server) in values {
@@ -108,13 +108,13 @@ fn judge_clocks(answers: &[Answer<'_>]) -> Vec<Finding> {
         let skew = Duration::from_millis(ahead.max(behind));
         if skew > SKEW_MAX {
             let side = if ahead > behind { "ahead of" } else { "behind" };
-            let text = format!("the clock of {server} is {} {side} that of this machine", human::span(skew));
+            let text = format!("the clock of {server} is {} {side} the local clock", human::span(skew));
             found.push(Finding::problem(text, "run chrony or systemd-timesyncd on both machines"));
         }
         bound_millis = bound_millis.max(Some(read.abs_diff(*sent_millis).max(read.abs_diff(*received_millis))));
     }
     if let Some(millis) = bound_millis.filter(|_| found.is_empty()) {
-        found.push(Finding::ok(format!("the clocks of the servers are within {millis} ms of that of this machine")));
+        found.push(Finding::ok(format!("the clocks of the servers are within {millis} ms of the local clock")));
     }
     found
 }

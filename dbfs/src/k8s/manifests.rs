@@ -1,7 +1,7 @@
-//! Makes the manifests of an installation of any size from the files in `k8s/base`.
+//! Renders manifests for an installation of any size from the files in `k8s/base`.
 //!
-//! Invariant: for the size of `k8s/overlays/ha` the result is what `kubectl kustomize` makes of that overlay, except for
-//! the hash in the name of the ConfigMap. A test compares them.
+//! Invariant: at the size of `k8s/overlays/ha`, the result equals the output of `kubectl kustomize` for that overlay,
+//! except for the hash in the ConfigMap's name. A test compares them.
 
 use cli::output::failure::Failure;
 use proto::error::ErrorCode;
@@ -9,13 +9,13 @@ use serde_json::{Value, json};
 
 use crate::local::layout::{Durability, Size, cluster_name, voters};
 
-/// The image that the files in `k8s/` name.
+/// The image name used in `k8s/`.
 pub(super) const IMAGE: &str = "dbfs";
 const NAMESPACE: &str = "dbfs";
 const CONFIG_MAP: &str = "dbfs-config";
 /// Length of the hash in the name of the ConfigMap.
 const HASH_LENGTH: usize = 10;
-/// The size for which the files are written.
+/// The replica count that the base files assume.
 const WRITTEN_FOR: u32 = 3;
 
 const CONFIG: &str = include_str!("../../../k8s/base/config.yaml");
@@ -82,13 +82,13 @@ pub(super) fn to_text(documents: &[Value]) -> Result<String, Failure> {
     texts.map(|texts| texts.join("---\n")).map_err(|reason| Failure::of(ErrorCode::Process, reason))
 }
 
-/// The documents in the YAML file `text` of this repository.
+/// Parses the documents of a YAML file from this repository.
 pub(super) fn documents(text: &str) -> Vec<Value> {
     let parse = |text| common::config::parse(text).expect("a test reads all files in k8s/");
     text.split("\n---\n").map(parse).collect()
 }
 
-/// The manifests of the cluster `name`: its name is a label of all pods, and the prefix of all names.
+/// The manifests of the cluster `name`. The name becomes a pod label and the prefix of every object name.
 fn cluster(name: &str) -> Vec<Value> {
     let mut all = documents(CLUSTER);
     for document in &mut all {
@@ -106,13 +106,14 @@ fn cluster(name: &str) -> Vec<Value> {
     all
 }
 
-/// The addresses of the first `count` pods of a StatefulSet, as the value of a key of the configuration.
+/// The addresses of the first `count` pods of a StatefulSet, formatted as a configuration value.
 fn addresses(stateful_set: &str, service: &str, port: u16, count: u32) -> String {
     let all = (0..count).map(|at| format!("{stateful_set}-{at}.{service}:{port}"));
     json!(all.collect::<Vec<_>>()).to_string()
 }
 
-/// If `document` is a StatefulSet, gives it `replicas` and their containers the `settings` (keys of the configuration).
+/// If `document` is a StatefulSet, sets its `replicas` and passes the configuration keys in `settings` to its
+/// container.
 fn resize(document: &mut Value, replicas: u32, settings: &[(&str, &str)]) {
     if document.get("kind").is_none_or(|kind| kind != "StatefulSet") {
         return;

@@ -1,5 +1,5 @@
-//! `dbfs k8s`: manifests for Kubernetes. The files in `k8s/` at the root of the repository are for fixed sizes;
-//! `manifests.rs` makes those of other sizes from them.
+//! `dbfs k8s`: Kubernetes manifests. The files in `k8s/` describe fixed sizes; `manifests.rs` derives other sizes from
+//! them.
 
 mod manifests;
 #[cfg(test)]
@@ -11,10 +11,10 @@ use serde_json::json;
 
 use crate::local::layout::{Durability, Size};
 
-/// Works with Kubernetes.
+/// Generates Kubernetes manifests.
 #[derive(Clone, Debug, clap::Args)]
 #[command(
-    after_help = "  dbfs k8s render --clusters 4 --nodes 5 --image registry.example.org/dbfs:1 | kubectl apply -f -"
+    after_help = "Example:\n  dbfs k8s render --clusters 4 --image example.org/dbfs:1 | kubectl apply -f -"
 )]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -23,13 +23,13 @@ pub(crate) struct Args {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Verb {
-    /// Prints the manifests of an installation, as `kubectl kustomize k8s/overlays/ha` does for the default size
+    /// Prints the manifests of an installation. The defaults match `kubectl kustomize k8s/overlays/ha`
     Render(RenderArgs),
 }
 
 #[derive(Clone, Debug, clap::Args)]
 struct RenderArgs {
-    /// Clusters
+    /// Number of clusters
     #[arg(long, value_name = "N", default_value_t = 2)]
     clusters: u32,
     /// Nodes per cluster
@@ -41,7 +41,7 @@ struct RenderArgs {
     /// full, or reduced to allow fewer than three nodes
     #[arg(long, value_name = "HOW", default_value = "full", hide_possible_values = true)]
     durability: Durability,
-    /// The image of the containers
+    /// The container image
     #[arg(long, value_name = "NAME", default_value = manifests::IMAGE)]
     image: String,
 }

@@ -14,7 +14,7 @@ use super::process::{Identity, Running};
 
 const POLL: Duration = Duration::from_millis(50);
 
-/// Stops the local installation and keeps its files: `dbfs up` starts it again.
+/// Stops the local installation and keeps its files.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Args {
     /// The installation's directory. Default: $XDG_DATA_HOME/dbfs/local
@@ -29,7 +29,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let home = installation_dir(context, args.data)?;
     if !home.exists() {
         let message = format!("there is no installation in {}", home.path().display());
-        return Err(Failure::of(ErrorCode::NotRunning, message).hint("name its directory with --data"));
+        return Err(Failure::of(ErrorCode::NotRunning, message).hint("pass its directory with --data"));
     }
     if args.purge {
         confirm_deletion(context, &home).await?;
@@ -63,7 +63,7 @@ pub(crate) async fn stop(context: &Context, home: &InstallationDir) -> usize {
     let running = find();
     let count = running.processes.len();
     if let Some(supervisor) = &running.supervisor {
-        // The supervisor goes first: it stops its children, and would otherwise restart them.
+        // Stop the supervisor first. It stops its children, and would otherwise restart them.
         supervisor.signal(Signal::TERM);
         // A process that was stopped with Ctrl-Z handles the signal only after it continues.
         supervisor.signal(Signal::CONT);

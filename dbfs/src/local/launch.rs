@@ -33,7 +33,7 @@ const STOP_POLL: Duration = Duration::from_millis(20);
 const LOG_TAIL_BYTES_MAX: u64 = 4096;
 const LOG_TAIL_LINES_MAX: usize = 6;
 
-/// The processes of an installation, as this process started or found them.
+/// The processes of an installation, whether started by this process or found running.
 #[derive(Debug)]
 pub(crate) struct LocalProcesses {
     home: InstallationDir,
@@ -52,7 +52,7 @@ pub(crate) struct Ended {
 }
 
 impl Ended {
-    /// The process `name` of `home` does not run, for `reason`.
+    /// Records that the process `name` is not running, and reads the end of its log.
     pub(super) fn new(home: &InstallationDir, name: &str, reason: &str) -> Self {
         Self { name: name.to_owned(), reason: reason.to_owned(), log_tail: tail(&home.log(name)) }
     }
@@ -145,7 +145,7 @@ impl LocalProcesses {
     pub(crate) fn ended(&mut self) -> Vec<Ended> {
         let mut ended = Vec::new();
         for (name, child) in &mut self.children {
-            // An error would mean that this is no child of ours, which is impossible.
+            // `try_wait` fails only for a process that is not our child.
             if let Ok(Some(status)) = child.try_wait() {
                 ended.push(Ended::new(&self.home, name, &status.to_string()));
             }

@@ -34,14 +34,14 @@ const CLUSTERS_MAX: u32 = 8;
 /// The most nodes per cluster that one command creates.
 const NODES_MAX: u32 = 12;
 
-/// The promised durability.
+/// The guaranteed durability.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Durability {
     /// Two copies on two nodes, also while one node is down.
     #[default]
     Full,
-    /// Fewer copies where there are too few nodes, as receipts and status show.
+    /// Allows fewer copies if there are too few nodes. Receipts and status report this.
     Reduced,
 }
 
@@ -124,7 +124,7 @@ pub(crate) const fn voters(nodes: u32) -> u32 {
     }
 }
 
-/// The name of the cluster with the number `at`, from 0.
+/// The name of the cluster with the zero-based index `at`.
 pub(crate) fn cluster_name(at: u32) -> String {
     let name = CLUSTER_NAMES.get(at as usize);
     name.map_or_else(|| format!("cluster-{}", at + 1), |name| (*name).to_owned())
@@ -174,7 +174,7 @@ impl Plan {
         first.is_some_and(|first| first.control.ends_with(&format!(":{port}")))
     }
 
-    /// A name or an address that two processes have.
+    /// Returns a name or address that occurs twice, if any.
     fn repeated(&self) -> Option<&str> {
         let mut seen = std::collections::BTreeSet::new();
         let all = self.processes().into_iter().map(|(process, _, _)| process);
@@ -261,7 +261,7 @@ impl InstallationDir {
         self.0.join("dbfs-local.lock")
     }
 
-    /// The file by which another `dbfs up` asks the supervising one to start the missing processes.
+    /// The file that another `dbfs up` creates to ask the supervisor to start the missing processes.
     pub(crate) fn request(&self) -> PathBuf {
         self.0.join("start-missing")
     }
@@ -324,11 +324,11 @@ fn read_plan(path: &Path) -> Result<Option<Plan>, Failure> {
 fn parse_plan(text: &[u8]) -> Result<Plan, String> {
     let plan: Plan = serde_json::from_slice(text).map_err(|error| error.to_string())?;
     if plan.format != FORMAT {
-        return Err(format!("its format is {}, this build knows {FORMAT}", plan.format));
+        return Err(format!("it has format {}, but this build supports format {FORMAT}", plan.format));
     }
     plan.size().check(plan.durability).map_err(|failure| failure.message)?;
     match plan.repeated() {
-        Some(text) => Err(format!("'{text}' is there twice")),
+        Some(text) => Err(format!("'{text}' appears twice")),
         None => Ok(plan),
     }
 }
@@ -340,7 +340,7 @@ pub(crate) fn installation_dir(context: &Context, named: Option<PathBuf>) -> Res
         return whole.map(InstallationDir::new).map_err(|error| Failure::local("cannot use", &directory, &error));
     }
     let base = context.environment.xdg("XDG_DATA_HOME", ".local/share").ok_or_else(|| {
-        Failure::of(ErrorCode::NoHome, "neither HOME nor XDG_DATA_HOME is set").hint("name a directory with --data")
+        Failure::of(ErrorCode::NoHome, "neither HOME nor XDG_DATA_HOME is set").hint("pass a directory with --data")
     })?;
     Ok(InstallationDir::new(base.join("dbfs").join("local")))
 }
@@ -386,7 +386,7 @@ mod tests {
         let mut twice = Plan::new(SIZE, Durability::Full, 20_000..).unwrap();
         twice.clusters[1].nodes[0].name.clone_from(&twice.supernodes[0].name);
         home.save(&twice).unwrap();
-        assert!(home.plan().unwrap_err().message.contains("'supernode-1' is there twice"));
+        assert!(home.plan().unwrap_err().message.contains("'supernode-1' appears twice"));
         twice.supernodes.clear();
         home.save(&twice).unwrap();
         assert_eq!(home.plan().unwrap_err().exit, cli::output::failure::Exit::Usage);

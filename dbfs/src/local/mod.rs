@@ -1,4 +1,4 @@
-//! A local installation: real processes of this same binary on loopback, with a CA, users and data that stay.
+//! A local installation: processes of this binary on loopback, with a persistent CA, users and data.
 //!
 //! Owns the directory of such an installation, its processes and the profile of the user who started it. Uses only
 //! the configuration of the roles and the status that they report.

@@ -1,7 +1,7 @@
 //! Free loopback ports for a new installation.
 //!
-//! An installation keeps its ports, so they are outside the range from which the kernel takes ports for outgoing
-//! connections. Otherwise such a connection could occupy one of them at a later start.
+//! An installation keeps its ports, so they are chosen outside the kernel's ephemeral range. Otherwise an outgoing
+//! connection could occupy one of them at a later start.
 
 use std::net::TcpListener;
 
@@ -27,7 +27,7 @@ pub(crate) fn free(count: u32, random: &Random) -> Vec<u16> {
     held.into_iter().map(|(port, _)| port).collect()
 }
 
-/// Returns the `count` ports from `first` on; fails if one of them is in use, or exceeds 65535.
+/// Returns `count` consecutive ports starting at `first`. Fails if one is in use or exceeds 65535.
 pub(crate) fn from(first: u16, count: u32) -> Result<Vec<u16>, Failure> {
     let ports: Vec<u16> = (first..=u16::MAX).take(count as usize).collect();
     if ports.len() < count as usize {
@@ -35,7 +35,7 @@ pub(crate) fn from(first: u16, count: u32) -> Result<Vec<u16>, Failure> {
         return Err(Failure::usage(message).hint("use a lower --first-port"));
     }
     if let Some(taken) = ports.iter().find(|port| hold(**port).is_none()) {
-        let message = format!("port {taken} is in use; {count} ports from {first} on are needed");
+        let message = format!("port {taken} is in use; {count} ports starting at {first} are needed");
         return Err(
             Failure::of(ErrorCode::Address, message).hint("use another --first-port, or omit it to use free ports")
         );

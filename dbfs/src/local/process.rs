@@ -14,7 +14,7 @@ use common::disk::write_durably;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use serde::{Deserialize, Serialize};
 
-/// Identifies one process. Ids are reused; id, start time and boot together are unique.
+/// Identifies one process. Pids are reused, but pid, start time and boot id together are unique.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Identity {
@@ -40,7 +40,7 @@ impl Identity {
         Self::of(self.pid).as_ref() == Some(self)
     }
 
-    /// Sends `signal` if the process still runs, and returns whether it does.
+    /// Sends `signal` if the process is still running. Returns whether it was sent.
     pub(crate) fn signal(&self, signal: Signal) -> bool {
         let Some(pid) = i32::try_from(self.pid).ok().and_then(Pid::from_raw) else {
             return false;

@@ -19,8 +19,8 @@ use super::layout::{Cluster, Durability, InstallationDir, Kind, Plan, Process, t
 use super::ready::ADMIN;
 use crate::config::{Config, host};
 
-/// The share of the free disk space for the chunks of all nodes together; the rest is for metadata, logs and other
-/// programs.
+/// The share of free disk space that all nodes together may use for chunks. The rest is left for metadata, logs and
+/// other programs.
 const SHARED_PERMILLE: u64 = 900;
 const LOOPBACK: &str = "127.0.0.1";
 
@@ -150,7 +150,7 @@ fn chunkserver(
     config
 }
 
-/// Writes the keys of `config` to `path` that differ from their defaults, below a comment.
+/// Writes the comment `heading` and the non-default keys of `config` to `path`.
 pub(crate) fn write_config(path: &Path, heading: &str, config: &Config) -> Result<(), Failure> {
     let fail = |error: std::io::Error| Failure::local("cannot write", path, &error);
     let differing = differing(config).map_err(|error| fail(error.into()))?;

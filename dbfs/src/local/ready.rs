@@ -1,4 +1,4 @@
-//! Decides whether an installation is ready, by the status that it reports and not by the time since its start.
+//! Waits until an installation is ready, based on its reported status instead of a fixed delay.
 
 use std::time::Duration;
 
@@ -16,16 +16,16 @@ use super::start_status::{Row, StartStatus};
 
 /// A start that takes longer has failed.
 const READY_TIMEOUT: Duration = Duration::from_secs(90);
-/// If a process is missing, the start is over once the status of the others has not changed for this long.
+/// If a process is missing, stop waiting once the status of the others has been stable for this long.
 const UNCHANGED_AFTER: Duration = Duration::from_secs(8);
 /// If the password is wrong and the status cannot be read, how long to watch for processes that end early.
 const LOCKED_OUT_AFTER: Duration = Duration::from_secs(3);
-/// A process that cannot run ends within this time.
-const LASTS_AFTER: Duration = Duration::from_secs(2);
+/// A process that fails at start-up exits within this time.
+const EARLY_EXIT_WINDOW: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(150);
 /// The timeout of one request: a process that is still starting does not answer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// An older cluster report may be from the previous run, as the supernodes remember it.
+/// An older cluster report may be left over from the previous run.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// The first administrator of a local installation.
@@ -95,10 +95,13 @@ pub(crate) async fn wait(
             changed = now;
             shown.clone_from(&rows);
         }
-        display.show(rows);
+        if !missing.is_empty() {
+            display.enable_details();
+        }
+        display.show(rows, now.since(began));
         let is_whole = waiting.is_empty()
             && missing.is_empty()
-            && now.since(began) > LASTS_AFTER
+            && now.since(began) > EARLY_EXIT_WINDOW
             && all_accept_connections(context, plan).await;
         let is_locked_out = matches!(known, Some((_, None)));
         let is_over = is_whole
@@ -165,7 +168,7 @@ fn cannot_serve(missing: &[Ended], waiting: &[String]) -> Failure {
     }
     // A role reports why it ended in its last lines: `error[CODE]: ...`.
     let each: Vec<String> = missing.iter().map(Ended::to_string).collect();
-    Failure::of(ErrorCode::ChildEnded, format!("the installation cannot serve: {}", each.join("\n")))
+    Failure::of(ErrorCode::ChildEnded, format!("the installation cannot serve requests: {}", each.join("\n")))
 }
 
 /// Connects and logs in. Returns a client without a login if the password is wrong, and `None` if nothing answers.
@@ -199,6 +202,7 @@ fn rows(plan: &Plan, status: Option<&Installation>) -> Vec<Row> {
             Some(member) => member.role(leader),
         };
         Row {
+            group: "supernodes".to_owned(),
             name: process.name.clone(),
             address: process.control.clone(),
             state: state.to_owned(),
@@ -213,7 +217,13 @@ fn rows(plan: &Plan, status: Option<&Installation>) -> Vec<Row> {
 }
 
 fn node_row(process: &Process, cluster: &Cluster, state: Option<&ClusterState>) -> Row {
-    let row = |state: String, ready| Row { name: process.name.clone(), address: process.data.clone(), state, ready };
+    let row = |state: String, ready| Row {
+        group: format!("cluster {}", cluster.name),
+        name: process.name.clone(),
+        address: process.data.clone(),
+        state,
+        ready,
+    };
     let is_own = |node: &&NodeInfo| node.member.data == process.data || node.member.name == process.name;
     let Some((state, node)) = state.and_then(|state| Some((state, state.nodes.iter().find(is_own)?))) else {
         return row("starting".to_owned(), false);

@@ -7,7 +7,7 @@ use common::time::Instant;
 
 /// A process that ends more often than this within [`RESTARTS_WINDOW`] is then restarted only once per window.
 const RESTARTS_MAX: usize = 5;
-/// How long a restart counts, and the pause before a process that keeps failing is restarted.
+/// The window in which restarts are counted, and the delay before a crash-looping process is restarted.
 pub(super) const RESTARTS_WINDOW: Duration = Duration::from_secs(60);
 
 /// Counts each process separately: one that keeps failing does not delay the others.
@@ -37,7 +37,7 @@ impl Restarts {
         self.0.entry(name).or_default().due = Some(now + RESTARTS_WINDOW);
     }
 
-    /// Ends all pauses: every process that does not run is due now.
+    /// Cancels all delays: every stopped process is due now.
     pub(super) fn all_due(&mut self) {
         for record in self.0.values_mut().filter(|record| record.due.is_some()) {
             record.due = Some(Instant::default());

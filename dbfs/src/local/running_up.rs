@@ -13,8 +13,8 @@ use super::ready;
 /// How long the other `dbfs up` may take.
 const WAIT_MAX: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(200);
-/// A process that cannot run ends within this time.
-const LASTS_AFTER: Duration = Duration::from_secs(3);
+/// A process that fails at start-up exits within this time.
+const EARLY_EXIT_WINDOW: Duration = Duration::from_secs(3);
 
 /// Asks the `dbfs up` that holds the lock to start the missing processes, and reports those that still do not run.
 pub(super) async fn start_missing(
@@ -38,7 +38,7 @@ pub(super) async fn start_missing(
     }
     let request = home.request();
     std::fs::write(&request, "").map_err(|error| Failure::local("cannot write", &request, &error))?;
-    context.console.note(&format!("starting what is missing: {}", before.join(", ")));
+    context.console.note(&format!("starting the missing processes: {}", before.join(", ")));
     let clock = &context.seams.clock;
     let began = clock.now();
     let (mut left, mut since) = (before, began);
@@ -47,10 +47,10 @@ pub(super) async fn start_missing(
             return Err(Failure::interrupted());
         }
         let (now, found) = (clock.now(), missing());
-        // Processes that cannot run end within a moment, and are started a few times more.
+        // A failing process exits quickly and is restarted a few times, so wait until the set is stable.
         if found != left || request.exists() {
             (left, since) = (found, now);
-        } else if now.since(since) >= LASTS_AFTER {
+        } else if now.since(since) >= EARLY_EXIT_WINDOW {
             break;
         }
         clock.sleep(POLL).await;
@@ -64,7 +64,7 @@ pub(super) async fn start_missing(
     already_running(context, home)
 }
 
-/// Warns of the processes that are `missing`. Fails if the installation cannot serve without them.
+/// Prints a warning for each `missing` process. Fails if the installation cannot serve requests without them.
 async fn check_serves(
     context: &Context,
     home: &InstallationDir,

@@ -1,4 +1,4 @@
-//! `dbfs up`: creates or restarts a local installation, and returns or prints the banner once it is ready.
+//! `dbfs up`: creates or restarts a local installation and prints a summary once it is ready.
 //!
 //! Invariant: a process that cannot start does not stop the others. `dbfs up` starts all that it can, reports the
 //! others with the reason, and fails only if the installation cannot serve.
@@ -27,13 +27,14 @@ use crate::config::Config;
 
 const WATCH_PERIOD: Duration = Duration::from_millis(300);
 
-/// Starts a local installation: supernodes, clusters of nodes, TLS, an admin, and a profile to use it.
+/// Starts a local installation with TLS and logs you in as its administrator.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
-The first `dbfs up` creates an installation, later ones start it again with all its files. It runs until Ctrl-C, or with
---detach until `dbfs down`. All processes listen only on loopback.")]
+The first `dbfs up` creates an installation; later runs restart it with all its files. It runs until Ctrl-C, or with \
+--detach until `dbfs down`. All processes listen only on loopback. Use -v to see the state of each process during \
+start-up.")]
 pub(crate) struct Args {
-    /// Clusters (default 2)
+    /// Number of clusters (default 2)
     #[arg(long, value_name = "N")]
     clusters: Option<u32>,
     /// Nodes per cluster (default 3)
@@ -45,10 +46,10 @@ pub(crate) struct Args {
     /// The installation's directory. Default: $XDG_DATA_HOME/dbfs/local
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Listen on this port and those that follow. Default: free ports
+    /// Use consecutive ports starting at this one. Default: any free ports
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1024..))]
     first_port: Option<u16>,
-    /// Return when it is ready, and leave it running
+    /// Run in the background, and return once the installation is ready
     #[arg(long)]
     detach: bool,
     /// Delete the existing installation and create a new one
@@ -103,8 +104,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             return Err(failure);
         }
     };
-    // Before the banner: a script that waits for it may run `dbfs down` at once, which has to find this process.
-    // Otherwise this process would restart those that `dbfs down` stops.
+    // Register as supervisor before printing the banner. A script may run `dbfs down` as soon as it sees the banner. If
+    // that did not find this process, this process would restart the stopped servers.
     if !args.detach
         && let Err(failure) = processes.supervise()
     {
@@ -191,7 +192,7 @@ pub(crate) fn create(
 
 #[derive(Debug)]
 pub(crate) struct Up {
-    /// The profile written for it; `None` if the login or the writing failed.
+    /// The name of the saved profile; `None` if the login or the write failed.
     pub(crate) profile: Option<String>,
     /// Logged in as the administrator, unless the password is wrong.
     pub(crate) client: Client,
@@ -230,7 +231,7 @@ pub(crate) async fn bring_up(
         _ => {
             let file = home.password_file();
             context.console.warn(&format!(
-                "{} no longer has the password of the administrator: log in with `dbfs login`",
+                "{} no longer contains the administrator's password: log in with `dbfs login`",
                 file.display()
             ));
             None
@@ -311,7 +312,7 @@ fn banner(context: &Context, home: &InstallationDir, plan: &Plan, up: &Up, detac
     console.flush()
 }
 
-/// Supervises the processes until shutdown: restarts those that end, and those that are `missing`.
+/// Supervises the processes until shutdown. Restarts those that exit and retries those that are `missing`.
 async fn supervise(
     context: &Context,
     home: &InstallationDir,
@@ -332,28 +333,27 @@ async fn supervise(
                 format!("{name} ended ({}); starting it again", ended.reason)
             } else {
                 let pause = RESTARTS_WINDOW.as_secs();
-                format!("{name} ended again and again; it is now restarted only every {pause} s: {ended}")
+                format!("{name} keeps failing and is now restarted only every {pause} s: {ended}")
             });
         }
         if home.request().exists() {
             restarts.all_due();
-            // If the file cannot be removed, the processes are retried at once again, which does no harm.
+            // If the file cannot be removed, the processes are only retried again, which is harmless.
             let _ = std::fs::remove_file(home.request());
         }
         for (process, kind, founds) in plan.processes() {
             if !restarts.is_due(&process.name, clock.now()) || processes.runs(&process.name) {
                 continue;
             }
-            // A founder that did not run at the first start still has to found its group: without `--found` it would
-            // become a member that waits for a group which nobody founds, also after later starts.
+            // A founder that failed at the first start still needs `--found`. Without it, it would wait forever to join
+            // a group that no process founds.
             if let Err(failure) = processes.start(&process.name, kind, founds && !plan.founded) {
                 context.console.warn(&failure.message);
                 restarts.not_started(process.name.clone(), clock.now());
             } else if !has_warned_of_upgrade && is_replaced() {
                 has_warned_of_upgrade = true;
                 context.console.warn(
-                    "the program was replaced since this `dbfs up` began, which still starts the old version: end it and \
-                     run `dbfs up` again to upgrade",
+                    "the dbfs binary was replaced, but this `dbfs up` still starts the old version; restart it to upgrade",
                 );
             }
         }

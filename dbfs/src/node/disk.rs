@@ -1,7 +1,8 @@
 //! `dbfs node disk`: adds, removes and replaces the disks of a running node, on its machine.
 //!
-//! The configuration file stays the only list of the disks: the commands edit it, ask the node to read it, and wait for the
-//! node (`docs/internals/decisions.md#smaller-decisions`). Invariant: they delete nothing on a disk, and an interrupted command can be repeated.
+//! The configuration file is the only list of disks. The commands edit it, ask the node to reload it, and wait for the
+//! node (`docs/internals/decisions.md#smaller-decisions`). Invariants: they never delete data on a disk, and an
+//! interrupted command can be repeated.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -28,9 +29,10 @@ const POLL_PERIOD: Duration = Duration::from_millis(500);
 /// Adds, removes and replaces the disks of a running node.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
-Run it on the machine of the node, as a user who may write its configuration file and its data_dir. `add` and `remove`
-change store.directories in that file. No command deletes anything on a disk.
+Run this on the node's machine, as a user who can write its configuration file and its data_dir. `add` and `remove` \
+edit store.directories in that file. None of these commands deletes data on a disk.
 
+Example:
   dbfs node disk add /disks/3 --config /etc/dbfs/config.yaml")]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -43,13 +45,13 @@ enum Verb {
     Add {
         #[command(flatten)]
         target: Target,
-        /// Use at most this much of it. Default: the whole file system
+        /// Maximum space to use. Default: the whole file system
         #[arg(long, value_name = "SIZE")]
         capacity: Option<ByteCount>,
     },
-    /// Moves the chunks of a disk elsewhere, and waits until it may be unmounted (admin)
+    /// Drains a disk and waits until it can be unmounted (admin)
     Remove(Target),
-    /// Gives up a lost disk, and has the node use the empty directory in its place as a new one
+    /// Replaces a lost disk with the empty directory now at its path
     Replace(Target),
 }
 
@@ -71,7 +73,7 @@ struct DiskChange<'a> {
     target: &'a Target,
     node: chunkserver::Config,
     mounts: Mounts,
-    /// The directory as the configuration spells it; absolute if that does not name it.
+    /// The directory as written in the configuration, or its absolute path if it is not configured.
     path: PathBuf,
     is_configured: bool,
 }
@@ -110,7 +112,7 @@ impl<'a> DiskChange<'a> {
 
     async fn add(&self, capacity_bytes: Option<ByteCount>) -> Result<(), Failure> {
         if self.is_configured {
-            self.context.console.note("the configuration names this directory already, and stays as it is");
+            self.context.console.note("this directory is already configured; the file is unchanged");
         } else {
             if self.path.exists() {
                 owner_at(&self.path).await.map_err(|error| Failure::of(ErrorCode::DataDir, error.to_string()))?;
@@ -155,7 +157,7 @@ impl<'a> DiskChange<'a> {
         let disk = node.disks.iter().find(|disk| is_same(disk.path.as_ref(), &self.path));
         let disk = disk.ok_or_else(|| self.not_found())?;
         let console = &self.context.console;
-        // The chunks of a disk that is offline are repaired without an order.
+        // An offline disk needs no drain: its chunks are repaired automatically.
         if disk.id.is_some() {
             console.message(&format!("disk {} holds {} to move (copies: {})", disk.path, disk.used, disk.copies));
             let name = format!("{}/{}", self.node.cluster, node.member.node);
@@ -165,7 +167,7 @@ impl<'a> DiskChange<'a> {
             return Ok(());
         }
         if self.is_configured {
-            // Read again: a drain may take hours.
+            // Re-read the file, because a drain may take hours.
             self.write(&without()?)?;
         }
         self.reload().await?;
@@ -185,13 +187,13 @@ impl<'a> DiskChange<'a> {
             true => [&own.advertise.control, &own.listen.control].contains(&&node.member.control),
             false => node.member.name == own.node,
         };
-        // The report of a disk that was just added takes a moment.
+        // A newly added disk takes a moment to appear in the status.
         let is_current = |node: &NodeInfo| match node.disks.iter().find(|disk| is_same(disk.path.as_ref(), &self.path))
         {
             Some(disk) => disk.id.is_some() || !is_locked(&self.path),
             None => !self.is_configured && !node.disks.is_empty(),
         };
-        self.wait_for("report the disk, or you are no administrator", || async {
+        self.wait_for("report the disk, or you are not an administrator", || async {
             let clusters = connection.client.status().await?.clusters.into_iter();
             let nodes = clusters.filter(|cluster| cluster.name == own.cluster).flat_map(|cluster| cluster.nodes);
             let newest = nodes.filter(is_own).max_by_key(|node| node.member.node);
@@ -200,7 +202,7 @@ impl<'a> DiskChange<'a> {
         .await
     }
 
-    /// Returns the text of the configuration file after `change` of its disks.
+    /// Returns the text of the configuration file with `change` applied to its list of disks.
     fn edit(&self, change: impl FnOnce(&mut Vec<DirectoryConfig>)) -> Result<String, Failure> {
         let (file, mut store) = (&self.target.config, self.node.store.clone());
         change(&mut store.directories);
@@ -222,7 +224,7 @@ impl<'a> DiskChange<'a> {
         disk_list::write(file, text).map_err(|error| Failure::local("cannot write", file, &error))
     }
 
-    /// Has the node read its configuration.
+    /// Asks the node to reload its configuration.
     async fn reload(&self) -> Result<(), Failure> {
         let request = self.node.data_dir.join(role::RELOAD_FILE);
         write_durably(&request, &[], 0o600).map_err(|error| self.cannot_write(&error))?;
@@ -230,7 +232,7 @@ impl<'a> DiskChange<'a> {
         self.wait_for(expected, || async { Ok((!request.exists()).then_some(())) }).await
     }
 
-    /// Has the node open the disk.
+    /// Asks the node to open the disk and waits until it has.
     async fn attach(&self) -> Result<(), Failure> {
         self.reload().await?;
         let is_open = || self.mounts.has_disk(&self.path) && is_locked(&self.path);
@@ -262,7 +264,7 @@ impl<'a> DiskChange<'a> {
     }
 }
 
-/// Whether a process has the disk open: it locks the directory for that time.
+/// Whether a process has the disk open. A node locks the directory while it uses it.
 fn is_locked(directory: &Path) -> bool {
     std::fs::File::open(directory).is_ok_and(|opened| opened.try_lock().is_err())
 }

@@ -1,4 +1,4 @@
-//! Changes `store.directories` in a configuration file, and keeps the rest of its text, its owner and its mode.
+//! Edits `store.directories` in a configuration file, preserving the rest of the text, the owner and the mode.
 //!
 //! Invariant: a new text is used only if it parses to the old configuration with the new list.
 
@@ -15,7 +15,8 @@ use crate::config::Config;
 
 const KEY: &str = "directories:";
 
-/// Returns `text` with the list `new` in place of `old`; `None` if it has another list, or one that cannot be found.
+/// Returns `text` with the list `old` replaced by `new`. Returns `None` if the file has a different list or the list
+/// cannot be located.
 pub(super) fn edit(text: &str, old: &[DirectoryConfig], new: &[DirectoryConfig]) -> Option<String> {
     let mut wanted: Config = common::config::parse(text).ok()?;
     if std::mem::replace(&mut wanted.chunkserver.store.directories, new.to_vec()) != old {
@@ -29,7 +30,7 @@ pub(super) fn edit(text: &str, old: &[DirectoryConfig], new: &[DirectoryConfig])
     candidates.find(|text| common::config::parse::<Config>(text).is_ok_and(|found| found == wanted))
 }
 
-/// The texts for each place at which the list that begins `tail` may end, the nearest first.
+/// Returns one candidate text for each possible end of the list that starts `tail`, nearest end first.
 fn candidates(head: &str, tail: &str, entries: &[String]) -> Vec<String> {
     let (list, ends): (String, Vec<usize>) = if tail.trim_start().starts_with('[') {
         (format!(" [{}]", entries.join(", ")), tail.match_indices(']').map(|(at, _)| at + 1).collect())

@@ -1,4 +1,4 @@
-//! `dbfs node join`: writes what a new node or supernode starts from: its identity and its configuration.
+//! `dbfs node join`: writes the identity and configuration of a new node or supernode.
 //!
 //! Changes nothing in the installation. The node joins when it is started.
 
@@ -22,33 +22,34 @@ const SUPERNODE_PORT: u16 = 7001;
 const CONTROL_PORT: u16 = 7101;
 const DATA_PORT: u16 = 7102;
 
-/// Writes the identity and the configuration of a new node or supernode, which then only has to be started.
+/// Writes the identity and configuration for a new node or supernode.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
-Run it on the new machine, logged in (`dbfs login`). The addresses of the cluster and of the supernodes come from the
-installation. If the key of the CA is elsewhere, issue the identity there with `dbfs cert issue`, copy it to DIR/identity,
-and leave out --ca-dir.
+Run this on the new machine after `dbfs login`. The addresses of the cluster and the supernodes are read from the \
+installation. If the CA key is on another machine, run `dbfs cert issue` there, copy the identity to DIR/identity, \
+and omit --ca-dir.
 
-  dbfs node join alpha a4 /srv/dbfs --host a4.example.org --ca-dir ca --disk /disks/1 --disk /disks/2
+Examples:
+  dbfs node join alpha a4 /srv/dbfs --host 10.0.0.4 --ca-dir ca --disk /disks/1
   dbfs chunkserver --config /srv/dbfs/config.yaml
 
-  dbfs node join supernodes s4 /srv/dbfs --host s4.example.org --ca-dir ca
+  dbfs node join supernodes s4 /srv/dbfs --host 10.0.1.4 --ca-dir ca
   dbfs supernode --config /srv/dbfs/config.yaml")]
 pub(crate) struct Args {
-    /// The cluster that it joins, or `supernodes`
+    /// The cluster to join, or `supernodes`
     cluster: String,
-    /// Its name
+    /// The name of the new node
     name: String,
-    /// Where its configuration, its identity and its metadata are to be
+    /// The directory for its configuration, identity and metadata
     #[arg(value_name = "DIR")]
     directory: PathBuf,
-    /// The name or address of this machine, by which the others reach it
+    /// The host name or address at which other servers reach this machine
     #[arg(long)]
     host: String,
-    /// The port of its control plane. Default: 7101, for a supernode 7001
+    /// The control plane port. Default: 7101, or 7001 for a supernode
     #[arg(long, value_name = "PORT")]
     control: Option<u16>,
-    /// The port of its data plane. Default: 7102
+    /// The data plane port. Default: 7102
     #[arg(long, value_name = "PORT")]
     data: Option<u16>,
     /// A directory for chunks, one for each disk (repeatable). Default: DIR/disk
@@ -66,7 +67,7 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let directory = absolute(&args.directory)?;
     let file = directory.join("config.yaml");
     if file.exists() {
-        let message = format!("{} exists already; it was not changed", file.display());
+        let message = format!("{} already exists and was not changed", file.display());
         return Err(Failure::of(ErrorCode::Exists, message).hint("use another directory for another node"));
     }
     let installation = context.connection(None).await?.client.status().await?;
@@ -101,8 +102,8 @@ fn address(host: &str, port: u16) -> String {
 
 fn check_name<'a>(args: &Args, mut members: impl Iterator<Item = &'a Member>) -> Result<(), Failure> {
     if members.any(|member| member.name == args.name) {
-        let message = format!("there is a node {}/{} already", args.cluster, args.name);
-        return Err(Failure::of(ErrorCode::Exists, message).at(&args.name).hint("give the new one another name"));
+        let message = format!("node {}/{} already exists", args.cluster, args.name);
+        return Err(Failure::of(ErrorCode::Exists, message).at(&args.name).hint("choose another name"));
     }
     Ok(())
 }
@@ -152,7 +153,7 @@ fn configure_node(args: &Args, directory: &Path, installation: &Installation) ->
     Ok(config)
 }
 
-/// Issues the identity, or checks the one that is there.
+/// Issues the identity, or validates an existing one.
 fn issue(args: &Args, role: Role, identity: &Path) -> Result<(), Failure> {
     if let Some(ca) = &args.ca_dir {
         return cert::identity::issue(ca, &CertificateContent::new(role, std::slice::from_ref(&args.host)), identity);
@@ -160,6 +161,6 @@ fn issue(args: &Args, role: Role, identity: &Path) -> Result<(), Failure> {
     let there = Identity::load(identity).map(drop);
     there.map_err(|error| {
         let failure = Failure::of(ErrorCode::Identity, common::error::chain(&error));
-        failure.hint("give --ca-dir, or put an identity there that `dbfs cert issue` has written elsewhere")
+        failure.hint("pass --ca-dir, or run `dbfs cert issue` elsewhere and copy the identity to DIR/identity")
     })
 }

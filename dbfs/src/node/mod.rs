@@ -1,4 +1,4 @@
-//! `dbfs node`: the commands of `cli` about the nodes of an installation, and those for the machine of a node itself.
+//! `dbfs node`: combines the node commands of `cli` with the commands that run on a node's own machine.
 
 mod disk;
 mod disk_list;
@@ -11,7 +11,7 @@ use cli::context::Context;
 use cli::output::failure::Failure;
 use cli::run_interruptible;
 
-/// Shows nodes and supernodes, adds, drains and retires them, and brings back those that lost their metadata.
+/// Lists, adds, drains, retires and restores nodes and supernodes.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Args {
     #[command(subcommand)]

@@ -1,4 +1,4 @@
-//! `dbfs node reset`: lets a stopped node come back with its chunks although its `data_dir` is lost.
+//! `dbfs node reset`: lets a stopped node rejoin with its chunks after its `data_dir` was lost.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -12,22 +12,23 @@ use serde_json::json;
 
 use crate::{config, role};
 
-/// Lets a stopped node that has lost its data_dir come back with the chunks on its disks.
+/// Lets a stopped node that lost its data_dir rejoin with the chunks on its disks.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
-Run it on the machine of the node, as the user of its process. It reads from the disks in store.directories which node
-they belong to. The next start joins the cluster again as that node, fetches the metadata from the others, and compares
-the disks with it. The other nodes of the cluster have to run.
+Run this on the node's machine, as the user that runs the node. It reads the node's id from the disks in \
+store.directories. At its next start the node rejoins the cluster with that id, fetches the metadata from the other \
+nodes, and reconciles its disks with it. The other nodes must be running.
 
+Example:
   dbfs node reset --keep-chunks --config /etc/dbfs/config.yaml")]
 pub(crate) struct Args {
     /// The configuration file of the node
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Keep the chunks. To begin without them, start the node with empty directories instead
+    /// Keep the chunks. To discard them, start the node with empty directories instead
     #[arg(long, required = true)]
     keep_chunks: bool,
-    /// Set a key of the configuration (repeatable)
+    /// Override a configuration key (repeatable)
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
     /// Print what would be done
@@ -50,11 +51,11 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     report(context, &restored, &own.cluster, args.dry_run)
 }
 
-/// Fails if another user owns the disk: the node could not read what this command writes.
+/// Fails if another user owns the disk, because the node could not read the files that this command writes.
 fn check_owner(disk: &Path) -> Result<(), Failure> {
     let (own, owner) = (rustix::process::geteuid().as_raw(), disk.metadata().map(|found| found.uid()));
     if owner.is_ok_and(|owner| owner != own) {
-        let message = format!("another user owns {}, and could not read what this command writes", disk.display());
+        let message = format!("another user owns {} and could not read the files of this command", disk.display());
         return Err(Failure::new(Exit::Denied, ErrorCode::LocalFile, message).hint("run it as the user of the node"));
     }
     Ok(())
@@ -79,14 +80,12 @@ fn report(context: &Context, restored: &RestoredNode, cluster: &str, dry_run: bo
     }
     if let Some(replaced) = member.replaced {
         console.warn(&format!(
-            "the directory was that of node {replaced}, which does not come back: \
-             retire it with `dbfs node decommission --force {cluster}/{replaced}`"
+            "the directory belonged to node {replaced}, which will not return: retire it with `dbfs node decommission --force {cluster}/{replaced}`"
         ));
     }
     if member.name.is_none() {
         console.warn(&format!(
-            "the cluster does not list node {number} any more; if it was retired, its start says so, and its disks have to be \
-             emptied"
+            "the cluster no longer lists node {number}; if its next start reports that it was retired, empty its disks"
         ));
     }
     console.message(&format!("The next start joins the cluster again as {name}, and keeps the chunks on its disks."));

@@ -1,5 +1,5 @@
-# The nodes of one cluster. As with the supernodes, the first one founds the group, if all of the others belong to none.
-# `dbfs-cluster` is the name of the cluster, and the prefix of all names here.
+# The nodes of one cluster. The first node founds the Raft group if no other node belongs to one. The label
+# `dbfs-cluster` holds the cluster's name, which also prefixes every name here.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -12,7 +12,7 @@ spec:
   replicas: 3
   podManagementPolicy: Parallel
   updateStrategy: {type: RollingUpdate}
-  # Time to compare what a restarted node has with what its cluster knows, before the next node restarts.
+  # Gives a restarted node time to reconcile its replicas with the cluster before the next node restarts.
   minReadySeconds: 10
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
@@ -25,7 +25,7 @@ spec:
       serviceAccountName: dbfs
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # SIGTERM hands leadership over, which takes at most 5 s, ends transfers and closes the disks.
+      # On SIGTERM the node transfers leadership (at most 5 s), ends its transfers and closes its disks.
       terminationGracePeriodSeconds: 120
       securityContext:
         runAsNonRoot: true
@@ -47,7 +47,7 @@ spec:
           labelSelector:
             matchLabels: *labels
       initContainers:
-        # Issues the certificate of this pod. The CA's key is mounted here alone.
+        # Issues this pod's certificate. The CA key is mounted only in this container.
         - name: identity
           image: dbfs
           imagePullPolicy: IfNotPresent
@@ -89,7 +89,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['dbfs-cluster']"}}
             - {name: DBFS__CHUNKSERVER__CLUSTER, value: $(CLUSTER)}
             - {name: DBFS__CHUNKSERVER__NODE, value: $(POD)}
-            # All nodes that the cluster begins with.
+            # The cluster's initial nodes.
             - name: DBFS__CHUNKSERVER__JOIN
               value: >-
                 ["$(CLUSTER)-node-0.$(CLUSTER)-nodes:7101",
@@ -108,8 +108,8 @@ spec:
             - {name: control, containerPort: 7101}
             - {name: data, containerPort: 7102}
             - {name: metrics, containerPort: 9100}
-          # A pod has started once its group has a quorum: an update waits for that before it restarts the next one. It
-          # may wait for a day, because a restart does not bring the other members back.
+          # A pod counts as started once its group has a quorum, so a rolling update waits for that before the next pod.
+          # The probe waits up to a day, because restarting this pod would not bring the other members back.
           startupProbe:
             httpGet: {path: /quorumz, port: metrics}
             periodSeconds: 2
@@ -123,7 +123,7 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           securityContext: *container
-          # No limit for the processor: a member that is throttled misses heartbeats.
+          # No CPU limit: a throttled member misses heartbeats.
           resources:
             requests: {cpu: 500m, memory: 1Gi}
             limits: {memory: 4Gi}
@@ -158,7 +158,7 @@ spec:
         resources:
           requests: {storage: 200Gi}
 ---
-# Gives each node its name. A pod is found before it is ready: the group needs it to become ready.
+# Gives each node a DNS name, published before the pod is ready because the group needs it to form a quorum.
 apiVersion: v1
 kind: Service
 metadata:
@@ -175,7 +175,7 @@ spec:
     - {name: data, port: 7102, targetPort: data}
     - {name: metrics, port: 9100, targetPort: metrics}
 ---
-# One at a time, so that a majority stays, and a copy of each chunk.
+# Evict one pod at a time, to keep a quorum and a copy of each chunk.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -15,7 +15,7 @@ spec:
   secretName: dbfs-ca
   isCA: true
   commonName: DBFS installation CA
-  # The key stays when the certificate is renewed: what it has signed stays valid, and no pod has to restart.
+  # Keep the key on renewal, so that issued certificates stay valid and no pod has to restart.
   privateKey: {algorithm: ECDSA, size: 256, encoding: PKCS8, rotationPolicy: Never}
   duration: 87600h
   issuerRef: {group: cert-manager.io, kind: Issuer, name: dbfs-self-signed}

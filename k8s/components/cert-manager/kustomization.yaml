@@ -1,6 +1,6 @@
-# Has cert-manager make the CA of the installation, in place of `dbfs cert init`: it writes the secret `dbfs-ca`, from which each
-# pod gets a certificate as before. Every process needs a key of its own, which one Certificate for all pods of a StatefulSet would
-# not give them. To have the CA signed by one of yours, patch `issuerRef` of the Certificate.
+# Uses cert-manager instead of `dbfs cert init` to create the CA in the secret `dbfs-ca`. Each pod still issues its own
+# certificate from it: every process needs its own key, which one Certificate per StatefulSet would not provide. To sign
+# the CA with your own issuer, patch the Certificate's `issuerRef`.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

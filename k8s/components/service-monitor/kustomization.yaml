@@ -1,4 +1,4 @@
-# Has the Prometheus operator read the metrics of all processes. Its Prometheus must run in the namespace `monitoring`
+# Makes the Prometheus operator scrape all processes. Prometheus must run in the namespace `monitoring`
 # (base/network.yaml).
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component

@@ -1,4 +1,4 @@
-# As ha, with a CA of cert-manager.
+# The ha overlay, with a CA created by cert-manager.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: dbfs

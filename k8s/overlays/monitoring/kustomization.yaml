@@ -1,4 +1,4 @@
-# As ha, and read by Prometheus, with alerts and dashboards.
+# The ha overlay, with Prometheus scraping, alerts and dashboards.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: dbfs

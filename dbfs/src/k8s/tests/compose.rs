@@ -12,7 +12,7 @@ use super::{command_of, documents, repository};
 use crate::command_line::Command;
 use crate::config;
 
-/// What a container knows of its group.
+/// A container's group membership settings.
 struct Member {
     group: String,
     address: String,
@@ -32,7 +32,7 @@ fn member(name: &str, service: &Value, file: &Path) -> Member {
     assert_eq!(service["volumes"], json!([format!("./installation/{name}:/var/lib/dbfs")]));
     let host = text(&service["networks"]["default"]["ipv4_address"]);
     let founds = args.founds(name);
-    // In its container a process finds the address to announce by its routes; this machine may have none there.
+    // In a container, the advertised address is derived from the routing table. This machine may have no such route.
     let announced = |listen: &str| listen.replace("0.0.0.0", &host);
     if matches!(command, Command::Supernode(_)) {
         let mut own = config.supernode;

@@ -1,5 +1,5 @@
-//! Checks what the schemas of Kubernetes (`schemas.rs`) do not: that the objects fit together, and that DBFS understands its arguments
-//! and its configuration.
+//! Checks properties that the Kubernetes schemas (`schemas.rs`) cannot: the objects are consistent with each other, and
+//! DBFS accepts their arguments and configuration.
 
 mod compose;
 mod podman;
@@ -27,7 +27,7 @@ fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
 
-/// What `kubectl kustomize` makes of an overlay; `None` without kubectl.
+/// The output of `kubectl kustomize` for an overlay, or `None` if kubectl is not installed.
 fn kustomize(overlay: &str) -> Option<Vec<Value>> {
     let place = repository().join("k8s/overlays").join(overlay);
     let Ok(output) = Program::new("kubectl").arg("kustomize").arg(&place).output() else {
@@ -155,7 +155,7 @@ fn check_service(service: &Value, pods: &[Pod]) {
     }
 }
 
-/// The number of the port that the process in `pod` calls `name`.
+/// The number of the container port `name` in `pod`.
 fn port_of<'a>(pod: &'a Pod, name: &str) -> &'a Value {
     let ports = list(&pod.spec["containers"][0]["ports"]);
     let named = ports.iter().find(|port| port["name"] == name);
@@ -172,7 +172,7 @@ fn check_stateful_set(set: &Value, all: &[Value]) {
         (&apart["labelSelector"]["matchLabels"], apart["topologyKey"].as_str()),
         (labels, Some("kubernetes.io/hostname"))
     );
-    // Without its address a pod would never become ready, and it gets none before that otherwise.
+    // A pod needs its DNS name to become ready, so the name must be published before that.
     let service = named(all, "Service", &text(&spec["serviceName"]));
     assert_eq!((&service["spec"]["selector"], service["spec"]["clusterIP"].as_str()), (labels, Some("None")));
     assert_eq!(service["spec"]["publishNotReadyAddresses"], true);
@@ -182,7 +182,7 @@ fn check_stateful_set(set: &Value, all: &[Value]) {
     }
 }
 
-/// cert-manager writes the secret from which the pods get their certificates, under its own names.
+/// cert-manager writes the CA secret with its own key names, which the pods must map to DBFS's file names.
 fn check_authority(certificate: &Value, all: &[Value], pods: &[Pod]) {
     let spec = &certificate["spec"];
     named(all, "Issuer", &text(&spec["issuerRef"]["name"]));
@@ -205,7 +205,7 @@ fn list(value: &Value) -> &[Value] {
     value.as_array().unwrap_or_else(|| panic!("{value} is no list"))
 }
 
-/// Bytes, or thousandths of a processor.
+/// Parses a quantity into bytes or millicores.
 fn quantity(value: &Value) -> u64 {
     let text = text(value);
     match text.strip_suffix('m') {
@@ -217,7 +217,7 @@ fn quantity(value: &Value) -> u64 {
     }
 }
 
-/// Volumes, objects that the pod refers to, and the rules of the level `restricted` of pod security.
+/// Checks the pod's volumes, its references to other objects, and the `restricted` Pod Security Standard.
 fn check_pod(pod: &Pod, all: &[Value]) {
     let spec = &pod.spec;
     let account = named(all, "ServiceAccount", &text(&spec["serviceAccountName"]));
@@ -274,14 +274,14 @@ fn configuration(pod: &Pod, all: &[Value]) -> Config {
     config::load(file.path(), &environment, &[]).unwrap_or_else(|failure| panic!("{}: {failure}", pod.name))
 }
 
-/// What a process of either role has in its configuration.
+/// The configuration values common to both roles.
 struct Process {
     name: String,
     host: String,
     identity: PathBuf,
     /// Directories that must survive the pod.
     kept: Vec<PathBuf>,
-    /// By the name of the port: where the process listens, and where others reach it.
+    /// The name, bind address and advertised address of each port.
     ports: Vec<(&'static str, String, String)>,
     join: Vec<String>,
     supernodes: Vec<String>,
@@ -352,7 +352,7 @@ fn check_process(pod: &Pod, pods: &[Pod], all: &[Value]) {
     let supernodes = pods.iter().filter(|other| other.set == "supernode");
     let supernodes: Vec<String> = supernodes.map(|other| address_of(other, all)).collect();
     assert!(own.supernodes == supernodes || pod.set == "supernode", "{:?}", own.supernodes);
-    // Below the mount point of a claim: a file system has files of its own at its root.
+    // Data directories must be below the mount point of a claim, because a file system's root contains `lost+found`.
     let claims = list(&set["spec"]["volumeClaimTemplates"]).iter().map(|claim| text(&claim["metadata"]["name"]));
     let mounts = list(&pod.spec["containers"][0]["volumeMounts"]);
     let path = |claim: &String| text(&mounts.iter().find(|mount| mount["name"] == **claim).unwrap()["mountPath"]);
@@ -365,13 +365,13 @@ fn check_process(pod: &Pod, pods: &[Pod], all: &[Value]) {
     assert_eq!(free, Vec::<PathBuf>::new());
 }
 
-/// The control address of `pod`, as other pods of its namespace write it.
+/// The control address of `pod` as seen from its own namespace.
 fn address_of(pod: &Pod, all: &[Value]) -> String {
     let service = text(&named(all, "StatefulSet", &pod.set)["spec"]["serviceName"]);
     format!("{}.{service}:{}", pod.name, port_of(pod, "control"))
 }
 
-/// Exactly the first pod founds the group.
+/// Only the first pod founds the group.
 fn check_founder(pod: &Pod, own: &Process) {
     let founds = match command_of(&pod.spec["containers"][0]) {
         Command::Supernode(args) | Command::Chunkserver(args) => args.founds(&own.name),
@@ -380,7 +380,7 @@ fn check_founder(pod: &Pod, own: &Process) {
     assert_eq!(founds, pod.ordinal == 0, "{}", pod.name);
 }
 
-/// Runs what the init container runs, and loads the identity as the process does.
+/// Checks that the init container issues an identity for the right role, in the directory that the process reads.
 fn check_identity(pod: &Pod, own: &Process) {
     let container = &pod.spec["initContainers"][0];
     let directory = container["args"].as_array().unwrap().last().unwrap();

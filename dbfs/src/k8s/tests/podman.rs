@@ -1,7 +1,7 @@
 //! Starts the pods of `k8s/overlays/dev` with podman, on this machine.
 //!
-//! Podman runs the pods. The rest is what Kubernetes would do: `pods.rs` makes them of StatefulSets, and this file
-//! prepares their volumes as a kubelet does, gives them names, and starts a pod again that was killed.
+//! Podman only runs the pods; the tests emulate the rest of Kubernetes. `pods.rs` expands StatefulSets into pods. This
+//! file prepares their volumes and host names, and restarts killed pods.
 
 use std::fs::{self, Permissions};
 use std::io::Write;
@@ -35,7 +35,7 @@ impl Podman {
     fn start(documents: Vec<Value>) -> Self {
         let (disk, memory) = (tempfile::tempdir().unwrap(), tempfile::tempdir_in("/dev/shm").unwrap());
         let settings = disk.path().join("containers.conf");
-        // Podman raises these limits by default, which not every root may do.
+        // Podman raises these limits by default, which even root is not always allowed to do.
         let limits = "default_ulimits = [\"nofile=4096:4096\", \"nproc=4096:4096\"]";
         let engine = "cgroup_manager = \"cgroupfs\"\nruntime = \"runc\"";
         let network =
@@ -55,7 +55,7 @@ impl Podman {
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new("podman");
         command.arg("--root").arg(self.disk.path().join("storage"));
-        // `kube play` takes a directory with the name of an image for what the image is built from.
+        // `kube play` treats a directory named like an image as its build context, so run it elsewhere.
         command.args(arguments).env("CONTAINERS_CONF", &self.settings).current_dir(self.memory.path());
         command
     }
@@ -77,7 +77,7 @@ impl Podman {
         }
     }
 
-    /// Builds the last stage of the Dockerfile. The static `program` stands in for the first one, which needs a registry.
+    /// Builds the last stage of the Dockerfile. The static `program` replaces the first stage, which needs a registry.
     fn build_last_stage(&self, program: &Path) {
         let whole = fs::read_to_string(repository().join("packaging/Dockerfile")).unwrap();
         let last = &whole[whole.rfind("\nFROM ").unwrap()..];
@@ -87,7 +87,7 @@ impl Podman {
         self.run(&["build", "--isolation=chroot", "--layers=false", "--tag", IMAGE, context.path().to_str().unwrap()]);
     }
 
-    /// Makes an image of this build and the libraries that it needs, from nothing: it takes no other image.
+    /// Builds an image from scratch that contains this binary and its shared libraries.
     fn build_image(&self) {
         let program = dbfs_binary();
         let needed = Command::new("ldd").arg(&program).output().unwrap();
@@ -114,16 +114,16 @@ impl Podman {
         fs::write(admin.join("password"), "a password for this test\n").unwrap();
         for directory in [authority, admin] {
             for file in fs::read_dir(&directory).unwrap() {
-                lend(&file.unwrap().path(), 0o440);
+                share_with_pods(&file.unwrap().path(), 0o440);
             }
-            lend(&directory, 0o3777);
+            share_with_pods(&directory, 0o3777);
         }
-        // Containers pass through it.
+        // Containers must be able to traverse these directories.
         fs::set_permissions(self.memory.path(), Permissions::from_mode(0o755)).unwrap();
         fs::set_permissions(self.disk.path(), Permissions::from_mode(0o755)).unwrap();
     }
 
-    /// The directory behind `volume` of `pod`. A claim is kept when the pod ends, an `emptyDir` is not.
+    /// The host directory for `volume` of `pod`. A claim outlives the pod; an `emptyDir` does not.
     fn volume(&self, pod: &Pod, volume: &Value) -> PathBuf {
         let name = text(&volume["name"]);
         if let Some(secret) = volume["secret"]["secretName"].as_str() {
@@ -142,11 +142,11 @@ impl Podman {
         if volume["persistentVolumeClaim"].is_object() {
             // As in a new file system.
             fs::create_dir_all(directory.join("lost+found")).unwrap();
-            lend(&directory, 0o2775);
+            share_with_pods(&directory, 0o2775);
         } else {
             let _ = fs::remove_dir_all(&directory);
             fs::create_dir(&directory).unwrap();
-            lend(&directory, 0o2777);
+            share_with_pods(&directory, 0o2777);
         }
         directory
     }
@@ -156,13 +156,13 @@ impl Podman {
         format!("{SUBNET}.{}", at + 10)
     }
 
-    /// Starts `pod`, and waits until it has started as its probes say.
+    /// Starts `pod`.
     fn play(&self, pod: &Pod) {
         let mut spec = pod.spec.clone();
         for kind in ["initContainers", "containers"] {
             for container in spec[kind].as_array_mut().unwrap() {
                 container["image"] = json!(IMAGE);
-                // The disk of a machine for tests may be nearly full.
+                // A test machine's disk may be nearly full.
                 let room = json!({ "name": "DBFS__SUPERNODE__PLACEMENT__HIGH_WATER_PERCENT", "value": "100" });
                 container["env"].as_array_mut().unwrap().push(room);
                 let container = container.as_object_mut().unwrap();
@@ -213,8 +213,8 @@ impl Podman {
     }
 }
 
-/// Gives `path` to the group of the pods.
-fn lend(path: &Path, mode: u32) {
+/// Sets the group of `path` to the pods' group, and its mode to `mode`.
+fn share_with_pods(path: &Path, mode: u32) {
     chown(path, Some(0), Some(GROUP)).unwrap();
     fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
 }
@@ -228,7 +228,7 @@ impl Drop for Podman {
             }
             let _ = self.try_run(&["pod", "rm", "-f", &pod.name], b"");
         }
-        // Podman keeps a mount there, with which the directory could not be removed.
+        // Podman leaves a mount here, which would prevent removing the directory.
         let _ = Command::new("umount").arg(self.disk.path().join("storage/overlay")).stderr(Stdio::null()).status();
     }
 }
@@ -257,7 +257,7 @@ fn the_pods_of_dev_keep_a_file_through_the_loss_of_each() {
         podman.run(&["pod", "rm", "-f", &pod.name]);
         podman.play(pod);
         podman.wait_until_ready();
-        // Profiles go with the pod.
+        // Profiles are lost with the pod.
         login();
         let read = until("a download", || {
             let mut reading = podman.command(&["exec", "supernode-0-supernode", "dbfs", "cat", "/admin/numbers"]);

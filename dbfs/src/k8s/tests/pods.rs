@@ -1,4 +1,4 @@
-//! What Kubernetes makes of a StatefulSet: pods, each with its name, its variables and its claims.
+//! Expands a StatefulSet into pods as Kubernetes does, each with its name, variables and claims.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 /// The host of every pod.
 pub(super) const HOST: &str = "host-1";
 
-/// One pod. No `$(VARIABLE)` is left in its containers, and no reference to a field.
+/// A pod in which all `$(VARIABLE)` and field references are resolved.
 pub(super) struct Pod {
     pub(super) name: String,
-    /// The name of its StatefulSet, and its number in it.
+    /// The name of its StatefulSet.
     pub(super) set: String,
     pub(super) ordinal: u64,
     pub(super) namespace: String,
@@ -49,7 +49,7 @@ fn pod(set: &Value, ordinal: u64) -> Pod {
     pod
 }
 
-/// Puts the values of all variables in their places. A variable can refer to those before it.
+/// Expands all variable references. A variable can refer to earlier variables.
 fn resolve(container: &mut Value, pod: &Pod) {
     let mut known = BTreeMap::new();
     for variable in container["env"].as_array_mut().unwrap() {
@@ -83,7 +83,6 @@ fn expand(text: &str, known: &BTreeMap<String, String>) -> String {
     expanded
 }
 
-/// The text in `value`.
 pub(super) fn text(value: &Value) -> String {
     value.as_str().unwrap_or_else(|| panic!("{value} is no text")).to_owned()
 }

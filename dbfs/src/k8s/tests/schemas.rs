@@ -11,7 +11,7 @@ use super::{installations, to_text};
 
 /// The oldest version is 1.27.
 const OLDEST: u32 = 27;
-/// Of the Prometheus operator and of cert-manager, for which Kubernetes has no schema.
+/// Custom resources of the Prometheus operator and cert-manager, for which Kubernetes has no schema.
 const FOREIGN: [&str; 2] = ["with api version monitoring.coreos.com/v1", "with api version cert-manager.io/v1"];
 
 #[test]
@@ -20,7 +20,7 @@ fn every_version_of_kubernetes_accepts_all_objects() {
         skip("kubernetes-validate is not installed: pip install kubernetes-validate");
         return;
     };
-    // The validator has the version of the newest schemas.
+    // The validator's version number matches its newest schemas.
     let version = String::from_utf8(version.stdout).unwrap();
     let newest: u32 = version.trim().split('.').nth(1).unwrap().parse().unwrap();
     let versions = (OLDEST..=newest).map(|minor| format!("--kubernetes-version=1.{minor}"));
