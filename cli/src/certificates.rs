@@ -1,5 +1,5 @@
-//! Which servers have certificates that expire soon. Only a handshake with the server itself tells: it may have been given
-//! another one since it started.
+//! Finds servers whose certificates expire soon. This needs a TLS handshake with each server, because its certificate
+//! may have been replaced since it started.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,14 +15,14 @@ use crate::output::human;
 use client::health::members;
 use client::names::Installation;
 
-/// What expires within this time is shown.
+/// Certificates that expire within this time are reported.
 const SOON: Duration = Duration::from_secs(30 * 86_400);
-/// How long a server may take to show its certificate.
+/// The timeout for the handshake with one server.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// Servers that are asked at the same time.
+/// The number of concurrent handshakes.
 const AT_ONCE: usize = 32;
 
-/// A sentence for each server whose certificate expires within 30 days. Leaves out who does not answer.
+/// Returns a warning for each server whose certificate expires within 30 days. Skips unreachable servers.
 pub async fn expiring(context: &Context, installation: &Installation) -> Result<Vec<String>, Failure> {
     let config = Arc::new(tls::client_config(&context.target(None)?.ca_pem, ALPN_CONTROL)?);
     let connector = TlsConnector::from(config);
@@ -38,7 +38,7 @@ pub async fn expiring(context: &Context, installation: &Installation) -> Result<
     Ok(stream::iter(asked).buffered(AT_ONCE).filter_map(std::future::ready).collect().await)
 }
 
-/// Connects to the server of `role` at `address`, and returns its certificate and those of its issuers, or why that failed.
+/// Connects to the server with `role` at `address`. Returns its certificate chain, or the reason for the failure.
 pub async fn shown_certificate(
     context: &Context,
     connector: &TlsConnector,
@@ -57,7 +57,7 @@ pub async fn shown_certificate(
     Ok(shown.iter().map(|certificate| certificate.clone().into_owned()).collect())
 }
 
-/// A sentence if a certificate in the `chain` of the server `name` expires within 30 days.
+/// Returns a warning if a certificate in the `chain` of the server `name` expires within 30 days.
 pub fn expires_soon(context: &Context, name: &str, chain: &[CertificateDer<'_>]) -> Option<String> {
     let expiries = chain.iter().enumerate().filter_map(|(at, certificate)| Some((expiry_of(certificate)?, at)));
     let (expiry, at) = expiries.min()?;

@@ -20,7 +20,7 @@ use proto::trace::TraceParent;
 /// The number of files that usually share a bandwidth limit.
 const FILES_AT_ONCE: usize = 16;
 
-/// Addresses in a profile: those of the present supernodes, then earlier ones.
+/// The maximum number of addresses in a profile. Current supernodes come first, then former ones.
 const SUPERNODES_MAX: usize = 16;
 
 /// A token with less remaining lifetime is renewed before the command begins.
@@ -60,7 +60,7 @@ impl Context {
             self.options.endpoints.clone()
         };
         if supernodes.is_empty() {
-            return Err(Failure::new(Exit::Usage, ErrorCode::NoProfile, "no installation is known yet")
+            return Err(Failure::new(Exit::Usage, ErrorCode::NoProfile, "no installation is configured")
                 .hint("run `dbfs up` for one on this machine, or `dbfs login HOST:PORT` for one that runs elsewhere"));
         }
         let ca_pem = match (&self.options.ca, from_profile) {
@@ -147,25 +147,25 @@ impl Context {
             return Ok(connection(client, user));
         }
         let Some((name, profile)) = &target.profile else {
-            return Err(Failure::new(Exit::Denied, ErrorCode::NotLoggedIn, "nobody is logged in")
+            return Err(Failure::new(Exit::Denied, ErrorCode::NotLoggedIn, "you are not logged in")
                 .hint("run `dbfs login HOST:PORT`, or set DBFS_USER and DBFS_PASSWORD"));
         };
-        // A command uses only one profile, so the first value is the right one.
+        // A command uses only one profile, so a second call would set the same value.
         let _ = self.login_again.set(login_hint(profile));
         let client = self.connect(&target, profile.token.clone()).await?;
         self.remember_supernodes(&client, name, profile);
         match self.renewed(&client, name, profile).await {
             Ok(()) => {}
             Err(failure) if without_quorum && failure.retryable && profile.token.is_some() => {
-                self.console.warn(&format!("the login cannot be checked: {}", failure.message));
+                self.console.warn(&format!("cannot verify the login: {}", failure.message));
             }
             Err(failure) => return Err(failure),
         }
         Ok(connection(client, &profile.user))
     }
 
-    /// Adds supernodes that have joined since the login to the profile, so that it outlives those that it was made with.
-    /// `dbfs up` maintains its profile itself.
+    /// Adds supernodes that joined after the login to the profile, so that it still works once the original ones are
+    /// replaced. `dbfs up` maintains its own profile.
     fn remember_supernodes(&self, client: &Client, name: &str, profile: &Profile) {
         let mut known = client.supernodes();
         known.truncate(SUPERNODES_MAX);
@@ -178,7 +178,7 @@ impl Context {
                 stored.supernodes = known;
             }
         };
-        // A profile that cannot be written works as before.
+        // If the write fails, the old addresses remain usable.
         let _ = self.environment.profiles().and_then(|store| Ok(store.update(change)?));
     }
 
@@ -190,7 +190,7 @@ impl Context {
             if self.needs_login(client, profile).await? {
                 let login = client.login(&profile.user, password).await?;
                 if let Err(failure) = self.remember(name, &login) {
-                    self.console.warn(&format!("the new login counts for this command only: {}", failure.message));
+                    self.console.warn(&format!("cannot save the new login, so it applies only to this command: {}", failure.message));
                 }
             }
             return Ok(());
@@ -209,8 +209,8 @@ impl Context {
         if profile.token.is_none() || profile.token_expires.is_none_or(|expires| expires < soon) {
             return Ok(true);
         }
-        // The wall clock is only a hint; the server decides whether the token is valid. It is not if new servers were
-        // set up at the same addresses.
+        // The wall clock is only a hint; the server decides whether the token is valid. For example, the token is
+        // invalid if a new installation was set up at the same addresses.
         match client.whoami().await {
             Ok(_) => Ok(false),
             Err(error) if error.is_denied() => Ok(true),
@@ -218,14 +218,14 @@ impl Context {
         }
     }
 
-    /// Rewrites `failure` as an expired login if its code says so, and adds how to log in again.
+    /// Turns an authentication failure into an expired-login error, with a hint on how to log in again.
     pub(crate) fn explain_login(&self, mut failure: Failure) -> Failure {
         if !matches!(failure.code, ErrorCode::Unauthenticated | ErrorCode::TokenRevoked) {
             return failure;
         }
         if failure.code == ErrorCode::Unauthenticated {
             failure.code = ErrorCode::TokenExpired;
-            failure.message = format!("your login is over: {}", failure.message);
+            failure.message = format!("your login is no longer valid: {}", failure.message);
         }
         if let Some(hint) = self.login_again.get() {
             failure.hint.clone_from(hint);
@@ -245,8 +245,8 @@ impl Context {
         Ok(())
     }
 
-    /// Logs in again after a new password ended all logins of `user`, and keeps token and password in the connection's
-    /// profile.
+    /// Logs in again after a password change revoked all logins of `user`, and updates the token and the password in
+    /// the connection's profile.
     pub(crate) async fn log_in_anew(&self, connection: &Connection, user: &str, password: &str) -> Result<(), Failure> {
         let login = connection.client.login(user, password).await?;
         let Some(name) = &connection.profile else {
@@ -254,7 +254,7 @@ impl Context {
         };
         let expires = expiry(self.seams.clock.wall(), &login);
         self.environment.profiles()?.update(|all| {
-            // The environment may name another user than the profile.
+            // The user in the environment may differ from the profile's user.
             if let Some(profile) = all.profiles.get_mut(name).filter(|profile| profile.user == user) {
                 profile.token = Some(login.token.clone());
                 profile.token_expires = Some(expires);

@@ -1,9 +1,9 @@
-//! The first contact with an installation: reads the CA certificate that its servers present, for a person to compare
-//! and pin.
+//! The first connection to an installation. Reads the CA certificate that its servers present, so that the user can
+//! verify and pin it.
 //!
-//! Invariant (P9): this connection sends no data and uses none, except for the certificate, which is only displayed.
-//! The next connection trusts only this CA and verifies the server's chain against it, so that a server that presents
-//! someone else's CA is refused.
+//! Invariant (P9): this connection sends no data, and the certificate that it receives is only displayed. The next
+//! connection trusts only that CA and verifies the server's chain against it, so a server that presents another
+//! installation's CA is rejected.
 
 use std::sync::Arc;
 
@@ -37,10 +37,10 @@ pub(crate) async fn presented_ca(seams: &Seams, address: &str) -> Result<String,
         .clock
         .timeout(HANDSHAKE_TIMEOUT, handshake)
         .await
-        .ok_or_else(|| unreachable("the TLS handshake takes too long".to_owned()))?
+        .ok_or_else(|| unreachable("the TLS handshake timed out".to_owned()))?
         .map_err(|error| match error.kind() {
             std::io::ErrorKind::UnexpectedEof | std::io::ErrorKind::ConnectionReset => {
-                unreachable("it turns callers away; it may still be starting".to_owned())
+                unreachable("it closed the connection; it may still be starting".to_owned())
             }
             _ if is_greeting(&error) => unreachable("it does not speak TLS; it may still be starting".to_owned()),
             _ => unreachable(error.to_string()),
@@ -53,7 +53,7 @@ pub(crate) async fn presented_ca(seams: &Seams, address: &str) -> Result<String,
     }
 }
 
-/// Whether the peer sent something else than TLS, as a server does until it serves (`common::net::Greeting`).
+/// Whether the peer sent non-TLS data, as a server does while it is starting (`common::net::Greeting`).
 fn is_greeting(error: &std::io::Error) -> bool {
     let error = error.get_ref().and_then(|error| error.downcast_ref::<rustls::Error>());
     matches!(error, Some(rustls::Error::InvalidMessage(_)))

@@ -1,4 +1,4 @@
-//! The fuzz targets of this crate: arguments, and the file of profiles.
+//! Fuzz targets for command-line arguments and the profile file.
 
 use std::str::from_utf8;
 
@@ -14,7 +14,7 @@ fn write_remote(remote: &Remote) -> Vec<u8> {
     format!("{profile}{}", remote.as_typed()).into_bytes()
 }
 
-/// Ranges of times and sizes are never written, so that only the text survives.
+/// Time and size ranges have no serializer, so this returns the accepted text itself.
 fn read_range(bytes: &[u8]) -> Option<String> {
     let text = from_utf8(bytes).ok()?;
     let time = human::time(text, WallTime::from_millis(1_800_000_000_000));

@@ -5,8 +5,8 @@
 //! supports `--json`. Errors are `error[CODE]: message` with a hint. Exit codes are defined in [`Exit`].
 //! Secrets never come from arguments.
 //!
-//! Owns the command line and its output. Does not own the operations themselves: these are in the library, `client`.
-//! Read [`Command`] first, then `connection.rs`, then `commands/upload.rs`.
+//! This crate implements the command line and its output; `client` implements the operations. Read [`Command`] first,
+//! then `connection.rs`, then `commands/upload.rs`.
 
 pub mod context;
 pub mod options;
@@ -41,9 +41,9 @@ use output::failure::{Exit, Failure};
 /// How long a transfer may take to stop after Ctrl-C: it commits its abort, or saves the state for a resume.
 pub const TRANSFER_GRACE: Duration = Duration::from_secs(15);
 
-/// The commands that speak to an installation.
+/// The commands that connect to an installation.
 #[derive(Clone, Debug, clap::Subcommand)]
-#[allow(missing_docs, reason = "the texts stand at the arguments of each, where clap takes them from")]
+#[allow(missing_docs, reason = "clap takes the help texts from each command's argument struct")]
 pub enum Command {
     #[command(visible_alias = "put")]
     Upload(upload::Args),
@@ -67,20 +67,20 @@ pub enum Command {
     Leader(leader::Args),
     Login(login::Args),
     Logout(login::LogoutArgs),
-    /// Shows as whom you are logged in, and how much you store
+    /// Shows the current user and their storage usage
     Whoami,
     User(user::Args),
     Bucket(bucket::Args),
     Apply(apply::Args),
     Cluster(cluster::Args),
-    /// `dbfs` parses it, and adds the commands for the machine of a node itself.
+    /// Parsed by the `dbfs` crate, which adds the subcommands that run on the node's own machine.
     #[command(skip)]
     Node(node::Verb),
     Heal(heal::Args),
     Rebalance(rebalance::Args),
     Scrub(scrub::Args),
     Explain(explain::Args),
-    /// Shows the version of this build and of the protocol it speaks
+    /// Shows the program version and the protocol version
     Version,
 }
 
@@ -127,8 +127,7 @@ pub fn run(context: &Context, command: Command) -> BoxFuture<'_, Result<(), Fail
     Box::pin(run_interruptible(context, Some(grace), dispatch(context, command)))
 }
 
-/// Runs `work` with the signal handling of a command. After the signal, `work` may take `grace` to stop, or any time
-/// with `None`.
+/// Runs `work` with a command's signal handling. After a signal, `work` has `grace` to stop; `None` means no limit.
 /// Errors: the failure of `work`. After the signal the exit code is 130, whatever the failure.
 pub async fn run_interruptible(
     context: &Context,

@@ -11,7 +11,7 @@ use proto::error::ErrorCode;
 
 use crate::output::failure::{Exit, Failure};
 
-/// When to do something that depends on whether a person is looking.
+/// When to enable a feature that is meant for terminals.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
 pub enum When {
     /// On a terminal.
@@ -26,13 +26,13 @@ pub enum When {
 /// Options that every command has.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct Options {
-    /// Print results and errors as JSON: one document, or one object a line for streams
+    /// Print results and errors as JSON: one document, or one object per line for streams
     #[arg(long, global = true, help_heading = "Every command")]
     pub json: bool,
     /// Print only the result and errors
     #[arg(short, long, global = true, help_heading = "Every command")]
     pub quiet: bool,
-    /// Print more; twice for debugging
+    /// Print more detail; repeat for debug output
     #[arg(short, long, global = true, action = clap::ArgAction::Count, conflicts_with = "quiet",
           help_heading = "Every command")]
     pub verbose: u8,
@@ -57,7 +57,7 @@ pub struct Options {
         hide_possible_values = true
     )]
     pub progress: When,
-    /// Transfer at most this much per second, for example 10MiB
+    /// Limit the transfer rate, in bytes per second, for example 10MiB
     #[arg(
         long,
         global = true,
@@ -66,13 +66,13 @@ pub struct Options {
         help_heading = "Every command"
     )]
     pub bwlimit: Option<ByteCount>,
-    /// Answer yes to every question
+    /// Answer yes to confirmation prompts
     #[arg(long, global = true, help_heading = "Every command")]
     pub yes: bool,
     /// The profile to use: an installation and a user
     #[arg(long, global = true, value_name = "NAME", env = "DBFS_PROFILE", help_heading = "Every command")]
     pub profile: Option<String>,
-    /// Addresses of supernodes (host:port), separated by commas; any one that answers is enough
+    /// Comma-separated supernode addresses (host:port); one reachable address is enough
     #[arg(
         long,
         global = true,
@@ -90,7 +90,7 @@ pub struct Options {
 fn bandwidth(text: &str) -> Result<ByteCount, String> {
     let rate: ByteCount = text.parse().map_err(|error| format!("{error}"))?;
     if rate < BYTES_PER_SECOND_MIN {
-        return Err(format!("at least {BYTES_PER_SECOND_MIN}: a slower transfer counts as stuck"));
+        return Err(format!("must be at least {BYTES_PER_SECOND_MIN}, because slower transfers are treated as stalled"));
     }
     Ok(rate)
 }
@@ -121,7 +121,7 @@ impl Environment {
         self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    /// `DBFS_PASSWORD`, without the end of its line: a secret that a container gets as a variable was often made from a file.
+    /// `DBFS_PASSWORD` without a trailing newline. Container secrets are often created from files that end in one.
     pub fn password(&self) -> Option<&str> {
         self.get("DBFS_PASSWORD").map(|password| password.trim_end_matches(['\n', '\r']))
     }

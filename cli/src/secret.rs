@@ -1,4 +1,5 @@
-//! Reads passwords from the environment, a file, stdin or a prompt, never from an argument, which every process can read.
+//! Reads passwords from the environment, a file, stdin or a prompt. Never reads them from arguments, which other
+//! processes can see.
 
 use std::io::BufRead;
 use std::path::Path;
@@ -31,7 +32,7 @@ pub(crate) async fn new_password(context: &Context, user: &str, from_stdin: bool
         return Ok(password.to_owned());
     }
     let first = prompt(context, format!("New password of {user}: ")).await?;
-    if prompt(context, "The same again: ".to_owned()).await? == first {
+    if prompt(context, "Repeat the password: ".to_owned()).await? == first {
         Ok(first)
     } else {
         Err(Failure::usage("the two passwords differ"))
@@ -42,7 +43,7 @@ pub(crate) async fn new_password(context: &Context, user: &str, from_stdin: bool
 async fn prompt(context: &Context, question: String) -> Result<String, Failure> {
     let nobody = |reason: String| {
         Failure::usage(format!("a password is needed and there is no terminal to ask on{reason}"))
-            .hint("give it by --password-stdin, DBFS_PASSWORD or (for a new one) DBFS_NEW_PASSWORD")
+            .hint("use --password-stdin, DBFS_PASSWORD or (for a new one) DBFS_NEW_PASSWORD")
     };
     if !context.console.can_ask() {
         return Err(nobody(String::new()));
@@ -56,13 +57,13 @@ async fn prompt(context: &Context, question: String) -> Result<String, Failure> 
         Err(failure) => failure,
     };
     if let Ok(before) = before {
-        // A closed terminal needs no restored echo.
+        // If the terminal is closed, there is no echo to restore.
         let _ = tcsetattr(&terminal, OptionalActions::Now, &before);
     }
     Err(failure)
 }
 
-/// Reads the password on the first line of `file`, which only its owner may be able to read.
+/// Reads the password from the first line of `file`. The file must be readable only by its owner.
 pub(crate) fn of_file(file: &Path) -> Result<String, Failure> {
     check_private(file)?;
     let text = std::fs::read_to_string(file).map_err(|error| Failure::local("cannot read", file, &error))?;

@@ -1,4 +1,4 @@
-//! Derives the health of an installation from its status: one word, and a list of problems. Pure.
+//! Derives the overall health and a list of problems from an installation's status. Performs no I/O.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,14 +11,14 @@ use crate::names::{
     ClusterState, DiskInfo, GroupState, Installation, Member, NodeInfo, NodeState, Repair, Replication,
 };
 
-/// The age from which a report is too old: the cluster's leader is silent.
+/// A cluster whose last report is older than this counts as unavailable.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// The overall health.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Health {
-    /// All promises hold.
+    /// All guarantees hold.
     Healthy,
     /// The installation works, but something needs repair or attention.
     Degraded,
@@ -26,15 +26,15 @@ pub enum Health {
     Unavailable,
 }
 
-/// Something that an operator has to know.
+/// A condition that an operator should know about.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Problem {
-    /// The health of an installation with this problem alone.
+    /// The health that the installation would have if this were its only problem.
     pub health: Health,
     /// A description for the operator.
     pub text: String,
-    /// What to do about it.
+    /// The suggested fix.
     pub fix: &'static str,
 }
 
@@ -95,7 +95,7 @@ fn check_names(names: &GroupState, found: &mut Vec<Problem>) {
     for member in &names.members {
         let (known, node) = (format!("supernode {}", member.name), NodeInfo::of_supernode(member));
         match node.state {
-            // It is as somebody wants it to be.
+            // An administrator requested this state, so it is healthy.
             NodeState::Drained => found.push(Problem::new(
                 Health::Healthy,
                 format!("{known} is {}", describe_drained_node(&node)),
@@ -113,7 +113,7 @@ fn check_names(names: &GroupState, found: &mut Vec<Problem>) {
     check_distinct("supernodes", names.members.iter().filter(answers), found);
 }
 
-/// Adds each name that several running members of a group have: commands cannot tell them apart.
+/// Reports names shared by several running members of a group, because commands cannot tell those members apart.
 fn check_distinct<'a>(kind: &str, running: impl Iterator<Item = &'a Member>, found: &mut Vec<Problem>) {
     let mut known = BTreeSet::new();
     let repeated: BTreeSet<&str> =
@@ -243,11 +243,11 @@ fn check_nodes_and_disks(cluster: &ClusterState, found: &mut Vec<Problem>) {
                 let why = format!("being drained: {}", node.needed_because);
                 found.push(Problem::new(Health::Degraded, text(why.trim_end_matches(": ")), AWAIT_DRAIN));
             }
-            // It is as somebody wants it to be.
+            // An administrator requested this state, so it is healthy.
             NodeState::Drained => {
                 found.push(Problem::new(Health::Healthy, text(&describe_drained_node(node)), END_DRAIN))
             }
-            // The missing report is the problem.
+            // The cluster's missing report is already listed as a problem.
             NodeState::Unknown if cluster.report_age.is_none() => {}
             NodeState::Unknown => found.push(Problem::new(
                 Health::Degraded,
@@ -275,7 +275,7 @@ fn check_nodes_and_disks(cluster: &ClusterState, found: &mut Vec<Problem>) {
     }
 }
 
-/// Adds what is lost or nearly lost, and what keeps a cluster from finding that out.
+/// Reports unreadable chunks, chunks with a single copy, suspended space reclamation and inconsistent metadata.
 fn check_copies(cluster: &ClusterState, found: &mut Vec<Problem>) {
     let (name, repair) = (&cluster.name, &cluster.repair);
     let have = |count| if count == 1 { "has" } else { "have" };
@@ -320,12 +320,12 @@ fn check_copies(cluster: &ClusterState, found: &mut Vec<Problem>) {
     }
 }
 
-/// How many chunks have a single copy that can be read.
+/// The number of chunks with exactly one readable copy.
 pub const fn single_copy_chunks(repair: &Repair) -> u64 {
     repair.at_risk_chunks.saturating_sub(repair.unreadable_chunks)
 }
 
-/// How far a disk is that an administrator wants to be empty.
+/// Describes the progress of a disk's drain.
 pub fn describe_disk_drain(disk: &DiskInfo) -> String {
     match disk.copies {
         0 => "drained: it may be removed".to_owned(),
@@ -333,7 +333,7 @@ pub fn describe_disk_drain(disk: &DiskInfo) -> String {
     }
 }
 
-/// Says whether the machine of a drained node may be switched off.
+/// Describes whether the machine of a drained node may be switched off.
 pub fn describe_drained_node(node: &NodeInfo) -> String {
     match node.needed_because.as_str() {
         "" => "drained: its machine may be switched off".to_owned(),
@@ -341,7 +341,7 @@ pub fn describe_drained_node(node: &NodeInfo) -> String {
     }
 }
 
-/// Says how much is left to copy, and how long that takes at the present rate.
+/// Describes the data left to copy, and the remaining time at the current rate.
 pub fn describe_repair_progress(repair: &Repair) -> String {
     let (left, rate) = (repair.left, repair.rate);
     match left.get().checked_div(rate.get()) {
@@ -387,7 +387,7 @@ mod tests {
         let (health, problems) = assess(&stopped);
         let told = "disk /disks/1 of node alpha-2 takes no new data: it could not fsync segment-1";
         assert_eq!((health, problems), (Health::Degraded, vec![told.to_owned()]));
-        // What an administrator wants is no trouble once it is done.
+        // A completed drain is healthy.
         let draining = DiskInfo { draining: true, ..disk("it is being drained") };
         for (copies, health, told) in [
             (4, Health::Degraded, "is being drained, copies still to be moved: 4"),
@@ -436,7 +436,7 @@ mod tests {
         assert_eq!((health, problems.len()), (Health::Degraded, 2), "{problems:?}");
         assert!(problems[0].starts_with("several supernodes have the name supernode-1"), "{problems:?}");
         assert!(problems[1].starts_with("several nodes of cluster alpha have the name alpha-1"));
-        // A node with an emptied disk is another one, and the old one is dead.
+        // A node whose disk was wiped rejoins as a new node, and the old one is dead.
         twins.clusters[0].nodes[1].state = NodeState::Dead;
         twins.names.members[1].replication = Replication::Silent;
         assert!(assess(&twins).1.iter().all(|problem| !problem.starts_with("several")));

@@ -1,9 +1,8 @@
-//! Profiles: the installations and users that this person has logged in with. `profiles.json` in
-//! `$XDG_CONFIG_HOME/dbfs/`, mode 0600.
+//! Profiles: the saved logins of the local user, in `$XDG_CONFIG_HOME/dbfs/profiles.json` with mode 0600.
 //!
-//! Invariant (P9, P11): the file holds secrets, so it is refused if others can read them. It is replaced durably and under a
-//! lock, so that neither parallel commands nor a power cut lose data. A file of a newer build is refused, not
-//! rewritten. If the path is a symbolic link, the target is replaced, never the link.
+//! Invariant (P9, P11): the file holds secrets, so it is rejected if other users can read them. It is replaced durably
+//! and under a lock, so neither concurrent commands nor a power failure lose data. A file written by a newer build is
+//! rejected, not rewritten. If the path is a symbolic link, the target is replaced, never the link.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -183,11 +182,11 @@ impl Store {
         durable::write(&file, &text, 0o600).map_err(fail)
     }
 
-    /// Checks that the profiles can be changed, for a command that would otherwise notice too late.
+    /// Checks that the profiles can be written, so that a command can fail before it changes anything.
     pub fn check_writable(&self) -> Result<(), Error> {
         let (file, _lock) = self.lock()?;
         self.load()?;
-        // The file is replaced by a new file beside it, so a new file must be possible.
+        // An update writes a new file beside the old one, so the directory must allow creating files.
         let probe = file.with_extension("probe");
         lock_file(&probe).and_then(|_| std::fs::remove_file(&probe)).map_err(|error| cannot_write(&file, error))
     }
@@ -204,10 +203,10 @@ impl Store {
     }
 }
 
-/// The most symbolic links that are followed, as in the kernel.
+/// The maximum number of symbolic links to follow, as in the kernel.
 const LINKS_MAX: usize = 40;
 
-/// The target of the symbolic links at `path`, which may not exist yet.
+/// Follows the symbolic links at `path`. The final target may not exist yet.
 fn followed(mut path: PathBuf) -> std::io::Result<PathBuf> {
     for _ in 0..LINKS_MAX {
         match std::fs::read_link(&path) {

@@ -18,9 +18,9 @@ enum Verb {
     List,
     /// Changes a bucket (admin)
     Set {
-        /// The name of the bucket, which is that of its owner
+        /// The name of the bucket, which is also its owner's name
         name: String,
-        /// How many nodes store each chunk of what is uploaded from now on; 1 gives up all protection against lost disks
+        /// The number of copies for new uploads; with 1, a disk failure loses data
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(proto::COPIES_MAX)))]
         copies: u32,
     },
@@ -42,7 +42,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
                 return buckets.iter().try_for_each(|bucket| console.object(bucket));
             }
             let rows: Vec<Vec<String>> = buckets.iter().map(|bucket| row(context, bucket)).collect();
-            console.table(&rows, &[])
+            console.table_with_header(&["BUCKET", "OWNER", "COPIES", "USED"], &rows, &[])
         }
         Verb::Set { name, copies } => {
             let bucket = connection.client.set_bucket_copies(&name, copies).await?;

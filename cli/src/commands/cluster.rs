@@ -1,4 +1,4 @@
-//! `dbfs cluster`: retires a whole cluster, and orders who votes and leads in the group of one, or of the supernodes.
+//! `dbfs cluster`: retires a cluster, and changes the voters and the leader of a cluster or of the supernodes.
 
 use client::names::{NodeOrder, Replication, VotePolicy};
 use proto::error::ErrorCode;
@@ -8,7 +8,7 @@ use crate::connection::Connection;
 use crate::context::Context;
 use crate::output::failure::Failure;
 
-/// Retires clusters that are lost, and moves votes and leadership.
+/// Retires lost clusters, and changes Raft voters and leaders.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Args {
     #[command(subcommand)]
@@ -17,20 +17,20 @@ pub struct Args {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Verb {
-    /// Retires a lost cluster (admin): its files are given up, and it is refused if it comes back
+    /// Retires a lost cluster (admin). Its files are abandoned, and it cannot rejoin
     Retire {
         /// The cluster's name, as `dbfs status` shows it
         name: String,
     },
-    /// Has a member vote, in place of one that nobody has chosen (admin)
+    /// Makes a member a voter, replacing an automatically chosen voter (admin)
     AddVoter(MemberArgs),
-    /// Has another member vote in place of this one (admin); `dbfs node undrain` takes it back
+    /// Replaces a voter with another member (admin); undo with `dbfs node undrain`
     RemoveVoter(MemberArgs),
-    /// Has another voter lead (admin)
+    /// Transfers the leadership to another voter (admin)
     TransferLeader {
         /// The cluster's name, or `supernodes`
         group: String,
-        /// The name or number of the voter that is to lead; any other by default
+        /// The name or number of the new leader (default: any other voter)
         member: Option<String>,
         /// Print what would be done
         #[arg(short = 'n', long)]
@@ -84,8 +84,8 @@ async fn order(context: &Context, member: MemberArgs, order: NodeOrder, done: &s
     found.execute(context, &connection, order, dry_run, done).await
 }
 
-/// Chooses a voter of `group` that does not lead it. The order names it, so that the leadership moves once, however often the
-/// order arrives.
+/// Chooses a voter of `group` other than the leader. The request names this voter, so that a retried request transfers
+/// the leadership only once.
 async fn next_leader(context: &Context, connection: &Connection, group: &str) -> Result<node::Found, Failure> {
     let members = node::members_of(node::reported_status(context, connection).await?, group)?;
     let can_lead = |found: &node::Found| {

@@ -23,7 +23,7 @@ use crate::transfer::spool::SpoolPlace;
 use client::Client;
 use client::names::{DeleteOptions, Entry};
 
-/// The most lines in a question; further items are counted.
+/// The maximum number of matches listed in a prompt. The rest are only counted.
 const LINES_MAX: usize = 20;
 
 /// Deletes files, and with -r directories.
@@ -32,8 +32,8 @@ const LINES_MAX: usize = 20;
 Examples:
   dbfs delete /me/report.pdf         to the trash
   dbfs delete -r /me/old             a directory with all its content
-  dbfs delete '/me/logs/**/*.tmp'    lists the matches and asks (--yes confirms)
-  dbfs delete --permanent /me/x      bypasses the trash, and empties it of /me/x
+  dbfs delete '/me/logs/**/*.tmp'    lists the matches, then asks
+  dbfs delete --permanent /me/x      also removes /me/x from the trash
 
 A path that exists is never treated as a pattern. `dbfs trash` lists and restores deleted files.")]
 pub struct Args {
@@ -46,7 +46,7 @@ pub struct Args {
     /// Delete permanently, also from the trash: the space is reclaimed, and nothing can be restored
     #[arg(long)]
     permanent: bool,
-    /// Only if this is the file's current version
+    /// Delete only if this is the file's current version
     #[arg(long, value_name = "VERSION")]
     if_match: Option<u64>,
     /// Print what would be deleted

@@ -28,8 +28,9 @@ use crate::transfer::spool::SpoolPlace;
 use client::download::{ByteRange, DownloadOptions, DownloadReport, Sink, is_stdout};
 use client::{Client, Progress};
 
-/// Downloads files or directories (-r); to stdout with - as destination.
+/// Downloads files or directories (-r) to the local disk or to stdout (-).
 #[derive(Clone, Debug, clap::Args)]
+#[command(override_usage = "dbfs download [OPTIONS] <SRC>... <DST>")]
 #[command(after_help = "\
 Examples:
   dbfs download /me/report.pdf .               ./report.pdf
@@ -38,23 +39,26 @@ Examples:
   dbfs download '/me/logs/**/*.gz' logs/       quote patterns
   dbfs download --range 0-1023 /me/disk.img -  the first KiB to stdout
 
-A destination that ends in / (or is . or ..) is a directory, in which the source keeps its name. Any other destination is
-the name of the copy, also for a directory, whatever exists there. Several sources, or a pattern, need a destination that
-ends in /. -r restores empty directories, modification times and the executable bit that `upload -r` preserved. An
-interrupted download resumes when the same command runs again.")]
+If DST ends in / or is . or .., it is a directory, and each source keeps its name in it. Otherwise DST is the \
+name of the copy, even if a directory exists there. With several sources or a pattern, DST must be a \
+directory.
+
+-r restores the empty directories, modification times and executable bits that `upload -r` preserved.
+
+To resume an interrupted download, run the same command again.")]
 pub struct Args {
-    /// Remote files, directories or patterns; last the local destination, or - for stdout
-    #[arg(required = true, num_args = 2.., value_names = ["SRC", "DST"])]
+    /// SRC: remote files, directories or quoted patterns. DST, the last path: a local path, or - for stdout
+    #[arg(required = true, num_args = 2.., value_name = "PATH")]
     paths: Vec<String>,
     #[command(flatten)]
     transfer: TransferOptions,
-    /// Only these bytes, both ends included: A-B, A- or -N for the last N
+    /// Download only this inclusive byte range: A-B, A-, or -N for the last N bytes
     #[arg(long, value_name = "RANGE", allow_hyphen_values = true)]
     range: Option<ByteRange>,
-    /// Store what can be read of a damaged file, as DST.damaged with zeros in place of the rest (exit 8)
+    /// Save the readable parts of a damaged file as DST.damaged, with zeros in the gaps (exit status 8)
     #[arg(long)]
     skip_damaged: bool,
-    /// This version instead of the current one
+    /// Download this version instead of the current one
     #[arg(long, value_name = "VERSION")]
     version: Option<u64>,
 }
@@ -116,7 +120,7 @@ pub(crate) async fn cat(context: &Context, args: CatArgs) -> Result<(), Failure>
     let profile = profile_of(&sources)?;
     let connection = context.connection(profile).await?;
     let place = SpoolPlace::of(context);
-    // Each source is resolved by itself: a file that is named twice is printed twice.
+    // Each source is resolved separately, so a file that is named twice is printed twice.
     let mut resolved = Vec::new();
     for source in sources.chunks(1) {
         resolved.push(resolve::expand(&connection.client, &place, source, Below::Keep).await?);
@@ -206,7 +210,7 @@ async fn download_all(context: &Context, client: &Client, plan: DownloadPlan, ar
     parts.end(None)
 }
 
-/// What was proven about `files` of `total` files: only bytes that were received were verified.
+/// The summary phrases for `files` downloaded out of `total`. Only downloaded files count as verified.
 fn proof(files: u64, total: u64) -> (String, &'static str) {
     match files {
         _ if files == total => (String::new(), ", every byte verified"),
@@ -219,7 +223,7 @@ fn proof(files: u64, total: u64) -> (String, &'static str) {
 struct BadCopies<'a> {
     console: &'a Console,
     several: bool,
-    /// The number of chunks for each node that was not reported file by file.
+    /// The number of unreadable chunks per node, for the summary warning.
     unreachable: BTreeMap<String, u64>,
 }
 
@@ -229,8 +233,8 @@ impl<'a> BadCopies<'a> {
         Self { console, several, unreachable: BTreeMap::new() }
     }
 
-    /// Prints a warning for each unusable copy of the file `from`. If many files are read, only counts copies on
-    /// unreachable nodes, because every line would say the same.
+    /// Prints a warning for each unusable copy of the file `from`. When several files are read, copies on unreachable
+    /// nodes are only counted, to avoid repeating the same warning.
     fn print(&mut self, from: &RemotePath, report: &DownloadReport) {
         for bad in &report.bad {
             if bad.kind == Kind::Corrupt || !self.several || self.console.verbosity() > 0 {
@@ -286,7 +290,7 @@ fn print_planned(context: &Context, job: &Job<Item>) -> Result<(), Failure> {
     })
 }
 
-/// The failure of a download that left out what could not be read.
+/// The error for a download that skipped unreadable ranges.
 fn damaged(report: &DownloadReport) -> Failure {
     let missing = report.damaged.iter().flat_map(|damaged| &damaged.missing);
     let bytes = ByteCount::new(missing.map(|range| range.last - range.first + 1).sum());

@@ -1,4 +1,4 @@
-//! Starts, pauses or stops something that every cluster does by itself.
+//! Starts, pauses or stops a background task of the clusters: repair, rebalancing or scrubbing.
 
 use client::names::ClusterState;
 use client::{Client, Error};
@@ -15,7 +15,7 @@ pub(crate) enum Action {
     Stop,
 }
 
-/// What is started, paused or stopped.
+/// The background task to control.
 #[derive(Clone, Copy)]
 pub(crate) enum Work {
     Repair { force: bool, accept_unplanned: bool },
@@ -24,7 +24,7 @@ pub(crate) enum Work {
 }
 
 impl Work {
-    /// Its key in JSON, and its name for people.
+    /// The task's JSON key and its display name.
     const fn names(self) -> (&'static str, &'static str) {
         match self {
             Self::Repair { .. } => ("repair", "repair"),

@@ -7,10 +7,10 @@ use crate::context::Context;
 use crate::output::codes::{Explanation, all, find};
 use crate::output::failure::Failure;
 
-/// Explains an error code: what it means and what to do.
+/// Explains an error code and how to fix the error.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Args {
-    /// For example E_NO_LEADER; none lists them all
+    /// The error code, for example E_NO_LEADER (default: list all codes)
     #[arg(value_name = "CODE")]
     code: Option<String>,
 }
@@ -23,7 +23,7 @@ pub(crate) fn run(context: &Context, args: &Args) -> Result<(), Failure> {
         }
         let first = |text: &str| text.split_once(". ").map_or(text, |(first, _)| first).to_owned();
         let rows: Vec<Vec<String>> = all().map(|code| vec![code.code.to_string(), first(code.text)]).collect();
-        return console.table(&rows, &[]);
+        return console.table_with_header(&["CODE", "MEANING"], &rows, &[]);
     };
     let code = find(wanted).ok_or_else(|| {
         Failure::of(ErrorCode::NotFound, format!("there is no error code '{wanted}'"))

@@ -1,4 +1,4 @@
-//! `dbfs heal`: shows how far the missing copies are, and directs their repair.
+//! `dbfs heal`: shows and controls the repair of under-replicated chunks.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::output::human;
 use client::health;
 use client::names::{ClusterState, ListOptions, RepairStep};
 
-/// Shows and directs the repair of missing copies.
+/// Shows and controls the repair of missing copies.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Args {
     #[command(subcommand)]
@@ -24,33 +24,34 @@ pub struct Args {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Verb {
-    /// Shows what is copied in which order, or would be if repair did not wait (admin)
+    /// Shows the planned repairs in order, even while repair is paused (admin)
     Plan,
-    /// Shows how many chunks lack copies, and how long it takes to make them
+    /// Shows the number of under-replicated chunks and the estimated repair time
     Status {
-        /// Names the files that cannot be read whole at present (admin)
+        /// List the files that currently have unreadable chunks (admin)
         #[arg(long)]
         files: bool,
     },
     /// Resumes repair (admin)
     Start {
-        /// Only of this cluster
+        /// Only this cluster (default: all)
         cluster: Option<String>,
-        /// Repairs although many nodes died at once: they are lost, and not just out of reach
+        /// Repair even though many nodes failed at once; use this if they are lost, not just unreachable
         #[arg(long)]
         force: bool,
-        /// Frees the space of deleted files although nodes store chunks that their cluster never planned; these are kept
+        /// Resume freeing the space of deleted files even though nodes store chunks that the cluster never planned;
+        /// those chunks are kept
         #[arg(long)]
         accept_unplanned: bool,
     },
-    /// Pauses repair (admin): no further copy begins, and no surplus copy is dropped
+    /// Pauses repair (admin). No new copies start, and no surplus copies are removed
     Pause {
-        /// Only of this cluster
+        /// Only this cluster (default: all)
         cluster: Option<String>,
     },
-    /// Pauses repair and cancels the copies that are being made (admin)
+    /// Pauses repair and cancels the copies in progress (admin)
     Stop {
-        /// Only of this cluster
+        /// Only this cluster (default: all)
         cluster: Option<String>,
     },
 }
@@ -96,8 +97,8 @@ fn step_line(step: &RepairStep) -> String {
     format!("  {} with {} of {} copies: {action}", human::count(step.chunks, "chunk"), step.copies, step.wanted)
 }
 
-/// Prints the path of each damaged file. The names layer knows no way from a version to its path, because every upload would
-/// pay for it: all files are listed until every version is found.
+/// Prints the path of each damaged file. The supernodes have no index from version to path, because it would slow down
+/// every upload. This function therefore lists all files until it has found every damaged version.
 async fn damaged_files(connection: &Connection, console: &Console, clusters: &[ClusterState]) -> Result<(), Failure> {
     let damaged = clusters
         .iter()

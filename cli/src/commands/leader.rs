@@ -8,7 +8,7 @@ use proto::error::ErrorCode;
 /// Shows the leaders of the names group and of each cluster.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Args {
-    /// Only this cluster, or `names`
+    /// Show only this cluster, or `names` for the supernodes
     #[arg(value_name = "CLUSTER")]
     cluster: Option<String>,
 }
@@ -36,5 +36,6 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         let leader = group.leader.unwrap_or_else(|| "none".to_owned());
         vec![group.name, leader, group.leader_control.unwrap_or_default(), format!("term {}", group.term)]
     };
-    console.table(&groups.into_iter().map(row).collect::<Vec<_>>(), &[])
+    let rows: Vec<Vec<String>> = groups.into_iter().map(row).collect();
+    console.table_with_header(&["GROUP", "LEADER", "ADDRESS", "TERM"], &rows, &[])
 }

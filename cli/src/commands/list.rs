@@ -23,9 +23,9 @@ pub(crate) enum Sort {
     /// By name.
     #[default]
     Name,
-    /// The largest first.
+    /// Largest first.
     Size,
-    /// The newest first.
+    /// Newest first.
     Time,
 }
 
@@ -43,7 +43,7 @@ pub struct Args {
     /// Show kind, size, date (UTC), version and owner
     #[arg(short, long)]
     long: bool,
-    /// All files below the directory
+    /// List all files below the directory
     #[arg(short, long)]
     recursive: bool,
     /// Order of the listing
@@ -66,6 +66,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         sort: args.sort,
         sorter: (args.sort != Sort::Name).then(|| Sorter::new(&place)),
         together: Vec::new(),
+        is_first: true,
     };
     walk(&connection, &place, &mut listing, &remote, recursive).await?;
     listing.end()
@@ -115,6 +116,8 @@ struct Listing<'a> {
     sorter: Option<Sorter<wire::Entry>>,
     /// The next batch to print.
     together: Vec<Entry>,
+    /// Whether no entry has been printed yet.
+    is_first: bool,
 }
 
 impl Listing<'_> {
@@ -162,15 +165,16 @@ impl Listing<'_> {
         if self.console.is_json() {
             return entries.iter().try_for_each(|entry| self.console.object(entry));
         }
-        for line in lines(self.console, &entries, self.long, self.whole_paths) {
+        for line in lines(self.console, &entries, self.long, self.whole_paths, self.is_first) {
             self.console.line(&line)?;
         }
+        self.is_first &= entries.is_empty();
         self.console.flush()
     }
 }
 
-/// Formats entries for people, one line each.
-pub(crate) fn lines(console: &Console, entries: &[Entry], long: bool, whole_paths: bool) -> Vec<String> {
+/// Formats entries as text, one line each. On a terminal, the first batch of a `long` listing has a header row.
+pub(crate) fn lines(console: &Console, entries: &[Entry], long: bool, whole_paths: bool, is_first: bool) -> Vec<String> {
     let name = |entry: &Entry| {
         let text = if whole_paths { entry.path.as_str() } else { entry.path.name().unwrap_or("/") };
         let text = console.name_out(text);
@@ -193,5 +197,6 @@ pub(crate) fn lines(console: &Console, entries: &[Entry], long: bool, whole_path
         vec![kind.to_owned(), size, date, version, owner, name(entry)]
     };
     let rows: Vec<Vec<String>> = entries.iter().map(row).collect();
-    human::table(&rows, &[false, true, false, true])
+    let header: &[&str] = if is_first { &["KIND", "SIZE", "MODIFIED (UTC)", "VERSION", "OWNER", "NAME"] } else { &[] };
+    console.format_table(header, &rows, &[false, true, false, true])
 }

@@ -15,31 +15,33 @@ use client::profile::{Profile, is_profile_name};
 
 const PORT_DEFAULT: u16 = 7001;
 
-/// Logs in at an installation and keeps a token in a profile.
+/// Logs in to an installation and saves the token in a profile.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
-The first login shows the fingerprint of the installation's CA certificate and pins it: compare it with what
-`dbfs cert fingerprint` shows on a server, or state it with --ca-fingerprint. --yes does not confirm it.
-The password comes from a prompt, DBFS_PASSWORD or --password-stdin.")]
+The first login shows the fingerprint of the installation's CA certificate and pins it. Compare it with the \
+output of `dbfs cert fingerprint` on a server, or pass it with --ca-fingerprint. --yes does not confirm the \
+fingerprint.
+
+The password is read from a prompt, from DBFS_PASSWORD, or from stdin with --password-stdin.")]
 pub struct Args {
-    /// A supernode: host:port, or https://host:port. Default: that of the profile
+    /// A supernode's address: host:port or https://host:port (default: from the profile)
     #[arg(value_name = "URL")]
     url: Option<String>,
-    /// The login name. Default: that of the profile
+    /// The login name (default: from the profile)
     #[arg(short, long, value_name = "NAME", env = "DBFS_USER")]
     user: Option<String>,
     /// Read the password from the first line of stdin
     #[arg(long)]
     password_stdin: bool,
-    /// The CA fingerprint that is expected: continues without asking if it matches, fails if not
+    /// The expected CA fingerprint. The login continues without a prompt if it matches, and fails otherwise
     #[arg(long, alias = "fingerprint", value_name = "HEX")]
     ca_fingerprint: Option<String>,
-    /// Name of the profile to write. Default: the host's name
+    /// The name of the profile to write (default: the host name)
     #[arg(long = "as", value_name = "NAME")]
     name: Option<String>,
 }
 
-/// Ends the login of a profile, and forgets its token.
+/// Revokes a profile's login and deletes its token.
 #[derive(Clone, Debug, clap::Args)]
 pub struct LogoutArgs {}
 
@@ -70,7 +72,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
     let ca_pem = trusted_ca(context, &args, &address, same.map(|(_, profile)| profile)).await?;
     let target = Target { supernodes: vec![address.clone()], ca_pem: ca_pem.clone(), profile: None };
-    // An earlier token tells the servers that this is not someone who guesses passwords.
+    // An earlier token shows the servers that this client is not guessing passwords.
     let earlier = same.filter(|(_, profile)| profile.user == user && profile.ca_pem == ca_pem);
     let client = context.connect(&target, earlier.and_then(|(_, profile)| profile.token.clone())).await?;
     let password = secret::password(context, &user, args.password_stdin).await?;
@@ -93,7 +95,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     context.console.line(&format!("logged in as {user}; profile '{name}' is the default now"))
 }
 
-/// Deletes the token even if the servers could not end the login, which is an error.
+/// Revokes the login and deletes the token. If the revocation fails, still deletes the token and returns an error.
 pub(crate) async fn logout(context: &Context, _args: LogoutArgs) -> Result<(), Failure> {
     let store = context.environment.profiles()?;
     let profiles = store.load()?;
@@ -121,14 +123,14 @@ pub(crate) async fn logout(context: &Context, _args: LogoutArgs) -> Result<(), F
     Ok(())
 }
 
-/// Ends the login of `profile` at the servers, so that its token is of no use to anyone.
+/// Revokes the login of `profile` on the servers, which invalidates its token.
 async fn end_login(context: &Context, profile: &Profile) -> Result<(), Failure> {
     let Some(token) = profile.token.clone() else {
         return Ok(());
     };
     let client = context.connect(&context.target(None)?, Some(token)).await?;
     match client.logout(None).await {
-        // It had ended before.
+        // The login had already expired or been revoked.
         Err(error) if error.is_denied() => Ok(()),
         ended => Ok(ended.map(drop)?),
     }
@@ -155,7 +157,7 @@ async fn trusted_ca(context: &Context, args: &Args, address: &str, known: Option
             ErrorCode::Fingerprint,
             format!("the CA of {address} has another fingerprint: {fingerprint}"),
         )
-        .hint("do not go on before you know why: someone may stand between you and the server"));
+        .hint("do not continue until you know why: the connection may be intercepted"));
     }
     if is_trusted {
         return Ok(ca_pem);
@@ -178,7 +180,7 @@ fn read(file: &PathBuf) -> Result<String, Failure> {
 
 async fn ask_user(context: &Context) -> Result<String, Failure> {
     if !context.console.can_ask() {
-        return Err(Failure::usage("a login name is needed").hint("give it by --user or DBFS_USER"));
+        return Err(Failure::usage("a login name is needed").hint("use --user or DBFS_USER"));
     }
     let answer = context.answered(|console| console.ask("Login name: ")).await?;
     match answer.trim() {

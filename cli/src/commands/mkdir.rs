@@ -12,7 +12,7 @@ use crate::transfer::destination;
 use crate::transfer::remote::{profile_of, remotes};
 use client::Client;
 
-/// Creates directories and their missing parents; one that exists is fine.
+/// Creates directories and any missing parents. An existing directory is not an error.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Args {
     /// Remote directories

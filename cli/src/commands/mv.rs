@@ -1,6 +1,7 @@
 //! `dbfs mv`: moves files and directories within their bucket.
 //!
-//! Invariant: everything is checked before the first move, so that a mistake or a taken name moves nothing.
+//! Invariant: everything is checked before the first move, so nothing moves if an argument is invalid or a target
+//! exists.
 
 use std::iter::Peekable;
 use std::pin::pin;
@@ -21,22 +22,23 @@ use crate::transfer::spool::SpoolPlace;
 use client::Client;
 use client::names::{Entry, EntryKind, ListOptions, Pages};
 
-/// The most targets that are checked one by one. For more, their directory is listed.
+/// The maximum number of targets that are checked individually. Above it, their directory is listed instead.
 const CHECKED_ONE_BY_ONE_MAX: u64 = 64;
 
 /// Moves or renames files and directories within one bucket, each in one atomic step.
 #[derive(Clone, Debug, clap::Args)]
+#[command(override_usage = "dbfs mv [OPTIONS] <SRC>... <DST>")]
 #[command(after_help = "\
 Examples:
   dbfs mv /me/a /me/b              /me/a becomes /me/b
   dbfs mv /me/a /me/old/           /me/a becomes /me/old/a
-  dbfs mv '/me/*.log' /me/logs/    several sources need a destination that ends in /
+  dbfs mv '/me/*.log' /me/logs/    moves all matches into /me/logs
 
-A destination that ends in / is a directory, in which the source keeps its name. Any other destination is the new name
-of the source, whatever exists there. Everything is checked before anything is moved.")]
+If DST ends in /, it is a directory, and each source keeps its name in it. Otherwise DST is the new name of \
+the source, even if a directory exists there. All moves are checked before the first one starts.")]
 pub struct Args {
-    /// Remote files, directories or patterns; last the destination
-    #[arg(required = true, num_args = 2.., value_names = ["SRC", "DST"])]
+    /// SRC: remote files, directories or quoted patterns. DST, the last path: the remote destination
+    #[arg(required = true, num_args = 2.., value_name = "PATH")]
     paths: Vec<String>,
     /// Replace an existing file
     #[arg(long)]
@@ -105,7 +107,7 @@ async fn plan(
         check_move(&entry, &to)?;
         targets.add(&Pair { target: to.to_string(), source: entry.path.to_string(), is_file: entry.is_file() })?;
     }
-    let mut standing = match meaning {
+    let mut lookup = match meaning {
         Meaning::Into => TargetLookup::within(client, &to.path, resolved.count).await?,
         Meaning::As => TargetLookup::Unknown,
     };
@@ -113,7 +115,7 @@ async fn plan(
         let pair = pair?;
         let to: RemotePath = pair.target.parse()?;
         if pair.source != pair.target
-            && let Some(there) = standing.at(client, &to).await?
+            && let Some(there) = lookup.at(client, &to).await?
         {
             check_taken(&there, &to, pair.is_file, replace)?;
         }
@@ -143,7 +145,7 @@ fn check_move(entry: &Entry, to: &RemotePath) -> Result<(), Failure> {
     Err(failure.at(from.as_str()))
 }
 
-/// The existing entries at the targets, which are requested in order.
+/// Looks up the existing entries at the targets. Targets must be requested in sorted order.
 enum TargetLookup {
     /// Every target must be checked, including its parents.
     Unknown,

@@ -16,63 +16,64 @@ use crate::output::human;
 use crate::output::json::With;
 use client::health;
 
-/// The commands that speak to the installation.
+/// The subcommands that connect to the installation.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum Verb {
     /// Lists the nodes of all clusters and the supernodes, or those of one cluster
     Ls {
-        /// Only of this cluster; `supernodes` for these
+        /// List only this cluster, or `supernodes` for the supernodes
         cluster: Option<String>,
     },
-    /// Shows a node: its state, its place, its disks, and whether its machine may be switched off
+    /// Shows a node's state, location and disks, and whether its machine can be switched off
     Info {
-        /// Its name or number, or CLUSTER/NAME; a supernode's name
+        /// The node's name or number, CLUSTER/NAME, or a supernode's name
         node: String,
     },
-    /// Has chunks, vote and leadership of a node moved elsewhere, so that its machine may be switched off (admin)
+    /// Moves a node's chunks, vote and leadership to other nodes, so that its machine can be switched off (admin)
     Drain {
-        /// Its name or number, or CLUSTER/NAME; a supernode's name
+        /// The node's name or number, CLUSTER/NAME, or a supernode's name
         node: String,
-        /// Only this disk of the node, so that it may be removed: a directory that `dbfs node info` shows
+        /// Drain only this disk, so that it can be removed; `dbfs node info` shows the paths
         #[arg(long, value_name = "PATH")]
         disk: Option<String>,
-        /// Wait until the machine may be switched off, or the disk removed
+        /// Wait until the machine can be switched off or the disk removed
         #[arg(long)]
         wait: bool,
         /// Print what would be done
         #[arg(short = 'n', long)]
         dry_run: bool,
     },
-    /// Takes a drain back: the node is used as before (admin)
+    /// Cancels a drain and returns the node to service (admin)
     Undrain {
-        /// Its name or number, or CLUSTER/NAME; a supernode's name
+        /// The node's name or number, CLUSTER/NAME, or a supernode's name
         node: String,
-        /// Only this disk of the node
+        /// Undrain only this disk
         #[arg(long, value_name = "PATH")]
         disk: Option<String>,
         /// Print what would be done
         #[arg(short = 'n', long)]
         dry_run: bool,
     },
-    /// Retires a drained node, a dead one, or a supernode for good (admin)
+    /// Permanently retires a drained node, a dead node or a supernode (admin)
     Decommission {
-        /// Its name or number, or CLUSTER/NAME; a supernode's name
+        /// The node's name or number, CLUSTER/NAME, or a supernode's name
         node: String,
-        /// Also a dead node that was not drained, or a supernode whose vote no other can have: gives that up
+        /// Also retire a dead node that was not drained, or a supernode that no other can replace as voter; its copies
+        /// or its vote are lost
         #[arg(long)]
         force: bool,
-        /// Also refuse whoever joins with the key of the node from now on: it may have been stolen
+        /// Also revoke the node's key, so that nobody can join with it; use this if the key may have been stolen
         #[arg(long)]
         revoke: bool,
         /// Print what would be done
         #[arg(short = 'n', long)]
         dry_run: bool,
     },
-    /// Lets a stopped node that has lost its key come back with another one (admin)
+    /// Accepts a new key for a stopped node that has lost its key (admin)
     AcceptKey {
-        /// Its name or number, or CLUSTER/NAME
+        /// The node's name or number, or CLUSTER/NAME
         node: String,
-        /// The new key, as `dbfs node reset` shows it on the machine of the node
+        /// The new key, as printed by `dbfs node reset` on the node's machine
         key: Digest,
         /// Print what would be done
         #[arg(short = 'n', long)]
@@ -86,9 +87,9 @@ impl Verb {
     }
 }
 
-/// How often `drain --wait` looks.
+/// The polling interval of `drain --wait`.
 const WAIT_PERIOD: Duration = Duration::from_secs(1);
-/// How long a cluster may take to report to a new leader of the supernodes: some periods of its heartbeat.
+/// How long to wait for a cluster to report to a new supernode leader: several heartbeat periods.
 const REPORT_WAIT_MAX: Duration = Duration::from_secs(5);
 const REPORT_POLL_PERIOD: Duration = Duration::from_millis(100);
 
@@ -128,8 +129,8 @@ pub(crate) struct Found {
     disk: Option<DiskInfo>,
 }
 
-/// The status once every cluster has reported, or as it is after [`REPORT_WAIT_MAX`]. A new leader of the supernodes knows neither
-/// the names nor the states of a cluster's nodes until its next heartbeat.
+/// Returns the status once every cluster has reported, or after [`REPORT_WAIT_MAX`]. A new supernode leader does not
+/// know the names and states of a cluster's nodes until the cluster's next heartbeat.
 pub(crate) async fn reported_status(context: &Context, connection: &Connection) -> Result<Installation, Failure> {
     let clock = &context.seams.clock;
     let began = clock.now();
@@ -171,13 +172,13 @@ pub(crate) fn members_of(installation: Installation, group: &str) -> Result<Vec<
     Ok(members)
 }
 
-/// Finds the node or supernode that `name` means.
+/// Finds the node or supernode that `name` refers to.
 pub(crate) async fn find(context: &Context, connection: &Connection, name: &str) -> Result<Found, Failure> {
     let is_meant = |found: &Found| {
         // A machine that lost its disks returns under the same name with another number.
         let (own, number) = (&found.node.member.name, found.node.member.node.to_string());
         let within = name.strip_prefix(&found.group).and_then(|rest| rest.strip_prefix('/'));
-        // Every group has a member 1, and few people mean that of the supernodes.
+        // Every group has a member 1, so a bare number never refers to a supernode.
         name == own
             || (name == number && found.cluster.is_some())
             || within.is_some_and(|member| member == own || member == number)
@@ -193,7 +194,7 @@ pub(crate) async fn find(context: &Context, connection: &Connection, name: &str)
     }
 }
 
-/// Finds a node, and the disk of it that `path` names, if any.
+/// Finds a node and, if `path` is given, its disk at that path.
 async fn find_disk(
     context: &Context,
     connection: &Connection,
@@ -221,7 +222,7 @@ impl Found {
         self.disk.as_ref().and_then(|disk| disk.id)
     }
 
-    /// What is meant, in words.
+    /// Describes the node or disk for messages.
     fn what(&self, name: &str) -> String {
         match &self.disk {
             Some(disk) => format!("disk {} of node {name}", disk.path),
@@ -234,7 +235,7 @@ impl Found {
         self.node.member.role(self.leader.as_ref())
     }
 
-    /// Returns how votes and leadership change.
+    /// Sends `order`, and returns a description of the changes to voters and leadership.
     async fn order(&self, connection: &Connection, order: NodeOrder, dry_run: bool) -> Result<String, Failure> {
         connection
             .client
@@ -243,7 +244,7 @@ impl Found {
             .map_err(|error| Failure::from(error).at(self.name()))
     }
 
-    /// Says what follows from `order`, and gives it unless this is a `dry_run`.
+    /// Prints the effects of `order`, then sends it unless `dry_run` is set.
     pub(crate) async fn execute(
         &self,
         context: &Context,
@@ -273,7 +274,7 @@ impl Found {
     }
 }
 
-/// States how votes and leadership change.
+/// Formats the changes to voters and leadership as a sentence.
 fn changes(plan: &str) -> String {
     if plan.is_empty() { "Votes and leadership stay as they are.".to_owned() } else { format!("{plan}.") }
 }
@@ -306,7 +307,8 @@ async fn list(context: &Context, connection: &Connection, only: Option<String>) 
             if stores { node.member.data.clone() } else { node.member.control.clone() },
         ]);
     }
-    console.table(&rows, &[])
+    let header = ["NODE", "NUMBER", "CLUSTER", "STATE", "ROLE", "COPIES", "SPACE", "ZONE", "ADDRESS"];
+    console.table_with_header(&header, &rows, &[])
 }
 
 fn info(context: &Context, found: &Found) -> Result<(), Failure> {
@@ -380,7 +382,7 @@ async fn drain(
         None => "drained: its machine may be switched off",
     };
     if !wait {
-        console.note(&format!("`dbfs node info {name}` says when it is {done}"));
+        console.note(&format!("`dbfs node info {name}` shows when it is {done}"));
         return found.report(context, "being drained");
     }
     wait_until_drained(context, connection, found).await?;
@@ -447,12 +449,12 @@ async fn decommission(
         return found.planned(context);
     }
     let name = context.console.name(found.name());
-    context.confirm(format!("Retire {} for good?", found.what(&name))).await?;
+    context.confirm(format!("Retire {} permanently?", found.what(&name))).await?;
     found.order(connection, order, false).await?;
     found.report(context, "retired")
 }
 
-/// States what is lost with a node.
+/// Describes the data that is lost if `node` is retired.
 fn loss(cluster: &ClusterState, node: &NodeInfo) -> String {
     let (copies, repair) = (node.copies, &cluster.repair);
     if copies == 0 {

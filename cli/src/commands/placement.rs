@@ -18,7 +18,7 @@ pub struct Args {
     /// The remote file
     #[arg(value_name = "PATH")]
     path: String,
-    /// This version instead of the current one
+    /// Show this version instead of the current one
     #[arg(long, value_name = "VERSION")]
     version: Option<u64>,
 }
@@ -44,7 +44,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     console.table(&rows, &[true, true])
 }
 
-/// How many nodes have a good copy.
+/// The number of live nodes that have a stored copy.
 fn counted(chunk: &PlacedChunk) -> usize {
     let is_good = |copy: &&PlacedCopy| copy.state == ReplicaState::Stored && copy.node_state == NodeState::Live;
     chunk.copies.iter().filter(is_good).map(|copy| copy.node).collect::<BTreeSet<_>>().len()

@@ -1,11 +1,11 @@
-//! A quota as people write it: a size, or `none` for no limit.
+//! The text form of a quota: a size, or `none` for no limit.
 
 use std::fmt;
 use std::str::FromStr;
 
 use common::units::{ByteCount, ParseByteCountError, number_or_text};
 
-/// How much a user may store; `None` is no limit.
+/// A user's storage limit; `None` means unlimited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Quota(pub(crate) Option<ByteCount>);
 

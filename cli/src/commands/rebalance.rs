@@ -1,4 +1,4 @@
-//! `dbfs rebalance`: shows how evenly the disks are filled, and directs the moves from full disks to empty ones.
+//! `dbfs rebalance`: shows how evenly the disks are filled, and controls rebalancing.
 
 use serde_json::json;
 
@@ -8,7 +8,7 @@ use crate::output::failure::Failure;
 use crate::output::human;
 use client::names::{DiskMoves, Evenness};
 
-/// Shows and directs the moves of copies from full disks to empty ones.
+/// Shows and controls rebalancing, which moves copies from full disks to emptier ones.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Args {
     #[command(subcommand)]
@@ -17,23 +17,23 @@ pub struct Args {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Verb {
-    /// Shows which copies move next, or would if rebalancing were not paused
+    /// Shows which copies move next, even while rebalancing is paused
     Plan,
     /// Shows how evenly the disks of each cluster are filled
     Status,
     /// Resumes rebalancing (admin)
     Start {
-        /// Only of this cluster
+        /// Only this cluster (default: all)
         cluster: Option<String>,
     },
-    /// Pauses rebalancing (admin): copies that are being made are finished, and no others begin
+    /// Pauses rebalancing (admin). Moves in progress finish, and no new ones start
     Pause {
-        /// Only of this cluster
+        /// Only this cluster (default: all)
         cluster: Option<String>,
     },
-    /// Pauses rebalancing and cancels the moves that are under way (admin)
+    /// Pauses rebalancing and cancels the moves in progress (admin)
     Stop {
-        /// Only of this cluster
+        /// Only this cluster (default: all)
         cluster: Option<String>,
     },
 }

@@ -1,4 +1,4 @@
-//! `dbfs scrub`: shows how long ago what is stored was verified, and directs the verification of disks.
+//! `dbfs scrub`: shows when the stored data was last verified, and controls scrubbing.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::output::failure::Failure;
 use crate::output::human;
 use client::names::{ClusterState, NodeState};
 
-/// Shows and directs the verification of everything that is stored.
+/// Shows and controls scrubbing, the background verification of stored data.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Args {
     #[command(subcommand)]
@@ -21,23 +21,23 @@ pub struct Args {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Verb {
-    /// Shows what `start` would read on each disk (admin)
+    /// Shows how much data `start` would read on each disk (admin)
     Plan,
     /// Shows how long ago the stored blocks were verified
     Status,
-    /// Verifies everything now, and goes on with the regular verification (admin)
+    /// Starts a full verification pass now, and resumes regular scrubbing (admin)
     Start {
-        /// Only of this cluster
+        /// Only this cluster (default: all)
         cluster: Option<String>,
     },
-    /// Pauses verification (admin): only what is read is verified
+    /// Pauses scrubbing (admin). Reads still verify their data
     Pause {
-        /// Only of this cluster
+        /// Only this cluster (default: all)
         cluster: Option<String>,
     },
-    /// Cancels the pass that `start` ordered (admin): the rest is verified at the regular pace
+    /// Cancels the pass that `start` began (admin). Regular scrubbing verifies the rest
     Stop {
-        /// Only of this cluster
+        /// Only this cluster (default: all)
         cluster: Option<String>,
     },
 }
@@ -89,11 +89,12 @@ fn plan(console: &Console, cluster: &ClusterState) -> Result<(), Failure> {
     console.item(&json!({ "cluster": cluster.name, "disks": disks }), || {
         let (name, count) = (console.name_out(&cluster.name), human::count(rows.len() as u64, "disk"));
         let first = format!("cluster {name}  {} to verify on {count}, in parallel", ByteCount::new(bytes));
-        std::iter::once(first).chain(human::table(&rows, &[])).collect::<Vec<_>>().join("\n")
+        let table = console.format_table(&["  NODE", "DISK", "USED", "VERIFIED"], &rows, &[]);
+        std::iter::once(first).chain(table).collect::<Vec<_>>().join("\n")
     })
 }
 
-/// How long the block was not verified that waits longest; `None` if a disk in use has not reported it.
+/// The longest time since any block was verified; `None` if a disk in use has not reported it.
 fn age(cluster: &ClusterState) -> Option<Duration> {
     let disks = cluster.nodes.iter().flat_map(|node| &node.disks).filter(|disk| disk.id.is_some());
     let ages: Option<Vec<Duration>> = disks.map(|disk| disk.unverified_for).collect();

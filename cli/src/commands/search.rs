@@ -16,23 +16,23 @@ use client::names::{Entry, SearchQuery};
     after_help = "\
 Examples:
   dbfs search /me '*' --size 0            empty files
-  dbfs search invoice                     names that contain the word, everywhere
-  dbfs search /me '*.mov' --size +1G      a pattern, below a directory, by size
-  dbfs search /me '**/raw/*' --newer 7d   a pattern with a slash is matched against the path
-  dbfs search /me 'target/'               the content of all directories with this name
+  dbfs search invoice                     names that contain the word
+  dbfs search /me '*.mov' --size +1G      large videos below /me
+  dbfs search /me '**/raw/*' --newer 7d   with a slash: matches the path
+  dbfs search /me 'target/'               files in directories of this name
   dbfs search '*.tmp' -0 | xargs -0 dbfs delete"
 )]
 pub struct Args {
-    /// Where to search (default: everywhere), then a word or a pattern in quotes
-    #[arg(required = true, num_args = 1..=2, value_names = ["PATH", "PATTERN"])]
+    /// A word or a quoted pattern. An optional PATH before it limits the search to that directory
+    #[arg(required = true, num_args = 1..=2, value_name = "PATTERN")]
     arguments: Vec<String>,
-    /// At least +10M, at most -10M, exactly 10M, or 1M..10M
+    /// Filter by size: +10M (at least), -10M (at most), 10M (exactly) or 1M..10M
     #[arg(long, value_name = "SIZE", allow_hyphen_values = true)]
     size: Option<String>,
-    /// Modified within this time (7d, 36h) or since this date (2026-11-21)
+    /// Find only files modified within this time (7d, 36h) or since this date (2026-11-21)
     #[arg(long, value_name = "WHEN")]
     newer: Option<String>,
-    /// The most results to print
+    /// Print at most this many results
     #[arg(long, value_name = "N")]
     limit: Option<usize>,
     /// Show kind, size, date (UTC), version and owner
@@ -62,18 +62,20 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         page_entries_max: None,
     };
     let mut left = args.limit.unwrap_or(usize::MAX);
+    let mut is_first = true;
     let mut pages = connection.client.search(&path, query);
     while left > 0
         && let Some(mut page) = pages.next_page().await?
     {
         page.truncate(left);
         left -= page.len();
-        show(context, &args, &page)?;
+        show(context, &args, &page, is_first)?;
+        is_first &= page.is_empty();
     }
     Ok(())
 }
 
-fn show(context: &Context, args: &Args, entries: &[Entry]) -> Result<(), Failure> {
+fn show(context: &Context, args: &Args, entries: &[Entry], is_first: bool) -> Result<(), Failure> {
     let console = &context.console;
     if console.is_json() {
         entries.iter().try_for_each(|entry| console.object(entry))?;
@@ -83,7 +85,7 @@ fn show(context: &Context, args: &Args, entries: &[Entry]) -> Result<(), Failure
             console.raw(b"\0")?;
         }
     } else {
-        for line in list::lines(console, entries, args.long, true) {
+        for line in list::lines(console, entries, args.long, true, is_first) {
             console.line(&line)?;
         }
     }

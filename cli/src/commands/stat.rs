@@ -1,6 +1,10 @@
 //! `dbfs stat`: shows the entry at a path.
 
+use proto::metadata::MODIFIED_NANOS;
+use time::UtcDateTime;
+
 use crate::context::Context;
+use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::output::human;
 use crate::transfer::remote::{profile_of, remotes};
@@ -45,7 +49,7 @@ fn describe(context: &Context, entry: &Entry) -> Result<(), Failure> {
             row("kind", "file".to_owned());
             row("size", format!("{size} ({} bytes)", size.get()));
             row("version", version.to_string());
-            row("digest", digest.to_string());
+            row("digest", digest_text(console, digest));
             row("cluster", clusters.join(", "));
         }
     }
@@ -56,7 +60,42 @@ fn describe(context: &Context, entry: &Entry) -> Result<(), Failure> {
         row("owner", console.name_out(&entry.owner));
     }
     for (key, value) in &entry.metadata {
-        row(&format!("meta {}", console.name_out(key)), console.name_out(value));
+        let (name, value) = metadata_row(console, key, value);
+        row(&name, value);
     }
     console.table(&rows, &[])
+}
+
+/// Formats a digest. On a terminal, adds the name of the algorithm.
+fn digest_text(console: &Console, digest: &impl std::fmt::Display) -> String {
+    if console.is_screen() { format!("{digest} (BLAKE3)") } else { digest.to_string() }
+}
+
+/// Formats a metadata entry as a label and a value. On a terminal, shows the source file's modification time as a date.
+fn metadata_row(console: &Console, key: &str, value: &str) -> (String, String) {
+    if console.is_screen()
+        && key == MODIFIED_NANOS
+        && let Ok(nanos) = value.parse::<i64>()
+        && let Ok(time) = UtcDateTime::from_unix_timestamp_nanos(i128::from(nanos))
+    {
+        return ("source modified".to_owned(), format!("{} UTC", human::utc_date(time)));
+    }
+    (format!("meta {}", console.name_out(key)), console.name_out(value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn terminal_shows_dates_and_the_algorithm_and_a_pipe_shows_raw_values() {
+        let (terminal, pipe) = (Console::discarding(true), Console::discarding(false));
+        let nanos = "1795227088123456789";
+        assert_eq!(metadata_row(&terminal, MODIFIED_NANOS, nanos).1, "2026-11-21 02:11:28 UTC");
+        assert_eq!(metadata_row(&terminal, MODIFIED_NANOS, "-1000000000").1, "1969-12-31 23:59:59 UTC");
+        assert_eq!(metadata_row(&terminal, "other", nanos).1, nanos);
+        assert_eq!(metadata_row(&pipe, MODIFIED_NANOS, nanos), (format!("meta {MODIFIED_NANOS}"), nanos.to_owned()));
+        assert_eq!(digest_text(&terminal, &"ab12"), "ab12 (BLAKE3)");
+        assert_eq!(digest_text(&pipe, &"ab12"), "ab12");
+    }
 }

@@ -14,7 +14,7 @@ use client::names::{ClusterState, DiskInfo, GroupState, Installation, Member, No
 /// Shows health, leaders, nodes, space and missing copies.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Args {
-    /// Show it again every two seconds, until Ctrl-C
+    /// Refresh every 2 seconds until Ctrl-C
     #[arg(short, long)]
     watch: bool,
 }
@@ -29,7 +29,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let mut expiring = None;
     loop {
         let status = connection.client.status().await;
-        // Once, since it takes a connection to every server.
+        // Checks the certificates only once, because it needs a connection to every server.
         if let Ok(installation) = &status
             && expiring.is_none()
         {
@@ -64,14 +64,14 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
 }
 
-/// The installation with its health, as JSON shows it. `more` are problems that it does not know of.
+/// The JSON form of the installation with its health. `more` lists additional problems that the caller found.
 pub(crate) fn json<'a>(installation: &'a Installation, more: &[String]) -> With<&'a Installation> {
     let (health, mut problems) = health::assess(installation);
     problems.extend_from_slice(more);
     With { extra: serde_json::json!({ "health": health, "problems": problems }), object: installation }
 }
 
-/// Whether it has space and load, which only administrators see.
+/// Whether the status includes space and load, which only administrators see.
 pub(crate) fn is_for_administrators(installation: &Installation) -> bool {
     installation.clusters.iter().any(|cluster| cluster.load.capacity.get() > 0)
 }
@@ -125,7 +125,8 @@ fn names_lines(console: &Console, names: &GroupState) -> Vec<String> {
         ]
     };
     let rows: Vec<Vec<String>> = names.members.iter().map(row).collect();
-    std::iter::once(console.paint_out(Colour::Bold, &title)).chain(human::table(&rows, &[])).collect()
+    let table = console.format_table(&["  SUPERNODE", "STATE", "ROLE", "ADDRESS"], &rows, &[]);
+    std::iter::once(console.paint_out(Colour::Bold, &title)).chain(table).collect()
 }
 
 /// Describes how far a member has replicated the log, with the time since its last answer or the number of missing
@@ -186,7 +187,12 @@ fn cluster_lines(console: &Console, cluster: &ClusterState) -> Vec<String> {
     let disks = cluster.nodes.iter().flat_map(|node| node.disks.iter().map(move |disk| disk_row(console, node, disk)));
     let mut disks = human::table(&disks.collect::<Vec<_>>(), &[]).into_iter();
     let mut lines = vec![console.paint_out(Colour::Bold, &title), summary];
-    for (node, line) in cluster.nodes.iter().zip(human::table(&rows, &[])) {
+    let load: &[&str] = if sees_load { &["USED", "FREE", "CPU"] } else { &[] };
+    let header = [["  NODE", "STATE", "ROLE", "LOG"].as_slice(), load, ["ZONE", "ADDRESS"].as_slice()].concat();
+    let mut table = console.format_table(&header, &rows, &[]).into_iter();
+    let header_lines = table.len().saturating_sub(rows.len());
+    lines.extend(table.by_ref().take(header_lines));
+    for (node, line) in cluster.nodes.iter().zip(table) {
         lines.push(line);
         lines.extend(disks.by_ref().take(node.disks.len()));
     }
@@ -240,5 +246,13 @@ mod tests {
         let json = serde_json::to_value(installation()).unwrap();
         assert_eq!(json["clusters"][0]["nodes"][0]["name"], "alpha-1");
         assert_eq!(json["clusters"][0]["leader"], "alpha-2");
+    }
+
+    #[test]
+    fn status_has_headers_only_on_a_terminal() {
+        let text = |is_terminal| lines(&Console::discarding(is_terminal), &installation(), &[]).join("\n");
+        let (terminal, piped) = (text(true), text(false));
+        assert!(terminal.contains("  SUPERNODE") && terminal.contains("  NODE"), "{terminal}");
+        assert_eq!(terminal.lines().count(), piped.lines().count() + 2, "{terminal}");
     }
 }

@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::commands::list;
 use crate::connection::Connection;
 use crate::context::Context;
-use crate::output::console::Console;
+use crate::output::console::{Colour, Console};
 use crate::output::failure::Failure;
 use crate::output::human;
 use crate::output::json::With;
@@ -24,22 +24,22 @@ use crate::transfer::spool::{Spool, SpoolPlace};
 use client::Client;
 use client::names::TrashItem;
 
-/// The most targets that a dry run checks. Each check needs a request to the servers.
+/// The maximum number of targets that a dry run checks. Each check needs a request to the servers.
 const TARGETS_CHECKED_MAX: usize = 64;
-/// The most paths in a question; further ones are counted.
+/// The maximum number of paths listed in a prompt. The rest are only counted.
 const SHOWN_MAX: usize = 20;
 
 /// Lists, restores and empties the trash.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  dbfs trash list                       your own trash, the newest first
+  dbfs trash list                       your own trash, newest first
   dbfs trash restore /me/report.pdf     the newest item of this path
   dbfs trash restore '/me/logs/**'      a pattern in quotes
-  dbfs trash restore 42 --to /me/old    by the number that the list shows
-  dbfs trash empty /me/logs             frees the space; nothing can be restored
+  dbfs trash restore 42 --to /me/old    by the ID that the list shows
+  dbfs trash empty /me/logs             frees the space permanently
 
-Items that cannot be restored do not keep the others in the trash: the command lists both, and exits with 9.")]
+If some items cannot be restored, the command restores the others, lists both groups, and exits with status 9.")]
 pub struct Args {
     #[command(subcommand)]
     verb: Verb,
@@ -54,21 +54,21 @@ impl Args {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Verb {
-    /// Lists the trash, the newest first
+    /// Lists the trash, newest first
     #[command(visible_alias = "ls")]
     List {
-        /// Only items from at or below this path (default: your own bucket; / for all that you can access)
+        /// List only items from this path or below it (default: your own bucket; / for all buckets that you can access)
         #[arg(value_name = "PATH")]
         path: Option<String>,
     },
     /// Restores items to their original path, or to another one in the same bucket
     Restore(RestoreArgs),
-    /// Releases items permanently, so that their space is reclaimed
+    /// Deletes items from the trash permanently, and frees their space
     Empty {
-        /// Only items from at or below these paths, or patterns in quotes (default: your own bucket)
+        /// Delete only items from these paths or quoted patterns, or from below them (default: your own bucket)
         #[arg(value_name = "PATH")]
         paths: Vec<String>,
-        /// Print what would be released
+        /// Print what would be deleted
         #[arg(short = 'n', long)]
         dry_run: bool,
     },
@@ -76,10 +76,10 @@ enum Verb {
 
 #[derive(Clone, Debug, clap::Args)]
 struct RestoreArgs {
-    /// Paths, patterns in quotes, or numbers from the list
+    /// Paths, quoted patterns, or item IDs from `dbfs trash list`
     #[arg(required = true, value_name = "WHAT")]
     what: Vec<String>,
-    /// The target, for one item (default: its original path)
+    /// Restore a single item to this path (default: its original path)
     #[arg(long, value_name = "PATH")]
     to: Option<String>,
     /// Print what would be restored
@@ -97,7 +97,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
                 Some(remote) => remote.path.clone(),
                 None => list::own_bucket(&connection).await?,
             };
-            for_each(&connection, &path, |item| print_item(&context.console, &item)).await
+            let mut is_first = true;
+            for_each(&connection, &path, |item| print_item(&context.console, &item, std::mem::take(&mut is_first))).await
         }
         Verb::Restore(args) => restore(context, &args).await,
         Verb::Empty { paths, dry_run } => empty(context, &paths, dry_run).await,
@@ -117,19 +118,32 @@ async fn for_each(
     Ok(())
 }
 
-fn print_item(console: &Console, item: &TrashItem) -> Result<(), Failure> {
+fn print_item(console: &Console, item: &TrashItem, is_first: bool) -> Result<(), Failure> {
+    if is_first && console.is_screen() && !console.is_json() {
+        let header = terminal_row(["ID", "SIZE", "DELETED", "EXPIRES IN", "PATH"]);
+        console.line(&console.paint_out(Colour::Bold, &header))?;
+    }
     console.item(item, || {
         let size = item.size.map_or_else(|| "directory".to_owned(), |size| size.to_string());
         let span = |span: Duration| human::span(Duration::from_secs(span.as_secs()));
         let (ago, left, path) = (span(item.trashed_ago), span(item.due_in), console.name_out(item.path.as_str()));
+        if console.is_screen() {
+            let (id, ago) = (item.id.to_string(), format!("{ago} ago"));
+            return terminal_row([id.as_str(), size.as_str(), ago.as_str(), left.as_str(), path.as_str()]);
+        }
         format!("{:>8}  {size:>10}  deleted {ago} ago, kept for {left}  {path}", item.id)
     })
+}
+
+/// Formats a row of the listing for a terminal. The widths are fixed, because items are printed as they arrive.
+fn terminal_row([id, size, deleted, expires, path]: [&str; 5]) -> String {
+    format!("{id:>8}  {size:>10}  {deleted:>12}  {expires:>10}  {path}")
 }
 
 /// Whether the trash has items from at or below `path`.
 pub(crate) async fn has_items(client: &Client, path: &RemotePath) -> Result<bool, Failure> {
     let mut pages = client.trash(path);
-    // A page without items may have a next one.
+    // An empty page is not necessarily the last one.
     while let Some(page) = pages.next_page().await.map_err(|error| Failure::from(error).at(path.as_str()))? {
         if !page.is_empty() {
             return Ok(true);
@@ -201,7 +215,7 @@ fn not_in_trash(message: String, name: &str) -> Failure {
 struct Chosen {
     #[prost(uint64, tag = "1")]
     id: u64,
-    /// Its path, or its id if the user named that.
+    /// The item's path, or its id if the user specified the id.
     #[prost(string, tag = "2")]
     name: String,
     /// Its original path.

@@ -11,6 +11,7 @@ use serde_json::json;
 
 use crate::commands::upload::receipt_lines;
 use crate::context::Context;
+use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::output::json::With;
 use crate::transfer::destination::Meaning;
@@ -24,8 +25,8 @@ use client::{Client, Progress};
 /// Replaces a file's content atomically: readers see the old version or the new one.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
-If the destination ends in /, it is the directory of a file with the source's name. The metadata of the file, as `dbfs
-stat` shows it, is preserved.")]
+If DST ends in /, the command updates the file with the source's name in that directory. The file's metadata, \
+as shown by `dbfs stat`, is preserved.")]
 pub struct Args {
     /// The local file, or - for stdin
     #[arg(value_name = "SRC")]
@@ -33,7 +34,7 @@ pub struct Args {
     /// The remote file
     #[arg(value_name = "DST")]
     destination: String,
-    /// Only if this is the file's current version
+    /// Update only if this is the file's current version
     #[arg(long, value_name = "VERSION")]
     if_match: Option<u64>,
     /// Print what would be updated
@@ -89,12 +90,20 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         } else {
             receipt_lines(console, &receipt, false).iter().try_for_each(|line| console.line(line))?;
             let UploadReceipt { chunks, chunks_sent, sent, .. } = &receipt;
-            console.line(&format!("  sent    {chunks_sent} of {chunks} chunks, {sent}"))?;
+            if shows_chunks(console, *chunks > 0) {
+                console.line(&format!("  sent    {chunks_sent} of {chunks} chunks, {sent}"))?;
+            }
         }
         Ok(receipt.path.to_string())
     };
     let parts = parallel::run(context, ("updating", "updated"), parallel::only(job), 1, send, print).await?;
     parts.end(None)
+}
+
+/// Whether to print the number of chunks sent. Inline and empty files have no chunks, so a terminal omits the line.
+/// Piped output always has it, because scripts may parse it.
+const fn shows_chunks(console: &Console, has_chunks: bool) -> bool {
+    has_chunks || !console.is_screen()
 }
 
 /// The metadata that remains valid for the new content. Only the modification time changes.
@@ -136,5 +145,17 @@ async fn check(client: &Client, to: &RemotePath, if_match: Option<VersionId>) ->
             Err(Failure::of(ErrorCode::Version, message).at(to.as_str()))
         }
         Some(_) => Ok(current),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn terminal_omits_the_chunk_count_of_an_inline_file() {
+        let (terminal, pipe) = (Console::discarding(true), Console::discarding(false));
+        assert!(!shows_chunks(&terminal, false));
+        assert!(shows_chunks(&terminal, true) && shows_chunks(&pipe, false));
     }
 }

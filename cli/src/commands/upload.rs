@@ -30,21 +30,26 @@ use client::{Client, Progress};
 
 /// Uploads files, directories (-r) or stdin (-).
 #[derive(Clone, Debug, clap::Args)]
+#[command(override_usage = "dbfs upload [OPTIONS] <SRC>... <DST>")]
 #[command(after_help = "\
 Examples:
-  dbfs upload report.pdf /me/reports/          keeps the name: /me/reports/report.pdf
+  dbfs upload report.pdf /me/reports/          /me/reports/report.pdf
   dbfs upload -r photos /me/                   /me/photos/...
   dbfs upload -r photos /me/pictures           /me/pictures/...
   tar c src | dbfs upload - /me/src.tar        from stdin
 
-A destination that ends in / is a directory, in which the source keeps its name. Any other destination is the name of the
-copy, also for a directory, whatever exists there: a repeated command has the same effect. Several sources need a
-destination that ends in /. -r preserves files, empty directories, their modification times and the executable bit, but
-not the times of other directories, owners, other permissions, extended attributes and hard links; it skips and counts
-symbolic links and special files. An interrupted upload of a large file resumes when the same command runs again.")]
+If DST ends in /, it is a directory, and each source keeps its name in it. Otherwise DST is the name of the \
+copy, even if a directory exists there, so repeating the command gives the same result. With several sources, \
+DST must end in /.
+
+-r preserves files, empty directories, their modification times and the executable bit. It does not preserve \
+the times of non-empty directories, owners, other permissions, extended attributes or hard links. It skips and \
+counts symbolic links and special files.
+
+To resume an interrupted upload of a large file, run the same command again.")]
 pub struct Args {
-    /// Local files or directories, or - for stdin; last the destination (/bucket/dir/name)
-    #[arg(required = true, num_args = 2.., value_names = ["SRC", "DST"])]
+    /// SRC: local files or directories, or - for stdin. DST, the last path: /bucket/dir/name
+    #[arg(required = true, num_args = 2.., value_name = "PATH")]
     paths: Vec<String>,
     #[command(flatten)]
     transfer: TransferOptions,
@@ -54,10 +59,10 @@ pub struct Args {
     /// Store this metadata with the file (repeatable)
     #[arg(long, value_name = "KEY=VALUE")]
     meta: Vec<String>,
-    /// Only if no file exists there yet
+    /// Upload only if the destination does not exist
     #[arg(long, conflicts_with = "if_match")]
     if_none_match: bool,
-    /// Only if this is the file's current version
+    /// Upload only if this is the destination's current version
     #[arg(long, value_name = "VERSION")]
     if_match: Option<u64>,
 }
@@ -215,7 +220,7 @@ fn print_receipt(context: &Context, source: &str, receipt: &UploadReceipt, sever
     receipt_lines(console, receipt, several).iter().try_for_each(|line| console.line(line))
 }
 
-/// Formats a receipt for people: one line, or three with the proof of storage.
+/// Formats a receipt as text: one line if `short`, otherwise with the digest and the location of the copies.
 pub(crate) fn receipt_lines(console: &Console, receipt: &UploadReceipt, short: bool) -> Vec<String> {
     let path = console.name_out(receipt.path.as_str());
     let again = if receipt.already_published { ", stored by an earlier run" } else { "" };
@@ -229,7 +234,7 @@ pub(crate) fn receipt_lines(console: &Console, receipt: &UploadReceipt, short: b
         let nodes = match (&receipt.cluster, names.is_empty()) {
             (Some(cluster), true) => format!("in cluster {cluster}"),
             (Some(cluster), false) => format!("on {} in cluster {cluster}", names.join(", ")),
-            // A majority has it when the upload is acknowledged, and the others soon after.
+            // A majority of the supernodes has the file when the upload is acknowledged. The others follow shortly.
             (None, _) => format!("or more on the supernodes {}", names.join(", ")),
         };
         let reduced = if durability.reduced { ", reduced durability" } else { "" };

@@ -40,14 +40,14 @@ enum Verb {
     Set {
         /// The login name
         name: String,
-        /// The storage quota, for example 500GiB, or `none`. What is stored beyond it stays
+        /// The storage quota, for example 500GiB, or `none`. Existing files are kept even if they exceed it
         #[arg(long, value_name = "SIZE")]
         quota: Option<Quota>,
         /// admin or user. A former administrator has to log in again
         #[arg(long, value_name = "ROLE", value_parser = roles(), hide_possible_values = true)]
         role: Option<Role>,
     },
-    /// Changes your password, or as admin that of any user. All other logins of the user end
+    /// Changes your password or, as admin, any user's password. Revokes the user's other logins
     Passwd {
         /// The user whose password to change (admin); default: yourself
         name: Option<String>,
@@ -55,12 +55,12 @@ enum Verb {
         #[arg(long)]
         password_stdin: bool,
     },
-    /// Ends all your logins or, as admin, those of any user
+    /// Revokes all your logins or, as admin, those of any user
     Logout {
-        /// The user whose logins to end (admin); default: yourself
+        /// The user whose logins to revoke (admin); default: yourself
         name: Option<String>,
     },
-    /// Disables a user: the user cannot log in, and all their logins end at once (admin)
+    /// Disables a user and revokes all their logins immediately (admin)
     Disable {
         /// The login name
         name: String,
@@ -87,14 +87,14 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
                 return users.iter().try_for_each(|user| context.console.object(user));
             }
             let rows: Vec<Vec<String>> = users.iter().map(|user| row(context, user)).collect();
-            return context.console.table(&rows, &[]);
+            return context.console.table_with_header(&["USER", "ROLE", "STATE", "USED", "CREATED (UTC)"], &rows, &[]);
         }
         Verb::Set { name, quota, role } => {
             let mut changed = None;
             if let Some(quota) = quota {
                 changed = Some(client.set_quota(&name, quota.0).await?);
             }
-            // Last, because it may end the login of this command.
+            // The role is changed last, because that may revoke this command's own login.
             if let Some(role) = role {
                 changed = Some(client.set_role(&name, role).await?);
             }

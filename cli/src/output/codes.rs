@@ -7,17 +7,18 @@ use crate::output::failure::{Exit, Failure};
 #[derive(Clone, Debug)]
 pub(crate) struct Explanation {
     pub(crate) code: ErrorCode,
-    /// The exit code of a command that fails with it. A server's code may end differently if it concerns only a part.
+    /// The exit status of a command that fails with this code. The status may differ if only some items failed.
     pub(crate) exit: Exit,
-    /// What the code means.
+    /// The meaning of the code.
     pub(crate) text: &'static str,
-    /// What to do about it; may be empty. For failures without a hint of their own.
+    /// The default hint, used if a failure has none of its own. May be empty.
     pub(crate) hint: &'static str,
 }
 
 macro_rules! codes {
     ($($code:ident, $exit:ident, $text:literal, $hint:literal;)*) => {
-        /// Returns `None` for a code of a newer build. A code without a row below does not compile.
+        /// Returns `None` for a code from a newer build. Every known code needs a row below, or the match does not
+        /// compile.
         fn explain(code: &ErrorCode) -> Option<Explanation> {
             let (exit, text, hint) = match code {
                 $(ErrorCode::$code => (Exit::$exit, $text, $hint),)*
@@ -29,76 +30,65 @@ macro_rules! codes {
 }
 
 codes! {
-    Abandoned, Unavailable, "The cluster abandoned the upload because it received no request for it for too \
-        long. Nothing of it will appear.", "run the command again";
-    Absent, NotFound, "The path has no file to replace or update. It may have been deleted or moved in the \
+    Abandoned, Unavailable, "The upload was idle for too long, so the cluster abandoned it. No file was created.", "run the command again";
+    Absent, NotFound, "There is no file to replace or update at this path. It may have been deleted or moved in the \
         meantime.", "check the path with `dbfs stat`; `dbfs upload` creates a file";
     Address, Unavailable, "A configured address cannot be used: another process listens on it, or it does not \
         belong to this machine.", "find the process with `ss -ltnp`, or configure another address";
-    AttemptConflict, Conflict, "A node already holds other bytes for this attempt at a chunk, and refused the \
-        new ones. The client sends the chunk again as a new attempt.", "";
-    BadReceipt, Integrity, "A node acknowledged something other than what it was sent. The client sends the \
+    AttemptConflict, Conflict, "A node already holds different data for this attempt to write a chunk, and rejected the new data. The client sends the chunk again as a new attempt.", "";
+    BadReceipt, Integrity, "A node's receipt does not match the data that the client sent. The client sends the \
         chunk to other nodes.", "if it happens again, check the memory and the network of that node";
     BlockCorrupt, Integrity, "A block of stored data failed its checksum. Readers use another copy.", "if it \
         happens more than once on one node, replace its disk";
     Bucket, Usage, "Buckets cannot be moved or deleted like directories: a bucket exists as long as its \
-        user.", "move or delete its content";
+        user.", "move or delete the files in the bucket instead";
     BucketNotFound, NotFound, "No bucket has this name.", "`dbfs bucket list` shows all buckets";
-    Busy, Unavailable, "A server has reached one of its limits and did nothing. The command has already waited \
+    Busy, Unavailable, "A server is overloaded and rejected the request. The command has already waited \
         and retried.", "run the command later, or with fewer files at once (-j)";
-    Certificate, Denied, "A process presented no certificate, or one of another cluster than the one it reports for.",
+    Certificate, Denied, "A process presented no certificate, or a certificate for a different cluster.",
         "issue an identity for its cluster with `dbfs cert issue`";
-    ChildEnded, Other, "A process of the local installation ended. The message shows the end of its log; the \
-        whole log is in the installation's logs directory.", "remove the cause and run `dbfs up` again; no \
+    ChildEnded, Other, "A process of the local installation exited. The message shows the end of its log; the \
+        whole log is in the installation's logs directory.", "fix the cause and run `dbfs up` again; no \
         stored data is lost";
-    ChunkLength, Usage, "Chunks of the upload do not have the length with which it began.", "upload the file \
+    ChunkLength, Usage, "The chunk size differs from the size that the upload started with.", "upload the file \
         from the beginning with --no-resume";
-    ChunkNotHere, NotFound, "A node does not have the copy of a chunk that it should have. Readers use \
+    ChunkNotHere, NotFound, "A node is missing a copy of a chunk. Readers use \
         another copy.", "";
     ChunkNotReadable, Unavailable, "No copy of a chunk can be read at the moment. Two nodes that hold its \
         copies may be down.", "`dbfs placement PATH` shows the nodes; start those that are down: their data is \
         still there";
-    ChunkNotStored, Unavailable, "No planned node stored a chunk, in several attempts.", "check with `dbfs \
+    ChunkNotStored, Unavailable, "A chunk could not be stored on any of the assigned nodes, despite retries.", "check with `dbfs \
         status` that at least two live nodes of the cluster have free space";
-    ClientVersion, Usage, "The supernodes keep this small file themselves, and the client is too old to read it from \
-        them.", "install the version of the servers";
+    ClientVersion, Usage, "This small file is stored inline on the supernodes, and the client is too old to read inline files.", "upgrade the client to the servers' version";
     ClusterAlive, Conflict, "The cluster still reports to the supernodes, so it is not lost.", "stop its \
         nodes first if you want to retire it";
-    ClusterEpoch, Unavailable, "A deposed leader of a cluster reported to the supernodes. It notices this \
-        without help.", "";
-    ClusterExists, Conflict, "Another cluster is registered under this name. The cluster was probably founded \
-        twice.", "give the new cluster another name, or restore the data of the old one";
-    ClusterId, Usage, "A request contains an invalid cluster id. Its sender is not a compatible build.", "";
+    ClusterEpoch, Unavailable, "A former leader of a cluster sent a report to the supernodes. No action is needed.", "";
+    ClusterExists, Conflict, "Another cluster is registered under this name. The cluster was probably bootstrapped twice.", "give the new cluster another name, or restore the data of the old one";
+    ClusterId, Usage, "A request contains an invalid cluster id. The sender runs an incompatible version.", "";
     ClusterName, Conflict, "The cluster is registered under another name, and clusters cannot be renamed.",
         "restore the old value of chunkserver.cluster";
     ClusterNotFound, NotFound, "No cluster has this name.", "`dbfs status` shows all clusters";
-    ClusterRetired, Conflict, "An administrator retired the cluster. The supernodes accept nothing from it \
-        any more.", "found a new cluster under another name";
-    ClusterSilent, Unavailable, "A cluster did not record an order of its administrator in time. It may have no leader.",
-        "look at `dbfs status`, and give the order again";
-    ClusterUnknown, Unavailable, "The cluster has not registered at the supernodes yet. Its heartbeat does \
-        that within seconds.", "check chunkserver.supernodes in the configuration of its nodes";
-    CommandUnknown, Other, "A member does not know a command in the log of its group: the versions of the \
-        members are too far apart.", "install one version on all members";
-    Condition, Usage, "The conditions of the request contradict each other: a path cannot both have a file and \
-        have none.", "";
+    ClusterRetired, Conflict, "An administrator retired the cluster. The supernodes reject all its requests.", "create a new cluster under another name";
+    ClusterSilent, Unavailable, "A cluster did not commit an administrator's command in time. It may have no leader.",
+        "check `dbfs status`, then run the command again";
+    ClusterUnknown, Unavailable, "The cluster has not registered with the supernodes yet. It normally registers within seconds, with its next heartbeat.", "check chunkserver.supernodes in the configuration of its nodes";
+    CommandUnknown, Other, "A member of a Raft group found an unknown command in the log. The members' versions are too far apart.", "install the same version on all members";
+    Condition, Usage, "The conditions of the request contradict each other: they require both that the file exists and that it does not.", "";
     Config, Usage, "The configuration is invalid. The message names the file, the line and the key.", "`dbfs \
         config-defaults` lists every key with its default";
-    ConnectionsBusy, Unavailable, "The node has reached its limit of connections.", "run the command later, \
+    ConnectionsBusy, Unavailable, "The node has reached its connection limit.", "run the command later, \
         or with fewer files at once (-j)";
-    Copies, Usage, "A chunk cannot have this number of copies.", "choose a number from 1 to 5";
+    Copies, Usage, "The requested number of copies is out of range.", "choose a number from 1 to 5";
     CopiesLost, Unavailable, "Nodes fail faster than chunks can be sent again, or no copy of a stream's chunk \
         can be read. The upload was aborted.", "`dbfs status` shows the missing nodes; run the command again \
         once they are back";
-    Corrupt, Integrity, "The content does not have its digest. No wrong bytes were delivered. If it happens \
+    Corrupt, Integrity, "The content does not match its digest. No corrupt data was delivered. If it happens \
         again, stored data and metadata disagree.", "keep the cluster's data directories and report this";
-    Damaged, Integrity, "Parts of a file cannot be read from any node. With `--skip-damaged` the rest was stored \
-        beside the target, with zeros in place of what is missing.", "`dbfs placement PATH` shows the nodes with \
+    Damaged, Integrity, "Parts of a file cannot be read from any node. With `--skip-damaged` the readable parts were saved beside the target, with zeros in the missing ranges.", "`dbfs placement PATH` shows the nodes with \
         copies; start those that are down, then run the command again";
     DataDir, Usage, "The data directory belongs to another installation, cluster or role. Nothing was \
         changed.", "check data_dir in the configuration: each process needs its own directory";
-    DataDirInUse, Conflict, "Another process uses the data directory. This process ended before it changed \
-        anything.", "stop the other process, or configure another data_dir";
+    DataDirInUse, Conflict, "Another process uses the data directory. This process exited without changing anything.", "stop the other process, or configure another data_dir";
     DataPlane, Unavailable, "The connection to a node broke during a transfer. The client tries another node \
         or copy.", "";
     Deadline, Unavailable, "The server did not finish the request in time. The request may still be applied.",
@@ -106,65 +96,56 @@ codes! {
     Declined, Other, "You answered no, so the command did nothing.", "";
     DelegateConnections, Unavailable, "A node has reached its limit of connections to other nodes.", "run the \
         command again later";
-    DelegateReceipt, Unavailable, "The node that stores the second copy acknowledged something other than \
-        what it was sent. The client sends the chunk to other nodes.", "";
-    DelegateUnknown, Unavailable, "A node does not know the address of the node for the second copy yet. Its \
-        next heartbeat provides it.", "";
+    DelegateReceipt, Unavailable, "The receipt from the node that stores the second copy does not match the data that was sent. The client sends the chunk to other nodes.", "";
+    DelegateUnknown, Unavailable, "A node does not know the address of the node for the second copy yet. It learns the address with its next heartbeat.", "";
     DelegateUnreachable, Unavailable, "A node cannot reach the node for the second copy. The client sends the \
         chunk to other nodes.", "if it happens again, check the network between the nodes";
-    Demo, Other, "The demonstration found a wrong result. The message states what it expected and what it \
-        found.", "--keep preserves the demonstration's directory with all logs";
-    Denied, Denied, "You are logged in but lack the permission. Files belong to the owner of their bucket; \
+    Demo, Other, "A check in the demo failed. The message shows the expected and the actual result.", "run it with --keep to preserve its directory and logs";
+    Denied, Denied, "You are logged in but do not have permission. Files belong to the owner of their bucket; \
         only an administrator manages users.", "`dbfs whoami` shows the user that you are logged in as";
-    Digest, Usage, "A request contains an invalid digest. Its sender is not a compatible build.", "";
+    Digest, Usage, "A request contains an invalid digest. The sender runs an incompatible version.", "";
     DigestMismatch, Integrity, "The digest of the file does not match the digests of its chunks. Nothing was \
         stored.", "if it happens again, check the memory of this machine";
-    DiskBusy, Unavailable, "A disk has reached its limit of operations. The client tries another node.", "";
+    DiskBusy, Unavailable, "A disk has too many pending operations. The client tries another node.", "";
     DiskFailed, Unavailable, "A disk failed to read or write, and its node stores no new data on it. Other \
         copies are used.", "`dbfs status` shows the disk; replace it";
     DiskFull, Full, "A disk is full. The client tries another node.", "delete files or add nodes";
     DiskNotFound, NotFound, "The node has no disk in this directory.", "`dbfs node info` shows the disks of a node";
-    DiskPending, Unavailable, "A node has not confirmed a change of its disks in time. It may be stopped, or unable \
-        to use the directory.", "`dbfs status` and the log of the node say why; then run the command again";
+    DiskPending, Unavailable, "A node has not confirmed a change of its disks in time. The node may be stopped, or unable to use the directory.", "check `dbfs status` and the node's log, then run the command again";
     Durability, Usage, "With fewer than three nodes per cluster or fewer than three supernodes, DBFS cannot \
         keep two copies and a majority while one machine is down.", "use --durability reduced if you accept \
         that; receipts and `dbfs status` will show it";
     Exists, Conflict, "Something already exists at the target.", "choose another name, or replace a file with \
         --replace";
     Exposed, Denied, "Other users of this machine can read a file or directory with private keys, passwords or \
-        tokens. The message says how to correct it.", "replace the secrets too if somebody may have \
+        tokens. The message shows how to fix the permissions.", "replace the secrets too if somebody may have \
         read them";
     FeatureLevel, Other, "The request needs a feature that the group cannot use yet, because some members run \
         an older version.", "upgrade every member; the group then enables the feature";
-    Fingerprint, Denied, "The server presents a CA certificate with another fingerprint. The installation was \
-        set up again, or somebody intercepts the connection.", "compare it with `dbfs cert fingerprint` on a \
+    Fingerprint, Denied, "The server presents a CA certificate with an unexpected fingerprint. The installation was recreated, or the connection is being intercepted.", "compare it with `dbfs cert fingerprint` on a \
         server before you continue";
     Generation, Conflict, "The cluster was rebuilt after the upload began.", "upload the file from the \
         beginning with --no-resume";
-    GrantExpired, Unavailable, "The permit for a chunk has expired. The client requests a new one.", "";
-    GrantInvalid, Denied, "A node refused the permit for a chunk: it is forged, or for another node or \
-        operation.", "";
-    GrantKeyUnknown, Unavailable, "A node cannot judge the permit for a chunk at the moment: it has just started, \
-        or no supernode answers it. The client tries again.", "";
-    GrantRevoked, Denied, "A node ended a transfer because its login has ended.", "log in again with `dbfs login`";
+    GrantExpired, Unavailable, "The access grant for a chunk has expired. The client requests a new one.", "";
+    GrantInvalid, Denied, "A node rejected the access grant for a chunk. The grant is forged, or was issued for another node or operation.", "";
+    GrantKeyUnknown, Unavailable, "A node cannot verify the access grant for a chunk yet. The node has just started, or cannot reach a supernode. The client tries again.", "";
+    GrantRevoked, Denied, "A node aborted a transfer because the user's login was revoked.", "log in again with `dbfs login`";
     Group, Unavailable, "A member of a Raft group cannot answer: its disk, its database or a query failed.",
         "see the log of the server";
     Identity, Other, "The identity (ca.pem, node.pem, node.key) is missing, unreadable, damaged, or for \
         another role or cluster.", "create an identity with `dbfs cert issue`; only the server's user may read \
         node.key";
     Idle, Unavailable, "A connection was closed because it was idle. The client opens a new one.", "";
-    Implausible, Denied, "A member of a group refused a message that no honest member sends: its sender has no \
-        vote, or names a term or a log index that the group cannot have reached.", "find out who uses the \
-        certificate of that member";
-    Internal, Other, "An internal error occurred: a defect of the program.", "report it with the request id \
+    Implausible, Denied, "A member of a group rejected a message that a correct member never sends. The sender is not a voter, or named a term or a log index that the group cannot have reached.", "check whether that member's certificate was stolen or copied";
+    Internal, Other, "An internal error occurred. This is a bug.", "report it with the request id \
         and the log of the server";
-    Interrupted, Interrupted, "Ctrl-C or a signal ended the command. Completed files stay. A large upload or a \
+    Interrupted, Interrupted, "Ctrl-C or a signal interrupted the command. Completed files are kept. A large upload or a \
         download resumes when you run the same command again.", "";
     IntoItself, Usage, "A directory cannot be moved into itself.", "";
     Invalid, Usage, "The request is invalid and can never succeed. The message states why.", "";
     IsADirectory, Conflict, "The path is a directory, but the command needs a file.", "name a file in it, or \
         end the destination with / to put something into it";
-    Key, Usage, "A request contains an invalid idempotency key. Its sender is not a compatible build.", "";
+    Key, Usage, "A request contains an invalid idempotency key. The sender runs an incompatible version.", "";
     KeyExpired, Usage, "The upload began so long ago that the servers no longer know its key. They refuse a \
         retry, because it could store the file twice.", "run the command again with --no-resume";
     KeyFromFuture, Usage, "The upload's key is newer than the servers' clock. It is from another \
@@ -174,54 +155,47 @@ codes! {
         with --no-resume";
     KeyUnknown, Unavailable, "The server does not know the key that signed the token yet.", "run the command \
         again; if it still fails, log in again";
-    LastAdmin, Conflict, "This is the last enabled administrator. Nobody could enable it again.", "create or \
+    LastAdmin, Conflict, "This is the last enabled administrator. Without one, nobody could manage users.", "create or \
         enable another administrator first";
-    Limit, Usage, "The request asks for pages without entries.", "request at least one entry per page";
+    Limit, Usage, "The request has a page size of zero.", "request at least one entry per page";
     Load, Other, "A chunkserver cannot measure the load of its machine. The leader uses the last known load.",
         "see the chunkserver's log";
     LocalFile, Other, "A local file cannot be read or written. The message names the file and the reason.",
         "";
-    Login, Denied, "The user name or the password is wrong, or the user is disabled. After several failures a \
-        login takes longer.", "check the name and the password";
-    LoginDelayed, Unavailable, "Too many wrong passwords were given for this account or from this address. The \
-        next login has to wait: only seconds where the account has logged in before.", "run the command again later";
-    Malformed, Usage, "A server received bytes that are no message of its protocol.", "check whether another \
+    Login, Denied, "The user name or the password is wrong, or the user is disabled. Logins are delayed after several failures.", "check the name and the password";
+    LoginDelayed, Unavailable, "Too many wrong passwords were given for this account or from this address. The next login is delayed. On a machine where the account has logged in before, the delay is only seconds.", "run the command again later";
+    Malformed, Usage, "A server received data that is not a valid protocol message.", "check whether another \
         program connects to its port";
     ManifestHole, Integrity, "The list of the file's chunks is incomplete. The file cannot be read.", "keep \
         the cluster's data directories and report this";
-    MemberKey, Denied, "A process says that it is a member of a group, but does not have the key that the group \
-        has committed for it.", "start it with the identity that it had, or with an empty data directory";
-    Metadata, Usage, "The metadata has too many or too long keys or values, or uses a reserved key (dbfs.) \
-        wrongly.", "shorten what --meta adds";
-    NodesNeeded, Conflict, "The other nodes of the cluster are too few, or too full, to hold what is stored on this one.",
+    MemberKey, Denied, "A process claims to be a member of a Raft group, but its key differs from the key registered for that member.", "start it with its original identity, or with an empty data directory";
+    Metadata, Usage, "The metadata has too many or too long keys or values, or misuses a reserved key (prefix dbfs.).", "use fewer or shorter --meta values";
+    NodesNeeded, Conflict, "The other nodes of the cluster are too few, or too full, to take over this node's data.",
         "add a node first";
     NodeDead, Conflict, "The node is dead, so nothing can be read from it. Its chunks are copied from other nodes.",
-        "`dbfs heal status` shows how far that is; `dbfs node decommission` retires the node";
-    NodeKey, Denied, "The cluster knows the node by another key than the one in its identity_dir.", "put the old identity \
-        back; if it is lost, have an administrator accept the new key with `dbfs node accept-key`";
-    NodeNeeded, Conflict, "The other members still need the node: for copies, for its vote, or to lead.", "drain it first: \
+        "`dbfs heal status` shows the progress; `dbfs node decommission` retires the node";
+    NodeKey, Denied, "The key in the node's identity_dir differs from the key that the cluster has registered for the node.", "restore the old identity; if it is lost, an administrator can accept the new key with `dbfs node accept-key`";
+    NodeNeeded, Conflict, "The node is still needed: it holds copies, is a voter, or is the leader.", "drain it first: \
         `dbfs node drain --wait`";
-    NodeNotDrained, Conflict, "The drain of the node was taken back while the command waited for it.", "give the order \
-        again with `dbfs node drain`";
+    NodeNotDrained, Conflict, "The drain of the node was cancelled while the command waited for it.", "run `dbfs node drain` again";
     NodeNotFound, NotFound, "No node has this name.", "`dbfs node ls` shows all nodes";
-    NodeRetired, Conflict, "An administrator retired the node for good.", "to use its machine again, start a new node \
+    NodeRetired, Conflict, "An administrator retired the node permanently.", "to use its machine again, start a new node \
         with empty directories";
-    NodeUnfit, Conflict, "The node cannot vote in its group, or lead it, now.", "`dbfs status` shows the state of the \
+    NodeUnfit, Conflict, "The node cannot currently become a voter or the leader of its group.", "`dbfs status` shows the state of the \
         members";
     NotADirectory, Conflict, "A file exists where the path needs a directory.", "choose another path, or \
         move the file";
     NotAFile, Usage, "The path is a directory or a bucket, but the command needs a file.", "name a file in \
         it, or use -r if the command has that option";
-    NotANode, Denied, "A process claims to be a node that its cluster does not know. Its data directory \
+    NotANode, Denied, "A process claims to be a node, but the cluster has no such node. Its data directory \
         belongs to another installation.", "start the process with its own data directory, or with an empty \
         one";
     NotEmpty, Conflict, "The directory is not empty.", "use -r to delete it with all its content";
     NotEnoughNodes, Unavailable, "The cluster has too few live nodes with free space for the required \
         copies.", "`dbfs status` shows the nodes; start those that are down, or add some";
-    NotFound, NotFound, "Nothing exists at this path, or you may not know that it exists. Paths have the form \
-        /bucket/dir/name; the bucket of a user has the user's name.", "`dbfs list` shows what you can access";
-    NotInline, Full, "The supernodes do not keep this file themselves: it is too large for that, its bucket wants more \
-        copies, or they keep as much as they may. The client stores it in a cluster.", "";
+    NotFound, NotFound, "Nothing exists at this path, or you do not have permission to see it. Paths have the form \
+        /bucket/dir/name; the bucket of a user has the user's name.", "`dbfs list` shows your files";
+    NotInline, Full, "The file cannot be stored inline on the supernodes: it is too large, its bucket requires more copies, or inline storage is full. The client stores it in a cluster.", "";
     NotLoggedIn, Denied, "The command needs a login.", "run `dbfs login HOST:PORT`, or set DBFS_USER and \
         DBFS_PASSWORD";
     NotResumable, Usage, "The interrupted upload cannot be resumed: it was aborted, is too old, or the local \
@@ -233,38 +207,35 @@ codes! {
         "copy ca.pem from the installation and name it with --ca";
     NoCluster, Unavailable, "No cluster accepts the file: none has registered, or each lacks a leader, live \
         nodes or space.", "`dbfs status` shows the reason for each cluster";
-    NoHome, Other, "The command needs a home directory, and the environment names none.", "set HOME";
-    NoKey, Unavailable, "The names group has no signing key yet. It creates one within seconds after it was \
-        founded.", "run the command again";
+    NoHome, Other, "The command needs a home directory, but HOME is not set.", "set HOME";
+    NoKey, Unavailable, "The names group has no signing key yet. It creates one within seconds of its first start.", "run the command again";
     NoLeader, Unavailable, "A Raft group has no leader. An election takes a few seconds and needs a majority \
         of the group's voters. The command has already retried.", "`dbfs status` shows the members; start the \
         voters that are down";
     NoPlan, Unavailable, "The cluster found no node for a chunk. The client asks again.", "`dbfs status` \
         shows the nodes of the cluster";
-    NoProfile, Usage, "No installation is known by this name, or none at all.", "`dbfs up` starts one on this \
+    NoProfile, Usage, "No profile has this name, or no profile exists yet.", "`dbfs up` starts one on this \
         machine; `dbfs login HOST:PORT` connects to another";
-    NoSource, NotFound, "No node has a copy of a chunk from which a lost one can be restored.", "`dbfs heal status` \
+    NoSource, NotFound, "A chunk cannot be repaired, because no node has a copy of it.", "`dbfs heal status` \
         shows the damaged chunks";
     NoSpace, Full, "The disks of the cluster, or of the nodes that could store a copy, are full.", "delete \
         files and wait until their space is reclaimed, or add nodes";
     Number, Usage, "A number in the request is out of range.", "";
     OldConnection, Unavailable, "A connection was closed because of its age. The client opens a new one.", "";
-    OrderReplaced, Conflict, "Another administrator gave the cluster another order at the same time.",
-        "`dbfs heal status` shows what holds now";
+    OrderReplaced, Conflict, "Another administrator sent the cluster a conflicting command at the same time.",
+        "`dbfs heal status` shows the current state";
     OtherBucket, Usage, "Files move only within their bucket, because each bucket has its own owner and \
         quota.", "download the file, upload it to the other bucket, and delete the original";
     OutcomePending, Unavailable, "The file is stored, but its cluster does not know yet whether the \
-        supernodes published it.", "run the same command again: it finds out";
+        supernodes published it.", "run the same command again: it checks the outcome";
     OutcomeUnknown, Unavailable, "The client could not learn whether the upload was published. The file is \
-        either complete or absent.", "run the same command again: it finds out, and stores nothing twice";
+        either complete or absent.", "run the same command again: it checks the outcome and does not store the file twice";
     Output, Other, "The command cannot write to stdout.", "";
-    OutputClosed, Ok, "The reader of the output exited first, as `head` does. The command ended without a \
-        message.", "";
+    OutputClosed, Ok, "The process that reads the output, such as `head`, exited first. The command exits silently.", "";
     OverReservation, Full, "The upload sent more bytes than the quota of the bucket allowed when it began. \
         Nothing was stored.", "delete files, then upload the file again";
     PageToken, Usage, "The page token does not belong to this listing.", "start the listing again";
-    Panic, Other, "A part of a server or of this command panicked: a defect of the program, whatever the \
-        request was.", "report it with the message and the log of the server";
+    Panic, Other, "A server or this command panicked. This is always a bug.", "report it with the message and the log of the server";
     Partial, Partial, "Some items succeeded and others failed. The command lists both, with the reason for \
         each failure.", "";
     Password, Denied, "The user name or the password is wrong, the user is disabled, or a new password is too \
@@ -273,7 +244,7 @@ codes! {
         bytes, is neither . nor .., and has no control characters.", "write /bucket/dir/name";
     Pattern, Usage, "The pattern is invalid. Patterns have *, ?, ** and [a-z]; a backslash escapes the next \
         character.", "";
-    Problems, Other, "`dbfs doctor` found problems. It prints each with what to do about it.", "";
+    Problems, Other, "`dbfs doctor` found problems. It prints a fix for each one.", "";
     Process, Other, "A process cannot be started, or failed while it ran. The message states why.", "";
     Profiles, Other, "The profile file is damaged, or a newer build wrote it. It was not changed.", "move the \
         file away and log in again";
@@ -284,20 +255,20 @@ codes! {
     Publish, Unavailable, "The supernodes sent an invalid answer to a cluster. The cluster asks again.", "";
     Published, Conflict, "The upload cannot be aborted, because its file is already published.", "delete the \
         file instead";
-    PutShape, Usage, "The blocks of a chunk do not fit together. The sender is not a compatible build.", "";
+    PutShape, Usage, "The blocks of a chunk are inconsistent. The sender runs an incompatible version.", "";
     Quota, Full, "The quota of the bucket is exhausted. Deleted files count until they leave the trash.",
         "delete files and run `dbfs trash empty`, or ask an administrator for a larger quota";
-    ReadsBusy, Unavailable, "The node has reached its limit of reads. The client uses another copy, or \
+    ReadsBusy, Unavailable, "The node has too many concurrent reads. The client uses another copy, or \
         retries.", "";
     ReceiptForeign, Denied, "The request to finish an upload contains chunks of another upload.", "";
     ReceiptForged, Denied, "The request to finish an upload contains a receipt that no node of the cluster \
         issued.", "";
-    ReceiptOrder, Usage, "The request to finish an upload lacks chunks, or has them out of order.", "";
+    ReceiptOrder, Usage, "The request to finish an upload has missing or misordered chunks.", "";
     Refused, Conflict, "The file was stored, but the supernodes refused to publish it. The message states why. \
         Its space is reclaimed.", "";
-    RequestsBusy, Unavailable, "The connection has reached the node's limit of open requests.", "run the \
+    RequestsBusy, Unavailable, "The connection to the node has too many concurrent requests.", "run the \
         command again later";
-    Rotation, Conflict, "The CA of an installation is replaced in three steps, and one of them is missing. Nothing was \
+    Rotation, Conflict, "The CA of an installation is replaced in three steps, and one step was skipped. Nothing was \
         changed.", "run the step that the message names; `dbfs cert rotate --help` shows them";
     Seal, Other, "A cluster could not finish an upload, because its log contradicts the request.", "report it \
         with the log of the cluster's leader";
@@ -305,8 +276,7 @@ codes! {
         process was started twice. The second one is refused.", "stop the second process, and give a new node an \
         empty data directory";
     Seed, Usage, "A new signing key is invalid.", "";
-    SessionLost, Unavailable, "The supernodes repeatedly lost the session of the upload. Nothing of it will \
-        appear.", "run the command again";
+    SessionLost, Unavailable, "The supernodes repeatedly lost the session of the upload. No file was created.", "run the command again";
     ShuttingDown, Unavailable, "The node is shutting down. The client tries another node or copy.", "";
     SizeMismatch, Integrity, "The size of the file does not match its chunks. Nothing was stored.", "upload \
         the file again";
@@ -316,47 +286,42 @@ codes! {
         that nobody writes to";
     Start, Unavailable, "The local installation did not become ready in time. The message names the processes \
         that were not ready.", "see their logs in the installation's logs directory";
-    Starting, Unavailable, "The installation or a node has just started and is not complete yet.", "run the \
+    Starting, Unavailable, "The installation or a node has just started and is not ready yet.", "run the \
         command again";
-    StateLost, Unavailable, "A cluster knows uploads that the supernodes should know too: their state was \
-        lost or replaced by an older one. Nothing is reclaimed meanwhile.", "restore the state of the \
+    StateLost, Unavailable, "A cluster has uploads that the supernodes have no record of. The supernodes' state was lost or rolled back. No space is reclaimed until this is resolved.", "restore the state of the \
         supernodes";
-    Store, Unavailable, "A disk could not carry out an order of its cluster. The order is repeated.", "see the \
+    Store, Unavailable, "A disk operation that the cluster's leader requested has failed. The leader retries it.", "see the \
         log of the node";
     TicketExpired, Unavailable, "The ticket for an upload or a read has expired. The client requests a new \
         one.", "";
     TicketForged, Denied, "A cluster refused a ticket that the supernodes did not issue.", "";
-    TicketKey, Unavailable, "A node cannot judge a ticket at the moment: it has just started, or no supernode \
-        answers it.", "run the command again; `dbfs status` shows what is missing";
+    TicketKey, Unavailable, "A node cannot verify a ticket yet. The node has just started, or cannot reach a supernode.", "run the command again; if it still fails, check `dbfs status`";
     TicketPurpose, Denied, "A ticket was used for an operation that it does not permit.", "";
-    TicketRevoked, Denied, "A cluster refused a ticket because its login has ended.", "log in again with `dbfs \
+    TicketRevoked, Denied, "A cluster rejected a ticket because the user's login was revoked.", "log in again with `dbfs \
         login`";
     Tls, Other, "TLS cannot be set up: a certificate or key is missing, damaged, or does not match the \
         others.", "";
     TokenExpired, Denied, "Your login has expired. Profiles that `dbfs up` created log in again \
         automatically.", "log in again with `dbfs login`";
-    TokenRevoked, Denied, "The login has ended: by a logout, by a new password, or because the user was \
-        disabled.", "log in again with `dbfs login`";
+    TokenRevoked, Denied, "The login was revoked by a logout, a password change, or because the user was disabled.", "log in again with `dbfs login`";
     TooLarge, Usage, "The request is larger than the servers accept.", "";
-    TooMany, Usage, "The request contains too many items. Its sender is not a compatible build.", "";
+    TooMany, Usage, "The request contains too many items. The sender runs an incompatible version.", "";
     TooManyChunks, Usage, "The file is too large: a file has at most 65,536 chunks, which is 4 TiB with \
         chunks of 64 MiB.", "split the file";
-    TooManyEntries, Full, "The owner of the bucket has as many files and directories as one user may have. Those \
-        in the trash count until they leave it.", "delete some and run `dbfs trash empty`, or raise \
+    TooManyEntries, Full, "The owner of the bucket has reached the limit of files and directories per user. Items in the trash count towards the limit.", "delete files and run `dbfs trash empty`, or raise \
         supernode.limits.entries_per_user_max";
     TooManyUploads, Unavailable, "You have reached the limit of open uploads per user. Abandoned uploads end \
         within a day.", "wait until some of them end";
     TooSlow, Unavailable, "The node aborted the transfer because bytes arrived too slowly. The client tries \
         again.", "";
     Transport, Unavailable, "A connection broke, or a server that is not DBFS answered. The command has \
-        already retried.", "`dbfs status` shows what is missing; run the command again";
+        already retried.", "check `dbfs status`, then run the command again";
     Unauthenticated, Denied, "The request had no valid login.", "log in with `dbfs login`";
     Unreachable, Unavailable, "No server answers. Servers that have just started refuse connections until most \
         of them run.", "check the addresses, and that the servers run; `dbfs up` starts a local installation";
-    Untrusted, Denied, "The process at the address does not have the certificate of the one that was called: it \
-        belongs to another installation, or somebody intercepts the connection. Nothing secret was sent.", "compare \
-        `dbfs cert fingerprint` on a server with what `dbfs login` shows";
-    UploadAborted, Conflict, "The upload was aborted before it was published. Nothing of it will appear.",
+    Untrusted, Denied, "The server did not present the expected certificate. It belongs to another installation, or the connection is being intercepted. No secrets were sent.", "compare \
+        `dbfs cert fingerprint` on a server with the fingerprint that `dbfs login` shows";
+    UploadAborted, Conflict, "The upload was aborted before it was published. No file was created.",
         "run the command again";
     UploadEnded, Conflict, "The upload has already ended, so no more data can be added.", "check with `dbfs \
         stat` whether the file exists";
@@ -374,13 +339,11 @@ codes! {
         letters, digits and hyphens";
     UserNotFound, NotFound, "No user has this name.", "`dbfs user list` shows all users to an \
         administrator";
-    Version, Conflict, "Another version of the file is current than the one that you named. Somebody has \
-        changed the file.", "check it with `dbfs stat` before you run the command again";
+    Version, Conflict, "The file has changed: its current version is not the one that you specified.", "check it with `dbfs stat` before you run the command again";
     VersionUnknown, NotFound, "The cluster does not have this version: the file was replaced or deleted in \
         the meantime.", "run the command again";
-    WritesBusy, Unavailable, "The node has reached its limit of incoming bytes. The client retries.", "";
-    WrongCluster, Denied, "The request reached another cluster than intended: another process has taken over \
-        an address.", "check the addresses in the configuration";
+    WritesBusy, Unavailable, "The node has too much write data in flight. The client retries.", "";
+    WrongCluster, Denied, "The request reached the wrong cluster, because another process now listens on the address.", "check the addresses in the configuration";
 }
 
 /// The explanations of all codes, sorted by code.

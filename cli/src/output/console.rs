@@ -44,10 +44,10 @@ pub struct Closed {
 /// How a command reacts to a failed write to stdout.
 #[derive(Default)]
 enum Output {
-    /// The output is the purpose of the command: the command fails.
+    /// The output is the command's only result, so a failed write fails the command.
     #[default]
     Purpose,
-    /// The output only reports changes: the command continues, and fails at its end with the first write error.
+    /// The output only reports changes. The command continues, and returns the first write error when it finishes.
     Report(Option<Failure>),
 }
 
@@ -66,15 +66,15 @@ pub struct Console {
     err_colour: bool,
     out_colour: bool,
     /// Whether stdout and stderr are terminals, which must not interpret control characters in names.
-    out_seen: bool,
-    err_seen: bool,
+    out_is_terminal: bool,
+    err_is_terminal: bool,
     asks: bool,
 }
 
 impl Console {
     /// Creates the console of this process according to `options`.
     pub fn of_process(options: &Options, environment: &Environment) -> Self {
-        let stderr_seen = std::io::stderr().is_terminal();
+        let stderr_is_terminal = std::io::stderr().is_terminal();
         let colour = |seen: bool| match options.color {
             When::Always => true,
             When::Never => false,
@@ -82,9 +82,9 @@ impl Console {
         };
         let shown = match options.progress {
             _ if options.quiet => Shown::Nothing,
-            // A progress bar is not JSON.
+            // A progress bar would corrupt JSON output.
             When::Always | When::Auto if options.json => Shown::Lines,
-            When::Always | When::Auto if stderr_seen => Shown::Bar,
+            When::Always | When::Auto if stderr_is_terminal => Shown::Bar,
             When::Always | When::Auto => Shown::Lines,
             When::Never => Shown::Nothing,
         };
@@ -98,12 +98,12 @@ impl Console {
             verbose: options.verbose,
             yes: options.yes,
             shown,
-            err_colour: colour(stderr_seen),
+            err_colour: colour(stderr_is_terminal),
             out_colour: colour(std::io::stdout().is_terminal()) && !options.json,
-            out_seen: std::io::stdout().is_terminal(),
-            err_seen: stderr_seen,
-            // A question is not JSON.
-            asks: stderr_seen && std::io::stdin().is_terminal() && !options.json,
+            out_is_terminal: std::io::stdout().is_terminal(),
+            err_is_terminal: stderr_is_terminal,
+            // A prompt would corrupt JSON output.
+            asks: stderr_is_terminal && std::io::stdin().is_terminal() && !options.json,
         }
     }
 
@@ -115,11 +115,18 @@ impl Console {
             shown: Shown::Nothing,
             err_colour: false,
             out_colour: false,
-            out_seen: false,
-            err_seen: false,
+            out_is_terminal: false,
+            err_is_terminal: false,
             asks: false,
             ..Self::of_process(options, &Environment::default())
         }
+    }
+
+    /// Creates a console that discards its output. `is_terminal` selects whether stdout counts as a terminal.
+    #[cfg(test)]
+    pub(crate) fn discarding(is_terminal: bool) -> Self {
+        let console = Self::to_writers(&Options::default(), Box::new(io::sink()), Box::new(io::sink()));
+        Self { out_is_terminal: is_terminal, ..console }
     }
 
     /// Marks standard streams that were closed when the process started.
@@ -129,13 +136,13 @@ impl Console {
         self
     }
 
-    /// Continues from now on if a write to stdout fails. For commands that change something, whose reader may exit
-    /// early (`dbfs upload -r ... | head`).
+    /// Lets the command continue after a failed write to stdout. Commands that change something use this, because the
+    /// reader of their output may exit early (`dbfs upload -r ... | head`).
     pub fn only_reports(&self) {
         *self.output.lock() = Output::Report(None);
     }
 
-    /// Refuses to read files from a stdin that the process does not have.
+    /// Fails if stdin was closed when the process started.
     pub fn check_stdin(&self) -> Result<(), Failure> {
         if self.closed.stdin {
             return Err(Failure::usage("stdin is closed").hint("use < /dev/null for an empty file"));
@@ -143,7 +150,7 @@ impl Console {
         Ok(())
     }
 
-    /// Refuses to write files to a stdout that the process does not have.
+    /// Fails if stdout was closed when the process started.
     pub fn check_stdout(&self) -> Result<(), Failure> {
         if self.closed.stdout {
             return Err(Failure::output(&io::Error::other("stdout is closed")));
@@ -163,8 +170,8 @@ impl Console {
         }
     }
 
-    /// As [`Console::write_out`], for the result of a command. Fails if stdout was closed at the start and the output
-    /// is the purpose.
+    /// Like [`Console::write_out`], but with [`Output::Purpose`] also fails if stdout was closed when the process
+    /// started.
     fn write_result(&self, write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> Result<(), Failure> {
         if matches!(*self.output.lock(), Output::Purpose) {
             self.check_stdout()?;
@@ -191,28 +198,44 @@ impl Console {
 
     /// Whether stdout is a terminal. It can then be redrawn, and control characters in names must be escaped.
     pub const fn is_screen(&self) -> bool {
-        self.out_seen
+        self.out_is_terminal
     }
 
     /// Formats a name in the result: escaped on a terminal, exact elsewhere, so that a pipe receives valid paths.
     pub fn name_out(&self, name: &str) -> String {
-        shown_name(name, self.out_seen)
+        shown_name(name, self.out_is_terminal)
     }
 
     /// Formats a name in a message on stderr: escaped on a terminal, exact elsewhere and in JSON.
     pub fn name(&self, name: &str) -> String {
-        shown_name(name, self.err_seen && !self.json)
+        shown_name(name, self.err_is_terminal && !self.json)
     }
 
     /// Writes a line of the result. On a terminal control characters are escaped; elsewhere the line is exact.
     pub fn line(&self, text: &str) -> Result<(), Failure> {
-        let text = self.escaped(text, self.out_seen);
+        let text = self.escaped(text, self.out_is_terminal);
         self.write_result(|out| writeln!(out, "{text}"))
     }
 
     /// Writes rows of the result in aligned columns. `right` selects right-aligned columns.
     pub fn table(&self, rows: &[Vec<String>], right: &[bool]) -> Result<(), Failure> {
         human::table(rows, right).iter().try_for_each(|line| self.line(line))
+    }
+
+    /// Like [`Console::table`], with a `header` row if stdout is a terminal.
+    pub fn table_with_header(&self, header: &[&str], rows: &[Vec<String>], right: &[bool]) -> Result<(), Failure> {
+        self.format_table(header, rows, right).iter().try_for_each(|line| self.line(line))
+    }
+
+    /// Formats rows in aligned columns. Adds the `header` row only if stdout is a terminal and there are rows, so that
+    /// scripts never have to skip it.
+    pub fn format_table(&self, header: &[&str], rows: &[Vec<String>], right: &[bool]) -> Vec<String> {
+        if !self.out_is_terminal || header.is_empty() || rows.is_empty() {
+            return human::table(rows, right);
+        }
+        let header: Vec<String> = header.iter().map(|title| self.paint_out(Colour::Bold, title)).collect();
+        let all: Vec<Vec<String>> = std::iter::once(header).chain(rows.iter().cloned()).collect();
+        human::table(&all, right)
     }
 
     /// Writes the only result of a command: `value` as a JSON document, or `text`.
@@ -240,7 +263,7 @@ impl Console {
         self.line(&encoded(serde_json::to_string(value))?)
     }
 
-    /// Writes a path that `--dry-run` finds.
+    /// Writes a path that the command would change without `--dry-run`.
     pub(crate) fn planned(&self, path: &str) -> Result<(), Failure> {
         self.item(&serde_json::json!({ "path": path, "dry_run": true }), || self.name_out(path))
     }
@@ -294,7 +317,8 @@ impl Console {
         }
         let mark = self.paint(Colour::Red, &format!("error[{}]:", failure.code));
         self.write_err(&format!("{mark} {}", failure.message));
-        if !failure.hint.is_empty() {
+        // Skips a hint that is empty or only repeats the end of the message.
+        if !failure.message.ends_with(&failure.hint) {
             self.write_err(&format!("{} {}", self.paint(Colour::Bold, "hint:"), failure.hint));
         }
         if !failure.request_id.is_empty() {
@@ -311,7 +335,7 @@ impl Console {
         self.confirm_in_person(question, otherwise)
     }
 
-    /// As [`Console::confirm`], but `--yes` is no answer. `otherwise` is the hint if there is no terminal.
+    /// Like [`Console::confirm`], but ignores `--yes`. `otherwise` is the hint shown if there is no terminal.
     pub(crate) fn confirm_in_person(&self, question: &str, otherwise: &str) -> Result<(), Failure> {
         if !self.asks {
             return Err(Failure::usage(format!("{question} There is no terminal to ask on.")).hint(otherwise));
@@ -353,10 +377,10 @@ impl Console {
 
     fn write_err(&self, text: &str) {
         // A failed write to stderr cannot be reported anywhere.
-        let _ = writeln!(self.err.lock(), "{}", self.escaped(text, self.err_seen));
+        let _ = writeln!(self.err.lock(), "{}", self.escaped(text, self.err_is_terminal));
     }
 
-    /// Escapes what a terminal would interpret instead of displaying it.
+    /// Escapes control characters if the text goes to a terminal.
     fn escaped<'a>(&self, text: &'a str, on_terminal: bool) -> Cow<'a, str> {
         match (on_terminal, self.json) {
             (false, _) => text.into(),
@@ -422,11 +446,11 @@ mod tests {
             let (out, err) = (Written::default(), Written::default());
             let options = Options::default();
             let mut console = Console::to_writers(&options, Box::new(out.clone()), Box::new(err.clone()));
-            (console.out_seen, console.err_seen) = (seen, seen);
+            (console.out_is_terminal, console.err_is_terminal) = (seen, seen);
             let shown = if seen { "a\\u{1b}[2J\\u{202e}b".to_owned() } else { NAME.to_owned() };
             console.line(NAME).unwrap();
             assert_eq!(out.text(), format!("{shown}\n"));
-            console.failure(&Failure::usage(NAME).hint(NAME));
+            console.failure(&Failure::usage(NAME).hint(format!("check {NAME}")));
             let said = err.text();
             assert_eq!(said.matches(&shown).count(), 2, "{said:?}");
             console.warn(NAME);
@@ -446,5 +470,39 @@ mod tests {
                 assert_eq!(text.contains('\u{202e}'), !seen, "{text:?}");
             }
         }
+    }
+
+    #[test]
+    fn table_has_a_header_only_on_a_terminal() {
+        let rows = [vec!["ann".to_owned(), "7".to_owned()]];
+        let header = ["NAME", "SIZE"];
+        assert_eq!(Console::discarding(true).format_table(&header, &rows, &[false, true]), ["NAME  SIZE", "ann      7"]);
+        assert_eq!(Console::discarding(false).format_table(&header, &rows, &[false, true]), ["ann  7"]);
+        assert!(Console::discarding(true).format_table(&header, &[], &[]).is_empty());
+    }
+
+    #[test]
+    fn hint_that_repeats_the_message_is_not_printed() {
+        let err = Written::default();
+        let console = Console::to_writers(&Options::default(), Box::new(io::sink()), Box::new(err.clone()));
+        console.failure(&Failure::usage("the login has expired: log in again").hint("log in again"));
+        assert_eq!(err.text(), "error[E_USAGE]: the login has expired: log in again\n");
+    }
+
+    #[test]
+    fn completed_items_of_a_partial_failure_are_not_a_warning() {
+        use crate::context::Context;
+        use crate::transfer::batch::BatchResult;
+
+        let (options, err) = (Options::default(), Written::default());
+        let context = Context {
+            console: Console::to_writers(&options, Box::new(io::sink()), Box::new(err.clone())),
+            ..Context::of_process(options, Environment::default(), common::shutdown::Shutdown::new())
+        };
+        let mut batch = BatchResult::new(&context, "moved");
+        batch.done("/me/a");
+        batch.failed("/me/b", Failure::usage("/me/b is a directory"));
+        assert!(batch.end(None).is_err());
+        assert_eq!(err.text(), "warning: not moved: /me/b is a directory [E_USAGE]\nmoved: /me/a\n");
     }
 }

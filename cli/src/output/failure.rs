@@ -23,7 +23,7 @@ pub enum Exit {
     Denied = 4,
     /// No server could answer. The same command may succeed later.
     Unavailable = 5,
-    /// A condition was false.
+    /// A precondition failed.
     Conflict = 6,
     /// The quota is exhausted, or there is no space.
     Full = 7,
@@ -90,7 +90,7 @@ pub struct Failure {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct PartialOutcome {
     pub done: Vec<String>,
-    /// The failed items; or, if the command could not ask for confirmation, the items in question.
+    /// The failed items, or the items that needed confirmation if the command could not prompt.
     pub not_done: Vec<String>,
 }
 
@@ -102,8 +102,8 @@ fn as_number<S: serde::Serializer>(exit: &Exit, serializer: S) -> Result<S::Ok, 
     serializer.serialize_u8(exit.number())
 }
 
-/// The hint for a command that was done in part.
-pub(crate) const RUN_AGAIN: &str = "run the same command again: it does the rest and does not harm what is done";
+/// The hint for a partly completed command.
+pub(crate) const RUN_AGAIN: &str = "run the same command again: it completes the rest, and completed items are not affected";
 
 impl Failure {
     /// Creates a failure with an exit code and a stable `code`.
@@ -195,7 +195,7 @@ const fn local_hint(exit: Exit) -> &'static str {
     match exit {
         Exit::NotFound => "check the path",
         Exit::Denied => "check the permissions of the file, and whether its file system is read-only",
-        Exit::Full => "make room on the local disk",
+        Exit::Full => "free space on the local disk",
         _ => "",
     }
 }

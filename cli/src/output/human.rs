@@ -15,7 +15,11 @@ use crate::output::failure::Failure;
 /// `2026-11-21 02:11:28` (UTC).
 pub fn date(time: WallTime) -> String {
     let seconds = i64::try_from(time.as_millis() / 1000).unwrap_or(i64::MAX);
-    let time = UtcDateTime::from_unix_timestamp(seconds).unwrap_or(UtcDateTime::MAX);
+    utc_date(UtcDateTime::from_unix_timestamp(seconds).unwrap_or(UtcDateTime::MAX))
+}
+
+/// Like [`date`], but also supports times before 1970.
+pub(crate) fn utc_date(time: UtcDateTime) -> String {
     format!("{} {:02}:{:02}:{:02}", time.date(), time.hour(), time.minute(), time.second())
 }
 
@@ -48,8 +52,8 @@ pub fn word(value: &impl std::fmt::Debug) -> String {
     format!("{value:?}").to_ascii_lowercase()
 }
 
-/// Parses a size range: `+10M` at least, `-10M` at most, `10M` exactly, `1M..10M` both. `None` means no bound; 0 is a
-/// bound.
+/// Parses a size range: `+10M` (at least), `-10M` (at most), `10M` (exactly) or `1M..10M`. `None` means unbounded; 0 is
+/// a valid bound.
 pub fn size_range(text: &str) -> Result<(Option<ByteCount>, Option<ByteCount>), Failure> {
     let size = |part: &str| {
         part.parse::<ByteCount>()

@@ -1,10 +1,10 @@
-//! JSON output, a contract with scripts that `docs/reference/json.md` lists: fields are added, never renamed or removed. The
-//! types of the library define most fields; commands add to them here.
+//! JSON output is a contract with scripts, described in `docs/reference/json.md`. Fields may be added, but never
+//! renamed or removed. The library's types define most fields; commands add more with [`With`].
 
 use serde::Serialize;
 use serde_json::Value;
 
-/// The fields of `extra`, a JSON object, and those of `object`.
+/// Serializes as one object with the fields of `extra` (a JSON object) and of `object`.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct With<T> {
     #[serde(flatten)]

@@ -15,7 +15,7 @@ const LINE_PERIOD: Duration = Duration::from_secs(10);
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Reading {
     pub name: String,
-    /// The bytes done; `None` before the transfer starts, when the name describes the progress.
+    /// The bytes transferred. `None` before the transfer starts; `name` then describes the progress.
     pub done: Option<u64>,
     /// The total number of bytes, if known.
     pub total: Option<u64>,

@@ -25,7 +25,7 @@ const NEVER_KEPT: [&str; 5] = [
     "hard links",
 ];
 
-/// Sets the executable bit for each class that may read.
+/// Sets the execute bit for each of owner, group and others that has the read bit.
 const fn executable(mode: u32) -> u32 {
     mode | ((mode & 0o444) >> 2)
 }
@@ -51,7 +51,7 @@ pub(crate) fn restore(local: &Path, metadata: &BTreeMap<String, String>) -> Resu
         }
         let file = File::open(local)?;
         let is_executable = metadata.get(EXECUTABLE).is_some_and(|value| value == TRUE);
-        // Without a time the mode was not stored either.
+        // If no time was stored, the mode was not stored either.
         if found.is_file() && (is_executable || metadata.contains_key(MODIFIED_NANOS)) {
             let mut permissions = found.permissions();
             let mode = permissions.mode();

@@ -1,5 +1,5 @@
-//! The common rule for commands on several items: check everything first and do nothing if a check fails. If only a
-//! part succeeds, exit with 9 and list both sides.
+//! The common rule for commands on several items: check everything first, and do nothing if a check fails. If only some
+//! items succeed, list the completed and the failed ones and exit with status 9.
 //!
 //! Invariant: memory use does not depend on the number of items. Failures are printed as they occur. A limited number
 //! of names is kept; the rest is counted.
@@ -10,12 +10,12 @@ use crate::output::console::Console;
 use crate::output::failure::{Failure, RUN_AGAIN};
 use proto::error::ErrorCode;
 
-/// The most names per side that are kept for the summary.
+/// The maximum number of completed names, and of failed names, kept for the summary.
 const NAMES_MAX: usize = 1000;
-/// The most names of completed items that are shown to a person.
+/// The maximum number of completed names printed in the text summary.
 const SHOWN_MAX: usize = 20;
 
-/// The number of parallel changes of names, if there are many: they share the servers' commits.
+/// The number of concurrent namespace changes in a large batch. Concurrent changes share Raft commits.
 const CHANGES_AT_ONCE: usize = 16;
 
 /// How many of `count` changes run in parallel. A few changes run one after the other, like separate commands.
@@ -29,7 +29,7 @@ pub(crate) struct BatchResult {
     /// The past participle for messages: `moved`, `deleted`, ...
     verb: &'static str,
     console: Console,
-    /// The options of this command, of which a suggested command needs some too.
+    /// The global options. A suggested retry command repeats some of them.
     options: Options,
     done: Names,
     failed: Names,
@@ -53,7 +53,7 @@ impl Names {
     }
 }
 
-/// The command that does the rest: `words`, the names of the failed items, and `last`, at the same installation.
+/// A command that retries the failed items on the same installation: `words`, then the items' names, then `last`.
 pub(crate) struct Retry<'a> {
     pub(crate) words: Vec<&'a str>,
     /// The profile that the remote paths name.
@@ -126,7 +126,9 @@ impl BatchResult {
             return;
         }
         let (name, Failure { message, code, .. }) = (self.console.name(name), failure);
-        self.console.warn(&format!("not {}: {name}: {message} [{code}]", self.verb));
+        // Many messages already begin with the name.
+        let subject = if message.starts_with(&format!("{name} ")) { String::new() } else { format!("{name}: ") };
+        self.console.warn(&format!("not {}: {subject}{message} [{code}]", self.verb));
     }
 
     /// The number of completed items.
@@ -139,9 +141,8 @@ impl BatchResult {
         self.done.count + self.failed.count
     }
 
-    /// Lists both sides if an item failed. The hint is the command `retry`, or to repeat the same command. Fails with
-    /// the failure itself if there was only one item, with the first failure if all items failed, otherwise with
-    /// `E_PARTIAL`.
+    /// Lists the completed and the failed items if any failed. Returns the first failure if no item succeeded, and
+    /// `E_PARTIAL` if some did. The hint of `E_PARTIAL` suggests `retry`, or running the same command again.
     pub(crate) fn end(mut self, retry: Option<Retry<'_>>) -> Result<(), Failure> {
         let total = self.count();
         if total > 1 {
@@ -159,7 +160,9 @@ impl BatchResult {
             Some(retry) => format!("for the rest: {}", retry.command(&self.options, &self.failed.kept)),
             None => RUN_AGAIN.to_owned(),
         };
-        let message = format!("{failed} of {total} were not {}; the first: {}", self.verb, first.message);
+        // Text output has just listed every failure, so only the JSON error repeats the first one.
+        let reason = if self.console.is_json() { format!("; the first: {}", first.message) } else { String::new() };
+        let message = format!("{failed} of {total} were not {}{reason}", self.verb);
         Err(Failure::of(ErrorCode::Partial, message).hint(hint).sides(self.done.kept, self.failed.kept))
     }
 
@@ -174,7 +177,7 @@ impl BatchResult {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        self.console.warn(&format!("{}: {}{more}", self.verb, shown.join(", ")));
+        self.console.message(&format!("{}: {}{more}", self.verb, shown.join(", ")));
     }
 }
 

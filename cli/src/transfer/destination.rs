@@ -72,7 +72,7 @@ pub(crate) async fn check_remote(client: &Client, to: &RemotePath, is_file: bool
 /// As [`check_remote`] for a local destination.
 pub(crate) fn check_local(to: &Path, meaning: Meaning, is_file: bool) -> Result<(), Failure> {
     let shown = to.display().to_string();
-    // Removes the trailing slash, with which the system does not find a file.
+    // Removes a trailing slash, which would make the lookup of a regular file fail.
     let to: std::path::PathBuf = to.components().collect();
     // If the target cannot be read, the write reports the error.
     match (std::fs::metadata(&to), meaning) {
@@ -112,7 +112,7 @@ pub(crate) fn check_distinct<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a s
 pub(crate) struct Pair {
     #[prost(string, tag = "1")]
     pub(crate) target: String,
-    /// The source as the user knows it.
+    /// The source as it is shown to the user.
     #[prost(string, tag = "2")]
     pub(crate) source: String,
     #[prost(bool, tag = "3")]

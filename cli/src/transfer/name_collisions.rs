@@ -1,9 +1,9 @@
 //! Detects names that the local file system cannot distinguish or store: they differ only by case or Unicode
 //! normalization, they are too long, or symbolic links make them one file.
 //!
-//! Which names are equal depends on the file system and may differ by directory. This module therefore tests it: it
-//! creates an empty file for every name in a scratch directory beside the targets, and a name that already exists
-//! there reveals a collision. It does so only if a first pair of names shows that the file system folds names at all.
+//! Which names are equal depends on the file system and may differ by directory, so this module probes for collisions.
+//! It creates an empty file for every name in a scratch directory beside the targets; a name that already exists there
+//! is a collision. The probe runs only if a test name shows that the file system folds case or Unicode forms.
 //!
 //! Invariant (P10): names collide only within one directory. The scratch directory therefore holds only the names of
 //! one directory and of its parents, and memory holds those of one path.
@@ -42,7 +42,7 @@ impl Scratch {
         loop {
             let folder = above.join(format!(".dbfs-names-{}-{number}", std::process::id()));
             match std::fs::create_dir(&folder) {
-                // A killed process left it behind, and process ids repeat, most of all in containers.
+                // A killed process left this directory behind. Process ids repeat, especially in containers.
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
                 made => return made.map(|()| Self(folder)),
             }
@@ -88,7 +88,7 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        // If the removal fails, an empty directory remains, whose name says what it was.
+        // If the removal fails, a harmless directory with a recognizable name remains.
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }
@@ -162,15 +162,16 @@ pub(crate) fn check(
     Ok(())
 }
 
-/// Resolves the symbolic links on the way to targets. Targets of one directory usually come together.
+/// Resolves the symbolic links in target paths. Caches the last directory, because consecutive targets usually share
+/// it.
 struct LinkResolver {
     base: PathBuf,
-    /// The directory of the last target, and where it is without links.
+    /// The directory of the last target, and its path with links resolved.
     last: (PathBuf, PathBuf),
 }
 
 impl LinkResolver {
-    /// The file to which a download to `target` writes, if links lead there.
+    /// The file that a download to `target` really writes; `None` if the path contains no link.
     fn follow(&mut self, target: &str) -> Option<PathBuf> {
         let path = self.base.join(target);
         let directory = common::disk::parent(&path);
@@ -186,7 +187,7 @@ impl LinkResolver {
     }
 }
 
-/// The absolute `path` without links, as far as it exists.
+/// Resolves the links in the existing part of the absolute `path`.
 fn without_links(path: &Path) -> PathBuf {
     let found = path.ancestors().find_map(|above| {
         let rest = path.strip_prefix(above).ok()?;
@@ -195,13 +196,13 @@ fn without_links(path: &Path) -> PathBuf {
     found.unwrap_or_else(|| path.to_owned())
 }
 
-/// Refuses targets, relative to `base`, that symbolic links lead to one file.
+/// Refuses targets, relative to `base`, that resolve to the same file through symbolic links.
 pub(crate) fn check_links<I: Iterator<Item = Result<String, Failure>>>(
     base: &Path,
     place: &SpoolPlace,
     targets: impl Fn() -> I,
 ) -> Result<(), Failure> {
-    // Without the directory there are no links in it.
+    // A directory that does not exist contains no links.
     let Ok(base) = base.canonicalize() else {
         return Ok(());
     };

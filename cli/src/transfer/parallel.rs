@@ -36,17 +36,17 @@ pub(crate) struct TransferOptions {
     #[arg(short, long)]
     pub(crate) recursive: bool,
     /// The number of files to transfer in parallel
-    // By default enough that small files do not wait for each other's commits.
+    // The default is high enough that small files do not wait for each other's commits.
     #[arg(short, long, value_name = "N", default_value_t = 16,
           value_parser = clap::value_parser!(u64).range(1..=PARALLEL_MAX))]
     pub(crate) jobs: u64,
-    /// With -r: only files that match this glob (repeatable)
+    /// With -r: transfer only files that match this glob (repeatable)
     #[arg(long, value_name = "GLOB")]
     include: Vec<String>,
-    /// With -r: no files that match this glob (repeatable)
+    /// With -r: skip files that match this glob (repeatable)
     #[arg(long, value_name = "GLOB")]
     exclude: Vec<String>,
-    /// Transfer the whole file again after an interruption
+    /// Restart an interrupted transfer from the beginning instead of resuming it
     #[arg(long)]
     pub(crate) no_resume: bool,
     /// Print what would be transferred
@@ -204,7 +204,7 @@ where
     let large = Semaphore::new(LARGE_AT_ONCE_MAX);
     let width = usize::try_from(parallel.clamp(1, PARALLEL_MAX)).unwrap_or(1);
     let width = width.min(chunks_at_once(context.options.bwlimit));
-    // An interruption ends the list, however long it is.
+    // An interruption stops reading the job list.
     let jobs = jobs.take_until(context.shutdown.triggered());
     let runs = jobs.enumerate().map(|(index, job)| {
         let (total, large, transfer) = (&total, &large, &transfer);
@@ -255,7 +255,7 @@ where
     Fut: Future<Output = Result<R, Failure>>,
 {
     let is_large = size.is_some_and(|size| size > LARGE_FROM.get());
-    // The semaphore is never closed, so that a permit always comes.
+    // The semaphore is never closed, so `acquire` cannot fail.
     let _permit = if is_large { large.acquire().await.ok() } else { None };
     if context.shutdown.is_triggered() {
         return Err(Failure::interrupted());
@@ -278,7 +278,7 @@ mod tests {
     use common::shutdown::Shutdown;
     use std::sync::atomic::AtomicUsize;
 
-    /// A job or a result that counts how many of its kind there are.
+    /// A job or result that counts its live instances.
     struct Counted(Arc<AtomicUsize>);
 
     impl Counted {

@@ -19,7 +19,7 @@ use crate::transfer::spool::{Reader, Spool, SpoolPlace};
 use client::Client;
 use client::names::{Entry, ListOptions};
 
-/// What to do with an entry below another one that is also named.
+/// How to treat an entry below a directory that is also a source.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Below {
     /// Returns it like any other entry.

@@ -47,8 +47,8 @@ pub(crate) struct ResumeFile {
     pub(crate) place: Arc<Place>,
 }
 
-/// The directory of the state files, if the environment provides one. An upload of a tree leaves it out: its
-/// files change during the upload and contain keys.
+/// The directory of the state files, if the environment provides one. Recursive uploads skip it, because its files
+/// change during the upload and contain keys.
 pub(crate) fn directory(context: &Context) -> Option<PathBuf> {
     let base = context.environment.xdg("XDG_STATE_HOME", ".local/state")?;
     Some(base.join("dbfs").join("uploads"))
@@ -73,7 +73,7 @@ impl ResumeStates {
     /// and no earlier run left a state. The earlier file may have been large, and its upload must be ended.
     pub(crate) fn of(&self, local: &Path, to: &RemotePath) -> Option<ResumeFile> {
         let place = self.0.as_ref()?;
-        // A link may lead elsewhere than in the earlier run, whose upload is then found all the same.
+        // Symbolic links are not resolved, so the earlier upload is found even if a link's target has changed.
         let whole = std::path::absolute(local).ok()?;
         let mut name = blake3::Hasher::new();
         name.update(place.identity.as_bytes());

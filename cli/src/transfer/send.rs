@@ -82,7 +82,7 @@ async fn resume(
             result?
         }
     };
-    // If this check fails, the next run needs the state: without it, it would store the file a second time.
+    // If this check fails, the state must be kept. Without it, the next run would store the file a second time.
     if receipt.already_published && !is_current(client, &receipt).await? {
         let path = &receipt.path;
         return Ok(ResumeResult::Restart(format!("an earlier run stored it, but {path} does not show that any more")));

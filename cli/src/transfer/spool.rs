@@ -187,7 +187,7 @@ pub(crate) struct Reader<T> {
     /// Bytes of that block that were read before it was written to the file.
     taken: usize,
     block: Bytes,
-    /// Whether a read has failed. Nothing follows the error, so that no caller reads on for ever.
+    /// Whether a read has failed. The iterator then ends, so that no caller loops forever.
     is_broken: bool,
     of: PhantomData<fn() -> T>,
 }

@@ -1,5 +1,5 @@
-//! The plan of an upload: its sources, and the files below them, which are found while the first ones are already
-//! sent.
+//! The plan of an upload: its sources and the files below them. The first files are sent while the walk still finds
+//! others.
 //!
 //! Invariants: the sources are checked before any transfer, and no two have the same target. Files of different
 //! sources therefore never collide, and no check needs the whole tree. Memory use does not depend on the size of the
@@ -26,7 +26,7 @@ use crate::transfer::spool::{Reader, Spool, SpoolPlace};
 use crate::transfer::walk::{Found, Kind, Walk, own_name};
 use client::{Client, Error};
 
-/// The most targets that are checked before any transfer.
+/// The maximum number of targets that are checked before any transfer.
 const ROOTS_CHECKED_MAX: usize = 64;
 
 #[derive(Clone, Debug)]
@@ -37,7 +37,7 @@ pub(crate) struct Item {
 }
 
 impl Item {
-    /// The local file as the user knows it; `-` for stdin.
+    /// The local file as it is shown to the user; `-` for stdin.
     pub(crate) fn source(&self) -> String {
         self.local.as_deref().map_or_else(|| "-".to_owned(), |local| local.display().to_string())
     }
@@ -56,8 +56,8 @@ pub(crate) enum Work {
     Refused(Failure),
 }
 
-/// Everything to upload. The first files are sent while the walk continues, so that a list of all files costs neither
-/// time nor memory.
+/// Everything to upload. Files are sent while the walk continues, so the upload neither waits for a complete list nor
+/// holds one in memory.
 pub(crate) struct UploadPlan {
     /// Whether there may be more than one file.
     pub(crate) is_several: bool,
@@ -90,7 +90,7 @@ pub(crate) async fn roots(
     for source in sources {
         let is_stdin = source == "-";
         if is_stdin && meaning == Meaning::Into {
-            return Err(Failure::usage("stdin has no name that could be kept")
+            return Err(Failure::usage("stdin has no file name, so the destination cannot be a directory")
                 .hint("name the target itself, for example /me/dir/name"));
         }
         let path = Path::new(source);

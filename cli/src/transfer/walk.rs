@@ -247,7 +247,7 @@ impl Walk<'_> {
             above.is_ok_and(|above| (above.dev(), above.ino()) == (found.dev(), found.ino()))
         };
         if found.is_dir() && Path::new(directory).ancestors().any(is_found) {
-            return Err(std::io::Error::other("the link leads to a directory that it is in"));
+            return Err(std::io::Error::other("the link points to one of its own parent directories"));
         }
         Ok(found)
     }

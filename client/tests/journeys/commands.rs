@@ -26,7 +26,7 @@ async fn a_login_that_cannot_be_saved_counts_for_the_command() {
     std::fs::remove_file(&lock).unwrap();
     std::fs::create_dir(&lock).unwrap();
     let ended = user.dbfs(&["whoami", "--json"]).await;
-    assert!(ended.err.contains("counts for this command only"), "{ended:?}");
+    assert!(ended.err.contains("applies only to this command"), "{ended:?}");
     let said = ended.done();
     let said: Value = serde_json::from_str(&said).unwrap();
     assert_eq!(said["name"], "me");

@@ -335,7 +335,7 @@ async fn a_pattern_restores_what_can_be_restored() {
     let ended = user.dbfs(&["trash", "restore", "/me/*"]).await;
     ended.fails(9, "E_PARTIAL");
     assert_eq!(ended.out, "/me/a  restored\n/me/c  restored\n");
-    assert!(ended.err.contains("not restored: /me/b: /me/b exists already [E_EXISTS]"), "{ended:?}");
+    assert!(ended.err.contains("not restored: /me/b exists already [E_EXISTS]"), "{ended:?}");
     assert_eq!(user.remote_files(), ["/me/a", "/me/b", "/me/c"]);
 }
 

@@ -1,7 +1,7 @@
-//! `dbfs apply`: gives an installation the users and buckets that a file names.
+//! `dbfs apply`: creates and updates users and buckets to match a file.
 //!
-//! Invariant: what the file does not name stays as it is, and applying it again changes nothing. Everything that can be
-//! checked is checked before the first change.
+//! Invariant: anything that the file does not mention is left unchanged, and applying the file again changes nothing.
+//! All possible checks run before the first change.
 
 mod plan;
 mod wanted;
@@ -24,21 +24,22 @@ use crate::transfer::batch::BatchResult;
 use plan::{Action, Change, Kind, Step, plan};
 use wanted::Wanted;
 
-/// Creates and changes users and buckets as a file says (admin).
+/// Creates and updates users and buckets to match a YAML file (admin).
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
-The file, with every key:
+An example file with every key:
   users:
     - name: ada
-      password_file: ada.password    # its first line; only read when the user is created
-      generate_password: true        # write a random one there if there is no such file
-      role: admin                    # or user; only when the user is created
+      password_file: ada.password    # read only when the user is created
+      generate_password: true        # create password_file if it is missing
+      role: admin                    # or user
       quota: 500GiB                  # or none
       enabled: true
-  buckets:                           # each user has one of the same name
+  buckets:                           # each user has a bucket of the same name
     - name: ada
       copies: 3
-What the file does not name stays as it is. password_file is relative to the directory of the file.")]
+Users, buckets and settings that the file does not mention are left unchanged. password_file is relative to \
+the directory of the YAML file, and its first line is the password.")]
 pub struct Args {
     /// The file (YAML), or - for stdin
     #[arg(short, long, value_name = "FILE")]
@@ -69,7 +70,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let client = &connection.client;
     let caller = client.whoami().await?;
     if caller.role != Role::Admin {
-        return Err(Failure::of(ErrorCode::Denied, format!("'{}' is no administrator", caller.name)));
+        return Err(Failure::of(ErrorCode::Denied, format!("'{}' is not an administrator", caller.name)));
     }
     let (users, buckets) = (client.list_users().await?, client.list_buckets().await?);
     let steps = plan(&wanted, &label, &users, &buckets, &caller.name)?;
@@ -80,10 +81,10 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
     let mut result = BatchResult::new(context, "applied");
     for step in &steps {
-        // Those of users come before those of buckets.
+        // Steps for users come before steps for buckets, so the user's step takes the password.
         let password = passwords.remove(step.name.as_str());
         let done = execute(client, step, password, &context.seams.random).await;
-        // Without servers, each further step would only wait for them again.
+        // If the servers are unreachable, every remaining step would time out too.
         let is_cut_off = done.as_ref().is_err_and(|failure| failure.retryable);
         result.add(&step.title(), done, |()| print(context, step, false))?;
         if is_cut_off {
@@ -102,10 +103,10 @@ fn read_stdin() -> Result<String, Failure> {
     Ok(text)
 }
 
-/// The password of a user who is to be created.
+/// The password of a new user.
 enum Password {
     Known(String),
-    /// It is generated and written to this file first, so that it is never lost.
+    /// The password is generated and written to this file before the user is created, so that it cannot be lost.
     Missing(PathBuf),
 }
 
@@ -126,7 +127,7 @@ fn passwords<'a>(wanted: &'a Wanted, steps: &[Step], directory: &Path) -> Result
     .collect()
 }
 
-/// Makes the changes of `step`. Each of them may be repeated.
+/// Applies the changes of `step`. Each change is idempotent.
 async fn execute(client: &Client, step: &Step, password: Option<Password>, random: &Random) -> Result<(), Failure> {
     let name = &step.name;
     if let Some(password) = password {
@@ -147,7 +148,7 @@ async fn execute(client: &Client, step: &Step, password: Option<Password>, rando
     let is_new = step.action == Action::Create;
     for change in &step.changes {
         match *change {
-            // A new user was created with them.
+            // `create_user` has already set these.
             Change::Role { .. } | Change::QuotaBytes { .. } if is_new => {}
             Change::Role { to, .. } => drop(client.set_role(name, to).await?),
             Change::QuotaBytes { to, .. } => drop(client.set_quota(name, to.map(ByteCount::new)).await?),

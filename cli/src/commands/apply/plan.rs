@@ -1,4 +1,4 @@
-//! What `dbfs apply` has to do: the differences between the file and the installation. Pure.
+//! Computes the differences between the file of `dbfs apply` and the installation. Performs no I/O.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ pub(super) enum Kind {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Action {
-    /// It does not exist yet. `changes` begin at what a new one has.
+    /// The user or bucket does not exist yet. `changes` are relative to the defaults.
     Create,
     Change,
     Unchanged,
@@ -60,7 +60,7 @@ impl Change {
     }
 }
 
-/// What an account has that the file can name.
+/// The account settings that the file can specify.
 #[derive(Clone, Copy)]
 struct Account {
     role: Role,
@@ -68,8 +68,8 @@ struct Account {
     enabled: bool,
 }
 
-/// Compares `wanted` with the `users` and `buckets` of the installation. `caller` is the administrator who applies it.
-/// Errors: the file wants what cannot be done. Nothing is done then.
+/// Compares `wanted` with the `users` and `buckets` of the installation. `caller` is the administrator who applies the
+/// file. Fails if the file requests an impossible change.
 pub(super) fn plan(
     wanted: &Wanted,
     file: &str,
@@ -84,7 +84,7 @@ pub(super) fn plan(
         let name = user.name.value.as_str();
         let known = users.get(name);
         if user.enabled == Some(false) && name == caller {
-            return Err(at(file, &user.name, "you apply the file as this user, who would be disabled"));
+            return Err(at(file, &user.name, "you are logged in as this user, who would be disabled"));
         }
         if known.is_none() && user.password_file.is_none() {
             return Err(at(file, &user.name, "the user does not exist yet, and needs a password_file"));
@@ -93,7 +93,7 @@ pub(super) fn plan(
             return Err(at(
                 file,
                 &user.name,
-                "you apply the file as this user, who would be no administrator any more",
+                "you are logged in as this user, who would no longer be an administrator",
             ));
         }
         let new = Account { role: Role::User, quota: None, enabled: true };
@@ -105,7 +105,7 @@ pub(super) fn plan(
         let is_made = wanted.users.iter().any(|user| user.name.value == name);
         let known = copies.get(name).copied();
         if known.is_none() && !is_made {
-            return Err(at(file, &bucket.name, "there is no such bucket: it is created with the user of its name"));
+            return Err(at(file, &bucket.name, "there is no such bucket: a bucket is created with the user of the same name"));
         }
         let from = known.unwrap_or(COPIES_DEFAULT);
         let to = bucket.copies.unwrap_or(from);

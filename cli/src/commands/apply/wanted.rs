@@ -1,4 +1,4 @@
-//! The file of `dbfs apply`: the users and buckets that an installation should have.
+//! The input file of `dbfs apply`: the desired users and buckets.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -20,7 +20,7 @@ pub(super) struct Wanted {
     pub(super) buckets: Vec<WantedBucket>,
 }
 
-/// A user. What is `None` stays as it is.
+/// A desired user. Fields that are `None` are left unchanged.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct WantedUser {
@@ -28,14 +28,14 @@ pub(super) struct WantedUser {
     pub(super) role: Option<Role>,
     pub(super) quota: Option<Quota>,
     pub(super) enabled: Option<bool>,
-    /// The file with the password that the user gets when it is created. An existing user keeps its password.
+    /// The file with the initial password. An existing user's password is not changed.
     pub(super) password_file: Option<PathBuf>,
-    /// Whether a password is generated and written to that file if there is none.
+    /// Whether to generate a password and write it to `password_file` if that file does not exist.
     #[serde(default)]
     pub(super) generate_password: bool,
 }
 
-/// A bucket, which exists as long as the user of its name. What is `None` stays as it is.
+/// A desired bucket. A bucket exists as long as the user of the same name. Fields that are `None` are left unchanged.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct WantedBucket {
@@ -44,8 +44,8 @@ pub(super) struct WantedBucket {
 }
 
 impl Wanted {
-    /// Parses the `text` of the file that messages call `file`.
-    /// Errors: `E_CONFIG`, with the line, for what is no YAML, unknown keys, wrong values and contradictions.
+    /// Parses `text`. `file` is the file name used in messages.
+    /// Errors: `E_CONFIG` with the line number, for invalid YAML, unknown keys, invalid values and contradictions.
     pub(super) fn parse(text: &str, file: &str) -> Result<Self, Failure> {
         let wanted: Self = config::parse(text).map_err(|reason| invalid(format!("{file}: {reason}")))?;
         check_distinct("user", file, wanted.users.iter().map(|user| &user.name))?;
@@ -69,7 +69,7 @@ fn invalid(message: String) -> Failure {
     Failure::of(ErrorCode::Config, message).hint("`dbfs apply --help` shows an example with every key")
 }
 
-/// A contradiction in the entry with this `name`.
+/// The error for an invalid entry called `name`.
 pub(super) fn at(file: &str, name: &Spanned<String>, reason: &str) -> Failure {
     invalid(format!("{file}: {}: {reason} at line {}", name.value, name.referenced.line()))
 }

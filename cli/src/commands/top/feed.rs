@@ -1,4 +1,4 @@
-//! Where the figures come from: the request of `dbfs status`, and a login for it.
+//! Fetches the status for `dbfs top`, and logs in when necessary.
 
 use client::names::Installation;
 
@@ -16,7 +16,7 @@ impl Feed {
         Self { context, connection: None }
     }
 
-    /// Asks for the status. Logs in first if there is no login, or if it has ended and the profile can.
+    /// Requests the status. Logs in first if there is no login yet, or if it has expired and the profile can renew it.
     pub(super) async fn status(&mut self) -> Result<Installation, Failure> {
         if let Some(connection) = &self.connection {
             match connection.client.status().await {

@@ -1,6 +1,7 @@
 //! `dbfs top`: shows the installation live on the terminal, or once as text.
 //!
-//! The figures are those of `dbfs status`. `view.rs` makes lines of them, which `screen.rs` draws and this file prints.
+//! The data is the same as for `dbfs status`. `view.rs` formats it as lines, which `screen.rs` draws or this file
+//! prints.
 
 mod feed;
 mod screen;
@@ -14,19 +15,23 @@ use crate::output::failure::Failure;
 use feed::Feed;
 use view::{Line, Order};
 
-/// Shows health, load, space, nodes and repair live, until q is pressed.
+/// Shows a live view of health, load, space, nodes and repair.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
-Keys: q, Esc or Ctrl-C quit; s sorts the nodes by disk, CPU, memory or writes; arrows, PgUp, PgDn, Home and End scroll.
-Without a terminal it prints the same once, as with --once.")]
+Keys:
+  q, Esc, Ctrl-C                 quit
+  s                              sort nodes by disk, CPU, memory or writes
+  arrows, PgUp, PgDn, Home, End  scroll
+
+If stdout is not a terminal, the command behaves as with --once.")]
 pub struct Args {
-    /// Print it once, as text
+    /// Print the view once as text, and exit
     #[arg(long)]
     once: bool,
 }
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    // Without an installation there is nothing to wait for.
+    // Fails at once if no installation is configured, instead of waiting for one.
     context.target(None)?;
     let console = &context.console;
     if console.is_screen() && !console.is_json() && !args.once {

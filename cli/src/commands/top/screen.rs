@@ -1,7 +1,7 @@
-//! The terminal of `dbfs top`: draws, and reacts to keys, new figures and the passing of time.
+//! The interactive screen of `dbfs top`. Redraws on key presses, status updates and timer ticks.
 //!
-//! Invariant: the terminal is restored however the command ends. [`Terminal`] does it when it is dropped, and a panic
-//! before it prints its message.
+//! Invariant: the terminal is restored however the command exits. [`Terminal`] restores it on drop, and the panic hook
+//! restores it before printing the message.
 
 use std::io;
 use std::pin::pin;
@@ -28,14 +28,14 @@ use crate::output::console::{Colour, Console};
 use crate::output::failure::Failure;
 use crate::output::human;
 
-/// Between an answer and the next question.
+/// The delay between a status response and the next request.
 const PERIOD: Duration = Duration::from_secs(2);
-/// How often ages are drawn anew.
+/// How often the displayed ages are redrawn.
 const TICK: Duration = Duration::from_secs(1);
-/// How soon the thread that reads the keyboard notices the end.
+/// The poll timeout of the keyboard thread, which bounds how long it takes to exit.
 const KEY_WAIT_MAX: Duration = Duration::from_millis(250);
 const KEYS_MAX: usize = 64;
-/// How far an arrow scrolls sideways.
+/// The number of columns that an arrow key scrolls horizontally.
 const COLUMNS_AT_ONCE: usize = 8;
 
 pub(super) async fn run(context: &Context) -> Result<(), Failure> {
@@ -74,7 +74,7 @@ struct Terminal(DefaultTerminal);
 impl Terminal {
     fn open() -> Result<Self, Failure> {
         ratatui::try_init().map(Self).map_err(|error| {
-            // A part of it may have been done.
+            // The initialization may have partly succeeded.
             let _ = ratatui::try_restore();
             Failure::output(&error)
         })
@@ -83,12 +83,13 @@ impl Terminal {
 
 impl Drop for Terminal {
     fn drop(&mut self) {
-        // A terminal that is gone needs no restoring.
+        // A closed terminal does not need to be restored.
         let _ = ratatui::try_restore();
     }
 }
 
-/// Reads the keyboard on a thread of its own, because that blocks. An event that is no key only has the screen drawn anew.
+/// Reads the keyboard on a separate thread, because reading blocks. Events other than key presses only trigger a
+/// redraw.
 fn keys() -> mpsc::Receiver<io::Result<Option<KeyEvent>>> {
     let (sender, keys) = mpsc::channel(KEYS_MAX);
     let next = || match event::poll(KEY_WAIT_MAX)? {
@@ -119,28 +120,27 @@ enum Pressed {
     Other,
 }
 
-/// What is on the screen.
+/// The state of the screen.
 #[derive(Debug, Default)]
 struct Screen {
     installation: Option<Installation>,
     throughput: Option<Throughput>,
     history: History,
-    /// Why there are no newer figures.
+    /// Why the last status request failed.
     failure: Option<String>,
-    /// When the last figures came, or the command began.
+    /// When the last status arrived, or when the command started.
     since: Instant,
     order: Order,
     /// The first line and column of the body that are shown.
     top: usize,
     left: usize,
-    /// The lines of the body that fit.
+    /// The number of body lines that fit on the screen.
     page: usize,
     has_colour: bool,
 }
 
 impl Screen {
-    /// Takes in a new status.
-    /// Errors: it cannot succeed later.
+    /// Applies the result of a status request. Fails if the request failed and is not retryable.
     fn update(&mut self, update: Result<Installation, Failure>, now: Instant) -> Result<(), Failure> {
         match update {
             Ok(installation) => {
@@ -163,7 +163,7 @@ impl Screen {
             KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => return Pressed::Interrupt,
             KeyCode::Char('q') | KeyCode::Esc => return Pressed::Quit,
             KeyCode::Char('s') => self.order = self.order.next(),
-            // Drawing corrects what is too far.
+            // `draw` clamps the scroll position.
             KeyCode::Up | KeyCode::Char('k') => self.top = self.top.saturating_sub(1),
             KeyCode::Down | KeyCode::Char('j') => self.top = self.top.saturating_add(1),
             KeyCode::PageUp => self.top = self.top.saturating_sub(self.page),
@@ -195,7 +195,7 @@ impl Screen {
         self.draw_lines(frame, bottom, &[vec![Cell { text: keys, colour: Some(Colour::Dim) }]], 0);
     }
 
-    /// The headline, and whether it is of now.
+    /// The headline, with a notice if the status is stale or missing.
     fn head(&self, now: Instant, width: usize) -> Vec<Line> {
         let mut head = Vec::new();
         head.extend(self.installation.as_ref().map(|installation| view::headline(installation, self.throughput)));
@@ -209,7 +209,7 @@ impl Screen {
         head
     }
 
-    /// Draws `lines` from the column `left` on.
+    /// Draws `lines`, starting at column `left`.
     fn draw_lines(&self, frame: &mut Frame<'_>, area: Rect, lines: &[Line], left: usize) {
         let span = |cell: &Cell| Span::styled(human::plain(&cell.text), self.style(cell.colour));
         let shown = lines.iter().take(area.height.into());
@@ -230,7 +230,7 @@ impl Screen {
     }
 }
 
-/// A number of lines or columns, as the terminal counts them.
+/// Converts a line or column count to the terminal's `u16`, saturating.
 fn number(count: usize) -> u16 {
     u16::try_from(count).unwrap_or(u16::MAX)
 }
@@ -249,7 +249,7 @@ mod tests {
         Instant::new(Duration::from_secs(seconds))
     }
 
-    /// What a terminal of this size shows at `now`.
+    /// Renders the screen at `now` on a terminal of this size.
     fn shown(screen: &mut Screen, (width, height): (u16, u16), now: Instant) -> String {
         let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
         terminal.draw(|frame| screen.draw(frame, now)).unwrap();
@@ -258,7 +258,7 @@ mod tests {
         lines.map(|line| line.trim_end().to_owned() + "\n").collect()
     }
 
-    /// As an administrator sees it.
+    /// An installation with the load figures that administrators see.
     fn loaded() -> Installation {
         let mut installation = installation();
         let cluster = &mut installation.clusters[0];
@@ -361,7 +361,7 @@ mod tests {
         screen.update(Err(silent()), at(25)).unwrap();
         let text = shown(&mut screen, (80, 24), at(33));
         assert!(text.contains("healthy") && text.contains("no answer for 20s"), "{text}");
-        // Users who are no administrators see no load.
+        // Only administrators see the load.
         assert!(text.contains("alpha-3 ") && !text.contains("CPU"), "{text}");
         screen.update(Ok(installation()), at(34)).unwrap();
         assert!(!shown(&mut screen, (80, 24), at(34)).contains("no answer"));

@@ -1,4 +1,4 @@
-//! How much was stored of late: the difference between two statuses of the installation.
+//! Computes the recent write throughput from the difference between two statuses.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -9,10 +9,10 @@ use common::time::Instant;
 
 use crate::output::human;
 
-/// The rate is that of the last while.
+/// The period over which the rate is averaged.
 const WINDOW: Duration = Duration::from_secs(10);
 
-/// What was stored within a time. What was deleted meanwhile is subtracted, so that this is a lower bound.
+/// The growth of the stored data over a period. Deletions reduce it, so it is a lower bound on the write throughput.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Throughput {
     bytes: u64,
@@ -32,7 +32,7 @@ impl fmt::Display for Throughput {
 pub(super) struct History(VecDeque<(Instant, u64, u64)>);
 
 impl History {
-    /// Adds a status. Returns the throughput since the oldest one that is kept, if there is an earlier one.
+    /// Records a status. Returns the throughput since the oldest retained status, or `None` for the first one.
     pub(super) fn add(&mut self, now: Instant, installation: &Installation) -> Option<Throughput> {
         let (bytes, files) = (installation.size.get(), installation.files);
         self.0.push_back((now, bytes, files));

@@ -1,4 +1,5 @@
-//! What `dbfs top` shows, as lines of coloured cells: drawn on a terminal, or printed as text. Pure.
+//! The content of `dbfs top`, as lines of coloured cells that are drawn on a terminal or printed as text. Performs no
+//! I/O.
 
 use client::names::{ClusterState, DiskInfo, Installation, Load, Member, NodeInfo, NodeState, Replication};
 use common::units::ByteCount;
@@ -10,9 +11,9 @@ use crate::output::console::Colour;
 use crate::output::human;
 use client::health;
 
-/// Disks above this share are shown as nearly full.
+/// Disks above this usage are highlighted as nearly full.
 const FULL_PERMILLE: u64 = 900;
-/// Processors and memory above this share are shown as busy.
+/// CPU and memory usage above this value is highlighted.
 const BUSY_PERMILLE: u32 = 900;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -45,7 +46,7 @@ impl Order {
         }
     }
 
-    /// The larger, the earlier a node comes.
+    /// The sort key. Nodes with larger keys come first.
     fn key(self, load: &Load) -> u64 {
         match self {
             Self::Cluster => 0,
@@ -65,7 +66,7 @@ fn coloured(colour: Colour, text: impl Into<String>) -> Cell {
     Cell { text: text.into(), colour: Some(colour) }
 }
 
-/// The health, what is stored and what is being done, in one line.
+/// One line with the health, the stored data and the current activity.
 pub(super) fn headline(installation: &Installation, throughput: Option<Throughput>) -> Line {
     let (health, _) = health::assess(installation);
     let mut text = format!("  {}", status::contents(installation));
@@ -158,7 +159,7 @@ fn clusters(installation: &Installation, sees_load: bool) -> Vec<Line> {
     rows
 }
 
-/// A number that should be 0: chunks that lack copies, or requests that wait for their admission.
+/// Formats a count that should be 0: under-replicated chunks, or queued requests.
 fn backlog(count: u64) -> Cell {
     match count {
         0 => plain("0"),
@@ -221,7 +222,7 @@ fn nodes(installation: &Installation, order: Order, sees_load: bool) -> Vec<Line
 
 fn node(node: &NodeInfo, cluster: &str, leader: Option<&String>) -> Line {
     let state = match (node.state, node.member.replication) {
-        // It serves, but its copy of the metadata is behind.
+        // The node serves data, but its replica of the metadata may lag.
         (NodeState::Live, Replication::UpToDate) => plain("live"),
         (NodeState::Live, other) => coloured(Colour::Yellow, replication(other, &node.member)),
         (state @ (NodeState::Dead | NodeState::Gone), _) => coloured(Colour::Red, human::word(&state)),
