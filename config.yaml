@@ -111,8 +111,8 @@ supernode:
     # Total size of inline files. Above 90 % of it, the oldest move to the clusters; at the limit, new files go there
     # directly.
     inline_total_bytes_max: 4 GiB
-    # Chunk size of new uploads: a power of two from 64 KiB to 64 MiB. A file has at most 65,536 chunks. Stored files keep
-    # their chunk size. Use the same value on all supernodes: an upload fails if the size changes while it is open.
+    # Chunk size of new uploads: a power of two from 64 KiB to 64 MiB. A file has at most 65,536 chunks. Stored files
+    # keep their chunk size. Use the same value on all supernodes: an upload fails if the size changes while it is open.
     chunk_bytes: 64 MiB
     # Free space to keep under data_dir, so that deletions can be persisted when the disk is full. If any voting
     # supernode has less, the group refuses all commands that add data.

@@ -190,7 +190,10 @@ impl Context {
             if self.needs_login(client, profile).await? {
                 let login = client.login(&profile.user, password).await?;
                 if let Err(failure) = self.remember(name, &login) {
-                    self.console.warn(&format!("cannot save the new login, so it applies only to this command: {}", failure.message));
+                    self.console.warn(&format!(
+                        "cannot save the new login, so it applies only to this command: {}",
+                        failure.message
+                    ));
                 }
             }
             return Ok(());

@@ -90,7 +90,9 @@ pub struct Options {
 fn bandwidth(text: &str) -> Result<ByteCount, String> {
     let rate: ByteCount = text.parse().map_err(|error| format!("{error}"))?;
     if rate < BYTES_PER_SECOND_MIN {
-        return Err(format!("must be at least {BYTES_PER_SECOND_MIN}, because slower transfers are treated as stalled"));
+        return Err(format!(
+            "must be at least {BYTES_PER_SECOND_MIN}, because slower transfers are treated as stalled"
+        ));
     }
     Ok(rate)
 }

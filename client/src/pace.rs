@@ -49,8 +49,8 @@ impl Pace {
     }
 }
 
-/// Runs `work` for each of `items`, at most `most` at once and fewer on a slow link. `done` takes each result and returns
-/// the number of bytes that were moved for it. The first error aborts the work in flight.
+/// Runs `work` for each of `items`, at most `most` at once and fewer on a slow link. `done` takes each result and
+/// returns the number of bytes that were moved for it. The first error aborts the work in flight.
 pub(crate) async fn run_paced<T, R, F>(
     clock: &Clock,
     most: usize,

@@ -92,8 +92,8 @@ common::settings! {
         pub chunk_tries_max: u32 = 8,
         /// The timeout of a control call. After it the client tries another server.
         pub call_timeout: Duration = Duration::from_secs(10),
-        /// The retry deadline of a control call while no transfer of this client has moved bytes yet: no further attempt
-        /// begins after it. Consecutive calls share it, so that a command fails soon if there is no quorum.
+        /// The retry deadline of a control call while no transfer of this client has moved bytes yet: no further
+        /// attempt begins after it. Consecutive calls share it, so that a command fails soon if there is no quorum.
         pub give_up_after: Duration = Duration::from_secs(7),
         /// Replaces `give_up_after` once a transfer of this client has moved bytes, and while servers are busy or
         /// accept connections without answering.

@@ -61,7 +61,10 @@ impl Network {
         match std::fs::read_to_string("/proc/sys/net/ipv4/tcp_available_congestion_control") {
             _ if name.is_empty() => Ok(None),
             Ok(known) if !known.split_whitespace().any(|known| known == name) => {
-                let message = format!("network.congestion_control: '{name}' is not available; the kernel offers: {}", known.trim());
+                let message = format!(
+                    "network.congestion_control: '{name}' is not available; the kernel offers: {}",
+                    known.trim()
+                );
                 Err(Failure::of(ErrorCode::Config, message))
             }
             _ => Ok(Some(name.clone())),

@@ -8,7 +8,20 @@
 const GROUPS: [(&str, &[&str]); 5] = [
     (
         "Files",
-        &["upload", "download", "list", "search", "cat", "stat", "update", "mv", "mkdir", "delete", "trash", "placement"],
+        &[
+            "upload",
+            "download",
+            "list",
+            "search",
+            "cat",
+            "stat",
+            "update",
+            "mv",
+            "mkdir",
+            "delete",
+            "trash",
+            "placement",
+        ],
     ),
     ("Access", &["login", "logout", "whoami", "user", "bucket", "apply"]),
     ("Cluster", &["status", "top", "leader", "node", "cluster", "heal", "rebalance", "scrub"]),
@@ -21,8 +34,8 @@ pub(crate) fn with_groups(command: clap::Command) -> clap::Command {
     let style = *command.get_styles().get_header();
     let mut template = String::from("{about-with-newline}\n{usage-heading} {usage}\n\n");
     for (heading, names) in GROUPS {
-        let mut group = keep_only(command.clone(), names)
-            .help_template(format!("{style}{heading}:{style:#}\n{{subcommands}}"));
+        let mut group =
+            keep_only(command.clone(), names).help_template(format!("{style}{heading}:{style:#}\n{{subcommands}}"));
         template.push_str(&group.render_help().ansi().to_string());
         template.push('\n');
     }

@@ -143,9 +143,7 @@ fn answer<B>(request: &Request<B>, sources: &Sources) -> hyper::http::Result<Res
             Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
         },
         (&Method::GET | &Method::HEAD, "/livez" | "/healthz") => (StatusCode::OK, "ok\n".to_owned()),
-        (&Method::GET | &Method::HEAD, "/readyz") => {
-            probe(sources.readiness.is_ready(), "the process is not ready\n")
-        }
+        (&Method::GET | &Method::HEAD, "/readyz") => probe(sources.readiness.is_ready(), "the process is not ready\n"),
         (&Method::GET | &Method::HEAD, "/quorumz") => {
             probe(sources.readiness.has_quorum(), "the Raft group of the process has no quorum\n")
         }

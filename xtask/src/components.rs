@@ -28,7 +28,8 @@ pub(crate) fn of_dashboards(dashboards: &Files) -> Files {
     })
 }
 
-/// A component with one object for each of `sources`. `object` gets the file's name without its extension, and its text.
+/// A component with one object for each of `sources`. `object` gets the file's name without its extension, and its
+/// text.
 fn component(purpose: &str, sources: &Files, object: impl Fn(&str, &str) -> String) -> Files {
     let mut files = Files::new();
     let mut index = format!("{HEADER}# {purpose}\n");

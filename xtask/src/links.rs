@@ -25,7 +25,9 @@ pub(crate) fn check(tree: &Tree) -> Vec<String> {
                 Some(_) if !tree.root.join(BOOK).join(&target).is_file() => {
                     find("is not in the book: link it from book/")
                 }
-                Some(file) if !heading.is_empty() && !anchors(&file.text).contains(heading) => find("matches no heading"),
+                Some(file) if !heading.is_empty() && !anchors(&file.text).contains(heading) => {
+                    find("matches no heading")
+                }
                 Some(_) => {}
             }
             if page.path == SUMMARY {
@@ -35,7 +37,8 @@ pub(crate) fn check(tree: &Tree) -> Vec<String> {
     }
     let pages = files.iter().filter(|(place, page)| place.ends_with(".md") && page.path != SUMMARY);
     let missing = pages.filter(|(place, _)| !chapters.contains(*place) && !place.starts_with(TESTS));
-    findings.extend(missing.map(|(_, page)| format!("{}: is not a chapter of the book: add it to {SUMMARY}", page.path)));
+    findings
+        .extend(missing.map(|(_, page)| format!("{}: is not a chapter of the book: add it to {SUMMARY}", page.path)));
     findings
 }
 

@@ -3,6 +3,7 @@
 use crate::tree::{SourceFile, Tree};
 
 const PRODUCT_LINES_MAX: usize = 600;
+const COLUMNS_MAX: usize = 120;
 const HEADER_FROM_LINES: usize = 120;
 
 /// File names that say nothing about the file's content.
@@ -34,7 +35,7 @@ const FOREIGN_WORDS: [&str; 4] =
 
 /// All findings, one line each: `path:line: what is wrong`.
 pub(crate) fn check(tree: &Tree) -> Vec<String> {
-    let rules: [fn(&SourceFile) -> Vec<String>; 9] = [
+    let rules: [fn(&SourceFile) -> Vec<String>; 10] = [
         long_files,
         missing_headers,
         empty_names,
@@ -44,6 +45,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<String> {
         impure_core,
         foreign_words,
         code_literals,
+        long_comments,
     ];
     let each =
         tree.files.iter().filter(|file| !file.is_generated()).flat_map(|file| rules.iter().flat_map(|rule| rule(file)));
@@ -121,9 +123,15 @@ fn foreign_words(file: &SourceFile) -> Vec<String> {
     findings(file, file.path != "Cargo.lock", bad, "do not name a registry host")
 }
 
+/// rustfmt does not wrap comments.
+fn long_comments(file: &SourceFile) -> Vec<String> {
+    let bad = |line: &str| line.trim_start().starts_with("//") && line.chars().count() > COLUMNS_MAX;
+    findings(file, file.is_rust() || file.path.ends_with(".proto"), bad, "wrap comments at 120 columns")
+}
+
 fn code_literals(file: &SourceFile) -> Vec<String> {
     let applies = file.is_rust() && !file.is_test() && file.path != "proto/src/error/code.rs";
-    findings(file, applies, |line| line.contains(concat!('"', "E_")), "use proto::error::ErrorCode, not its text")
+    findings(file, applies, |line| line.contains(concat!('"', 'E', '_')), "use proto::error::ErrorCode, not its text")
 }
 
 /// Only `consensus` may use openraft.

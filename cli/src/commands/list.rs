@@ -174,7 +174,13 @@ impl Listing<'_> {
 }
 
 /// Formats entries as text, one line each. On a terminal, the first batch of a `long` listing has a header row.
-pub(crate) fn lines(console: &Console, entries: &[Entry], long: bool, whole_paths: bool, is_first: bool) -> Vec<String> {
+pub(crate) fn lines(
+    console: &Console,
+    entries: &[Entry],
+    long: bool,
+    whole_paths: bool,
+    is_first: bool,
+) -> Vec<String> {
     let name = |entry: &Entry| {
         let text = if whole_paths { entry.path.as_str() } else { entry.path.name().unwrap_or("/") };
         let text = console.name_out(text);

@@ -389,8 +389,8 @@ async fn drain(
     found.report(context, done)
 }
 
-/// Drains the disk at `path` of the node `name` and waits until it is empty; a `dry_run` only checks that this is possible.
-/// Prints no result.
+/// Drains the disk at `path` of the node `name` and waits until it is empty; a `dry_run` only checks that this is
+/// possible. Prints no result.
 pub async fn drain_disk(context: &Context, name: &str, path: &str, dry_run: bool) -> Result<(), Failure> {
     let connection = context.connection(None).await?;
     let found = find_disk(context, &connection, name, Some(path.to_owned())).await?;

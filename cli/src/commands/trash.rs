@@ -98,7 +98,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
                 None => list::own_bucket(&connection).await?,
             };
             let mut is_first = true;
-            for_each(&connection, &path, |item| print_item(&context.console, &item, std::mem::take(&mut is_first))).await
+            for_each(&connection, &path, |item| print_item(&context.console, &item, std::mem::take(&mut is_first)))
+                .await
         }
         Verb::Restore(args) => restore(context, &args).await,
         Verb::Empty { paths, dry_run } => empty(context, &paths, dry_run).await,

@@ -11,7 +11,6 @@ use serde_json::json;
 
 use crate::commands::upload::receipt_lines;
 use crate::context::Context;
-use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::output::json::With;
 use crate::transfer::destination::Meaning;
@@ -90,7 +89,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         } else {
             receipt_lines(console, &receipt, false).iter().try_for_each(|line| console.line(line))?;
             let UploadReceipt { chunks, chunks_sent, sent, .. } = &receipt;
-            if shows_chunks(console, *chunks > 0) {
+            // Inline and empty files have no chunks.
+            if *chunks > 0 {
                 console.line(&format!("  sent    {chunks_sent} of {chunks} chunks, {sent}"))?;
             }
         }
@@ -98,12 +98,6 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     };
     let parts = parallel::run(context, ("updating", "updated"), parallel::only(job), 1, send, print).await?;
     parts.end(None)
-}
-
-/// Whether to print the number of chunks sent. Inline and empty files have no chunks, so a terminal omits the line.
-/// Piped output always has it, because scripts may parse it.
-const fn shows_chunks(console: &Console, has_chunks: bool) -> bool {
-    has_chunks || !console.is_screen()
 }
 
 /// The metadata that remains valid for the new content. Only the modification time changes.
@@ -145,17 +139,5 @@ async fn check(client: &Client, to: &RemotePath, if_match: Option<VersionId>) ->
             Err(Failure::of(ErrorCode::Version, message).at(to.as_str()))
         }
         Some(_) => Ok(current),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn terminal_omits_the_chunk_count_of_an_inline_file() {
-        let (terminal, pipe) = (Console::discarding(true), Console::discarding(false));
-        assert!(!shows_chunks(&terminal, false));
-        assert!(shows_chunks(&terminal, true) && shows_chunks(&pipe, false));
     }
 }

@@ -476,7 +476,10 @@ mod tests {
     fn table_has_a_header_only_on_a_terminal() {
         let rows = [vec!["ann".to_owned(), "7".to_owned()]];
         let header = ["NAME", "SIZE"];
-        assert_eq!(Console::discarding(true).format_table(&header, &rows, &[false, true]), ["NAME  SIZE", "ann      7"]);
+        assert_eq!(
+            Console::discarding(true).format_table(&header, &rows, &[false, true]),
+            ["NAME  SIZE", "ann      7"]
+        );
         assert_eq!(Console::discarding(false).format_table(&header, &rows, &[false, true]), ["ann  7"]);
         assert!(Console::discarding(true).format_table(&header, &[], &[]).is_empty());
     }

@@ -103,7 +103,8 @@ fn as_number<S: serde::Serializer>(exit: &Exit, serializer: S) -> Result<S::Ok, 
 }
 
 /// The hint for a partly completed command.
-pub(crate) const RUN_AGAIN: &str = "run the same command again: it completes the rest, and completed items are not affected";
+pub(crate) const RUN_AGAIN: &str =
+    "run the same command again: it completes the rest, and completed items are not affected";
 
 impl Failure {
     /// Creates a failure with an exit code and a stable `code`.

@@ -69,8 +69,8 @@ impl ResumeStates {
         Self(place)
     }
 
-    /// The state file for uploading `local` to `to`; `None` if there is no directory for states, or if the file is small
-    /// and no earlier run left a state. The earlier file may have been large, and its upload must be ended.
+    /// The state file for uploading `local` to `to`; `None` if there is no directory for states, or if the file is
+    /// small and no earlier run left a state. The earlier file may have been large, and its upload must be ended.
     pub(crate) fn of(&self, local: &Path, to: &RemotePath) -> Option<ResumeFile> {
         let place = self.0.as_ref()?;
         // Symbolic links are not resolved, so the earlier upload is found even if a link's target has changed.

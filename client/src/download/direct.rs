@@ -1,7 +1,8 @@
 //! Writes to a part file with direct I/O, as long as the disk keeps up.
 //!
-//! Filling the page cache costs as much CPU time as receiving and verifying the bytes. But a direct write waits for the disk, and
-//! several chunks at once make a spinning disk seek. There, and on network file systems, the page cache is faster.
+//! Filling the page cache costs as much CPU time as receiving and verifying the bytes. But a direct write waits for the
+//! disk, and several chunks at once make a spinning disk seek. There, and on network file systems, the page cache is
+//! faster.
 
 use std::fs::File;
 use std::io;

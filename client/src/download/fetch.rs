@@ -31,8 +31,8 @@ const FRAMES_AHEAD_MAX: usize = 2;
 /// The most bad copies in one report.
 const BAD_COPIES_MAX: usize = 1000;
 /// How often all copies of a chunk are tried before the chunk counts as unreadable. Between two rounds the client
-/// requests the manifest again, because repair moves copies. Busy nodes have a separate limit, [`BusyBackoff`]. Progress
-/// resets the rounds.
+/// requests the manifest again, because repair moves copies. Busy nodes have a separate limit, [`BusyBackoff`].
+/// Progress resets the rounds.
 const ROUNDS: Schedule = Schedule { first: Duration::from_millis(100), longest: Duration::from_secs(1), tries_max: 4 };
 /// How often expired grants are renewed without progress in between.
 const RENEWALS_MAX: u32 = 8;

@@ -133,8 +133,8 @@ fn open_direct(file: &File, path: &Path) -> Option<File> {
 }
 
 impl Part {
-    /// Opens or creates the part of `target` with `tag`, `length` bytes long. With `resume`, its data is kept for reuse and it may
-    /// outlive a failure; otherwise it starts as zeros.
+    /// Opens or creates the part of `target` with `tag`, `length` bytes long. With `resume`, its data is kept for reuse
+    /// and it may outlive a failure; otherwise it starts as zeros.
     pub(super) fn open(target: &Path, tag: &str, resume: bool, length: u64, clock: &Clock) -> Result<PartGuard, Error> {
         let name =
             target.file_name().ok_or_else(|| Error::Invalid(format!("{} has no file name", target.display())))?;

@@ -36,8 +36,8 @@ impl Piece {
     }
 }
 
-/// A stream of the pieces of `selection`, at most `piece_bytes` each. Fetches further manifest pages on demand. Ends after the
-/// first error.
+/// A stream of the pieces of `selection`, at most `piece_bytes` each. Fetches further manifest pages on demand. Ends
+/// after the first error.
 pub(super) fn pieces(
     version: Arc<Version>,
     selection: &Selection,

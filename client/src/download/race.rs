@@ -1,8 +1,8 @@
 //! Hedged reads of a range of a chunk. Reads from one copy, and also queries the next one if the first is silent for
 //! longer than usual. The first copy to send data wins, and the other reads are cancelled.
 //!
-//! A slow node is not a stuck node (`docs/internals/decisions.md#timeouts-detect-silence`): a node counts as late only while no bytes arrive from it.
-//! Every byte is verified, and the caller trims bytes that it already has.
+//! A slow node is not a stuck node (`docs/internals/decisions.md#timeouts-detect-silence`): a node counts as late only
+//! while no bytes arrive from it. Every byte is verified, and the caller trims bytes that it already has.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
@@ -62,8 +62,8 @@ impl Race {
         }
     }
 
-    /// Returns the next frame of the range `left` and the copy that sent it, or the failure of a copy, which is not asked
-    /// again. `None` once every copy has failed.
+    /// Returns the next frame of the range `left` and the copy that sent it, or the failure of a copy, which is not
+    /// asked again. `None` once every copy has failed.
     pub(super) async fn next(&mut self, left: Extent) -> Option<(ChunkCopy, Result<Frame, DataError>)> {
         loop {
             if self.reads.is_empty() {

@@ -57,8 +57,8 @@ impl Attempt {
         request
     }
 
-    /// As [`Attempt::request`], and adds the idempotency key `change_key`: the servers apply the change once, however often it
-    /// is sent.
+    /// As [`Attempt::request`], and adds the idempotency key `change_key`: the servers apply the change once, however
+    /// often it is sent.
     pub(crate) fn request_with_key<M>(&self, message: M, change_key: ChangeKey) -> Request<M> {
         let mut request = self.request(message);
         let metadata = request.metadata_mut();

@@ -61,7 +61,8 @@ impl Cluster {
     }
 
     /// Returns the one of two nodes that hangs, meaning that it does not answer a new connection while the other does.
-    /// If neither answers, the network may be slow, which is no reason to give up on either (`docs/internals/decisions.md#timeouts-detect-silence`).
+    /// If neither answers, the network may be slow, which is no reason to give up on either
+    /// (`docs/internals/decisions.md#timeouts-detect-silence`).
     ///
     /// `patience` is the minimum time allowed for the slower node, because servers that share a busy machine answer one
     /// after the other.

@@ -56,8 +56,8 @@ impl From<DataError> for PutError {
     }
 }
 
-/// Sends the chunk `source` according to `plan`. Adds the sent bytes to `progress`, and subtracts them on failure. Gives up
-/// early if one of the nodes hangs.
+/// Sends the chunk `source` according to `plan`. Adds the sent bytes to `progress`, and subtracts them on failure.
+/// Gives up early if one of the nodes hangs.
 pub(super) async fn put(
     session: &OpenedUpload,
     plan: &Plan,

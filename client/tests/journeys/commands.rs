@@ -173,6 +173,8 @@ async fn conditions_and_updates() {
     user.dbfs(&["update", "--if-match", "7", &new, "/me/f"]).await.fails(6, "E_VERSION");
     let said = user.dbfs(&["update", "--if-match", &version.to_string(), &new, "/me/f"]).await.done();
     assert!(said.contains("1 of 1 chunks, 5 B"), "{said}");
+    let said = user.dbfs(&["update", &user.write("empty", b""), "/me/f"]).await.done();
+    assert!(!said.contains("0 of 0 chunks"), "{said}");
     user.dbfs(&["stat", "/me/missing"]).await.fails(3, "E_NOT_FOUND");
 }
 

@@ -138,10 +138,9 @@ fn disk_directory(context: &Context, args: &Args) -> Result<PathBuf, Failure> {
         return Ok(directory.clone());
     }
     let target = context.target(None)?;
-    target
-        .profile
-        .and_then(|(_, profile)| profile.data_dir)
-        .ok_or_else(|| Failure::usage("cannot tell which disk the nodes use").hint("pass a directory on it with --disk"))
+    target.profile.and_then(|(_, profile)| profile.data_dir).ok_or_else(|| {
+        Failure::usage("cannot tell which disk the nodes use").hint("pass a directory on it with --disk")
+    })
 }
 
 async fn clean_up(context: &Context, connection: &Connection, place: &RemotePath) {

@@ -94,9 +94,10 @@ fn margin<'a>(group: &str, members: impl Iterator<Item = &'a Member>) -> Finding
             format!("{answering} of {} voters of {group} answer: another failure would lose the quorum", voters.len()),
             "start or replace the other voters; `dbfs node ls` lists them",
         ),
-        Some(0) => {
-            Finding::hint(format!("{group} has a single voter: if it fails, the group is unavailable"), "run three voters")
-        }
+        Some(0) => Finding::hint(
+            format!("{group} has a single voter: if it fails, the group is unavailable"),
+            "run three voters",
+        ),
         Some(more) => Finding::ok(format!("{group} can lose {more} more of the voters")),
     }
 }
@@ -109,7 +110,10 @@ fn spread(cluster: &ClusterState) -> Finding {
     }
     if durability.hosts < 2 {
         let text = format!("all copies of a chunk of cluster {name} are on one machine");
-        return Finding::hint(text, "run nodes on at least two machines; if they already are, give each machine its own `host`");
+        return Finding::hint(
+            text,
+            "run nodes on at least two machines; if they already are, give each machine its own `host`",
+        );
     }
     let zones = if durability.zones > 1 { "zones" } else { "machines" };
     Finding::ok(format!("the copies of a chunk of cluster {name} are on different {zones}"))

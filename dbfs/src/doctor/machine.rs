@@ -61,7 +61,11 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
             vec![port("listen", &supernode.listen), port("metrics.listen", &metrics.listen)],
             supernode.data_dir.clone(),
         ));
-        places.push(ServerDirectory { key: "data_dir", path: supernode.data_dir, reserve: supernode.limits.disk_reserve_bytes });
+        places.push(ServerDirectory {
+            key: "data_dir",
+            path: supernode.data_dir,
+            reserve: supernode.limits.disk_reserve_bytes,
+        });
         peers.extend(supernode.join);
     }
     if !chunkserver.data_dir.as_os_str().is_empty() || !is_supernode {

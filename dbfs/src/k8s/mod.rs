@@ -13,9 +13,7 @@ use crate::local::layout::{Durability, Size};
 
 /// Generates Kubernetes manifests.
 #[derive(Clone, Debug, clap::Args)]
-#[command(
-    after_help = "Example:\n  dbfs k8s render --clusters 4 --image example.org/dbfs:1 | kubectl apply -f -"
-)]
+#[command(after_help = "Example:\n  dbfs k8s render --clusters 4 --image example.org/dbfs:1 | kubectl apply -f -")]
 pub(crate) struct Args {
     #[command(subcommand)]
     verb: Verb,

@@ -18,7 +18,7 @@ spec:
             summary: "Prometheus cannot scrape {{ $labels.instance }}"
             runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsprocessdown"
         - alert: DbfsNoLeader
-          # The second line is for a group of which no member answers.
+          # The second line covers a group in which no member responds.
           expr: |
             (sum by (cluster) (dbfs_raft_leads)
               or 0 * count by (cluster) (last_over_time(dbfs_raft_leads[1h]))) == 0

@@ -9,13 +9,13 @@ spec:
   groups:
     - name: dbfs-recorded
       rules:
-        # The share of requests that failed because of the servers, not because of what the caller asked for.
+        # The share of requests that failed with a server error. Client errors are excluded.
         - record: cluster:dbfs_request_errors:ratio_rate5m
           expr: |
             (sum by (cluster) (rate(dbfs_requests_total{outcome=~"Busy|Corrupt|Fatal|Retry"}[5m]))
               or 0 * sum by (cluster) (rate(dbfs_requests_total[5m])))
             / (sum by (cluster) (rate(dbfs_requests_total[5m])) > 0)
-        # Without the calls that wait for an outcome on purpose.
+        # Excludes long-polling calls.
         - record: cluster_le:dbfs_request_seconds_bucket:rate5m
           expr: sum by (cluster, le) (rate(dbfs_request_seconds_bucket{call!~"GetOutcome|GetUpload|Seal"}[5m]))
         # Bytes by plane (control: gRPC; data: chunks) and direction, as each process sees them.

@@ -3,22 +3,22 @@
 /// First frame in both directions.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Hello {
-    /// The oldest and the newest version of this protocol that the sender speaks.
+    /// The oldest and the newest protocol version that the sender supports.
     #[prost(uint32, tag = "1")]
     pub version_min: u32,
     #[prost(uint32, tag = "2")]
     pub version_max: u32,
-    /// 16 bytes: the cluster meant, or the cluster that this is.
+    /// 16 bytes. From a client: the cluster that it wants to reach. From a server: its own cluster.
     #[prost(bytes = "bytes", tag = "3")]
     pub cluster_id: ::prost::bytes::Bytes,
-    /// Optional features the sender understands, one bit each. In use: what both sides have.
+    /// Optional features that the sender supports, one bit each. The connection uses those that both sides support.
     #[prost(uint64, tag = "4")]
     pub features: u64,
-    /// The node: of the server, itself; of a client, who it is for a node, 0 for everyone else.
+    /// The sender's node id; 0 if the sender is not a node.
     #[prost(uint64, tag = "5")]
     pub node_id: u64,
 }
-/// Last frame of whoever ends the connection for a reason that the other side should know.
+/// The last frame from a side that closes the connection and wants to tell the peer why.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Goodbye {
     /// As in ErrorDetail.
@@ -35,16 +35,16 @@ pub struct Goodbye {
 pub struct PutBegin {
     #[prost(bytes = "bytes", tag = "1")]
     pub grant: ::prost::bytes::Bytes,
-    /// For the primary to hand on; empty where there is no delegate.
+    /// The primary forwards it to the delegate. Empty if there is no delegate.
     #[prost(bytes = "bytes", tag = "2")]
     pub delegate_grant: ::prost::bytes::Bytes,
-    /// 16 bytes; the one that the grant is for.
+    /// 16 bytes; must match the grant.
     #[prost(bytes = "bytes", tag = "3")]
     pub attempt: ::prost::bytes::Bytes,
-    /// How many bytes will follow, at least 1; absent where that is not known.
+    /// How many bytes will follow, at least 1; absent if unknown.
     #[prost(uint64, optional, tag = "4")]
     pub length_hint: ::core::option::Option<u64>,
-    /// At most 1024 bytes: where the file was to be, for the operator's /lost+found alone.
+    /// The file's intended path, at most 1024 bytes. Used only for the operator's /lost+found.
     #[prost(string, tag = "5")]
     pub path_hint: ::prost::alloc::string::String,
     /// The trace of the client's operation, as in the header `traceparent`; may be empty.
@@ -55,7 +55,7 @@ pub struct PutBegin {
 pub struct PutEnd {
     #[prost(uint64, tag = "1")]
     pub length: u64,
-    /// BLAKE3 chaining value of the chunk at its place in the file, 32 bytes.
+    /// BLAKE3 chaining value of the chunk at its offset in the file, 32 bytes.
     #[prost(bytes = "bytes", tag = "2")]
     pub digest: ::prost::bytes::Bytes,
 }
@@ -68,7 +68,7 @@ pub struct Stored {
 pub struct Get {
     #[prost(bytes = "bytes", tag = "1")]
     pub grant: ::prost::bytes::Bytes,
-    /// 16 bytes; the one that the grant is for.
+    /// 16 bytes; must match the grant.
     #[prost(bytes = "bytes", tag = "2")]
     pub attempt: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "3")]
@@ -82,7 +82,7 @@ pub struct Get {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetEnd {
-    /// Bytes of payload of the whole chunk.
+    /// Payload length of the whole chunk, in bytes.
     #[prost(uint64, tag = "1")]
     pub chunk_length: u64,
 }
@@ -97,10 +97,10 @@ pub struct Failed {
     pub message: ::prost::alloc::string::String,
     #[prost(uint32, tag = "4")]
     pub retry_after_millis: u32,
-    /// The node that failed: the one that answers, or the delegate behind it.
+    /// The node that failed: the responding node or its delegate.
     #[prost(uint64, tag = "5")]
     pub node_id: u64,
-    /// Where one block is to blame: its number in the chunk, from 1; else 0.
+    /// If one block caused the failure, its number in the chunk, counted from 1; otherwise 0.
     #[prost(uint32, tag = "6")]
     pub block_from_one: u32,
 }

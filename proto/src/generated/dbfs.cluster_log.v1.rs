@@ -60,27 +60,27 @@ pub mod command {
         DrainDisk(super::DrainDisk),
     }
 }
-/// Sets upload numbers aside for the leader that asks: it gives them out without a commit for each.
+/// Reserves a block of upload numbers, which the leader then assigns without a commit for each.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReserveNumbers {
     #[prost(uint32, tag = "1")]
     pub count: u32,
 }
-/// Records an upload that has lasted a while. Opening it again answers with what is recorded.
+/// Records a long-lived upload. Opening it again returns the existing record.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OpenUpload {
     #[prost(uint64, tag = "1")]
     pub upload_id: u64,
     #[prost(uint64, tag = "2")]
     pub chunk_bytes: u64,
-    /// Refused when so many are open already.
+    /// The command is refused if this many uploads are already open.
     #[prost(uint64, tag = "3")]
     pub open_max: u64,
-    /// Reserved and given out before; absent: takes the next.
+    /// A number that was reserved and assigned earlier. Absent: the command takes the next number.
     #[prost(uint64, optional, tag = "4")]
     pub upload_number: ::core::option::Option<u64>,
 }
-/// Their clients were heard from.
+/// Records that the clients of these uploads are still active.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TouchUploads {
     #[prost(uint64, repeated, tag = "1")]
@@ -102,10 +102,11 @@ pub struct Seal {
     /// In order of index, from 0, without gaps.
     #[prost(message, repeated, tag = "6")]
     pub chunks: ::prost::alloc::vec::Vec<SealedChunk>,
-    /// Length of every chunk but the last, for an upload that is not recorded yet: it is, with this. Absent: it must be.
+    /// Length of every chunk but the last. If present, the command also records an upload that has no row yet. If absent,
+    /// the upload must already have a row.
     #[prost(uint64, optional, tag = "7")]
     pub chunk_bytes: ::core::option::Option<u64>,
-    /// How many copies each of its own chunks should have.
+    /// The replication factor of the upload's own chunks.
     #[prost(uint32, tag = "8")]
     pub copies: u32,
 }
@@ -127,12 +128,12 @@ pub struct Copy {
     #[prost(bytes = "bytes", tag = "2")]
     pub disk_id: ::prost::bytes::Bytes,
 }
-/// What the names layer decided about sealed versions.
+/// The names layer's decisions about sealed versions.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PublishOutcomes {
     #[prost(message, repeated, tag = "1")]
     pub outcomes: ::prost::alloc::vec::Vec<Outcome>,
-    /// Outcomes recorded earlier which the names layer now knows to be recorded.
+    /// Earlier outcomes whose recording the names layer has now acknowledged.
     #[prost(uint64, repeated, tag = "2")]
     pub acknowledged: ::prost::alloc::vec::Vec<u64>,
 }
@@ -147,12 +148,13 @@ pub struct Outcome {
     #[prost(string, tag = "4")]
     pub refused_message: ::prost::alloc::string::String,
 }
-/// They will never be sealed. Unknown uploads are recorded as abandoned as well, so that a late plan cannot open them.
+/// These uploads will never be sealed. Unknown uploads are also recorded as abandoned, so that a late plan cannot open
+/// them.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AbandonUploads {
     #[prost(uint64, repeated, tag = "1")]
     pub upload_ids: ::prost::alloc::vec::Vec<u64>,
-    /// Where present: only those not heard from since, judged when applied.
+    /// If present, only uploads that have been silent since this time are abandoned. Checked when the command is applied.
     #[prost(uint64, optional, tag = "2")]
     pub silent_since_millis: ::core::option::Option<u64>,
 }
@@ -164,7 +166,7 @@ pub struct AbandonsReported {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReleaseVersions {
-    /// In order of sequence, without gaps among themselves.
+    /// In sequence order, without gaps.
     #[prost(message, repeated, tag = "1")]
     pub releases: ::prost::alloc::vec::Vec<Release>,
 }
@@ -175,18 +177,20 @@ pub struct Release {
     #[prost(uint64, tag = "2")]
     pub version: u64,
 }
-/// Marks the next chunks which refused or released versions held alone; goes on where the last one stopped.
+/// Marks the next batch of chunks that only refused or released versions referenced. Continues where the previous
+/// command stopped.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MarkVersions {
     #[prost(uint64, repeated, tag = "1")]
     pub versions: ::prost::alloc::vec::Vec<u64>,
-    /// Of all of them together.
+    /// Limit for all versions together.
     #[prost(uint32, tag = "2")]
     pub chunks_max: u32,
     #[prost(uint64, tag = "3")]
     pub undo_window_millis: u64,
 }
-/// Judges marked chunks whose deadline has passed: doomed where no manifest holds them, otherwise spared.
+/// Decides on marked chunks whose deadline has passed: a chunk is doomed if no manifest references it, and otherwise
+/// spared.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DoomChunks {
     #[prost(bytes = "bytes", repeated, tag = "1")]
@@ -202,7 +206,7 @@ pub struct ChunksDropped {
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub replicas: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
-/// A node's presence, with what it is called and which disks it has. Admits new and returning nodes.
+/// Records a node's presence, name, addresses and disks. Admits new and returning nodes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeSeen {
     #[prost(uint64, tag = "1")]
@@ -232,7 +236,7 @@ pub struct MoveNode {
     #[prost(enumeration = "NodeMove", tag = "2")]
     pub r#move: i32,
 }
-/// What the disk holds is to be copied elsewhere, or is to stay.
+/// Starts or cancels the drain of a disk.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DrainDisk {
     #[prost(uint64, tag = "1")]
@@ -242,8 +246,8 @@ pub struct DrainDisk {
     #[prost(bool, tag = "3")]
     pub ordered: bool,
 }
-/// Deletes the rows of the next replicas on the disks of a node that is gone, then those of its disks. If the node is not gone:
-/// the rows of `replicas`, as far as they are on disks that are away and their chunks have enough others.
+/// For a node that is gone, deletes the next batch of its replica rows, and finally its disk rows. For any other node,
+/// deletes the rows of those `replicas` that are on absent disks and whose chunks have enough other copies.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ForgetReplicas {
     #[prost(uint64, tag = "1")]
@@ -253,7 +257,7 @@ pub struct ForgetReplicas {
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub replicas: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
-/// A read or a scrub at the node found these damaged.
+/// A read or a scrub at the node found these replicas damaged.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SuspectReplicas {
     #[prost(uint64, tag = "1")]
@@ -261,7 +265,7 @@ pub struct SuspectReplicas {
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub replicas: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
-/// Plans copies of chunks on the disks of a node, each with a generation of its own.
+/// Plans copies of chunks on the disks of a node, each with its own generation.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BeginCopies {
     #[prost(uint64, tag = "1")]
@@ -276,7 +280,7 @@ pub struct PlannedCopy {
     #[prost(bytes = "bytes", tag = "2")]
     pub disk_id: ::prost::bytes::Bytes,
 }
-/// The node has made these copies, and given up those. Replica ids, 24 bytes each.
+/// The copies that the node has stored, and those that failed. Replica ids, 24 bytes each.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EndCopies {
     #[prost(uint64, tag = "1")]
@@ -286,7 +290,7 @@ pub struct EndCopies {
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub failed: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
-/// The node drops these replicas, if enough others count when this is applied.
+/// Orders the node to drop these replicas, provided that enough other copies exist when the command is applied.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DropSurplus {
     #[prost(uint64, tag = "1")]
@@ -296,25 +300,25 @@ pub struct DropSurplus {
     #[prost(uint64, tag = "3")]
     pub drop_delay_millis: u64,
 }
-/// What the operator wants of repair.
+/// The operator's settings for repair, rebalancing and scrubbing.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetRepair {
-    /// Nothing is copied, and no surplus copy dropped. Absent: as it was.
+    /// If true, nothing is copied and no surplus copy is dropped. Absent: unchanged.
     #[prost(bool, optional, tag = "1")]
     pub paused: ::core::option::Option<bool>,
-    /// The nodes that are dead now are lost, however many they are: their chunks are repaired.
+    /// Treats the currently dead nodes as lost, however many there are, and repairs their chunks.
     #[prost(bool, tag = "2")]
     pub accept_losses: bool,
-    /// Copies are not moved to emptier disks. Absent: as it was.
+    /// If true, copies are not moved to emptier disks. Absent: unchanged.
     #[prost(bool, optional, tag = "3")]
     pub rebalance_paused: ::core::option::Option<bool>,
-    /// Reclaim goes on although nodes store chunks that the cluster never planned. These are kept.
+    /// Resumes reclaim although nodes store chunks that the cluster never planned. Those chunks are kept.
     #[prost(bool, tag = "6")]
     pub accept_unplanned: bool,
-    /// Nodes verify only what is read. Absent: as it was.
+    /// If true, nodes verify data only when it is read. Absent: unchanged.
     #[prost(bool, optional, tag = "4")]
     pub scrub_paused: ::core::option::Option<bool>,
-    /// Nodes verify everything that they have, from now on.
+    /// Makes nodes verify all their data, starting now.
     #[prost(bool, tag = "5")]
     pub scrub_now: bool,
     /// Cancels `scrub_now`: verification continues at its regular pace. Feature level 2.
@@ -327,27 +331,28 @@ pub struct RotateKeys {
     /// 32 bytes.
     #[prost(bytes = "bytes", tag = "1")]
     pub secret: ::prost::bytes::Bytes,
-    /// How many keys stay known, the new one included.
+    /// How many keys are kept, including the new one.
     #[prost(uint32, tag = "2")]
     pub kept_max: u32,
 }
-/// Forgets uploads that ended before this time and own nothing any more. None of them is ever begun again, nor any that
-/// has a lower id and no row.
+/// Forgets uploads that ended before this time and no longer own anything. None of them can be opened again, nor can any
+/// upload with a lower id and no row.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ForgetUploads {
     #[prost(uint64, tag = "1")]
     pub ended_before_millis: u64,
-    /// Candidates; looked at again when applied.
+    /// Candidates; checked again when the command is applied.
     #[prost(uint64, repeated, tag = "3")]
     pub upload_ids: ::prost::alloc::vec::Vec<u64>,
 }
-/// The node stores chunks that this cluster never planned. Nothing more is dropped there, and nowhere once a second node says so.
+/// The node stores chunks that this cluster never planned. Stops dropping replicas on that node, and on all nodes once a
+/// second node reports the same.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HoldReclaim {
     #[prost(uint64, tag = "1")]
     pub node_id: u64,
 }
-/// What applying a command answers to its proposer. Never stored in the log.
+/// The result of applying a command, returned to its proposer. Never stored in the log.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Reply {
     #[prost(oneof = "reply::Reply", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
@@ -363,7 +368,7 @@ pub mod reply {
         Opened(super::OpenedReply),
         #[prost(message, tag = "3")]
         Sealed(super::SealedReply),
-        /// Of PublishOutcomes: how many contradict what is recorded.
+        /// For PublishOutcomes: how many outcomes contradict the recorded state.
         #[prost(uint32, tag = "4")]
         Contradictions(u32),
         #[prost(message, tag = "5")]
@@ -372,7 +377,7 @@ pub mod reply {
         Released(super::ReleasedReply),
         #[prost(message, tag = "7")]
         Reclaimed(super::ReclaimedReply),
-        /// Rows that SuspectReplicas, DropSurplus or ForgetUploads concerned.
+        /// Rows affected by SuspectReplicas, DropSurplus or ForgetUploads.
         #[prost(uint32, tag = "8")]
         Rows(u32),
         #[prost(message, tag = "9")]
@@ -381,13 +386,13 @@ pub mod reply {
         Copies(super::CopiesReply),
     }
 }
-/// The generation of each planned copy, in order; 0 where the state does not allow it any more.
+/// The generation of each planned copy, in order; 0 if the state no longer allows that copy.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CopiesReply {
     #[prost(uint64, repeated, tag = "1")]
     pub generations: ::prost::alloc::vec::Vec<u64>,
 }
-/// The upload numbers set aside, both included.
+/// The reserved range of upload numbers, inclusive.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NumbersReply {
     #[prost(uint64, tag = "1")]
@@ -401,7 +406,7 @@ pub struct Done {}
 pub struct OpenedReply {
     #[prost(enumeration = "opened_reply::Result", tag = "1")]
     pub result: i32,
-    /// Of an upload that has a row.
+    /// Set if the upload has a row.
     #[prost(uint64, tag = "2")]
     pub upload_number: u64,
 }
@@ -517,7 +522,7 @@ pub mod sealed_reply {
         }
     }
 }
-/// Those that are abandoned now; the others are sealed, or were heard from.
+/// The uploads that are now abandoned. The others are sealed, or their clients were active.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AbandonedReply {
     #[prost(uint64, repeated, tag = "1")]

@@ -4,7 +4,7 @@
 pub struct ChunkRequest {
     #[prost(uint32, tag = "1")]
     pub index: u32,
-    /// Expected length, at least 1; absent where it is not known.
+    /// Expected length, at least 1; absent if unknown.
     #[prost(uint64, optional, tag = "2")]
     pub length_hint: ::core::option::Option<u64>,
     /// Nodes that failed earlier attempts at this chunk.
@@ -37,10 +37,10 @@ pub struct ChunkPlan {
     pub attempt: ::prost::bytes::Bytes,
     #[prost(message, optional, tag = "3")]
     pub primary: ::core::option::Option<NodeAddress>,
-    /// Absent where one copy is all that the operator asked for.
+    /// Absent if the operator asked for a single copy.
     #[prost(message, optional, tag = "4")]
     pub delegate: ::core::option::Option<NodeAddress>,
-    /// Opaque permits for the primary and, handed on by it, for the delegate.
+    /// Opaque permits for the primary and for the delegate. The primary forwards the delegate's grant.
     #[prost(bytes = "bytes", tag = "5")]
     pub grant: ::prost::bytes::Bytes,
     #[prost(bytes = "bytes", tag = "6")]
@@ -58,7 +58,7 @@ pub struct PlanChunksReply {
     #[prost(message, repeated, tag = "3")]
     pub plans: ::prost::alloc::vec::Vec<ChunkPlan>,
 }
-/// What the data plane acknowledged: one chunk, stored durably by every copy listed.
+/// The data plane's acknowledgement that one chunk is stored durably on every listed copy.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChunkReceipt {
     #[prost(uint64, tag = "1")]
@@ -72,7 +72,7 @@ pub struct ChunkReceipt {
     pub attempt: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "5")]
     pub length: u64,
-    /// BLAKE3 chaining value of the chunk at its place in the file (docs/internals/formats.md), 32 bytes.
+    /// BLAKE3 chaining value of the chunk at its offset in the file (docs/internals/formats.md), 32 bytes.
     #[prost(bytes = "bytes", tag = "6")]
     pub digest: ::prost::bytes::Bytes,
     #[prost(message, repeated, tag = "7")]
@@ -117,8 +117,8 @@ pub struct SealReply {
 pub mod seal_reply {
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Outcome {
-        /// These chunks no longer have their copies: plan and send them again, then seal again. LocateChunk says where what is
-        /// left of them can be read.
+        /// These chunks have lost copies. Plan and send them again, then seal again. LocateChunk returns their remaining
+        /// copies.
         #[prost(message, tag = "1")]
         Need(super::NeedChunks),
         /// Sealed; the names layer has not answered yet. Ask GetOutcome.
@@ -151,7 +151,7 @@ pub struct Published {
     pub modified_wall_millis: u64,
     #[prost(message, optional, tag = "3")]
     pub durability: ::core::option::Option<super::super::names::v1::Durability>,
-    /// Node, host and zone names of the copies, without repetition.
+    /// Node, host and zone names of the copies, without duplicates.
     #[prost(message, repeated, tag = "4")]
     pub places: ::prost::alloc::vec::Vec<CopyPlace>,
 }
@@ -177,12 +177,12 @@ pub struct Refused {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LocateChunkRequest {
-    /// The upload's.
+    /// The upload ticket.
     #[prost(bytes = "bytes", tag = "1")]
     pub ticket: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "2")]
     pub upload_id: u64,
-    /// As the data plane gave it; the answer names only copies that vouch for it.
+    /// The receipt from the data plane. The reply lists only copies with a valid MAC in it.
     #[prost(message, optional, tag = "3")]
     pub receipt: ::core::option::Option<ChunkReceipt>,
 }
@@ -251,7 +251,7 @@ pub struct ChunkLocation {
     pub attempt: ::prost::bytes::Bytes,
     #[prost(message, repeated, tag = "5")]
     pub replicas: ::prost::alloc::vec::Vec<ReplicaLocation>,
-    /// How many copies it should have; 0 for a chunk that no manifest names yet.
+    /// The chunk's replication factor; 0 if the chunk is not in a manifest yet.
     #[prost(uint32, tag = "6")]
     pub copies_wanted: u32,
 }
@@ -405,8 +405,8 @@ pub mod files_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Plans attempts for chunks: where to send each, with grants. The first call opens the upload here; a call without
-        /// chunks keeps a silent upload alive.
+        /// Plans attempts for chunks: where to send each, with grants. The first call opens the upload on this cluster. A call
+        /// without chunks keeps an idle upload alive.
         pub async fn plan_chunks(
             &mut self,
             request: impl tonic::IntoRequest<super::PlanChunksRequest>,
@@ -450,8 +450,8 @@ pub mod files_client {
             req.extensions_mut().insert(GrpcMethod::new("dbfs.files.v1.Files", "Seal"));
             self.inner.unary(req, path, codec).await
         }
-        /// Where a chunk that was stored for an upload can be read, before any manifest names it: for a client that has to send
-        /// it again and cannot read its source again. Any member answers.
+        /// Locates a chunk that was stored for an upload but is not in a manifest yet. A client needs this to resend a chunk
+        /// when it cannot reread its source. Any member answers.
         pub async fn locate_chunk(
             &mut self,
             request: impl tonic::IntoRequest<super::LocateChunkRequest>,
@@ -517,7 +517,7 @@ pub mod files_client {
                 .insert(GrpcMethod::new("dbfs.files.v1.Files", "Abandon"));
             self.inner.unary(req, path, codec).await
         }
-        /// A version's chunks and where each can be read, by pages.
+        /// Returns a version's chunks and their locations, in pages.
         pub async fn get_manifest(
             &mut self,
             request: impl tonic::IntoRequest<super::GetManifestRequest>,
@@ -542,7 +542,8 @@ pub mod files_client {
                 .insert(GrpcMethod::new("dbfs.files.v1.Files", "GetManifest"));
             self.inner.unary(req, path, codec).await
         }
-        /// Reports copies that could not be read. The leader has their nodes verify them; only what a node finds itself counts.
+        /// Reports copies that could not be read. The leader asks their nodes to verify them, and trusts only the nodes' own
+        /// findings.
         pub async fn report_copies(
             &mut self,
             request: impl tonic::IntoRequest<super::ReportCopiesRequest>,
@@ -582,8 +583,8 @@ pub mod files_server {
     /// Generated trait containing gRPC methods that should be implemented for use with FilesServer.
     #[async_trait]
     pub trait Files: std::marker::Send + std::marker::Sync + 'static {
-        /// Plans attempts for chunks: where to send each, with grants. The first call opens the upload here; a call without
-        /// chunks keeps a silent upload alive.
+        /// Plans attempts for chunks: where to send each, with grants. The first call opens the upload on this cluster. A call
+        /// without chunks keeps an idle upload alive.
         async fn plan_chunks(
             &self,
             request: tonic::Request<super::PlanChunksRequest>,
@@ -593,8 +594,8 @@ pub mod files_server {
             &self,
             request: tonic::Request<super::SealRequest>,
         ) -> std::result::Result<tonic::Response<super::SealReply>, tonic::Status>;
-        /// Where a chunk that was stored for an upload can be read, before any manifest names it: for a client that has to send
-        /// it again and cannot read its source again. Any member answers.
+        /// Locates a chunk that was stored for an upload but is not in a manifest yet. A client needs this to resend a chunk
+        /// when it cannot reread its source. Any member answers.
         async fn locate_chunk(
             &self,
             request: tonic::Request<super::LocateChunkRequest>,
@@ -609,7 +610,7 @@ pub mod files_server {
             &self,
             request: tonic::Request<super::AbandonRequest>,
         ) -> std::result::Result<tonic::Response<super::AbandonReply>, tonic::Status>;
-        /// A version's chunks and where each can be read, by pages.
+        /// Returns a version's chunks and their locations, in pages.
         async fn get_manifest(
             &self,
             request: tonic::Request<super::GetManifestRequest>,
@@ -617,7 +618,8 @@ pub mod files_server {
             tonic::Response<super::GetManifestReply>,
             tonic::Status,
         >;
-        /// Reports copies that could not be read. The leader has their nodes verify them; only what a node finds itself counts.
+        /// Reports copies that could not be read. The leader asks their nodes to verify them, and trusts only the nodes' own
+        /// findings.
         async fn report_copies(
             &self,
             request: tonic::Request<super::ReportCopiesRequest>,

@@ -24,10 +24,10 @@ pub struct HelloReply {
     /// An idempotency key older than this is refused.
     #[prost(uint64, tag = "5")]
     pub dedupe_window_millis: u64,
-    /// PutFiles takes files of up to this size. 0: none at present.
+    /// PutFiles accepts files of up to this size. 0: inline storage is currently unavailable.
     #[prost(uint64, tag = "6")]
     pub inline_file_bytes_max: u64,
-    /// All supernodes know BatchStat, BatchResolve and BatchDelete.
+    /// All supernodes support BatchStat, BatchResolve and BatchDelete.
     #[prost(bool, tag = "7")]
     pub takes_batches: bool,
 }
@@ -73,14 +73,14 @@ pub struct User {
     pub role: i32,
     #[prost(bool, tag = "4")]
     pub enabled: bool,
-    /// Absent: no limit. 0: nothing may be kept.
+    /// Absent: no limit. 0: the user may store nothing.
     #[prost(uint64, optional, tag = "5")]
     pub quota_bytes: ::core::option::Option<u64>,
     #[prost(uint64, tag = "6")]
     pub used_bytes: u64,
     #[prost(uint64, tag = "7")]
     pub created_wall_millis: u64,
-    /// Files and directories, the trash included. Each KiB of their metadata counts as another one.
+    /// Files and directories, including the trash. Each KiB of metadata counts as one more entry.
     #[prost(uint64, tag = "8")]
     pub entries: u64,
 }
@@ -135,7 +135,7 @@ pub struct SetQuotaRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogoutRequest {
-    /// Whose logins end, all of them. Empty: only that of the caller's token.
+    /// The user whose logins all end. Empty: end only the login of the caller's token.
     #[prost(string, tag = "1")]
     pub user: ::prost::alloc::string::String,
 }
@@ -145,10 +145,10 @@ pub struct Bucket {
     pub name: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub owner: ::prost::alloc::string::String,
-    /// Copies of each chunk of what is uploaded from now on, on different nodes.
+    /// The replication factor for new uploads. The copies are on different nodes.
     #[prost(uint32, tag = "3")]
     pub copies: u32,
-    /// The owner's quota, as in User, and what the owner stores. Both count the bytes of files, however many copies these have.
+    /// The owner's quota (as in User) and usage. Both count logical bytes, regardless of the number of copies.
     #[prost(uint64, optional, tag = "4")]
     pub quota_bytes: ::core::option::Option<u64>,
     #[prost(uint64, tag = "5")]
@@ -169,7 +169,7 @@ pub struct SetBucketRequest {
     #[prost(uint32, tag = "2")]
     pub copies: u32,
 }
-/// What must hold when the version is published, judged at that moment.
+/// A precondition that is checked when the version is published.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Condition {
     /// The path must have no file.
@@ -187,12 +187,12 @@ pub struct OpenUploadRequest {
     /// 16 random bytes, chosen once per upload and kept for its retries.
     #[prost(bytes = "bytes", tag = "1")]
     pub idempotency_key: ::prost::bytes::Bytes,
-    /// When the key was chosen, by the time in HelloReply.
+    /// When the key was created, on the clock of HelloReply.
     #[prost(uint64, tag = "2")]
     pub key_born_millis: u64,
     #[prost(string, tag = "3")]
     pub path: ::prost::alloc::string::String,
-    /// Expected size; absent where it is not known (a stream). 0: an empty file.
+    /// Expected size; absent if unknown (a stream). 0: an empty file.
     #[prost(uint64, optional, tag = "4")]
     pub size_hint: ::core::option::Option<u64>,
     #[prost(message, optional, tag = "5")]
@@ -202,9 +202,10 @@ pub struct OpenUploadRequest {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// The client can send everything again, and will. Then the session may be kept in the leader's memory until it is
-    /// published, and be lost with the leader: the upload ends as refused with E_SESSION_LOST (or is not known), and the
-    /// client opens it again with the same key. For small files; the default is a session that is committed at once.
+    /// The client is able and willing to resend everything. The session may then stay in the leader's memory until it is
+    /// published, and is lost if the leader fails. In that case the upload is refused with E_SESSION_LOST (or is unknown),
+    /// and the client reopens it with the same key. Intended for small files; by default a session is committed
+    /// immediately.
     #[prost(bool, tag = "7")]
     pub repeatable: bool,
 }
@@ -224,7 +225,7 @@ pub struct ClusterLocation {
 pub struct UploadSession {
     #[prost(uint64, tag = "1")]
     pub upload_id: u64,
-    /// Absent: the key has stored a small file with PutFiles, and `status` says so.
+    /// Absent if the key has already stored an inline file with PutFiles; see `status`.
     #[prost(message, optional, tag = "2")]
     pub cluster: ::core::option::Option<ClusterLocation>,
     /// Opaque; present it to the cluster.
@@ -273,7 +274,7 @@ pub struct PutFilesRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FilePut {
-    /// As in OpenUploadRequest, these five.
+    /// These five fields are as in OpenUploadRequest.
     #[prost(bytes = "bytes", tag = "1")]
     pub idempotency_key: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "2")]
@@ -289,7 +290,7 @@ pub struct FilePut {
     >,
     #[prost(bytes = "bytes", tag = "6")]
     pub content: ::prost::bytes::Bytes,
-    /// BLAKE3 of the content, 32 bytes. Other content is refused.
+    /// BLAKE3 of the content, 32 bytes. The file is refused if it does not match.
     #[prost(bytes = "bytes", tag = "7")]
     pub digest: ::prost::bytes::Bytes,
 }
@@ -298,7 +299,7 @@ pub struct PutFilesReply {
     /// In the order of the request.
     #[prost(message, repeated, tag = "1")]
     pub outcomes: ::prost::alloc::vec::Vec<PutOutcome>,
-    /// Copies of the group's log that have each published file: a majority of the voters.
+    /// How many copies of the group's log hold each published file: a majority of the voters.
     #[prost(message, optional, tag = "2")]
     pub durability: ::core::option::Option<Durability>,
     /// The voters.
@@ -307,14 +308,16 @@ pub struct PutFilesReply {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PutOutcome {
-    /// Absent: refused, and nothing was stored under the key. Published; or as an earlier request with the same key left it.
+    /// The published upload, or the status left by an earlier request with the same key. Absent: the file was refused, and
+    /// nothing was stored under the key.
     #[prost(message, optional, tag = "1")]
     pub status: ::core::option::Option<UploadStatus>,
-    /// E_NOT_INLINE: the supernodes keep no such file at present, so open an upload with the same key.
+    /// E_NOT_INLINE means that the file cannot be stored inline now. Open an upload with the same key instead.
     #[prost(message, optional, tag = "2")]
     pub refusal: ::core::option::Option<Refusal>,
 }
-/// Why one item of a request was refused; the fields are those of ErrorDetail. An error that may pass fails the whole request instead.
+/// Why one item of a request was refused; the fields are those of ErrorDetail. A transient error fails the whole request
+/// instead.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Refusal {
     #[prost(uint32, tag = "1")]
@@ -343,7 +346,7 @@ pub struct Entry {
     pub kind: i32,
     #[prost(string, tag = "2")]
     pub path: ::prost::alloc::string::String,
-    /// Files only, these three.
+    /// The next three fields are set only for files.
     #[prost(uint64, tag = "3")]
     pub version: u64,
     #[prost(uint64, tag = "4")]
@@ -355,13 +358,14 @@ pub struct Entry {
     pub modified_wall_millis: u64,
     #[prost(string, tag = "7")]
     pub owner: ::prost::alloc::string::String,
-    /// Of files and directories. Keys that begin with `dbfs.` are the system's own (docs/internals/formats.md).
+    /// Set for files and directories. Keys that begin with `dbfs.` are reserved for the system
+    /// (docs/internals/formats.md).
     #[prost(map = "string, string", tag = "8")]
     pub metadata: ::std::collections::HashMap<
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// Files only. Names of the clusters that hold the version; none if the supernodes keep its content.
+    /// Files only. Names of the clusters that hold the version; empty for an inline file.
     #[prost(string, repeated, tag = "9")]
     pub clusters: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -372,7 +376,7 @@ pub struct ResolveRequest {
     /// Absent: the current version.
     #[prost(uint64, optional, tag = "2")]
     pub version: ::core::option::Option<u64>,
-    /// The caller can read `content` in the reply. Without it, a file that the supernodes keep is refused with E_CLIENT_VERSION.
+    /// The caller supports `content` in the reply. If false, an inline file is refused with E_CLIENT_VERSION.
     #[prost(bool, tag = "3")]
     pub takes_content: bool,
 }
@@ -387,21 +391,21 @@ pub struct ResolveReply {
     pub ticket: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "4")]
     pub ticket_expires_in_millis: u64,
-    /// The whole content, if the supernodes keep it. Then there are neither clusters nor a ticket.
+    /// The whole content of an inline file. If set, the reply has no clusters and no ticket.
     #[prost(bytes = "bytes", optional, tag = "5")]
     pub content: ::core::option::Option<::prost::bytes::Bytes>,
 }
-/// How the look-ups since the last report have ended.
+/// Outcomes of the lookups since the last report.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportCacheUseRequest {
     #[prost(uint32, tag = "1")]
     pub hits: u32,
     #[prost(uint32, tag = "2")]
     pub misses: u32,
-    /// The cache had other bytes.
+    /// The cache returned the wrong bytes.
     #[prost(uint32, tag = "3")]
     pub wrong: u32,
-    /// It did not answer in time, or was not asked for that reason.
+    /// The cache did not answer in time, or was skipped after a timeout.
     #[prost(uint32, tag = "4")]
     pub unavailable: u32,
 }
@@ -478,7 +482,7 @@ pub struct ListRequest {
     /// A directory; "/" lists the buckets which the caller may see.
     #[prost(string, tag = "1")]
     pub path: ::prost::alloc::string::String,
-    /// Also everything below it, with whole paths in order: files, and with `directories` also these.
+    /// Lists all files below the directory in order of their full paths, and subdirectories too if `directories` is set.
     #[prost(bool, tag = "2")]
     pub recursive: bool,
     /// Opaque, from the previous page; empty for the first.
@@ -490,7 +494,7 @@ pub struct ListRequest {
     /// Only names (recursive: paths below `path`) that begin with this.
     #[prost(string, tag = "5")]
     pub prefix: ::prost::alloc::string::String,
-    /// With `recursive`: directories are listed as well, each before what is in it, so that empty ones are seen.
+    /// With `recursive`: also lists directories, each before its content, so that empty ones appear.
     #[prost(bool, tag = "6")]
     pub directories: bool,
 }
@@ -537,7 +541,7 @@ pub struct SearchReply {
 pub struct MakeDirectoryRequest {
     #[prost(string, tag = "1")]
     pub path: ::prost::alloc::string::String,
-    /// Where not empty: replaces what is kept with the directory. Missing parents are made without.
+    /// If not empty, replaces the directory's metadata. Missing parents are created without metadata.
     #[prost(map = "string, string", tag = "2")]
     pub metadata: ::std::collections::HashMap<
         ::prost::alloc::string::String,
@@ -560,7 +564,7 @@ pub struct DeleteRequest {
     pub path: ::prost::alloc::string::String,
     #[prost(bool, tag = "2")]
     pub recursive: bool,
-    /// Past the trash: released at once.
+    /// Bypasses the trash: the data is released immediately.
     #[prost(bool, tag = "3")]
     pub permanent: bool,
     /// The current version must be this one.
@@ -582,18 +586,19 @@ pub struct StatusReply {
     pub names: ::core::option::Option<GroupStatus>,
     #[prost(message, repeated, tag = "2")]
     pub clusters: ::prost::alloc::vec::Vec<ClusterStatus>,
-    /// Files and bytes of the installation for an administrator, otherwise those of the caller. Others also get neither
-    /// loads nor disks, nor numbers of chunks and uploads.
+    /// Files and bytes of the installation for an administrator, otherwise those of the caller. Non-administrators also
+    /// get no load, disks, or counts of chunks and uploads.
     #[prost(uint64, tag = "3")]
     pub files: u64,
     #[prost(uint64, tag = "4")]
     pub logical_bytes: u64,
     #[prost(uint64, tag = "5")]
     pub uploads_open: u64,
-    /// Buckets with reduced durability: a single copy of each chunk. As above: all of them, or those of the caller.
+    /// Buckets with reduced durability (one copy of each chunk). Covers all buckets for an administrator, otherwise the
+    /// caller's.
     #[prost(uint64, tag = "6")]
     pub buckets_with_one_copy: u64,
-    /// Requests that wait for their admission at the supernode that answers. Only for administrators.
+    /// Requests waiting for admission at the answering supernode. Only for administrators.
     #[prost(uint64, tag = "7")]
     pub requests_queued: u64,
 }
@@ -608,19 +613,19 @@ pub struct RetireClusterReply {}
 pub struct SetRepairRequest {
     #[prost(string, tag = "1")]
     pub cluster: ::prost::alloc::string::String,
-    /// Absent: as it is.
+    /// Absent: unchanged.
     #[prost(bool, optional, tag = "2")]
     pub paused: ::core::option::Option<bool>,
-    /// Repairs although many nodes are dead at once: they are lost, and not just out of reach.
+    /// Repairs even though many nodes are dead at once, treating them as lost rather than unreachable.
     #[prost(bool, tag = "3")]
     pub accept_losses: bool,
-    /// Whether copies stay where they are, however unevenly the disks are filled. Absent: as it is.
+    /// If true, copies are not moved, however unevenly the disks are filled. Absent: unchanged.
     #[prost(bool, optional, tag = "4")]
     pub rebalance_paused: ::core::option::Option<bool>,
-    /// Space is reclaimed although nodes store chunks that the cluster never planned. These are kept.
+    /// Reclaims space although nodes store chunks that the cluster never planned. Those chunks are kept.
     #[prost(bool, tag = "7")]
     pub accept_unplanned: bool,
-    /// Whether only what is read is verified. Absent: as it is.
+    /// If true, data is verified only when it is read. Absent: unchanged.
     #[prost(bool, optional, tag = "5")]
     pub scrub_paused: ::core::option::Option<bool>,
     /// Verifies everything now.
@@ -629,7 +634,7 @@ pub struct SetRepairRequest {
     /// Cancels `scrub_now`: verification continues at its regular pace.
     #[prost(bool, tag = "8")]
     pub scrub_cancel: bool,
-    /// Cancels the copies under way of the work that this message pauses.
+    /// Cancels the in-progress copies of the work that this message pauses.
     #[prost(bool, tag = "9")]
     pub cancel_copies: bool,
 }
@@ -637,23 +642,23 @@ pub struct SetRepairRequest {
 pub struct SetRepairReply {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OrderNodeRequest {
-    /// `supernodes` is the group of the supernodes.
+    /// The name `supernodes` selects the names group.
     #[prost(string, tag = "1")]
     pub cluster: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
     pub node_id: u64,
     #[prost(enumeration = "NodeVerb", tag = "3")]
     pub verb: i32,
-    /// Only says whether it would be refused.
+    /// Only checks whether the order would be refused.
     #[prost(bool, tag = "4")]
     pub dry_run: bool,
-    /// What only this node has is given up, or its vote although no other member can have it.
+    /// Accepts losing data that only this node has, or its vote if no other member can take it over.
     #[prost(bool, tag = "5")]
     pub accept_loss: bool,
-    /// Only this disk of the node, 16 bytes, to drain or undrain; empty: the node.
+    /// The disk to drain or undrain, 16 bytes. Empty: the whole node.
     #[prost(bytes = "bytes", tag = "6")]
     pub disk_id: ::prost::bytes::Bytes,
-    /// With `NODE_VERB_DECOMMISSION`: nobody joins the group with the node's key any more.
+    /// With `NODE_VERB_DECOMMISSION`: the node's key can never join the group again.
     #[prost(bool, tag = "7")]
     pub revoke: bool,
     /// With `NODE_VERB_ACCEPT_KEY`: the BLAKE3 digest of the public key.
@@ -662,7 +667,7 @@ pub struct OrderNodeRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OrderNodeReply {
-    /// How votes and leadership change by the order, in a sentence; empty where it does not concern them.
+    /// A sentence describing how the order changes voters and leadership; empty if it changes neither.
     #[prost(string, tag = "1")]
     pub plan: ::prost::alloc::string::String,
 }
@@ -672,12 +677,12 @@ pub struct GroupStatus {
     pub group_id: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "2")]
     pub term: u64,
-    /// Absent where there is none.
+    /// Absent if there is no leader.
     #[prost(uint64, optional, tag = "3")]
     pub leader_node_id: ::core::option::Option<u64>,
     #[prost(message, repeated, tag = "4")]
     pub members: ::prost::alloc::vec::Vec<GroupMember>,
-    /// How many members are to vote; 0 where it is not known.
+    /// The target number of voters; 0 if unknown.
     #[prost(uint32, tag = "5")]
     pub voters_wanted: u32,
 }
@@ -697,27 +702,27 @@ pub struct GroupMember {
     pub host: ::prost::alloc::string::String,
     #[prost(bool, tag = "7")]
     pub voter: bool,
-    /// What the group's leader makes of it; unspecified where there is no leader.
+    /// The member's state as seen by the group's leader; unspecified if there is no leader.
     #[prost(enumeration = "MemberState", tag = "8")]
     pub state: i32,
-    /// How long it has not answered the leader. Absent where there is no leader.
+    /// Time since the member last answered the leader. Absent if there is no leader.
     #[prost(uint64, optional, tag = "9")]
     pub silent_millis: ::core::option::Option<u64>,
-    /// Entries of the log that it lacks. Absent where that is not known.
+    /// How many log entries the member is behind. Absent if unknown.
     #[prost(uint64, optional, tag = "10")]
     pub lag_entries: ::core::option::Option<u64>,
-    /// Digests of its public keys, by which the supernodes know the cluster. Only a cluster reports them.
+    /// Digests of the member's public keys, by which the supernodes authenticate the cluster. Only clusters report them.
     #[prost(bytes = "bytes", repeated, tag = "11")]
     pub public_keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     #[prost(enumeration = "VotePolicy", tag = "12")]
     pub vote_policy: i32,
-    /// Only of a supernode that an administrator wants to have no vote: why its machine may not be switched off yet.
+    /// For a supernode that an administrator has excluded from voting: why its machine cannot be switched off yet.
     #[prost(string, tag = "13")]
     pub needed_because: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Load {
-    /// 0 to 1000: busy CPU and used memory in thousandths.
+    /// CPU and memory utilization in thousandths, 0 to 1000.
     #[prost(uint32, tag = "1")]
     pub cpu_permille: u32,
     #[prost(uint32, tag = "2")]
@@ -726,12 +731,12 @@ pub struct Load {
     pub capacity_bytes: u64,
     #[prost(uint64, tag = "4")]
     pub used_bytes: u64,
-    /// What new data may still take (capacity less used, reserved and kept back).
+    /// Space available for new data: capacity minus used, reserved and withheld space.
     #[prost(uint64, tag = "5")]
     pub free_bytes: u64,
     #[prost(uint64, tag = "6")]
     pub in_flight_bytes: u64,
-    /// Lookups, puts and gets that wait for their admission.
+    /// Lookups, puts and gets waiting for admission.
     #[prost(uint64, tag = "7")]
     pub requests_queued: u64,
 }
@@ -743,23 +748,23 @@ pub struct NodeStatus {
     pub state: i32,
     #[prost(message, optional, tag = "3")]
     pub load: ::core::option::Option<Load>,
-    /// Absent where the leader has not heard it since its leadership began.
+    /// Absent if the current leader has had no heartbeat from the node.
     #[prost(uint64, optional, tag = "4")]
     pub heartbeat_age_millis: ::core::option::Option<u64>,
-    /// As it last said.
+    /// From the node's last report.
     #[prost(message, repeated, tag = "5")]
     pub disks: ::prost::alloc::vec::Vec<DiskStatus>,
     /// Copies that the cluster has on the node and does not want to drop.
     #[prost(uint64, tag = "6")]
     pub copies: u64,
-    /// Why the machine of a node that is being drained may not be switched off yet; empty for others.
+    /// For a draining node: why its machine cannot be switched off yet. Empty for other nodes.
     #[prost(string, tag = "7")]
     pub needed_because: ::prost::alloc::string::String,
 }
 /// One disk of a node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DiskStatus {
-    /// 16 bytes; empty where the node cannot tell which disk it is.
+    /// 16 bytes; empty if the node cannot identify the disk.
     #[prost(bytes = "bytes", tag = "1")]
     pub disk_id: ::prost::bytes::Bytes,
     /// Its directory on the node.
@@ -771,26 +776,26 @@ pub struct DiskStatus {
     pub used_bytes: u64,
     #[prost(uint64, tag = "5")]
     pub free_bytes: u64,
-    /// Empty where it takes writes.
+    /// Why the disk refuses writes; empty if it accepts them.
     #[prost(string, tag = "6")]
     pub refuses_because: ::prost::alloc::string::String,
-    /// The medium refuses changes, or the disk does not answer: what it holds is copied elsewhere.
+    /// The disk rejects writes or does not respond. Its data is being copied elsewhere.
     #[prost(bool, tag = "7")]
     pub failing: bool,
-    /// An administrator wants it empty.
+    /// An administrator has ordered the disk to be drained.
     #[prost(bool, tag = "8")]
     pub draining: bool,
-    /// Copies that the cluster wants on it.
+    /// Copies that the cluster keeps on the disk.
     #[prost(uint64, tag = "9")]
     pub copies: u64,
-    /// How long reads, writes and syncs take: moving averages.
+    /// Moving averages of read, write and sync latency.
     #[prost(uint64, tag = "10")]
     pub read_micros: u64,
     #[prost(uint64, tag = "11")]
     pub write_micros: u64,
     #[prost(uint64, tag = "12")]
     pub sync_micros: u64,
-    /// How long the block was not verified that waits longest. Absent until the node has begun to verify the disk.
+    /// The longest time for which any block has gone unverified. Absent until the node has begun to scrub the disk.
     #[prost(uint64, optional, tag = "13")]
     pub unverified_millis: ::core::option::Option<u64>,
 }
@@ -802,7 +807,8 @@ pub struct Durability {
     /// True when the operator allowed fewer than the promised two copies, or one-member groups.
     #[prost(bool, tag = "2")]
     pub reduced: bool,
-    /// Different hosts and zones which the copies of this upload (receipt) or of new uploads (status) are on.
+    /// The number of distinct hosts and zones that hold the copies of this upload (in a receipt) or of new uploads (in a
+    /// status).
     #[prost(uint32, tag = "3")]
     pub hosts: u32,
     #[prost(uint32, tag = "4")]
@@ -818,7 +824,7 @@ pub struct ClusterStatus {
     pub generation: u64,
     #[prost(uint64, tag = "4")]
     pub term: u64,
-    /// Absent where none is known.
+    /// Absent if no leader is known.
     #[prost(uint64, optional, tag = "5")]
     pub leader_node_id: ::core::option::Option<u64>,
     #[prost(message, repeated, tag = "6")]
@@ -827,7 +833,7 @@ pub struct ClusterStatus {
     pub load: ::core::option::Option<Load>,
     #[prost(message, optional, tag = "8")]
     pub durability: ::core::option::Option<Durability>,
-    /// Absent where the supernode that answers has not heard the cluster yet.
+    /// Absent if the answering supernode has no report from the cluster yet.
     #[prost(uint64, optional, tag = "9")]
     pub report_age_millis: ::core::option::Option<u64>,
     #[prost(uint64, tag = "10")]
@@ -843,7 +849,7 @@ pub struct ClusterStatus {
     pub refuses_because: ::prost::alloc::string::String,
     #[prost(string, tag = "15")]
     pub site: ::prost::alloc::string::String,
-    /// How many nodes are to vote; 0 where it is not known.
+    /// The target number of voters; 0 if unknown.
     #[prost(uint32, tag = "16")]
     pub voters_wanted: u32,
     #[prost(message, optional, tag = "17")]
@@ -859,15 +865,15 @@ pub struct ClusterStatus {
 pub struct BalanceStatus {
     #[prost(bool, tag = "1")]
     pub paused: bool,
-    /// The used shares of the fullest and of the emptiest disk, in thousandths.
+    /// Usage of the fullest and of the emptiest disk, in thousandths.
     #[prost(uint32, tag = "2")]
     pub fullest_permille: u32,
     #[prost(uint32, tag = "3")]
     pub emptiest_permille: u32,
-    /// About as many bytes have to move until all disks are alike.
+    /// Approximately how many bytes must move to fill all disks evenly.
     #[prost(uint64, tag = "4")]
     pub uneven_bytes: u64,
-    /// What moves next, or would if rebalancing were not paused.
+    /// The next moves, listed even while rebalancing is paused.
     #[prost(message, repeated, tag = "5")]
     pub moves: ::prost::alloc::vec::Vec<DiskMoves>,
 }
@@ -876,7 +882,7 @@ pub struct BalanceStatus {
 pub struct DiskMoves {
     #[prost(string, tag = "1")]
     pub from_node: ::prost::alloc::string::String,
-    /// Its directory.
+    /// The source disk's directory.
     #[prost(string, tag = "2")]
     pub from_disk: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
@@ -888,10 +894,10 @@ pub struct DiskMoves {
     #[prost(uint64, tag = "6")]
     pub bytes: u64,
 }
-/// How far a cluster is with restoring the copies that its chunks should have.
+/// Progress of restoring the replication factor of a cluster's chunks.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RepairStatus {
-    /// Of the under-replicated chunks, those with a single copy, or none.
+    /// Under-replicated chunks with one copy or none.
     #[prost(uint64, tag = "1")]
     pub at_risk_chunks: u64,
     /// Bytes of all chunks that are still to be copied, those on draining nodes included.
@@ -900,25 +906,25 @@ pub struct RepairStatus {
     /// Copies that are being made.
     #[prost(uint64, tag = "3")]
     pub copying: u64,
-    /// Copied in the last seconds.
+    /// Copy rate over the last few seconds.
     #[prost(uint64, tag = "4")]
     pub bytes_per_second: u64,
-    /// Why nothing is copied; empty: nothing keeps it from copying.
+    /// Why repair is on hold; empty if it is not.
     #[prost(string, tag = "5")]
     pub held_because: ::prost::alloc::string::String,
     /// Some under-replicated chunks have a copy on every node that could hold one.
     #[prost(bool, tag = "6")]
     pub needs_nodes: bool,
-    /// Chunks without any copy that can be read at present.
+    /// Chunks that currently have no readable copy.
     #[prost(uint64, tag = "7")]
     pub unreadable_chunks: u64,
-    /// Why no space is reclaimed, or not on all nodes; empty: nothing keeps it from being reclaimed.
+    /// Why reclaim is on hold on some or all nodes; empty if it is not.
     #[prost(string, tag = "8")]
     pub reclaim_held_because: ::prost::alloc::string::String,
     /// Versions with unreadable chunks, at most 10000. Only for administrators.
     #[prost(uint64, repeated, tag = "9")]
     pub damaged_versions: ::prost::alloc::vec::Vec<u64>,
-    /// Rows of the cluster's tables that contradict each other, as far as they have been compared.
+    /// Inconsistent rows found so far in the cluster's tables.
     #[prost(uint64, tag = "10")]
     pub contradictions: u64,
     /// The chunks that are to be copied, the most urgent first.
@@ -928,14 +934,14 @@ pub struct RepairStatus {
 /// Chunks of the repair queue that are equally urgent.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RepairStep {
-    /// Copies of each that can be read, those on draining disks included.
+    /// Readable copies per chunk, including those on draining disks.
     #[prost(uint32, tag = "1")]
     pub copies: u32,
     #[prost(uint32, tag = "2")]
     pub wanted: u32,
     #[prost(uint64, tag = "3")]
     pub chunks: u64,
-    /// Of all copies that are to be made.
+    /// Total size of the copies to make.
     #[prost(uint64, tag = "4")]
     pub bytes: u64,
     /// No copy can be read, or no node can hold another.
@@ -1044,17 +1050,17 @@ pub enum NodeVerb {
     Unspecified = 0,
     /// Its chunks are copied elsewhere, and it gets no new ones.
     Drain = 1,
-    /// Takes the drain back.
+    /// Cancels the drain.
     Undrain = 2,
-    /// It leaves the cluster for good.
+    /// The node leaves the cluster permanently.
     Decommission = 3,
-    /// It votes, rather than members of which nobody has ordered that.
+    /// The node becomes a voter, in preference to members without this order.
     AddVoter = 4,
     /// Another member votes in its place.
     RemoveVoter = 5,
-    /// It leads the group.
+    /// The node becomes the leader of the group.
     Lead = 6,
-    /// It may use another key from now on: its old one is lost.
+    /// The node has lost its key and may use a new one from now on.
     AcceptKey = 7,
 }
 impl NodeVerb {
@@ -1089,19 +1095,19 @@ impl NodeVerb {
         }
     }
 }
-/// What an administrator wants of a member's vote. The log of the group records it.
+/// An administrator's preference for whether a member votes. Recorded in the group's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum VotePolicy {
     /// It votes if a voter is needed.
     Automatic = 0,
-    /// It votes, rather than members that are not preferred.
+    /// It votes in preference to other members.
     Preferred = 1,
-    /// It neither votes nor leads, if others can.
+    /// It neither votes nor leads, provided that other members can.
     Excluded = 2,
-    /// As EXCLUDED, and it leaves the group for good as soon as that can do without its vote.
+    /// Like EXCLUDED, and it leaves the group permanently as soon as its vote is not needed.
     Retired = 3,
-    /// As RETIRED, and nobody joins the group with its key any more.
+    /// Like RETIRED, and its key can never join the group again.
     Revoked = 4,
 }
 impl VotePolicy {
@@ -1138,7 +1144,7 @@ pub enum MemberState {
     UpToDate = 1,
     CatchingUp = 2,
     Silent = 3,
-    /// Takes no part until it announces itself again.
+    /// Does not participate until it announces itself again.
     SetAside = 4,
 }
 impl MemberState {
@@ -1302,7 +1308,7 @@ pub mod names_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Protocol versions, the names group and its members, its time. The first call on a connection.
+        /// The first call on a connection. Agrees on the protocol version, and returns the names group's id, members and time.
         pub async fn hello(
             &mut self,
             request: impl tonic::IntoRequest<super::HelloRequest>,
@@ -1344,7 +1350,7 @@ pub mod names_client {
             req.extensions_mut().insert(GrpcMethod::new("dbfs.names.v1.Names", "Login"));
             self.inner.unary(req, path, codec).await
         }
-        /// Who the token says the caller is.
+        /// Returns the user to whom the token belongs.
         pub async fn who_am_i(
             &mut self,
             request: impl tonic::IntoRequest<super::WhoAmIRequest>,
@@ -1432,7 +1438,7 @@ pub mod names_client {
                 .insert(GrpcMethod::new("dbfs.names.v1.Names", "SetPassword"));
             self.inner.unary(req, path, codec).await
         }
-        /// Admin: forbids or allows a user to log in; tokens already issued are refused as well.
+        /// Admin: disables or enables a user. Tokens that were already issued are revoked.
         pub async fn set_user_enabled(
             &mut self,
             request: impl tonic::IntoRequest<super::SetUserEnabledRequest>,
@@ -1454,7 +1460,8 @@ pub mod names_client {
                 .insert(GrpcMethod::new("dbfs.names.v1.Names", "SetUserEnabled"));
             self.inner.unary(req, path, codec).await
         }
-        /// Admin: sets the role of a user. All logins of a user end who is no administrator any more. The last administrator stays one.
+        /// Admin: sets the role of a user. Demoting an administrator ends all their logins. The last administrator cannot be
+        /// demoted.
         pub async fn set_role(
             &mut self,
             request: impl tonic::IntoRequest<super::SetRoleRequest>,
@@ -1498,8 +1505,8 @@ pub mod names_client {
                 .insert(GrpcMethod::new("dbfs.names.v1.Names", "SetQuota"));
             self.inner.unary(req, path, codec).await
         }
-        /// Ends the login of the caller's token, or all logins of a user: the caller or, as admin, anyone. Their tokens, and what
-        /// clusters were shown for them, are refused from then on.
+        /// Ends the login of the caller's token, or all logins of a user (the caller or, for an admin, any user). From then on
+        /// their tokens are refused, as are the tickets and grants derived from them.
         pub async fn logout(
             &mut self,
             request: impl tonic::IntoRequest<super::LogoutRequest>,
@@ -1546,7 +1553,7 @@ pub mod names_client {
                 .insert(GrpcMethod::new("dbfs.names.v1.Names", "ListBuckets"));
             self.inner.unary(req, path, codec).await
         }
-        /// Admin: sets how many copies the chunks of files have that are uploaded to the bucket from now on.
+        /// Admin: sets the replication factor for new uploads to the bucket.
         pub async fn set_bucket(
             &mut self,
             request: impl tonic::IntoRequest<super::SetBucketRequest>,
@@ -1568,7 +1575,7 @@ pub mod names_client {
                 .insert(GrpcMethod::new("dbfs.names.v1.Names", "SetBucket"));
             self.inner.unary(req, path, codec).await
         }
-        /// Begins an upload: permission, quota reservation, choice of a cluster. The same key returns the same session.
+        /// Begins an upload: checks permissions, reserves quota and chooses a cluster. The same key returns the same session.
         pub async fn open_upload(
             &mut self,
             request: impl tonic::IntoRequest<super::OpenUploadRequest>,
@@ -1590,7 +1597,7 @@ pub mod names_client {
                 .insert(GrpcMethod::new("dbfs.names.v1.Names", "OpenUpload"));
             self.inner.unary(req, path, codec).await
         }
-        /// How an upload stands. `wait_millis` waits for a change from `open`.
+        /// Returns the status of an upload. While the upload is open, waits up to `wait_millis` for a change.
         pub async fn get_upload(
             &mut self,
             request: impl tonic::IntoRequest<super::GetUploadRequest>,
@@ -1612,9 +1619,9 @@ pub mod names_client {
                 .insert(GrpcMethod::new("dbfs.names.v1.Names", "GetUpload"));
             self.inner.unary(req, path, codec).await
         }
-        /// Commits that an open upload will never be published. Answers with the outcome where there is one already. This and
-        /// GetUpload take a token that is no longer good (its user was disabled, or the password changed) for its user's own
-        /// uploads, so that whoever began one learns how it ended.
+        /// Aborts an open upload, so that it can never be published. If the upload already has an outcome, returns it. This
+        /// call and GetUpload accept a revoked token (the user was disabled, or the password changed) for that login's own
+        /// uploads, so that the uploader can still learn the outcome.
         pub async fn abort_upload(
             &mut self,
             request: impl tonic::IntoRequest<super::AbortUploadRequest>,
@@ -1636,8 +1643,8 @@ pub mod names_client {
                 .insert(GrpcMethod::new("dbfs.names.v1.Names", "AbortUpload"));
             self.inner.unary(req, path, codec).await
         }
-        /// Stores small files, each in one step: the supernodes keep their content themselves. Each file has its own outcome. The same
-        /// key returns the same outcome, whether it came with this request or with OpenUpload.
+        /// Stores small files inline on the supernodes, each in one step and with its own outcome. The same key returns the
+        /// same outcome, whether it was first used with this call or with OpenUpload.
         pub async fn put_files(
             &mut self,
             request: impl tonic::IntoRequest<super::PutFilesRequest>,
@@ -1659,7 +1666,8 @@ pub mod names_client {
                 .insert(GrpcMethod::new("dbfs.names.v1.Names", "PutFiles"));
             self.inner.unary(req, path, codec).await
         }
-        /// Where a file's current (or a named) version is, with a ticket for reading it; or its content, if the supernodes keep it.
+        /// Returns the location of a file's current (or a given) version with a read ticket, or the content if the file is
+        /// stored inline.
         pub async fn resolve(
             &mut self,
             request: impl tonic::IntoRequest<super::ResolveRequest>,
@@ -1681,7 +1689,8 @@ pub mod names_client {
                 .insert(GrpcMethod::new("dbfs.names.v1.Names", "Resolve"));
             self.inner.unary(req, path, codec).await
         }
-        /// Up to 64 calls of Stat, Resolve or Delete in one. Each item has its own outcome, in the order of the items: a reply or a refusal.
+        /// The Batch calls combine up to 64 Stat, Resolve or Delete calls. Each item gets its own outcome, a reply or a
+        /// refusal, in request order.
         pub async fn batch_stat(
             &mut self,
             request: impl tonic::IntoRequest<super::BatchStatRequest>,
@@ -1751,7 +1760,7 @@ pub mod names_client {
                 .insert(GrpcMethod::new("dbfs.names.v1.Names", "BatchDelete"));
             self.inner.unary(req, path, codec).await
         }
-        /// Adds the caller's look-ups in the shared cache to the metrics of the supernode. If a reply is lost, they may count twice.
+        /// Adds the caller's shared-cache lookups to the supernode's metrics. If a reply is lost, they may be counted twice.
         pub async fn report_cache_use(
             &mut self,
             request: impl tonic::IntoRequest<super::ReportCacheUseRequest>,
@@ -1795,7 +1804,7 @@ pub mod names_client {
             req.extensions_mut().insert(GrpcMethod::new("dbfs.names.v1.Names", "Stat"));
             self.inner.unary(req, path, codec).await
         }
-        /// Entries of a directory in order of name, by pages.
+        /// Lists the entries of a directory in name order, in pages.
         pub async fn list(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRequest>,
@@ -1814,7 +1823,7 @@ pub mod names_client {
             req.extensions_mut().insert(GrpcMethod::new("dbfs.names.v1.Names", "List"));
             self.inner.unary(req, path, codec).await
         }
-        /// Files whose name or path matches, by pages.
+        /// Finds files whose name or path matches a pattern, in pages.
         pub async fn search(
             &mut self,
             request: impl tonic::IntoRequest<super::SearchRequest>,
@@ -1836,7 +1845,7 @@ pub mod names_client {
                 .insert(GrpcMethod::new("dbfs.names.v1.Names", "Search"));
             self.inner.unary(req, path, codec).await
         }
-        /// Creates a directory and its missing parents; an existing directory is no error.
+        /// Creates a directory and its missing parents. An existing directory is not an error.
         pub async fn make_directory(
             &mut self,
             request: impl tonic::IntoRequest<super::MakeDirectoryRequest>,
@@ -1858,7 +1867,7 @@ pub mod names_client {
                 .insert(GrpcMethod::new("dbfs.names.v1.Names", "MakeDirectory"));
             self.inner.unary(req, path, codec).await
         }
-        /// Moves a file or directory within one bucket: one row, whatever it contains.
+        /// Moves a file or directory within one bucket. The cost does not depend on the directory's size.
         pub async fn rename(
             &mut self,
             request: impl tonic::IntoRequest<super::RenameRequest>,
@@ -1902,7 +1911,7 @@ pub mod names_client {
                 .insert(GrpcMethod::new("dbfs.names.v1.Names", "Delete"));
             self.inner.unary(req, path, codec).await
         }
-        /// The whole installation: groups, leaders, nodes, space, durability in force.
+        /// Status of the whole installation: groups, leaders, nodes, space and effective durability.
         pub async fn status(
             &mut self,
             request: impl tonic::IntoRequest<super::StatusRequest>,
@@ -1924,8 +1933,8 @@ pub mod names_client {
                 .insert(GrpcMethod::new("dbfs.names.v1.Names", "Status"));
             self.inner.unary(req, path, codec).await
         }
-        /// Admin: sets aside a cluster that is lost for good. What waits for it is let go, files that only it held can be deleted
-        /// but not read any more, and it is refused if it comes back. A cluster that still reports is refused.
+        /// Admin: retires a permanently lost cluster. Its pending releases are dropped, its files can be deleted but no longer
+        /// read, and it is refused if it comes back. The call fails if the cluster still reports.
         pub async fn retire_cluster(
             &mut self,
             request: impl tonic::IntoRequest<super::RetireClusterRequest>,
@@ -1972,8 +1981,8 @@ pub mod names_client {
                 .insert(GrpcMethod::new("dbfs.names.v1.Names", "SetRepair"));
             self.inner.unary(req, path, codec).await
         }
-        /// Administrators only: has a cluster, or the group of the supernodes, drain, keep or retire a member, or move votes and
-        /// leadership. Returns once the group has committed it, not once the member is drained. Repeating it changes nothing.
+        /// Admin: drains, undrains or retires a member of a cluster or of the names group, or changes voters and leadership.
+        /// Returns once the group has committed the order, not once the member is drained. Repeating it changes nothing.
         pub async fn order_node(
             &mut self,
             request: impl tonic::IntoRequest<super::OrderNodeRequest>,
@@ -2010,7 +2019,7 @@ pub mod names_server {
     /// Generated trait containing gRPC methods that should be implemented for use with NamesServer.
     #[async_trait]
     pub trait Names: std::marker::Send + std::marker::Sync + 'static {
-        /// Protocol versions, the names group and its members, its time. The first call on a connection.
+        /// The first call on a connection. Agrees on the protocol version, and returns the names group's id, members and time.
         async fn hello(
             &self,
             request: tonic::Request<super::HelloRequest>,
@@ -2020,7 +2029,7 @@ pub mod names_server {
             &self,
             request: tonic::Request<super::LoginRequest>,
         ) -> std::result::Result<tonic::Response<super::LoginReply>, tonic::Status>;
-        /// Who the token says the caller is.
+        /// Returns the user to whom the token belongs.
         async fn who_am_i(
             &self,
             request: tonic::Request<super::WhoAmIRequest>,
@@ -2040,12 +2049,13 @@ pub mod names_server {
             &self,
             request: tonic::Request<super::SetPasswordRequest>,
         ) -> std::result::Result<tonic::Response<super::User>, tonic::Status>;
-        /// Admin: forbids or allows a user to log in; tokens already issued are refused as well.
+        /// Admin: disables or enables a user. Tokens that were already issued are revoked.
         async fn set_user_enabled(
             &self,
             request: tonic::Request<super::SetUserEnabledRequest>,
         ) -> std::result::Result<tonic::Response<super::User>, tonic::Status>;
-        /// Admin: sets the role of a user. All logins of a user end who is no administrator any more. The last administrator stays one.
+        /// Admin: sets the role of a user. Demoting an administrator ends all their logins. The last administrator cannot be
+        /// demoted.
         async fn set_role(
             &self,
             request: tonic::Request<super::SetRoleRequest>,
@@ -2055,8 +2065,8 @@ pub mod names_server {
             &self,
             request: tonic::Request<super::SetQuotaRequest>,
         ) -> std::result::Result<tonic::Response<super::User>, tonic::Status>;
-        /// Ends the login of the caller's token, or all logins of a user: the caller or, as admin, anyone. Their tokens, and what
-        /// clusters were shown for them, are refused from then on.
+        /// Ends the login of the caller's token, or all logins of a user (the caller or, for an admin, any user). From then on
+        /// their tokens are refused, as are the tickets and grants derived from them.
         async fn logout(
             &self,
             request: tonic::Request<super::LogoutRequest>,
@@ -2069,40 +2079,42 @@ pub mod names_server {
             tonic::Response<super::ListBucketsReply>,
             tonic::Status,
         >;
-        /// Admin: sets how many copies the chunks of files have that are uploaded to the bucket from now on.
+        /// Admin: sets the replication factor for new uploads to the bucket.
         async fn set_bucket(
             &self,
             request: tonic::Request<super::SetBucketRequest>,
         ) -> std::result::Result<tonic::Response<super::Bucket>, tonic::Status>;
-        /// Begins an upload: permission, quota reservation, choice of a cluster. The same key returns the same session.
+        /// Begins an upload: checks permissions, reserves quota and chooses a cluster. The same key returns the same session.
         async fn open_upload(
             &self,
             request: tonic::Request<super::OpenUploadRequest>,
         ) -> std::result::Result<tonic::Response<super::UploadSession>, tonic::Status>;
-        /// How an upload stands. `wait_millis` waits for a change from `open`.
+        /// Returns the status of an upload. While the upload is open, waits up to `wait_millis` for a change.
         async fn get_upload(
             &self,
             request: tonic::Request<super::GetUploadRequest>,
         ) -> std::result::Result<tonic::Response<super::UploadStatus>, tonic::Status>;
-        /// Commits that an open upload will never be published. Answers with the outcome where there is one already. This and
-        /// GetUpload take a token that is no longer good (its user was disabled, or the password changed) for its user's own
-        /// uploads, so that whoever began one learns how it ended.
+        /// Aborts an open upload, so that it can never be published. If the upload already has an outcome, returns it. This
+        /// call and GetUpload accept a revoked token (the user was disabled, or the password changed) for that login's own
+        /// uploads, so that the uploader can still learn the outcome.
         async fn abort_upload(
             &self,
             request: tonic::Request<super::AbortUploadRequest>,
         ) -> std::result::Result<tonic::Response<super::UploadStatus>, tonic::Status>;
-        /// Stores small files, each in one step: the supernodes keep their content themselves. Each file has its own outcome. The same
-        /// key returns the same outcome, whether it came with this request or with OpenUpload.
+        /// Stores small files inline on the supernodes, each in one step and with its own outcome. The same key returns the
+        /// same outcome, whether it was first used with this call or with OpenUpload.
         async fn put_files(
             &self,
             request: tonic::Request<super::PutFilesRequest>,
         ) -> std::result::Result<tonic::Response<super::PutFilesReply>, tonic::Status>;
-        /// Where a file's current (or a named) version is, with a ticket for reading it; or its content, if the supernodes keep it.
+        /// Returns the location of a file's current (or a given) version with a read ticket, or the content if the file is
+        /// stored inline.
         async fn resolve(
             &self,
             request: tonic::Request<super::ResolveRequest>,
         ) -> std::result::Result<tonic::Response<super::ResolveReply>, tonic::Status>;
-        /// Up to 64 calls of Stat, Resolve or Delete in one. Each item has its own outcome, in the order of the items: a reply or a refusal.
+        /// The Batch calls combine up to 64 Stat, Resolve or Delete calls. Each item gets its own outcome, a reply or a
+        /// refusal, in request order.
         async fn batch_stat(
             &self,
             request: tonic::Request<super::BatchStatRequest>,
@@ -2121,7 +2133,7 @@ pub mod names_server {
             tonic::Response<super::BatchDeleteReply>,
             tonic::Status,
         >;
-        /// Adds the caller's look-ups in the shared cache to the metrics of the supernode. If a reply is lost, they may count twice.
+        /// Adds the caller's shared-cache lookups to the supernode's metrics. If a reply is lost, they may be counted twice.
         async fn report_cache_use(
             &self,
             request: tonic::Request<super::ReportCacheUseRequest>,
@@ -2134,22 +2146,22 @@ pub mod names_server {
             &self,
             request: tonic::Request<super::StatRequest>,
         ) -> std::result::Result<tonic::Response<super::Entry>, tonic::Status>;
-        /// Entries of a directory in order of name, by pages.
+        /// Lists the entries of a directory in name order, in pages.
         async fn list(
             &self,
             request: tonic::Request<super::ListRequest>,
         ) -> std::result::Result<tonic::Response<super::ListReply>, tonic::Status>;
-        /// Files whose name or path matches, by pages.
+        /// Finds files whose name or path matches a pattern, in pages.
         async fn search(
             &self,
             request: tonic::Request<super::SearchRequest>,
         ) -> std::result::Result<tonic::Response<super::SearchReply>, tonic::Status>;
-        /// Creates a directory and its missing parents; an existing directory is no error.
+        /// Creates a directory and its missing parents. An existing directory is not an error.
         async fn make_directory(
             &self,
             request: tonic::Request<super::MakeDirectoryRequest>,
         ) -> std::result::Result<tonic::Response<super::Entry>, tonic::Status>;
-        /// Moves a file or directory within one bucket: one row, whatever it contains.
+        /// Moves a file or directory within one bucket. The cost does not depend on the directory's size.
         async fn rename(
             &self,
             request: tonic::Request<super::RenameRequest>,
@@ -2159,13 +2171,13 @@ pub mod names_server {
             &self,
             request: tonic::Request<super::DeleteRequest>,
         ) -> std::result::Result<tonic::Response<super::DeleteReply>, tonic::Status>;
-        /// The whole installation: groups, leaders, nodes, space, durability in force.
+        /// Status of the whole installation: groups, leaders, nodes, space and effective durability.
         async fn status(
             &self,
             request: tonic::Request<super::StatusRequest>,
         ) -> std::result::Result<tonic::Response<super::StatusReply>, tonic::Status>;
-        /// Admin: sets aside a cluster that is lost for good. What waits for it is let go, files that only it held can be deleted
-        /// but not read any more, and it is refused if it comes back. A cluster that still reports is refused.
+        /// Admin: retires a permanently lost cluster. Its pending releases are dropped, its files can be deleted but no longer
+        /// read, and it is refused if it comes back. The call fails if the cluster still reports.
         async fn retire_cluster(
             &self,
             request: tonic::Request<super::RetireClusterRequest>,
@@ -2178,8 +2190,8 @@ pub mod names_server {
             &self,
             request: tonic::Request<super::SetRepairRequest>,
         ) -> std::result::Result<tonic::Response<super::SetRepairReply>, tonic::Status>;
-        /// Administrators only: has a cluster, or the group of the supernodes, drain, keep or retire a member, or move votes and
-        /// leadership. Returns once the group has committed it, not once the member is drained. Repeating it changes nothing.
+        /// Admin: drains, undrains or retires a member of a cluster or of the names group, or changes voters and leadership.
+        /// Returns once the group has committed the order, not once the member is drained. Repeating it changes nothing.
         async fn order_node(
             &self,
             request: tonic::Request<super::OrderNodeRequest>,

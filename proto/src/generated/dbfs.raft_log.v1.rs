@@ -15,11 +15,12 @@ pub struct Identity {
     /// 0 while joining.
     #[prost(uint64, tag = "5")]
     pub node: u64,
-    /// Empty where the member's directory was lost and this file was made anew: it joins again before it takes part.
+    /// Empty if the member's directory was lost and this file was recreated. The member then rejoins before it
+    /// participates.
     #[prost(bytes = "bytes", tag = "6")]
     pub nonce: ::prost::bytes::Bytes,
-    /// The member stands for no election before its log has this entry: the Raft configurations before it may say that a member
-    /// which came back with an empty log is the only voter.
+    /// The member does not stand for election until its log has this entry. Earlier Raft configurations may name a member
+    /// that came back with an empty log as the only voter.
     #[prost(uint64, tag = "7")]
     pub elects_after: u64,
 }
@@ -115,22 +116,22 @@ pub mod entry {
         /// is a member that comes back with an empty log.
         #[prost(message, tag = "5")]
         Join(super::Join),
-        /// A member updates its own record. If it was set aside, it takes part again.
+        /// A member updates its own record. If it was deactivated, it participates again.
         #[prost(message, tag = "6")]
         Announce(super::Announce),
         /// Advances cluster time.
         #[prost(message, tag = "7")]
         Tick(super::Tick),
-        /// Sets an unreachable member aside until it announces itself again.
+        /// Deactivates an unreachable member until it announces itself again.
         #[prost(message, tag = "8")]
         Deactivate(super::Deactivate),
-        /// Forgets a member that was set aside. It gets its record back when it announces itself.
+        /// Forgets a deactivated member. Its record is restored when it announces itself.
         #[prost(message, tag = "9")]
         Forget(super::Forget),
-        /// Raises the feature level, if all members still know the new one when this is applied.
+        /// Raises the feature level, if all members still support the new level when this entry is applied.
         #[prost(message, tag = "10")]
         RaiseLevel(super::RaiseLevel),
-        /// Records what an administrator wants of a member's vote.
+        /// Records an administrator's vote policy for a member.
         #[prost(message, tag = "11")]
         SetVotePolicy(super::SetVotePolicy),
     }
@@ -194,7 +195,7 @@ pub struct Deactivate {
 pub struct Forget {
     #[prost(uint64, tag = "1")]
     pub node: u64,
-    /// It was retired: it may be forgotten although it takes part, and is refused if it comes back.
+    /// The member was retired: it may be forgotten even while active, and is refused if it comes back.
     #[prost(bool, tag = "2")]
     pub retired: bool,
 }
@@ -210,7 +211,7 @@ pub struct SetVotePolicy {
     #[prost(enumeration = "super::super::names::v1::VotePolicy", tag = "2")]
     pub policy: i32,
 }
-/// What a member says about itself.
+/// A member's description of itself.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Record {
     #[prost(string, tag = "1")]
@@ -240,8 +241,8 @@ pub enum Stage {
     Joined = 2,
     /// A founder has chosen the cluster id. The log may or may not have its first entry.
     Founding = 3,
-    /// The log and the state machine exist. From now on the member starts with empty ones only after the group has removed
-    /// it from the Raft configuration.
+    /// The log and the state machine exist. From now on the member may start with an empty log and state machine only
+    /// after the group has removed it from the Raft configuration.
     Member = 4,
 }
 impl Stage {

@@ -4,7 +4,7 @@
 pub struct HeartbeatRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub cluster_id: ::prost::bytes::Bytes,
-    /// The cluster's leadership that speaks: a report of a lower epoch than the last is ignored.
+    /// The epoch of the reporting leader. A report with a lower epoch than the last one is ignored.
     #[prost(uint64, tag = "2")]
     pub epoch: u64,
     #[prost(message, optional, tag = "3")]
@@ -16,14 +16,14 @@ pub struct HeartbeatRequest {
     /// reply lists them.
     #[prost(uint64, repeated, tag = "5")]
     pub abandoned_uploads: ::prost::alloc::vec::Vec<u64>,
-    /// How the last order ended that this leadership has carried out or refused.
+    /// The outcome of the last order that this leader executed or refused.
     #[prost(message, optional, tag = "7")]
     pub last_order: ::core::option::Option<OrderOutcome>,
     /// The feature level in force in the cluster; 0 from builds that do not report it.
     #[prost(uint32, tag = "8")]
     pub feature_level: u32,
 }
-/// What an administrator wants of the cluster; repeated until the cluster reports the outcome.
+/// An administrator's order to the cluster; repeated until the cluster reports the outcome.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClusterOrder {
     #[prost(uint64, tag = "1")]
@@ -46,19 +46,19 @@ pub mod cluster_order {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RepairOrder {
-    /// Absent: as it is.
+    /// Absent: unchanged.
     #[prost(bool, optional, tag = "1")]
     pub paused: ::core::option::Option<bool>,
-    /// The nodes that are dead are lost, however many they are.
+    /// Treats the dead nodes as lost, however many there are.
     #[prost(bool, tag = "2")]
     pub accept_losses: bool,
-    /// Absent: as it is.
+    /// Absent: unchanged.
     #[prost(bool, optional, tag = "3")]
     pub rebalance_paused: ::core::option::Option<bool>,
-    /// Reclaim goes on although nodes store chunks that the cluster never planned.
+    /// Resumes reclaim although nodes store chunks that the cluster never planned.
     #[prost(bool, tag = "6")]
     pub accept_unplanned: bool,
-    /// Absent: as it is.
+    /// Absent: unchanged.
     #[prost(bool, optional, tag = "4")]
     pub scrub_paused: ::core::option::Option<bool>,
     /// Everything is verified now.
@@ -67,7 +67,7 @@ pub struct RepairOrder {
     /// Cancels `scrub_now`: verification continues at its regular pace.
     #[prost(bool, tag = "7")]
     pub scrub_cancel: bool,
-    /// Cancels the copies under way of the work that this message pauses.
+    /// Cancels the in-progress copies of the work that this message pauses.
     #[prost(bool, tag = "8")]
     pub cancel_copies: bool,
 }
@@ -77,10 +77,10 @@ pub struct NodeOrder {
     pub node_id: u64,
     #[prost(enumeration = "super::super::names::v1::NodeVerb", tag = "2")]
     pub verb: i32,
-    /// Only says whether it would be refused.
+    /// Only checks whether the order would be refused.
     #[prost(bool, tag = "3")]
     pub dry_run: bool,
-    /// What only this node has is given up.
+    /// Accepts losing data that only this node has.
     #[prost(bool, tag = "4")]
     pub accept_loss: bool,
     /// Only this disk of the node, 16 bytes; empty: the node.
@@ -96,7 +96,7 @@ pub struct NodeOrder {
 pub struct OrderOutcome {
     #[prost(uint64, tag = "1")]
     pub number: u64,
-    /// Absent where it was carried out.
+    /// Absent if the order was executed.
     #[prost(message, optional, tag = "2")]
     pub refused: ::core::option::Option<super::super::error::v1::ErrorDetail>,
     /// As in OrderNodeReply.
@@ -122,7 +122,7 @@ pub struct HeartbeatReply {
     pub aborted_uploads: ::prost::alloc::vec::Vec<u64>,
     #[prost(message, optional, tag = "9")]
     pub order: ::core::option::Option<ClusterOrder>,
-    /// The supernodes keep too many small files: call BeginMoves.
+    /// The supernodes hold too much inline data: call BeginMoves.
     #[prost(bool, tag = "10")]
     pub moves_wait: bool,
 }
@@ -137,7 +137,7 @@ pub struct BeginMovesRequest {
 pub struct Move {
     #[prost(uint64, tag = "1")]
     pub upload_id: u64,
-    /// Copies that its chunk should have.
+    /// The replication factor of its chunk.
     #[prost(uint32, tag = "2")]
     pub copies: u32,
     /// Never empty.
@@ -179,7 +179,7 @@ pub struct Revocation {
     pub login_id: ::core::option::Option<u64>,
     #[prost(uint64, tag = "4")]
     pub generation: u64,
-    /// When nothing that was issued to the logins can be valid any more.
+    /// The time after which all tokens and tickets of these logins have expired.
     #[prost(uint64, tag = "5")]
     pub expires_millis: u64,
 }
@@ -190,7 +190,7 @@ pub struct TicketRules {
     /// Keys that sign tickets: current and previous.
     #[prost(message, repeated, tag = "2")]
     pub keys: ::prost::alloc::vec::Vec<VerifyingKey>,
-    /// Those that the caller does not know, in order of sequence.
+    /// The revocations that the caller does not know, in sequence order.
     #[prost(message, repeated, tag = "3")]
     pub revocations: ::prost::alloc::vec::Vec<Revocation>,
     /// There are more revocations: ask again at once.
@@ -209,7 +209,7 @@ pub struct PublishItem {
     pub digest: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "4")]
     pub modified_wall_millis: u64,
-    /// The trace of the client's request to seal it, as in the header `traceparent`; empty where it is not known.
+    /// The trace of the client's seal request, as in the header `traceparent`; empty if unknown.
     #[prost(string, tag = "5")]
     pub trace_parent: ::prost::alloc::string::String,
 }
@@ -239,8 +239,8 @@ pub struct PublishOutcome {
     pub refused_code: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
     pub refused_message: ::prost::alloc::string::String,
-    /// Neither published nor refused: nothing can be said of this upload now, and `refused_code` says why. Nothing may be
-    /// concluded from it, and the others of the batch are decided all the same.
+    /// Neither published nor refused: the outcome cannot be determined now, and `refused_code` says why. The caller must
+    /// not act on it. The other uploads in the batch are still decided.
     #[prost(bool, tag = "5")]
     pub undecided: bool,
 }
@@ -363,7 +363,7 @@ pub mod registry_client {
                 .insert(GrpcMethod::new("dbfs.registry.v1.Registry", "Heartbeat"));
             self.inner.unary(req, path, codec).await
         }
-        /// Asks the names log to make paths point at sealed versions. Idempotent: an upload has one outcome for ever.
+        /// Asks the names log to make paths point at sealed versions. Idempotent: an upload's outcome never changes.
         pub async fn publish(
             &mut self,
             request: impl tonic::IntoRequest<super::PublishRequest>,
@@ -385,8 +385,8 @@ pub mod registry_client {
                 .insert(GrpcMethod::new("dbfs.registry.v1.Registry", "Publish"));
             self.inner.unary(req, path, codec).await
         }
-        /// Opens uploads for small files that the supernodes keep, and returns their content: the caller stores and seals each as a
-        /// client would. Uploads of a reply that was lost are aborted, and their files given out again.
+        /// Opens uploads for inline files and returns their content. The caller stores and seals each as a client would. If
+        /// the reply is lost, the uploads are aborted and their files are assigned again.
         pub async fn begin_moves(
             &mut self,
             request: impl tonic::IntoRequest<super::BeginMovesRequest>,
@@ -411,8 +411,8 @@ pub mod registry_client {
                 .insert(GrpcMethod::new("dbfs.registry.v1.Registry", "BeginMoves"));
             self.inner.unary(req, path, codec).await
         }
-        /// What a chunkserver needs to verify tickets and grants on its own. Every chunkserver asks about once per second, any
-        /// supernode answers.
+        /// Returns the data that a chunkserver needs to verify tickets and grants locally. Every chunkserver calls this about
+        /// once per second. Any supernode answers.
         pub async fn get_ticket_rules(
             &mut self,
             request: impl tonic::IntoRequest<super::TicketRulesRequest>,
@@ -454,19 +454,19 @@ pub mod registry_server {
             &self,
             request: tonic::Request<super::HeartbeatRequest>,
         ) -> std::result::Result<tonic::Response<super::HeartbeatReply>, tonic::Status>;
-        /// Asks the names log to make paths point at sealed versions. Idempotent: an upload has one outcome for ever.
+        /// Asks the names log to make paths point at sealed versions. Idempotent: an upload's outcome never changes.
         async fn publish(
             &self,
             request: tonic::Request<super::PublishRequest>,
         ) -> std::result::Result<tonic::Response<super::PublishReply>, tonic::Status>;
-        /// Opens uploads for small files that the supernodes keep, and returns their content: the caller stores and seals each as a
-        /// client would. Uploads of a reply that was lost are aborted, and their files given out again.
+        /// Opens uploads for inline files and returns their content. The caller stores and seals each as a client would. If
+        /// the reply is lost, the uploads are aborted and their files are assigned again.
         async fn begin_moves(
             &self,
             request: tonic::Request<super::BeginMovesRequest>,
         ) -> std::result::Result<tonic::Response<super::BeginMovesReply>, tonic::Status>;
-        /// What a chunkserver needs to verify tickets and grants on its own. Every chunkserver asks about once per second, any
-        /// supernode answers.
+        /// Returns the data that a chunkserver needs to verify tickets and grants locally. Every chunkserver calls this about
+        /// once per second. Any supernode answers.
         async fn get_ticket_rules(
             &self,
             request: tonic::Request<super::TicketRulesRequest>,

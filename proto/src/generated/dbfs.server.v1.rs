@@ -4,10 +4,10 @@
 pub struct InspectRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InspectReply {
-    /// Of the program, as `dbfs --version` prints it.
+    /// The program's version, as `dbfs --version` prints it.
     #[prost(string, tag = "1")]
     pub version: ::prost::alloc::string::String,
-    /// The feature level at which its group works.
+    /// The current feature level of its group.
     #[prost(uint32, tag = "2")]
     pub feature_level: u32,
     /// The highest feature level that it has announced to its group; 0 before it is a member.

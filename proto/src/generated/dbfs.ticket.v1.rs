@@ -19,8 +19,8 @@ pub struct Body {
     pub expires_millis: u64,
     #[prost(uint64, tag = "3")]
     pub user_id: u64,
-    /// The login of the user for which it was issued: it ends with that login. The generation grows when all logins of the
-    /// user end.
+    /// The login for which the ticket was issued. The ticket is revoked with that login. The generation increases when all
+    /// logins of the user end.
     #[prost(uint64, tag = "7")]
     pub token_generation: u64,
     #[prost(uint64, tag = "8")]
@@ -40,7 +40,7 @@ pub mod body {
         Read(super::Read),
     }
 }
-/// A logged-in user at the supernodes.
+/// A user's login token for the supernodes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Session {
     #[prost(string, tag = "1")]
@@ -55,13 +55,13 @@ pub struct Upload {
     pub cluster_id: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "3")]
     pub chunk_bytes: u64,
-    /// What the quota leaves; absent: no limit. 0: only an empty file.
+    /// Remaining quota; absent: no limit. 0: only an empty file fits.
     #[prost(uint64, optional, tag = "4")]
     pub size_max: ::core::option::Option<u64>,
-    /// For people who look at a chunk's header; at most 256 bytes.
+    /// For operators who inspect a chunk's header; at most 256 bytes.
     #[prost(string, tag = "5")]
     pub path_hint: ::prost::alloc::string::String,
-    /// Copies that the chunks should have: 1 to 5.
+    /// The replication factor of the chunks: 1 to 5.
     #[prost(uint32, tag = "6")]
     pub copies: u32,
 }
@@ -72,7 +72,7 @@ pub struct Read {
     pub version: u64,
     #[prost(bytes = "bytes", tag = "2")]
     pub cluster_id: ::prost::bytes::Bytes,
-    /// The number under which the cluster knows the version, if that has moved there from the supernodes.
+    /// The number by which the cluster knows the version, if it was moved there from the supernodes.
     #[prost(uint64, optional, tag = "3")]
     pub stored_as: ::core::option::Option<u64>,
 }

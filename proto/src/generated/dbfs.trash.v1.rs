@@ -16,20 +16,20 @@ pub struct ListRequest {
 pub struct Item {
     #[prost(uint64, tag = "1")]
     pub trash_id: u64,
-    /// Where it was.
+    /// The original path.
     #[prost(string, tag = "2")]
     pub path: ::prost::alloc::string::String,
-    /// A file's version, or a directory with whatever was in it.
+    /// A file's version, or a directory with its content.
     #[prost(enumeration = "super::super::names::v1::EntryKind", tag = "3")]
     pub kind: i32,
-    /// Files only, these two.
+    /// The next two fields are set only for files.
     #[prost(uint64, optional, tag = "4")]
     pub version: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "5")]
     pub size: ::core::option::Option<u64>,
     #[prost(uint64, tag = "6")]
     pub trashed_ago_millis: u64,
-    /// When it is released, counted from now.
+    /// Time remaining until the item is released.
     #[prost(uint64, tag = "7")]
     pub due_in_millis: u64,
 }
@@ -45,13 +45,13 @@ pub struct ListReply {
 pub struct RestoreRequest {
     #[prost(uint64, tag = "1")]
     pub trash_id: u64,
-    /// Empty: where it was.
+    /// Empty: the original path.
     #[prost(string, tag = "2")]
     pub to: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EmptyRequest {
-    /// A bucket or something in it.
+    /// A bucket or a path in it.
     #[prost(string, tag = "1")]
     pub path: ::prost::alloc::string::String,
     /// Only this item, which was at or below the path.
@@ -157,7 +157,7 @@ pub mod trash_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// What is in the trash, the newest first, by pages.
+        /// Lists the trash in pages, newest first.
         pub async fn list(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRequest>,
@@ -176,7 +176,8 @@ pub mod trash_client {
             req.extensions_mut().insert(GrpcMethod::new("dbfs.trash.v1.Trash", "List"));
             self.inner.unary(req, path, codec).await
         }
-        /// Brings one item back, to where it was or elsewhere in its bucket. Something that is there by now is a conflict.
+        /// Restores one item to its original path or to another path in its bucket. An existing entry at that path is a
+        /// conflict.
         pub async fn restore(
             &mut self,
             request: impl tonic::IntoRequest<super::RestoreRequest>,
@@ -201,7 +202,7 @@ pub mod trash_client {
                 .insert(GrpcMethod::new("dbfs.trash.v1.Trash", "Restore"));
             self.inner.unary(req, path, codec).await
         }
-        /// Ends the time of everything in the trash at or below a path: released as soon as the background work gets to it.
+        /// Expires everything in the trash at or below a path. A background loop then releases it.
         pub async fn empty(
             &mut self,
             request: impl tonic::IntoRequest<super::EmptyRequest>,
@@ -237,12 +238,13 @@ pub mod trash_server {
     /// Generated trait containing gRPC methods that should be implemented for use with TrashServer.
     #[async_trait]
     pub trait Trash: std::marker::Send + std::marker::Sync + 'static {
-        /// What is in the trash, the newest first, by pages.
+        /// Lists the trash in pages, newest first.
         async fn list(
             &self,
             request: tonic::Request<super::ListRequest>,
         ) -> std::result::Result<tonic::Response<super::ListReply>, tonic::Status>;
-        /// Brings one item back, to where it was or elsewhere in its bucket. Something that is there by now is a conflict.
+        /// Restores one item to its original path or to another path in its bucket. An existing entry at that path is a
+        /// conflict.
         async fn restore(
             &self,
             request: tonic::Request<super::RestoreRequest>,
@@ -250,7 +252,7 @@ pub mod trash_server {
             tonic::Response<super::super::super::names::v1::Entry>,
             tonic::Status,
         >;
-        /// Ends the time of everything in the trash at or below a path: released as soon as the background work gets to it.
+        /// Expires everything in the trash at or below a path. A background loop then releases it.
         async fn empty(
             &self,
             request: tonic::Request<super::EmptyRequest>,

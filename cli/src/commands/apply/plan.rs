@@ -105,7 +105,11 @@ pub(super) fn plan(
         let is_made = wanted.users.iter().any(|user| user.name.value == name);
         let known = copies.get(name).copied();
         if known.is_none() && !is_made {
-            return Err(at(file, &bucket.name, "there is no such bucket: a bucket is created with the user of the same name"));
+            return Err(at(
+                file,
+                &bucket.name,
+                "there is no such bucket: a bucket is created with the user of the same name",
+            ));
         }
         let from = known.unwrap_or(COPIES_DEFAULT);
         let to = bucket.copies.unwrap_or(from);

@@ -76,7 +76,8 @@ pub(super) fn headline(installation: &Installation, throughput: Option<Throughpu
     vec![coloured(status::colour(health), human::word(&health)), plain(text)]
 }
 
-/// Everything below the headline: problems, clusters, nodes and their disks. Problems are wrapped to `width` characters.
+/// Everything below the headline: problems, clusters, nodes and their disks. Problems are wrapped to `width`
+/// characters.
 pub(super) fn body(installation: &Installation, order: Order, width: usize) -> Vec<Line> {
     let mut lines = Vec::new();
     for problem in health::assess(installation).1 {

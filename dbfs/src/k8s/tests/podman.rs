@@ -104,7 +104,8 @@ impl Podman {
         self.run(&["import", "--change", path, "--change", entry, &archive, IMAGE]);
     }
 
-    /// The secrets of docs/install/kubernetes.md, as files that a kubelet mounts: in memory, and readable for the group.
+    /// The secrets of docs/install/kubernetes.md, as files that a kubelet mounts: in memory, and readable for the
+    /// group.
     fn create_secrets(&self) {
         let authority = self.memory.path().join("dbfs-ca");
         let made = Command::new(dbfs_binary()).args(["cert", "init", "--ca-dir"]).arg(&authority).output().unwrap();
