@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use common::ids::{UploadId, VersionId};
 use common::path::RemotePath;
+use futures::future::BoxFuture;
 use tonic::{Request, Response, Status};
 
 use crate::download::{self, DownloadOptions, DownloadReport, Placement, Sink};
@@ -68,7 +69,7 @@ impl Client {
         to: &RemotePath,
         options: UploadOptions,
     ) -> Result<UploadReceipt, Error> {
-        Box::pin(upload::run(&self.0, source, to, options, None)).await
+        self.run_upload(source, to, options, None).await
     }
 
     /// Resumes an upload that was interrupted or whose outcome is unknown: learns how it ended, or hashes `source`
@@ -86,7 +87,7 @@ impl Client {
         options: UploadOptions,
     ) -> Result<UploadReceipt, Error> {
         let (path, resumed, options) = state.restore(options)?;
-        Box::pin(upload::run(&self.0, source, &path, options, Some(resumed))).await
+        self.run_upload(source, &path, options, Some(resumed)).await
     }
 
     /// Guarantees that an upload which will not be resumed is never published from now on. An already published
@@ -134,7 +135,28 @@ impl Client {
         sink: Sink,
         options: DownloadOptions,
     ) -> Result<DownloadReport, Error> {
-        Box::pin(download::run(&self.0, path, sink, options)).await
+        self.run_download(path, sink, options).await
+    }
+
+    /// The future is boxed, so that its code is generated in this crate and not again in each caller.
+    fn run_upload<'a>(
+        &'a self,
+        source: Source,
+        to: &'a RemotePath,
+        options: UploadOptions,
+        resumed: Option<upload::ResumedUpload>,
+    ) -> BoxFuture<'a, Result<UploadReceipt, Error>> {
+        Box::pin(upload::run(&self.0, source, to, options, resumed))
+    }
+
+    /// Boxed for the same reason as [`Client::run_upload`].
+    fn run_download<'a>(
+        &'a self,
+        path: &'a RemotePath,
+        sink: Sink,
+        options: DownloadOptions,
+    ) -> BoxFuture<'a, Result<DownloadReport, Error>> {
+        Box::pin(download::run(&self.0, path, sink, options))
     }
 
     /// Waits up to 1 s for background work: reports of unreadable copies (so that clusters can repair them), writes to

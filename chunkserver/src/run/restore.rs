@@ -6,6 +6,7 @@
 use chunkstore::disk_identity::{Identity as DiskOwner, owner_at};
 use common::tls::Identity;
 use consensus::{Restored, restore_member};
+use futures::future::BoxFuture;
 use server::config::Invalid;
 use server::seams::Seams;
 use service::process::Error;
@@ -29,7 +30,11 @@ pub struct RestoredNode {
 ///
 /// Errors: [`Error::Config`] if the disks cannot be read, are in use, or belong to no node or to several;
 /// [`Error::Group`] as [`restore_member`].
-pub async fn restore(config: &Config, seams: &Seams, dry_run: bool) -> Result<RestoredNode, Error> {
+pub fn restore<'a>(config: &'a Config, seams: &'a Seams, dry_run: bool) -> BoxFuture<'a, Result<RestoredNode, Error>> {
+    Box::pin(restore_node(config, seams, dry_run))
+}
+
+async fn restore_node(config: &Config, seams: &Seams, dry_run: bool) -> Result<RestoredNode, Error> {
     config.validate()?;
     let (owner, empty) = owner_of_disks(config).await?;
     let identity = Identity::load(&config.identity_dir)?;
