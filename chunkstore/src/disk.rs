@@ -128,10 +128,10 @@ impl StoreDisk {
     /// Describes the disk's problem for an operator, if it has one.
     pub(super) fn operator_warning(&self) -> Option<String> {
         let because = |reason: String, outlook: &str| Some(format!("{reason}; {outlook}"));
-        match self.disk.standing() {
+        match self.disk.state() {
             DiskState::Poisoned(reason) => because(reason, "check the disk, then restart this node"),
             DiskState::Stopped(reason) => because(reason, "it is retried periodically"),
-            standing => self.refusal().or(match standing {
+            state => self.refusal().or(match state {
                 DiskState::Strained(reason) => Some(reason),
                 _ => None,
             }),

@@ -35,11 +35,11 @@ impl StoreState {
             return;
         };
         let disk = &handle.disk;
-        let standing = disk.disk.standing();
+        let state = disk.disk.state();
         let is_held = self.is_held(handle);
-        let is_stopped = matches!(standing, DiskState::Stopped(_));
+        let is_stopped = matches!(state, DiskState::Stopped(_));
         let is_due = (is_held || is_stopped) && disk.is_due(self.clock.now());
-        let works = match standing {
+        let works = match state {
             DiskState::Working => true,
             DiskState::Strained(_) => disk.disk.probe().await.is_ok(),
             // The probe only reads back its own write, so existing segments are read as well.

@@ -159,7 +159,7 @@ impl DataDirectory {
         };
         let mut offline = self.offline.lock();
         if let Some(disk) = disk {
-            offline.poisoned |= matches!(disk.standing(), DiskState::Poisoned(_));
+            offline.poisoned |= matches!(disk.state(), DiskState::Poisoned(_));
             disk.close();
         }
         if offline.reason != reason {

@@ -92,7 +92,7 @@ async fn assert_all_there(store: &Store, context: &str) {
 }
 
 fn is_poisoned(store: &Store) -> bool {
-    let is_poisoned = |handle: &DiskHandle| matches!(handle.disk.disk.standing(), DiskState::Poisoned(_));
+    let is_poisoned = |handle: &DiskHandle| matches!(handle.disk.disk.state(), DiskState::Poisoned(_));
     store.0.disks().any(is_poisoned)
 }
 

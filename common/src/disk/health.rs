@@ -96,7 +96,7 @@ pub(super) struct Health {
 
 #[derive(Default)]
 struct State {
-    standing: DiskState,
+    current: DiskState,
     /// The number of failures so far, so that a probe does not clear a failure that happened after the probe began.
     failures: u64,
 }
@@ -110,14 +110,14 @@ impl Health {
         Self { disk, state: Mutex::default() }
     }
 
-    pub(super) fn standing(&self) -> DiskState {
-        self.state.lock().standing.clone()
+    pub(super) fn state(&self) -> DiskState {
+        self.state.lock().current.clone()
     }
 
     /// Whether the disk may be written to.
     pub(super) fn check(&self) -> Result<(), Error> {
         let disk = || self.disk.clone();
-        match &self.state.lock().standing {
+        match &self.state.lock().current {
             DiskState::Working | DiskState::Strained(_) => Ok(()),
             DiskState::Stopped(reason) => Err(Error::Stopped { disk: disk(), reason: reason.clone() }),
             DiskState::Poisoned(reason) => Err(Error::Poisoned { disk: disk(), reason: reason.clone() }),
@@ -129,7 +129,7 @@ impl Health {
     pub(super) fn worsen(&self, to: DiskState) {
         let mut state = self.state.lock();
         state.failures += 1;
-        if to.rank() <= state.standing.rank() {
+        if to.rank() <= state.current.rank() {
             return;
         }
         match &to {
@@ -144,7 +144,7 @@ impl Health {
                 tracing::error!(disk = %self.disk, reason, "the disk is read-only until this node is restarted");
             }
         }
-        state.standing = to;
+        state.current = to;
     }
 
     pub(super) fn begin_probe(&self) -> Probing {
@@ -155,10 +155,10 @@ impl Health {
     /// probe began.
     pub(super) fn lift(&self, probing: Probing) {
         let mut state = self.state.lock();
-        let lifts = matches!(state.standing, DiskState::Strained(_) | DiskState::Stopped(_));
+        let lifts = matches!(state.current, DiskState::Strained(_) | DiskState::Stopped(_));
         if lifts && state.failures == probing.0 {
             tracing::info!(disk = %self.disk, "the probe succeeded: the disk is fully usable again");
-            state.standing = DiskState::Working;
+            state.current = DiskState::Working;
         }
     }
 
@@ -217,10 +217,10 @@ mod tests {
         for code in [libc::EMFILE, libc::ENFILE, libc::ENOMEM, libc::ENOSPC, libc::EDQUOT] {
             let health = Health::new("d".to_owned());
             health.unwritten("a", os(code));
-            assert!(matches!(health.standing(), DiskState::Strained(_)), "{code}");
+            assert!(matches!(health.state(), DiskState::Strained(_)), "{code}");
             assert!(health.check().is_ok());
             health.lift(health.begin_probe());
-            assert_eq!(health.standing(), DiskState::Working);
+            assert_eq!(health.state(), DiskState::Working);
         }
         let health = Health::new("d".to_owned());
         health.unwritten("a", os(libc::EIO));

@@ -144,13 +144,13 @@ impl Disk {
     }
 
     /// Whether the disk is usable, and the reason if it is not fully usable.
-    pub fn standing(&self) -> DiskState {
-        self.health.standing()
+    pub fn state(&self) -> DiskState {
+        self.health.state()
     }
 
     /// Why the disk refuses writes; `None` if it accepts them.
     pub fn stopped(&self) -> Option<String> {
-        match self.health.standing() {
+        match self.health.state() {
             DiskState::Working | DiskState::Strained(_) => None,
             DiskState::Stopped(reason) | DiskState::Poisoned(reason) => Some(reason),
         }

@@ -81,12 +81,12 @@ async fn a_full_disk_is_not_poisoned() {
     assert!(matches!(over, super::super::Error::Full { .. }));
     assert!(file.write(100 << 20, pages(1, 2000)).await.is_err());
     assert_eq!(disk.stopped(), None);
-    assert!(matches!(disk.standing(), DiskState::Strained(_)));
+    assert!(matches!(disk.state(), DiskState::Strained(_)));
     file.write(0, pages(1, 2000)).await.unwrap();
     file.punch(0, 60 << 20).await.unwrap();
     assert_eq!(disk.space().await.unwrap().available, ByteCount::mib(64));
     disk.probe().await.unwrap();
-    assert_eq!(disk.standing(), DiskState::Working);
+    assert_eq!(disk.state(), DiskState::Working);
 }
 
 #[tokio::test]
@@ -99,12 +99,12 @@ async fn a_disk_that_refused_a_change_works_again_once_a_probe_succeeds() {
     let from_now = simulated.calls() + 1..u64::MAX;
     simulated.set_faults(Faults { calls_failing: vec![(from_now, libc::EROFS)], ..Faults::default() });
     assert!(file.write(0, pages(2, 1)).await.is_err());
-    assert!(matches!(disk.standing(), DiskState::Stopped(_)));
+    assert!(matches!(disk.state(), DiskState::Stopped(_)));
     assert!(disk.probe().await.is_err());
     assert!(matches!(disk.remove("a").await, Err(super::super::Error::Stopped { .. })));
     simulated.set_faults(Faults::default());
     disk.probe().await.unwrap();
-    assert_eq!(disk.standing(), DiskState::Working);
+    assert_eq!(disk.state(), DiskState::Working);
     file.write(0, pages(2, 1)).await.unwrap();
     assert_eq!(simulated.names(), ["a"]);
 }
@@ -122,11 +122,11 @@ async fn want_of_descriptors_refuses_and_passes() {
     }
     file.write(0, pages(2, 1)).await.unwrap();
     file.sync().await.unwrap();
-    assert!(matches!(disk.standing(), DiskState::Strained(_)));
+    assert!(matches!(disk.state(), DiskState::Strained(_)));
     assert!(disk.probe().await.is_err());
     simulated.set_faults(Faults::default());
     disk.probe().await.unwrap();
-    assert_eq!(disk.standing(), DiskState::Working);
+    assert_eq!(disk.state(), DiskState::Working);
 }
 
 /// Shows why a second fsync after a failed one is worthless.
