@@ -1,5 +1,5 @@
-//! `cargo bench --bench inner_loops`: what is computed for every byte and for every request, on one core and without
-//! I/O. `docs/performance.md` sets these times against the cost of whole operations.
+//! `cargo bench --bench inner_loops`: the per-byte and per-request computations, on one core and without I/O.
+//! `docs/performance.md` compares these times with the cost of whole operations.
 
 use std::hint::black_box;
 

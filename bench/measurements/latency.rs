@@ -1,6 +1,6 @@
-//! Measures how long an honest client waits, without and with each crowd. It asserts nothing, because a busy machine
-//! decides the result. Run it by hand:
-//! `cargo bench -p dbfs --bench measurements -- flood-latency`. `DBFS_CROWD=plans,logins` selects crowds.
+//! Measures the latency of a normal client without and with each flood. It asserts nothing, because the result depends
+//! on the machine's load. Run it by hand: `cargo bench -p dbfs --bench measurements -- flood-latency`.
+//! `DBFS_CROWD=plans,logins` selects floods.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,16 +30,16 @@ use crate::rights::callers::Caller;
 use crate::rights::calls::login;
 use crate::stalls::median;
 
-/// Threads of the callers of a crowd.
+/// Threads for the callers of a flood.
 const THREADS: usize = 2;
-/// Rounds of each crowd. In each the client first works without the crowd, because others may use the machine, too.
+/// Rounds per flood. Each round first measures without the flood, because the machine's other load varies.
 const ROUNDS: usize = 5;
 const REQUESTS: usize = 200;
-/// Too large for the supernodes to keep, so that both tiers and the data plane take part.
+/// Too large to be stored inline, so that both tiers and the data plane take part.
 const FILE_BYTES: usize = 100_000;
 
-/// A user who reads a small file again and again, each time from the beginning: path, manifest, a new connection,
-/// bytes.
+/// A user who reads a small file repeatedly. Each read resolves the path, fetches the manifest and opens a new
+/// connection.
 struct Reader {
     known: Arc<Known>,
     caller: Caller,
@@ -57,7 +57,7 @@ impl Reader {
         Self { known: Arc::clone(known), caller }
     }
 
-    /// Returns false if something failed, as a client that retries would see.
+    /// Returns false if any step failed; the caller then retries.
     async fn read(&self, names: &mut NamesClient<Channel>, files: &mut FilesClient<Channel>) -> bool {
         let path = names::ResolveRequest { path: "/admin/small".to_owned(), ..names::ResolveRequest::default() };
         let Ok(found) = names.resolve(self.caller.request(path)).await else { return false };
@@ -83,7 +83,7 @@ impl Reader {
         }
     }
 
-    /// Reads [`REQUESTS`] times, and returns how long each took.
+    /// Reads [`REQUESTS`] times and returns the latencies.
     async fn measure(&self) -> Vec<Duration> {
         let role = Role::Chunkserver("alpha".to_owned());
         let mut names = NamesClient::new(self.caller.channel(&self.known.control[0], &Role::Supernode));
@@ -92,14 +92,14 @@ impl Reader {
     }
 }
 
-/// A user who reads, and then writes.
+/// A normal user who reads and then writes.
 struct Honest {
     reader: Reader,
     writer: Client,
 }
 
 impl Honest {
-    /// Returns how long each read took, and each write.
+    /// Returns the read latencies and the write latencies.
     async fn measure(&self) -> [Vec<Duration>; 2] {
         let path = "/admin/written".parse().unwrap();
         let write = async || {
@@ -110,10 +110,10 @@ impl Honest {
     }
 }
 
-/// Does `work` [`REQUESTS`] times, and returns how long each took.
+/// Runs `work` [`REQUESTS`] times and returns the sorted latencies.
 async fn time(mut work: impl AsyncFnMut()) -> Vec<Duration> {
     let (clock, mut times) = (Clock::real(), Vec::new());
-    // Opens the connections that clients keep.
+    // Warm-up: opens the connections that clients reuse.
     work().await;
     for _ in 0..REQUESTS {
         let begun = clock.now();
@@ -129,7 +129,7 @@ async fn time(mut work: impl AsyncFnMut()) -> Vec<Duration> {
 struct Rounds {
     alone: Vec<Duration>,
     crowded: Vec<Duration>,
-    /// By how many times the crowd has raised the 99th percentile in each round.
+    /// For each round, p99 with the flood divided by p99 without it.
     ratios: Vec<f64>,
 }
 
@@ -153,8 +153,8 @@ fn percentile(sorted: &[Duration], percent: usize) -> Duration {
     sorted[sorted.len() * percent / 100]
 }
 
-/// A runtime for the callers of a crowd. Its threads have the lowest priority, so that the callers' own work takes
-/// little of the servers' processors.
+/// A runtime for the callers of a flood. Its threads have the lowest priority, so that they take little CPU time from
+/// the servers.
 fn humble() -> Runtime {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     // On Linux the priority is that of the calling thread.
@@ -162,8 +162,8 @@ fn humble() -> Runtime {
     builder.build().unwrap()
 }
 
-/// Keeps the threads of a crowd as busy as its callers do, without a request. Who wakes up waits for milliseconds until
-/// such a thread leaves its processor; callers on other machines would not cause that.
+/// The baseline: keeps the flood's threads busy without sending requests. A server thread that wakes up waits
+/// milliseconds for a busy thread to leave the CPU, a delay that remote callers would not cause.
 fn idlers() -> Crowd {
     crowd("nobody", THREADS, |_| {
         Box::pin(async {
@@ -173,7 +173,7 @@ fn idlers() -> Crowd {
     })
 }
 
-/// All crowds, those of one kind together.
+/// All floods, grouped by kind.
 fn crowds(known: &Arc<Known>) -> BTreeMap<&'static str, Vec<Crowd>> {
     let mut crowds: BTreeMap<_, Vec<Crowd>> = BTreeMap::new();
     for crowd in strangers(known).into_iter().chain(users(known)).chain(floods(known)) {
@@ -182,7 +182,7 @@ fn crowds(known: &Arc<Known>) -> BTreeMap<&'static str, Vec<Crowd>> {
     crowds
 }
 
-/// Measures how long `honest` waits while `crowd` acts. Returns that and how often the crowd acted.
+/// Measures the latencies of `honest` during a flood. Also returns the number of the flood's actions.
 async fn measure_within(honest: &Honest, humble: &Runtime, crowd: Vec<Crowd>) -> ([Vec<Duration>; 2], usize) {
     let stop = Shutdown::new();
     let acts: Vec<_> = crowd.iter().map(|crowd| Arc::clone(&crowd.acts)).collect();
@@ -212,7 +212,7 @@ pub(crate) async fn how_long_an_honest_client_waits() {
         for _ in 0..ROUNDS {
             let ([read_alone, written_alone], _) = measure_within(&honest, &humble, vec![idlers()]).await;
             let crowd = {
-                // The tasks of its connections belong to the runtime where these are made.
+                // A connection's tasks run on the runtime in which the connection is created.
                 let _within = humble.enter();
                 crowds(&known).remove(what).unwrap()
             };

@@ -16,7 +16,7 @@ use crate::servers::resident_bytes;
 
 const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
 
-/// Kills a process, starts it after `meanwhile`, and prints when it is ready.
+/// Kills a process, runs `meanwhile`, restarts the process, and prints the time until it is ready.
 fn restart(installation: &mut Installation, name: &str, meanwhile: impl FnOnce()) {
     installation.process(name).kill();
     meanwhile();
@@ -49,8 +49,8 @@ pub(crate) async fn a_node_with_a_million_chunks() {
     }
 }
 
-/// Rows for `NAMES` files in directories of 1000, each a copy of the one file that is there. It takes a hundredth of
-/// the time that uploads take, and is good for reading names only.
+/// Inserts `NAMES` copies of the one existing file's rows, in directories of 1000. This takes 1 % of the time of real
+/// uploads, but the files have no content and serve only metadata reads.
 const GENERATE: &str = "
 BEGIN;
 CREATE TEMP VIEW numbers AS WITH RECURSIVE all_(n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM all_ LIMIT NAMES) SELECT n FROM all_;

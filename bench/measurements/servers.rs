@@ -1,5 +1,5 @@
-//! Measures what repair, restarts and idleness take. It asserts nothing, because other processes share the processors.
-//! Run it by hand: `cargo bench -p dbfs --bench measurements -- NAME`.
+//! Measures repair time and the cost of idle servers. It asserts nothing, because other processes share the CPUs. Run
+//! it by hand: `cargo bench -p dbfs --bench measurements -- NAME`.
 //!
 //! `docs/performance.md` keeps the results.
 
@@ -15,8 +15,7 @@ use crate::clients::connect;
 
 const GIB: u64 = 1 << 30;
 
-/// A node with 1 GiB of chunks is killed. The rate at which a file is copied between two places of the installation
-/// says what the machine can do.
+/// Kills a node with 1 GiB of chunks and times the repair. The upload rate is printed as a baseline for the machine.
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn how_long_lost_redundancy_takes_to_return() {
     let soon = [("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "2s")];
@@ -85,7 +84,7 @@ pub(crate) async fn how_fast_small_records_are_copied() {
     eprintln!("{lost} records were copied in {:.1?}", clock.now().since(begun));
 }
 
-/// An installation that nobody uses.
+/// Measures the CPU time and memory of an idle installation.
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn what_idle_servers_cost() {
     const LASTING: Duration = Duration::from_secs(60);
@@ -104,7 +103,7 @@ pub(crate) async fn what_idle_servers_cost() {
     }
 }
 
-/// What all threads of a process have used so far.
+/// The CPU time of all threads of a process so far.
 fn processor_time(process: &Process) -> Duration {
     let threads = std::fs::read_dir(format!("/proc/{}/task", process.pid.unwrap())).unwrap().flatten();
     let used = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("schedstat")).ok());

@@ -28,7 +28,7 @@ async fn read(client: &Client, number: usize) {
     client.download(&path(number), Sink::discard(), DownloadOptions::default()).await.unwrap();
 }
 
-/// Does `work` for each file, and prints the usual and the longest time.
+/// Runs `work` for each file, and prints the median and the maximum time.
 async fn measure(what: &str, work: impl AsyncFn(usize)) {
     let (clock, mut times) = (Clock::real(), Vec::new());
     for number in 0..FILES {
@@ -51,7 +51,7 @@ pub(crate) async fn how_long_stalls_are() {
         for is_read in [true, false] {
             let leader = installation.leader_of("alpha");
             let victim = ["alpha-1", "alpha-2", "alpha-3"].into_iter().find(|name| *name != leader).unwrap();
-            // Its connections to the nodes are open.
+            // Warm-up: opens the client's connections to the nodes.
             let client = connect(&installation).await;
             for number in 0..8 {
                 read(&client, number).await;
@@ -102,7 +102,7 @@ pub(crate) async fn what_the_scrubber_costs_users() {
     what_work_costs_users("scrub").await;
 }
 
-/// Uploads and downloads as fast as one client can, in turns without and with the background `work`. It writes up to 60
+/// Uploads and downloads as fast as one client can, alternately without and with the background `work`. Writes up to 60
 /// GB.
 async fn what_work_costs_users(work: &str) {
     const SIZE: usize = 64 << 20;
@@ -137,7 +137,7 @@ async fn what_work_costs_users(work: &str) {
     let mut rounds = Vec::new();
     for runs in [false, true].repeat(ROUNDS) {
         order(work, if runs { "start" } else { "pause" });
-        // Users are active before the work begins. After a pause, the copies that were begun have to end.
+        // Client load starts before the background work. After a pause, wait for the running copies to finish.
         reads().await;
         while !runs && repair().await.copying > 0 {
             clock.sleep(Duration::from_millis(100)).await;
@@ -147,7 +147,7 @@ async fn what_work_costs_users(work: &str) {
         eprintln!("{work} {runs:5}: write and read {rates:4.0?} MiB/s, {left} MiB lack a copy");
         rounds.push(rates);
     }
-    // The speed of a shared disk changes in steps, which spoil one round and not the median.
+    // The speed of a shared disk changes abruptly. That distorts one round, but not the median.
     let kept = |at: usize| 100.0 * median(rounds.chunks(2).map(|pair| pair[1][at] / pair[0][at]).collect());
     let (writes, reads) = (kept(0), kept(1));
     eprintln!("{work} leaves writes {writes:.0} % and reads {reads:.0} % of their throughput");

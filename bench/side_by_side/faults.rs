@@ -1,4 +1,4 @@
-//! What a fault costs clients that are at work: a process dies, or the disk of a node becomes slow.
+//! Measures the effect of a fault on active clients: a process dies, or the disk of a node becomes slow.
 //!
 //! Each load runs for the same time before and after the fault begins. No operation may fail.
 
@@ -16,7 +16,7 @@ use common::units::ByteCount;
 use dbfs_tests::{DiskFault, DiskFaults, Installation};
 use serde::Serialize;
 
-/// Above what the supernodes keep, so that both tiers take part.
+/// Too large to be stored inline, so that both tiers take part.
 const FILE_BYTES: ByteCount = ByteCount::new(100 << 10);
 const FILES: u64 = 300;
 const AT_ONCE: usize = 16;
@@ -126,7 +126,7 @@ async fn run(client: &Client, shutdown: &Shutdown, work: Work, load: Load) -> an
     Ok(sample)
 }
 
-/// The rows of a table with a head.
+/// The table rows, with a header.
 pub(crate) fn table(rows: &[Row]) -> Vec<Vec<String>> {
     let task = format!("{FILE_BYTES}, {AT_ONCE} at once");
     let head = ["fault", &task, "per s before", "during", "p99 ms before", "during", "longest ms"].map(str::to_owned);

@@ -1,8 +1,8 @@
 //! `cargo bench --bench side_by_side`: starts an installation of real processes, runs all workloads on it and on other
 //! file systems, measures the machine meanwhile, and prints a table. `docs/performance.md` says how to read it.
 //!
-//! Owns what is started, and ends it, even after a failure or Ctrl-C. The measurements are in the library,
-//! `bench/src/`.
+//! This program stops every process that it starts, even after a failure or Ctrl-C. The measurements are in the
+//! library, `bench/src/`.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "it is a command")]
 
@@ -23,10 +23,10 @@ use common::units::{ByteCount, Span};
 use dbfs_tests::{Installation, Shape};
 use peers::RunningPeer;
 
-/// Measures this build beside other file systems and the limits of the machine.
+/// Compares this build with other file systems and with the limits of the machine.
 #[derive(Parser)]
 #[command(after_help = "\
-Examples, each behind `cargo bench --bench side_by_side --`:
+Examples of arguments after `cargo bench --bench side_by_side --`:
   --peer moosefs                             everything, beside MooseFS
   --large '' --names '' --small 1KiB         small files and faults
   --large '' --names '' --small ''           faults alone
@@ -34,34 +34,34 @@ Examples, each behind `cargo bench --bench side_by_side --`:
 
 TMPDIR names the disk. Variables such as DBFS__CHUNKSERVER__... configure the servers.")]
 struct Args {
-    /// Large files: their size, and how many are transferred at once
+    /// Large files: size and number of concurrent transfers
     #[arg(long, value_delimiter = ',', default_value = "1GiBx1,100MiBx10", value_parser = large)]
     large: Vec<Option<(ByteCount, usize)>>,
-    /// Sizes of small files, from 0 to some MiB
+    /// Sizes of small files, from 0 to a few MiB
     #[arg(long, value_delimiter = ',', default_value = "1KiB,16KiB,1MiB", value_parser = list::<ByteCount>)]
     small: Vec<Option<ByteCount>>,
-    /// How many operations on small files run at once
+    /// Numbers of concurrent operations on small files
     #[arg(long, value_delimiter = ',', default_value = "1,16,64")]
     clients: Vec<usize>,
-    /// Numbers of names among which some are found, listed and renamed
+    /// Namespace sizes for the stat, list, search and rename tasks
     #[arg(long, value_delimiter = ',', default_value = "10000", value_parser = list::<u64>)]
     names: Vec<Option<u64>>,
-    /// How often everything is measured
+    /// Number of measurement rounds
     #[arg(long, default_value_t = 3)]
     rounds: u32,
     /// How long each task on small files or names runs
     #[arg(long, default_value = "1s")]
     lasting: Span,
-    /// How much goes through disk and network alone
+    /// Bytes to transfer when measuring the raw disk and network
     #[arg(long, default_value = "512MiB")]
     machine: ByteCount,
-    /// Do not measure what the death of a process and a slow disk cost
+    /// Skip the measurements with a killed process and a slow disk
     #[arg(long)]
     no_faults: bool,
     /// Another file system: the name of a script in bench/peers
     #[arg(long, value_name = "NAME")]
     peer: Vec<String>,
-    /// A `dbfs` command whose servers are measured, too
+    /// Another `dbfs` binary whose servers are also measured
     #[arg(long, value_name = "FILE")]
     other_build: Option<PathBuf>,
     /// Congestion control of the client's sockets, for example cubic; default: the kernel's
@@ -70,7 +70,7 @@ struct Args {
     /// Also write everything to this file, as JSON
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Cargo passes it
+    /// Ignored; cargo passes this flag
     #[arg(long, hide = true)]
     bench: bool,
 }
@@ -89,8 +89,7 @@ fn large(text: &str) -> Result<Option<(ByteCount, usize)>, String> {
     Ok(Some((size, at_once.parse().map_err(|error| format!("{error}"))?)))
 }
 
-/// What was started for the comparison. Fields are dropped in order: peers lie in the directory of the first
-/// installation.
+/// The running systems. Field order matters for drop: the peers' files are in the directory of the first installation.
 struct Running {
     peers: Vec<RunningPeer>,
     installations: Vec<(&'static str, Installation)>,
@@ -141,7 +140,7 @@ fn main() -> anyhow::Result<()> {
 }
 
 fn start(args: &Args) -> anyhow::Result<Running> {
-    // With its directories, a tree of 10⁷ files is above the default.
+    // A tree of 10⁷ files and their directories exceeds the default limit.
     let limits = [("DBFS__SUPERNODE__LIMITS__ENTRIES_PER_USER_MAX", "1000000000")];
     let first = Installation::start_with(Shape::ONE_CLUSTER, &limits);
     let scratch = first.scratch().to_owned();
@@ -155,7 +154,7 @@ fn start(args: &Args) -> anyhow::Result<Running> {
     Ok(running)
 }
 
-/// Starts an installation with another program.
+/// Starts an installation with another `dbfs` binary.
 fn start_other(program: &std::path::Path) -> anyhow::Result<Installation> {
     let mut installation = Installation::nothing_yet(&[]);
     let ended = installation.up(program, Shape::ONE_CLUSTER).arg("--detach").output();

@@ -1,4 +1,4 @@
-//! Starts other file systems with the scripts in `bench/peers/`, and ends them.
+//! Starts and stops other file systems with the scripts in `bench/peers/`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -16,7 +16,7 @@ pub(crate) struct RunningPeer {
 }
 
 impl RunningPeer {
-    /// `None`, and a line that says why, if this machine cannot run it.
+    /// Prints the reason and returns `None` if this machine cannot run the peer.
     pub(crate) fn start(name: &str, scratch: &Path) -> anyhow::Result<Option<Self>> {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../bench/peers").join(name);
         let directory = scratch.join(format!("{name}-{}", std::process::id()));
@@ -35,7 +35,7 @@ impl RunningPeer {
 
 impl Drop for RunningPeer {
     fn drop(&mut self) {
-        // The script says what it cannot end.
+        // The script reports its own failures.
         let _ = Command::new(&self.script).arg("down").arg(&self.directory).status();
     }
 }

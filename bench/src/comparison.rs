@@ -1,7 +1,7 @@
-//! Runs all workloads on all stores, round after round, and the machine's limits in each.
+//! Runs all workloads on all stores in rounds, and measures the machine's limits in each round.
 //!
-//! What runs beside a measurement changes from minute to minute. So each round measures everything once, a task on one
-//! store right after the same task on the other, and ratios are formed within a round.
+//! The machine's other load changes from minute to minute. Each round therefore measures everything once, runs a task
+//! on all stores back to back, and computes ratios within the round.
 
 use std::path::Path;
 use std::time::Duration;
@@ -18,13 +18,13 @@ use crate::results::{Report, Results, StoreReport};
 use crate::store::{Files, Store};
 use crate::tasks::{Action, Task, Workload};
 
-/// Names are filled in and changed by as many clients at once.
+/// Concurrent clients in the namespace tasks.
 const NAMES_AT_ONCE: usize = 16;
 const FILL_AT_ONCE: usize = 256;
 const FILES_PER_DIRECTORY: u64 = 100;
 const NAMES_PER_DIRECTORY: u64 = 1000;
 
-/// How much is measured.
+/// The sizes and durations of the measurements.
 #[derive(Clone, Debug)]
 pub struct Scale {
     pub rounds: u32,
@@ -32,13 +32,13 @@ pub struct Scale {
     pub large: Vec<(ByteCount, usize)>,
     /// The sizes of small files.
     pub small: Vec<ByteCount>,
-    /// The numbers of operations at once on small files.
+    /// The numbers of concurrent operations on small files.
     pub clients: Vec<usize>,
-    /// How many names there are when names are measured.
+    /// The namespace sizes to measure.
     pub names: Vec<u64>,
     /// How long each task on small files or names runs.
     pub lasting: Duration,
-    /// How much goes through disk and network for the machine's limits.
+    /// Bytes to transfer when measuring the raw disk and network.
     pub machine: ByteCount,
 }
 
@@ -50,7 +50,7 @@ pub struct Comparison<'a> {
     /// A directory on the disk that the stores share.
     pub scratch: &'a Path,
     pub scale: Scale,
-    /// Hears what begins.
+    /// Called with the name of each step when it starts.
     pub progress: &'a (dyn Fn(&str) + Sync),
 }
 
@@ -132,7 +132,7 @@ impl Comparison<'_> {
         self.store(store).delete(&files.place).await
     }
 
-    /// What there is to measure with names, for each store.
+    /// The file sets of the namespace workload, for each store.
     fn names(&self) -> Vec<(usize, Files)> {
         let empty = ByteCount::new(0);
         let of = |count: &u64| files(&format!("names-{count}"), empty, *count, NAMES_PER_DIRECTORY);

@@ -1,4 +1,4 @@
-//! Measures a disk alone, through files that exist only meanwhile.
+//! Measures a raw disk with temporary files.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -22,7 +22,7 @@ const ALIGNMENT: usize = 4096;
 /// How bytes get to the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mode {
-    /// Past the page cache.
+    /// Bypassing the page cache.
     Direct,
     /// Through the page cache.
     Buffered,
@@ -40,7 +40,7 @@ pub async fn writes(clock: &Clock, directory: &Path, bytes: ByteCount, mode: Mod
     .await
 }
 
-/// Reads a file of `bytes` in `directory` past the page cache; returns bytes per second.
+/// Reads a file of `bytes` in `directory` with direct I/O; returns bytes per second.
 pub async fn reads(clock: &Clock, directory: &Path, bytes: ByteCount) -> Result<f64, Error> {
     blocking(clock, directory, move |clock, directory| {
         let file = temporary(directory)?;
@@ -58,7 +58,7 @@ pub async fn reads(clock: &Clock, directory: &Path, bytes: ByteCount) -> Result<
     .await
 }
 
-/// Has `at_once` threads overwrite and fsync 4 KiB of a file each, again and again; returns fsyncs per second.
+/// Runs `at_once` threads that each repeatedly overwrite and fsync 4 KiB of a file; returns fsyncs per second.
 pub async fn syncs(clock: &Clock, directory: &Path, at_once: usize, lasting: Duration) -> Result<f64, Error> {
     blocking(clock, directory, move |clock, directory| {
         let files = (0..at_once).map(|_| temporary(directory)).collect::<io::Result<Vec<_>>>()?;
@@ -75,7 +75,7 @@ pub async fn syncs(clock: &Clock, directory: &Path, at_once: usize, lasting: Dur
     .await
 }
 
-/// Writes back what the page cache holds for the files in `directories`, and drops it, so that the next reads are cold.
+/// Flushes and evicts the cached pages of the files in `directories`, so that the next reads are cold.
 pub async fn forget(directories: Vec<PathBuf>) -> Result<(), Error> {
     for directory in directories {
         let work = move || {

@@ -1,12 +1,11 @@
 //! Measures file systems, and the machine that they run on, side by side.
 //!
-//! **Owns**: the workloads, what processes cost, the limits of the machine, and the comparison of all three. Two
+//! **Owns**: the workloads, the resource use of processes, the limits of the machine, and their comparison. Two
 //! programs use it:
 //!
-//! - `dbfs bench` answers a user: how fast is the installation that I have? It runs one workload against it.
-//! - `cargo bench --bench side_by_side` answers who works on DBFS: how fast is this build, and what is in its way? It
-//!   runs all workloads against an installation of its own, beside other file systems, and counts the costs of all
-//!   processes.
+//! - `dbfs bench`, for users, runs one workload against an existing installation.
+//! - `cargo bench --bench side_by_side`, for developers, runs all workloads against its own installation and other file
+//!   systems, and records the resource use of all processes.
 //!
 //! **Never knows**: how servers are started, or what they do inside.
 //!

@@ -1,4 +1,4 @@
-//! Runs operations, a number of them at once, and measures each.
+//! Runs operations concurrently and times each.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -9,16 +9,16 @@ use futures::StreamExt;
 
 use crate::processes::Processes;
 
-/// How many operations, and for how long.
+/// The number, concurrency and time limit of operations.
 #[derive(Clone, Copy, Debug)]
 pub struct Load {
     pub operations: u64,
     pub at_once: usize,
-    /// No operation but the first begins after this time. Those that run end.
+    /// After this time no operation starts, except the first. Running operations finish.
     pub lasting: Option<Duration>,
 }
 
-/// What a load has done and cost.
+/// The results and cost of a load.
 #[derive(Clone, Debug, Default)]
 pub struct Sample {
     pub elapsed: Duration,
@@ -26,11 +26,11 @@ pub struct Sample {
     pub cpu: Duration,
     /// The time of each operation, in no order.
     pub spans: Vec<Duration>,
-    /// What the operations have returned, for example the number of names in their lists.
+    /// The sum of the operations' return values, for example the number of names listed.
     pub results: u64,
 }
 
-/// What is measured with, and who is watched.
+/// The clock, and the processes whose CPU time is measured.
 #[derive(Clone, Copy, Debug)]
 pub struct Watch<'a> {
     pub clock: &'a Clock,
@@ -38,9 +38,9 @@ pub struct Watch<'a> {
 }
 
 impl Watch<'_> {
-    /// Runs `operation` with 0, 1, 2 and so on. The first error, or `shutdown`, ends the others in an orderly way,
-    /// through the signal that each gets: a dropped upload could still publish its file later. So an error after
-    /// `shutdown` may say no more than that.
+    /// Runs `operation` with 0, 1, 2 and so on. The first error, or `shutdown`, cancels the other operations through
+    /// their shutdown signal and waits for them, because a dropped upload could still publish its file later. An error
+    /// returned after `shutdown` may therefore only report the cancellation.
     pub async fn run<F, Fut, E>(&self, shutdown: &Shutdown, load: Load, operation: F) -> Result<Sample, E>
     where
         F: Fn(u64, Shutdown) -> Fut,
@@ -71,7 +71,7 @@ impl Watch<'_> {
         failure.map_or(Ok(sample), Err)
     }
 
-    /// The same for operations that block: each of them at once has a thread.
+    /// Like [`Self::run`] for blocking operations, with one thread per concurrent operation.
     pub fn run_blocking<E: Send>(
         &self,
         shutdown: &Shutdown,

@@ -1,4 +1,4 @@
-//! What the machine can do without any file system of ours, and which part of it limits a task.
+//! Measures the raw disk and network, and derives the upper bound for each task.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,15 +21,15 @@ pub struct Machine {
     plain_two_hops: f64,
     tls_two_hops: f64,
     tls_one_hop: f64,
-    /// By the number of files that are fsynced at once.
+    /// By the number of concurrent fsyncs.
     syncs: BTreeMap<usize, f64>,
     /// By the number of connections.
     round_trips: BTreeMap<usize, f64>,
 }
 
 impl Machine {
-    /// Moves `bytes` through the disk of `directory` and through the network, in each way. Measures what is small for
-    /// as long as `lasting`, by each number in `at_once`.
+    /// Transfers `bytes` through the disk of `directory` and through the network, in each mode. Measures fsyncs and
+    /// round trips for `lasting` at each concurrency in `at_once`.
     pub async fn measure(
         seams: &Seams,
         directory: &Path,
@@ -54,9 +54,8 @@ impl Machine {
         Ok(machine)
     }
 
-    /// The highest rate, in the unit of `task`, for who stores two copies on this disk, sends everything through TLS,
-    /// and fsyncs for each change. Who shares fsyncs between changes can exceed it. `None` for lists and searches,
-    /// whose cost is in no part of the machine.
+    /// The highest rate, in the unit of `task`, of a system that stores two copies on this disk, uses TLS, and fsyncs
+    /// each change. Group commit can exceed it. `None` for lists and searches, which no measured resource bounds.
     pub(crate) fn limit(&self, task: Task) -> Option<f64> {
         let up = (self.direct_write / 2.0).min(self.tls_two_hops);
         let down = self.tls_one_hop;

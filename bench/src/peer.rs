@@ -10,12 +10,12 @@ use serde::Deserialize;
 pub struct Peer {
     /// Its name and version.
     pub name: String,
-    /// An empty directory in it.
+    /// An empty directory on the mount.
     pub directory: PathBuf,
     /// The process ids of its servers and of its mount.
     pub processes: Vec<u32>,
     /// The directories in which its servers keep the bytes.
     pub disks: Vec<PathBuf>,
-    /// What is durable once a file was fsynced.
+    /// A description of the durability of an fsynced file.
     pub durable: String,
 }

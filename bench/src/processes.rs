@@ -1,10 +1,10 @@
-//! What processes cost: CPU time and memory, as Linux counts them.
+//! The CPU time and memory of processes, as Linux reports them.
 
 use std::time::Duration;
 
 use common::units::ByteCount;
 
-/// The processes whose costs belong to a measurement. One that has ended costs nothing more.
+/// The processes whose resource use belongs to a measurement. Exited processes are ignored.
 #[derive(Clone, Debug, Default)]
 pub struct Processes(Vec<u32>);
 
@@ -30,7 +30,7 @@ impl Processes {
         Duration::from_secs_f64(ticks as f64 / per_second as f64)
     }
 
-    /// The resident memory of each.
+    /// The resident memory of each process.
     pub fn memory(&self) -> Vec<ByteCount> {
         self.0.iter().filter_map(|id| resident(*id)).collect()
     }

@@ -23,13 +23,13 @@ impl Spread {
         let mut all: Vec<f64> = values.into_iter().collect();
         all.sort_by(f64::total_cmp);
         let (min, max) = (*all.first()?, *all.last()?);
-        // Of an even number, the mean of the two in the middle.
+        // For an even count, the median is the mean of the two middle values.
         let (low, high) = (all.get((all.len() - 1) / 2)?, all.get(all.len() / 2)?);
         Some(Self { median: (low + high) / 2.0, min, max })
     }
 }
 
-/// What one round of a task has shown.
+/// The result of one round of a task.
 #[derive(Clone, Copy, Debug)]
 struct Round {
     rate: f64,
@@ -56,7 +56,7 @@ impl Results {
         self.machines.push(machine);
     }
 
-    /// Adds a round of `task` on the store with the number `store`. It is compared with the last machine.
+    /// Adds a round of `task` on the store with index `store`, and compares it with the latest machine measurement.
     pub(crate) fn add(&mut self, task: Task, store: usize, mut sample: Sample) {
         let seconds = sample.elapsed.as_secs_f64().max(1e-9);
         let (done, amount) = match task.workload {
@@ -116,7 +116,7 @@ pub struct StoreReport {
     pub durable: String,
     /// Resident memory of each process before the first task, in MiB.
     pub idle_mib: Vec<u64>,
-    /// The same after the last one.
+    /// Resident memory of each process after the last task, in MiB.
     pub used_mib: Vec<u64>,
 }
 
@@ -147,18 +147,18 @@ pub struct MachineRow {
 pub struct Row {
     #[serde(flatten)]
     pub task: Task,
-    /// Its place in the list of stores.
+    /// The index in the list of stores.
     pub store: usize,
     pub unit: &'static str,
     pub rate: Spread,
     /// CPU time of the client and all servers, in `cpu_unit`.
     pub cpu_seconds: f64,
     pub cpu_unit: &'static str,
-    /// Of single operations: the median of each percentile over all rounds.
+    /// Latency per operation: the median of each percentile over all rounds.
     pub latency_millis: Latency,
-    /// The rate over the machine's limit, each of the same round.
+    /// The rate divided by the machine's limit in the same round.
     pub of_limit: Option<f64>,
-    /// The first store's rate over this one's, each of the same round.
+    /// The first store's rate divided by this store's rate in the same round.
     pub first_over_this: Option<f64>,
 }
 
@@ -186,7 +186,7 @@ impl Row {
 }
 
 impl Report {
-    /// The machine's rates, as rows of a table with a head.
+    /// The machine's rates as table rows, with a header.
     pub fn machine_table(&self) -> Vec<Vec<String>> {
         let head = ["the machine alone", "median", "lowest", "highest", ""].map(str::to_owned).to_vec();
         let rows = self.machine.iter().map(|row| {
@@ -196,7 +196,7 @@ impl Report {
         std::iter::once(head).chain(rows).collect()
     }
 
-    /// The results, as rows of a table with a head.
+    /// The results as table rows, with a header.
     pub fn table(&self) -> Vec<Vec<String>> {
         let head =
             ["task", "", "median", "lowest", "highest", "", "p50 ms", "p99 ms", "CPU", "", "of the limit", "DBFS is"];
@@ -223,7 +223,7 @@ impl Report {
     }
 }
 
-/// Three digits are what a measurement is worth.
+/// Formats about three significant digits; the measurements are not more precise.
 fn number(value: f64) -> String {
     match value {
         value if value >= 100.0 => format!("{value:.0}"),

@@ -27,7 +27,7 @@ const SEARCH_ENTRIES_MAX: std::num::NonZeroU32 = std::num::NonZeroU32::new(100).
 
 pub struct Store {
     pub name: String,
-    /// What is durable once a file is stored.
+    /// A description of the durability of a stored file.
     pub durable: String,
     /// Its servers, and its mount if it has one.
     pub servers: Processes,
@@ -41,14 +41,14 @@ enum Access {
     Directory(PathBuf),
 }
 
-/// Files that the actions of one workload share. They are numbered, and lie in directories of `per_directory`.
+/// The numbered files that the actions of one workload share, `per_directory` in each directory.
 #[derive(Clone, Debug)]
 pub(crate) struct Files {
     pub(crate) place: String,
     pub(crate) size: ByteCount,
     pub(crate) count: u64,
     pub(crate) per_directory: u64,
-    /// How often files were renamed, one after the other, again and again.
+    /// The number of renames so far. Files are renamed in round-robin order.
     pub(crate) renames: u64,
 }
 
@@ -64,14 +64,14 @@ impl Files {
         format!("{}/{number:07}{end}", self.directory(number))
     }
 
-    /// The file of an operation. Neighbours in time are no neighbours in the tree.
+    /// Chooses the file for an operation, so that consecutive operations use distant files.
     fn choose(&self, operation: u64) -> u64 {
         operation.wrapping_mul(7919) % self.count.max(1)
     }
 }
 
 impl Store {
-    /// An installation that stores below `root`. Its name, and the rest, is for who made it.
+    /// An installation that stores files below `root`. The caller fills in the public fields.
     pub fn installation(client: Client, root: RemotePath) -> Self {
         let access = Access::Installation { client, root };
         Self { name: String::new(), durable: String::new(), servers: Processes::default(), disks: Vec::new(), access }
@@ -103,7 +103,7 @@ impl Store {
                 watch.run(shutdown, load, |number, stop| installation.act(action, number, stop)).await
             }
             Access::Directory(root) => {
-                // The same bytes in each file: a file system of which these compress or repeat is not what is measured.
+                // Every file gets the same bytes; the measured file systems are assumed not to compress or deduplicate.
                 let mut bytes = vec![0; PART_BYTES];
                 Random::seeded(files.count).fill(&mut bytes);
                 let directory = Local { root, files, scratch, bytes: &bytes };
@@ -240,7 +240,7 @@ impl Local<'_> {
     }
 
     fn read(&self, path: &Path, out: &mut impl Write) -> io::Result<()> {
-        // One byte more, so that a small file and its end take one buffer.
+        // One extra byte, so that a small file fits in the buffer with room to detect its end.
         let length = usize::try_from(self.files.size.get()).unwrap_or(PART_BYTES).min(PART_BYTES - 1) + 1;
         let (mut file, mut buffer) = (File::open(path)?, vec![0; length]);
         loop {

@@ -1,4 +1,4 @@
-//! What is measured: an action, on files of a size, by a number of clients at once.
+//! Tasks: an action, a file size and a number of concurrent clients.
 
 use common::units::ByteCount;
 use serde::Serialize;
@@ -20,7 +20,7 @@ pub enum Action {
     Overwrite,
     /// Reads a whole file and drops the bytes.
     Read,
-    /// The same, after the servers' page caches were dropped.
+    /// Reads a whole file after the servers' page caches were dropped.
     ReadCold,
     /// Copies a file to the local disk, fsync included.
     Save,
@@ -54,17 +54,17 @@ impl Action {
 pub struct Task {
     pub workload: Workload,
     pub action: Action,
-    /// Of each file.
+    /// The size of each file.
     #[serde(serialize_with = "bytes")]
     pub size: ByteCount,
     /// How many files there are, if that matters.
     pub names: Option<u64>,
-    /// Operations at once.
+    /// The number of concurrent operations.
     pub at_once: usize,
 }
 
 impl Task {
-    /// What a rate counts.
+    /// The unit of the rate.
     pub const fn unit(self) -> &'static str {
         match (self.workload, self.action) {
             (Workload::Large, _) => "MiB/s",
@@ -73,7 +73,7 @@ impl Task {
         }
     }
 
-    /// For which amount of its unit the CPU time is told.
+    /// The unit of the CPU time.
     pub const fn cpu_unit(self) -> &'static str {
         match self.workload {
             Workload::Large => "s/GiB",

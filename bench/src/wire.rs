@@ -1,5 +1,5 @@
-//! Measures the network alone: sends the frames of the data plane through processes that neither check nor store them.
-//! All hops run in this process, on all processors, as those of a local installation share them.
+//! Measures the raw network: sends data-plane frames through hops that neither verify nor store them. All hops run in
+//! this process and share all CPUs, as the servers of a local installation do.
 
 use std::io;
 use std::sync::Arc;
@@ -21,11 +21,11 @@ use crate::error::Error;
 
 /// Parallel connections: as many as a client has chunks of one upload in flight.
 const CONNECTIONS: u64 = 4;
-/// About the least that a request or a reply has.
+/// About the minimum size of a request or a reply.
 const MESSAGE_BYTES: usize = 64;
 const CLUSTER: &str = "bench";
 
-/// The name of the congestion control that sockets use if `wanted` is what they were told to use.
+/// The name of the sockets' congestion control: `wanted`, or else the kernel's default.
 pub fn congestion_control(wanted: Option<&str>) -> String {
     let default = || match std::fs::read_to_string("/proc/sys/net/ipv4/tcp_congestion_control") {
         Ok(name) => format!("{} (the kernel's default)", name.trim()),
@@ -34,7 +34,7 @@ pub fn congestion_control(wanted: Option<&str>) -> String {
     wanted.map_or_else(default, str::to_owned)
 }
 
-/// The way of the bytes.
+/// The route of the data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Chain {
     /// From a client to a sink.
@@ -155,7 +155,7 @@ impl Wire {
     }
 }
 
-/// Runs `work` on threads of its own, one for each processor: a client has fewer.
+/// Runs `work` on a separate runtime with one thread per CPU, because a client's runtime has fewer.
 async fn on_all_processors(work: impl Future<Output = io::Result<f64>> + Send + 'static) -> Result<f64, Error> {
     let run = || tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(work);
     tokio::task::spawn_blocking(run).await.map_err(io::Error::other).flatten().map_err(Error::Network)
@@ -221,7 +221,7 @@ async fn ask(mut stream: Connection, clock: Clock, lasting: Duration) -> io::Res
     Ok(done)
 }
 
-/// Returns each message, until the other side is gone.
+/// Echoes each message until the peer disconnects.
 async fn echo(mut stream: Connection) {
     let mut message = [0; MESSAGE_BYTES];
     while stream.read_exact(&mut message).await.is_ok() {

@@ -67,8 +67,8 @@ impl ClusterLog {
         true
     }
 
-    /// Whether this log has no use for the chunk of a small file that is on a disk. Its upload may still be in the
-    /// leader's memory.
+    /// Whether this log does not need a stored chunk of a small file. The chunk's upload may still be in the leader's
+    /// memory.
     pub(crate) fn has_no_use_for(&self, chunk: ChunkId) -> bool {
         let in_flight = self
             .uploads
@@ -143,7 +143,7 @@ impl ClusterLog {
         self.move_chunk(chunk, ChunkEvent::Mark);
     }
 
-    /// `Doom(chunk)`: checks the manifests again, then dooms the chunk for good or spares it.
+    /// `Doom(chunk)`: checks the manifests again, then dooms the chunk permanently or spares it.
     pub(crate) fn doom(&mut self, chunk: ChunkId, broken: Option<Broken>) {
         let wanted = self.is_held(chunk) || self.is_being_written(chunk);
         let spare = wanted && broken != Some(Broken::DoomDoesNotLookAgain);

@@ -6,13 +6,13 @@ use stateright::Property;
 use crate::protocol::{Protocol, Writes};
 use crate::state::{CLIENT_KEY, ChunkId, Disk, Manifest, Number, SessionRow, State, Told, UploadRow};
 
-pub(crate) const READERS_FIND_CHUNKS: &str = "who follows a name finds every chunk on every node";
+pub(crate) const READERS_FIND_CHUNKS: &str = "a reader of a path finds every chunk on every node";
 pub(crate) const HELD_IS_NOT_DOOMED: &str = "no manifest in force names a chunk that is doomed or dropped";
 pub(crate) const SEALED_OR_ABANDONED: &str = "sealed and abandoned exclude each other";
 pub(crate) const ONE_OUTCOME: &str = "no version is both published and refused";
 pub(crate) const ONE_VERSION_PER_KEY: &str = "a key never leads to two versions";
 pub(crate) const DROPPED_AFTER_DOOM: &str = "nothing is dropped before it is doomed, or counted dropped before it is";
-pub(crate) const RECLAIMED_ON_ORDERS: &str = "a sealed version goes only on a committed release or refusal";
+pub(crate) const RECLAIMED_ON_ORDERS: &str = "a sealed version is reclaimed only after a committed release or refusal";
 pub(crate) const TOLD_THE_TRUTH: &str = "success and failure are reported only once they are committed";
 pub(crate) const SETTLES: &str = "once faults stop, everything comes to rest";
 
@@ -47,7 +47,7 @@ fn sometimes() -> Vec<Property<Protocol>> {
     vec![
         Property::sometimes("success is reported", |_, state| told(state, Told::Success)),
         Property::sometimes("failure is reported", |_, state| told(state, Told::Failure)),
-        Property::sometimes("refused, and gone for good", |_, state: &State| {
+        Property::sometimes("refused and dropped", |_, state: &State| {
             newest(state).is_some_and(|(_, row)| row.session == Session::Refused) && newest_is_dropped(state)
         }),
         Property::sometimes("aborted while sealed", |_, state: &State| {
@@ -58,7 +58,7 @@ fn sometimes() -> Vec<Property<Protocol>> {
         Property::sometimes("abandoned, and its chunk dropped", |_, state: &State| {
             newest_row(state).is_some_and(|row| row.upload == Upload::Abandoned) && newest_is_dropped(state)
         }),
-        Property::sometimes("released, and gone for good", |_, state: &State| {
+        Property::sometimes("released and dropped", |_, state: &State| {
             newest(state).is_some_and(|(_, row)| row.version == Some(Version::Released)) && newest_is_dropped(state)
         }),
         Property::sometimes("a release overtakes the news of the publication", |_, state: &State| {

@@ -19,11 +19,11 @@ const GENERATIONS_MAX: usize = 4;
 /// The node that dies.
 const MORTAL: usize = 0;
 
-const DURABLE: &str = "only the loss of a disk takes a chunk below its copies";
-const RECORDED: &str = "only the loss of a disk takes the log below the copies of a chunk";
+const DURABLE: &str = "only a disk loss leaves a chunk under-replicated";
+const RECORDED: &str = "only a disk loss leaves a chunk under-replicated in the log";
 const NEEDED_STAYS: &str = "a surplus copy is dropped only while enough others can be read";
 const COUNTED_EXISTS: &str = "a copy that counts is on its disk";
-const DRAINED_IS_EMPTY: &str = "the log wants nothing of a drained node";
+const DRAINED_IS_EMPTY: &str = "the log has no stored replica on a drained node";
 const NO_LEAK: &str = "every record has a row, and every row of a doomed chunk is leaving";
 
 /// A rule that a test breaks on purpose.
@@ -104,7 +104,7 @@ struct Replicas {
 }
 
 impl State {
-    /// The number of nodes with such a copy.
+    /// The number of nodes with a copy that matches `is_meant`.
     fn holders(&self, is_meant: impl Fn(&Generation) -> bool) -> usize {
         (0..NODES).filter(|node| self.copies.iter().any(|copy| copy.node == *node && is_meant(copy))).count()
     }
@@ -158,7 +158,7 @@ impl Replicas {
             && state.copies.len() < GENERATIONS_MAX
     }
 
-    /// A node acts whatever its state in the log is: one that counts as dead may only be cut off.
+    /// A node acts regardless of its state in the log: a node recorded as dead may only be partitioned.
     fn step(&self, state: &mut State, generation: usize, step: Step) -> Option<()> {
         let copy = &mut state.copies[generation];
         match step {
@@ -298,7 +298,7 @@ impl Model for Replicas {
 
 #[test]
 fn repair_return_drain_and_doom_race_safely() {
-    // The node that dies, the other holder, and the target of the repair.
+    // Drain each in turn: the node that dies, the other holder, and the target of the repair.
     for drained in 0..NODES {
         let checker = Replicas { drained, broken: None }.checker().spawn_bfs().join();
         println!("node {drained} is drained: {} states", checker.unique_state_count());

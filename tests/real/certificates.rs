@@ -1,5 +1,5 @@
-//! Certificates are renewed and the CA is replaced while people work. No command of theirs fails. The first CA is
-//! another one than that of `dbfs cert`, as cert-manager makes it.
+//! Certificates are renewed and the CA is replaced under client load, and no command fails. The first CA is built as
+//! cert-manager would build it, not by `dbfs cert`.
 
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
@@ -26,7 +26,7 @@ fn the_ca_is_replaced_while_people_work() {
     let foreign = ForeignCa::new();
     std::fs::create_dir_all(&ca).unwrap();
     foreign.write(ca.as_ref());
-    // An installation whose files are not complete: `dbfs up` keeps the CA.
+    // Simulate a partly created installation, so that `dbfs up` keeps the CA.
     std::fs::write(data.join("dbfs-local.lock"), "").unwrap();
     Ran::from(installation.up(&dbfs_binary(), Shape::ONE_CLUSTER).arg("--detach").output().unwrap()).ok();
     installation.adopt();
@@ -51,7 +51,7 @@ fn the_ca_is_replaced_while_people_work() {
         for _ in 0..2 {
             rotate("finish").ok();
         }
-        // Each of them connects to all others with the new CA alone.
+        // After a restart, each process must connect to all others with only the new CA.
         for name in ["supernode-1", "alpha-1", "alpha-2"] {
             installation.process(name).kill();
             installation.restart(name, &[]);
@@ -64,7 +64,7 @@ fn the_ca_is_replaced_while_people_work() {
     certificates_are_renewed(&installation, &ca);
 }
 
-/// As on Kubernetes after an outage: every start brings a new key. The supernodes know only the old one.
+/// As on Kubernetes after an outage, the node starts with a new key while the supernodes know only the old one.
 #[test]
 fn a_node_with_a_new_key_is_heard_by_supernodes_that_start_late() {
     let mut installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });
@@ -80,7 +80,7 @@ fn a_node_with_a_new_key_is_heard_by_supernodes_that_start_late() {
     installation.restart("supernode-1", &[]);
     let source = installation.scratch().join("source");
     write_generated(&source, 100_000, 1);
-    until("the cluster to take a file", || installation.try_run(["upload", source.to_str().unwrap(), "/admin/late"]));
+    until("the cluster to accept a file", || installation.try_run(["upload", source.to_str().unwrap(), "/admin/late"]));
 }
 
 /// A CA with the names and the usages that cert-manager gives it.
@@ -118,7 +118,7 @@ impl ForeignCa {
         write_key(&directory.join("ca.key"), self.issuer.key());
     }
 
-    /// Writes an identity for `role` as the secret of a Certificate has it: `tls.crt` does not hold the CA.
+    /// Writes an identity for `role` in the layout of a cert-manager secret, whose `tls.crt` does not include the CA.
     fn issue(&self, role: &str, directory: &Path) {
         let mut params = named(&[(DnType::CommonName, role)], vec![role.to_owned(), "127.0.0.1".to_owned()]);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
@@ -136,12 +136,12 @@ fn write_key(path: &Path, key: &KeyPair) {
     std::fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
 }
 
-/// The node takes the certificate and its new key while it runs, and works with them after a restart.
+/// The running node loads the certificate and its new key, and still works after a restart.
 fn a_node_gets_a_foreign_certificate(installation: &mut Installation, foreign: &ForeignCa) {
     let identity = installation.process("alpha-2").config.with_file_name("identity");
     foreign.issue("alpha.chunkserver.dbfs.internal", &identity);
     let log = installation.process("alpha-2").log.clone();
-    until("the node to use it", || std::fs::read_to_string(&log).unwrap().contains("identity reloaded").then_some(()));
+    until("the node to load the certificate", || std::fs::read_to_string(&log).unwrap().contains("identity reloaded").then_some(()));
     installation.restart("alpha-2", &[]);
     installation.wait_until_whole();
 }

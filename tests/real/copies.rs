@@ -109,8 +109,8 @@ fn a_copied_directory_runs_neither_beside_its_original_nor_in_its_place() {
     let source = installation.scratch().join("source");
     let digest = write_generated(&source, 9 << 20, 1);
     installation.run(["upload", source.to_str().unwrap(), "/admin/f"]).ok();
-    // The copy is out of date once its original has stored more, and the leader knows. The status alone may be from
-    // before the restart. Ticks follow each other slowly enough for the leader to have the answer to the earlier one.
+    // The copy is out of date once the leader knows that the original has stored more. The status alone may predate the
+    // restart, so wait for two appends: they are far enough apart for the leader to have the reply to the first.
     for name in originals.iter().chain(&originals) {
         let appended = || installation.metric(name, "dbfs_raft_log_bytes_total");
         let before = appended();
@@ -121,15 +121,15 @@ fn a_copied_directory_runs_neither_beside_its_original_nor_in_its_place() {
         let has_all = |name: &String| lag(&status, name) == Some(0);
         originals.iter().all(has_all).then_some(())
     });
-    // While the originals are down, only the other members, which know what the originals had stored, can refuse the
-    // copies.
+    // While the originals are down, only the other members can refuse the copies, because they know the originals' log
+    // positions.
     for name in &originals {
         installation.process(name).kill();
     }
     for copy in &copies {
         copy.is_refused(&["this data directory is an old copy", "delete log.db in this one"]);
     }
-    // The remedy that the error names, for originals that are lost.
+    // Apply the remedy that the error gives for a lost original.
     for ((name, copy), log) in originals.iter().zip(&copies).zip(["log.db", "group/log.db"]) {
         let data = installation.data().join(name).join("data");
         std::fs::remove_dir_all(&data).unwrap();

@@ -1,5 +1,5 @@
-//! Files of a node or a supernode change behind its back: each kind by itself, all at once, and a disk that holds what
-//! it had earlier. Nothing wrong is served. What others have comes back, and what only the node had is named.
+//! Corrupts the files of a node or a supernode: one kind at a time, all at once, and by rolling a disk back. No corrupt
+//! data is served. Replicated data is restored, and the log names any damaged file that only the node had.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -49,19 +49,19 @@ impl Damaged {
         self.installation.process(self.victim).kill();
     }
 
-    /// Starts the node. Returns `None` once all is well, and what its log says if it does not start or leaves its disk
-    /// alone.
+    /// Starts the node. Returns `None` once the installation is healthy, or the node's log if it exits or takes its
+    /// disk offline.
     fn start_again(&mut self) -> Option<String> {
         let log = self.installation.process(self.victim).log.clone();
         let known = std::fs::metadata(&log).unwrap().len() as usize;
         self.installation.restart(self.victim, &[]);
         let (victim, mut has_failed) = (self.victim, false);
-        until(&format!("{victim} to be well, or to say what it lacks"), || {
+        until(&format!("{victim} to recover or to report the damage"), || {
             let said = String::from_utf8_lossy(&std::fs::read(&log).unwrap()[known..]).into_owned();
             let process = self.installation.process(victim);
             process.reap();
             let is_running = process.is_running();
-            // Damage that a member meets in use ends it. Its supervisor starts it again, and then it reads every page.
+            // A member exits when it finds damage at run time. After its supervisor restarts it, it checks every page.
             let marks =
                 ["data/failed", "data/group/failed"].map(|mark| self.installation.data().join(victim).join(mark));
             if !is_running && marks.iter().any(|mark| mark.exists()) && !std::mem::replace(&mut has_failed, true) {
@@ -95,7 +95,8 @@ impl Damaged {
         self.installation.metric(self.victim, "dbfs_damaged_copies_total")
     }
 
-    /// Waits until the scrubber has verified every record once more and all is whole. Returns [`Self::copies_found`].
+    /// Waits until the scrubber has verified every record again and repair has finished. Returns
+    /// [`Self::copies_found`].
     fn await_scrub(&self) -> f64 {
         let clock = Clock::real();
         let begun = clock.now();
@@ -107,7 +108,7 @@ impl Damaged {
         })
     }
 
-    /// Reads all files while each of the other nodes is down in turn, so that no copy of the damaged one is spared.
+    /// Reads all files while each other node is down in turn, so that every copy on the damaged node is read.
     fn check_copies(&mut self) {
         for other in ["alpha-1", "alpha-2", "alpha-3"].into_iter().filter(|name| *name != self.victim) {
             self.installation.process(other).kill();
@@ -132,7 +133,7 @@ fn files(directory: &Path) -> BTreeMap<String, Vec<PathBuf>> {
                 continue;
             }
             let name = path.strip_prefix(directory).unwrap().to_str().unwrap().to_owned();
-            // SQLite makes the index of its write-ahead log anew, and a supernode its search index.
+            // Skip files that are rebuilt: SQLite's WAL index and a supernode's search index.
             if path.metadata().unwrap().len() > 0 && !name.ends_with("-shm") && !name.starts_with("search.db") {
                 let kind = name.split_once("-0").map_or(name.as_str(), |(kind, _)| kind);
                 kinds.entry(kind.to_owned()).or_default().push(path);
@@ -142,7 +143,7 @@ fn files(directory: &Path) -> BTreeMap<String, Vec<PathBuf>> {
     kinds
 }
 
-/// Changes a file: one bit, a page of zeros, two pages in each other's place, or its end cut off.
+/// Damages a file: flips a bit, zeroes a page, swaps two pages, or truncates it.
 fn damage(path: &Path, way: usize, random: &Random) {
     let file = File::options().read(true).write(true).open(path).unwrap();
     let length = file.metadata().unwrap().len();
@@ -180,7 +181,7 @@ fn damage_to_any_file_of_a_supernode_is_noticed() {
     damage_each_kind(Damaged { victim, ..damaged });
 }
 
-/// Each kind of file is damaged in one way, and with `DBFS_EVERY_DAMAGE` in all.
+/// Damages each kind of file in one way, or in all four if `DBFS_EVERY_DAMAGE` is set.
 fn damage_each_kind(mut damaged: Damaged) {
     let ways = if std::env::var_os("DBFS_EVERY_DAMAGE").is_some() { 4 } else { 1 };
     let random = Random::seeded(dbfs_tests::seed(7));
@@ -197,7 +198,7 @@ fn damage_each_kind(mut damaged: Damaged) {
             eprintln!("{kind}, {}: {}", way % 4, told.as_deref().unwrap_or("all is well"));
             damaged.check_files();
             if let Some(told) = told {
-                // Only the node has these.
+                // Only files without a copy elsewhere may prevent recovery.
                 assert!(kind.ends_with("identity") || kind.ends_with("key.pem"), "{kind}: {told}");
                 let name = path.file_name().unwrap().to_str().unwrap();
                 assert!(told.contains(name.trim_end_matches(".pem")), "{kind}: {told}");
@@ -209,8 +210,8 @@ fn damage_each_kind(mut damaged: Damaged) {
     }
 }
 
-/// Random bytes change in all files of a node that others have as well. One pass of the scrubber finds everything.
-/// `DBFS_CORRUPTIONS` says how many.
+/// Flips random bits in all replicated files of a node. One scrub pass finds all damage. `DBFS_CORRUPTIONS` sets the
+/// number of flips.
 #[test]
 fn all_damage_of_a_node_heals_in_one_pass() {
     let corruptions = std::env::var("DBFS_CORRUPTIONS").map_or(500, |text| text.parse::<u64>().unwrap());
@@ -228,7 +229,7 @@ fn all_damage_of_a_node_heals_in_one_pass() {
     damaged.check_files();
     let at_start = damaged.await_scrub();
 
-    // A start reads much of a disk. What rots afterwards is left to the scrubber: nobody else reads it.
+    // Startup reads much of a disk. Only the scrubber finds later damage, because no client reads the files.
     let segments = files(&damaged.directory().join("data")).remove("chunks/segment").unwrap();
     for number in 0..corruptions {
         damage(&segments[number as usize % segments.len()], 0, &random);
@@ -237,16 +238,16 @@ fn all_damage_of_a_node_heals_in_one_pass() {
     eprintln!("{corruptions} corruptions have damaged {at_start} copies, and as many more {}", found - at_start);
     assert!(at_start > 0.0 && found > at_start);
     damaged.check_copies();
-    assert_eq!(damaged.copies_found(), found, "a reader has found what the scrubber has not");
+    assert_eq!(damaged.copies_found(), found, "a reader found damage that the scrubber missed");
 }
 
-/// What these nodes have copied from others since they started.
+/// The bytes that these nodes have copied from others since they started.
 fn copied_bytes(installation: &Installation, nodes: &[&str]) -> f64 {
     nodes.iter().map(|node| installation.metric(node, "dbfs_data_copied_bytes_total")).sum()
 }
 
-/// Only the disk goes back in time, not the node: it lacks chunks that the log has on it, and has some that were
-/// deleted.
+/// Rolls back the chunk disk but not the node's log. The disk lacks chunks that the log places on it, and holds chunks
+/// that were deleted.
 #[test]
 fn a_disk_that_holds_what_it_had_earlier_is_brought_up_to_date() {
     const LATE_BYTES: u64 = 200_000;

@@ -1,5 +1,5 @@
-//! Many clients take all connections that a process accepts. Old ones without a login give way to new ones, and the
-//! process keeps working for its files and its Raft group.
+//! Clients fill all connection slots of a process. Old unauthenticated connections are evicted for new ones, and the
+//! process can still open files and take part in its Raft group.
 
 use std::io::Read;
 use std::net::TcpStream;
@@ -11,7 +11,7 @@ use dbfs_tests::{Installation, Role, Shape, until, write_generated};
 
 /// The limit of open files per process.
 const DESCRIPTORS: u32 = 256;
-/// The connections of one kind that a listener then has.
+/// A listener's slots for one kind of connection under that limit.
 const PLACES: usize = 32;
 const CROWD: usize = 100;
 /// A served client gets the first bytes within this time.
@@ -39,7 +39,7 @@ fn visit(installation: &Installation, address: &str, certificate: &Certificate) 
     }
 }
 
-/// Whether the server has not ended the connection.
+/// Whether the server has kept the connection open.
 fn is_open(tls: &mut Tls) -> bool {
     tls.sock.set_nonblocking(true).unwrap();
     loop {
@@ -57,7 +57,7 @@ fn lines(installation: &Installation, name: &str, text: &str) -> usize {
     log.lines().filter(|line| line.contains(text)).count()
 }
 
-/// The number of leaderships that other members of the group of `member` began.
+/// The number of elections won by the other members of `member`'s group.
 fn elections(installation: &Installation, member: &str) -> usize {
     let all = &installation.processes;
     let member = all.iter().find(|process| process.name == member).unwrap();
@@ -88,7 +88,7 @@ fn a_crowd_of_clients_takes_no_process_from_its_group() {
     for (name, address, certificate) in &crowded {
         let mut served: Vec<Tls> =
             (0..CROWD).map(|_| visit(&installation, address, certificate).expect(name)).collect();
-        until(&format!("the rest to give way at {name}"), || {
+        until(&format!("the excess connections to be evicted at {name}"), || {
             let open = served.iter_mut().filter_map(|tls| is_open(tls).then_some(())).count();
             (open <= PLACES).then_some(())
         });
@@ -97,16 +97,16 @@ fn a_crowd_of_clients_takes_no_process_from_its_group() {
     // Uploads still work: nodes open files and reach each other.
     installation.run(["upload", &source, "/admin/during"]).ok();
     let silent: Vec<TcpStream> = (0..CROWD).map(|_| TcpStream::connect(&data_address).unwrap()).collect();
-    // The next leader needs the vote of the crowded member, over a new connection.
+    // The next leader needs the vote of the flooded member, over a new connection.
     for (old, (crowded, ..)) in [&names, &alpha].into_iter().zip(&crowded) {
         let before = elections(&installation, old);
         installation.process(old).kill();
-        until(&format!("another than {old} to lead"), || (elections(&installation, old) > before).then_some(()));
+        until(&format!("a leader other than {old}"), || (elections(&installation, old) > before).then_some(()));
         until(&format!("{crowded} to follow"), || {
             assert_eq!(installation.probe(crowded, "/livez"), 200);
             (installation.probe(crowded, "/quorumz") == 200).then_some(())
         });
-        // Once for each listener.
+        // The warning is logged once per listener.
         assert!((1..=2).contains(&lines(&installation, crowded, "connection limit reached")), "{crowded}");
     }
     drop((crowd, silent));

@@ -82,7 +82,7 @@ fn an_emptied_directory_is_a_missing_disk_until_it_is_replaced() {
     std::fs::remove_dir_all(&disk).unwrap();
     std::fs::create_dir(&disk).unwrap();
     stored.installation.restart(&victim, &[]);
-    until("the disk to be missed", || stored.shows_disk(&victim, &["offline", "is missing"]).then_some(()));
+    until("the disk to be reported missing", || stored.shows_disk(&victim, &["offline", "is missing"]).then_some(()));
     until("its repair to be planned", || {
         stored.installation.run(["heal", "plan"]).out.contains("1 chunk with 1 of 2 copies: copy").then_some(())
     });
@@ -127,7 +127,7 @@ fn an_io_error_at_read_write_or_fsync_takes_out_the_disk_alone() {
         stored.installation.restart(node, &[]);
     }
     let mut paths = (0..).map(|number| format!("/admin/{number}"));
-    // The last one lasts until the node is restarted.
+    // The fsync fault comes last, because it disables the disk until the node is restarted.
     for fault in [DiskFault::Read, DiskFault::Write, DiskFault::Sync] {
         stored.installation.wait_until_whole();
         let victim = stored.two_holders("").remove(0);
@@ -147,7 +147,8 @@ fn an_io_error_at_read_write_or_fsync_takes_out_the_disk_alone() {
     stored.check_file();
 }
 
-/// Each time a machine with a copy loses everything and returns as a new node. `DBFS_REPLACEMENTS` says how often.
+/// In each round, a machine with a copy loses its data and returns as a new node. `DBFS_REPLACEMENTS` sets the number
+/// of rounds.
 #[test]
 fn machines_are_replaced_one_after_the_other() {
     let rounds = std::env::var("DBFS_REPLACEMENTS").map_or(2, |text| text.parse::<usize>().unwrap());
@@ -155,7 +156,7 @@ fn machines_are_replaced_one_after_the_other() {
     stored.installation.wait_until_whole();
     let mut survivor = stored.two_holders("").remove(0);
     for round in 1..=rounds {
-        // The older copy goes, so that the file depends on the one that the last round has made.
+        // Destroy the older copy, so that the file depends on the copy made in the previous round.
         let mut pair = stored.two_holders("");
         pair.sort_by_key(|node| *node != survivor);
         let victim = pair.remove(0);

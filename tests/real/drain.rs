@@ -1,4 +1,4 @@
-//! A machine is taken out of an installation while people use it.
+//! Nodes and disks are drained, removed and added under client load.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -108,7 +108,7 @@ fn disks_are_added_and_removed_while_their_node_runs() {
     assert_eq!(digest_of(&copy), digest);
 }
 
-/// A further machine joins while people upload. It is given chunks at once, and nobody notices.
+/// A new node joins during uploads. It receives chunks at once, and no upload fails.
 #[test]
 fn a_node_that_joins_under_load_takes_its_share() {
     let mut installation = Installation::start_with(FOUR_NODES, SMALL_SEGMENTS);

@@ -1,8 +1,8 @@
 //! Kills a process right before and right after every transition of the state table that this build implements.
 //!
 //! A test arms the fail point in all processes of a tier, so that the leader dies there, and perhaps the next leader
-//! too. The harness restarts dead processes without the fail point. Commands may take long, but their results must be
-//! true: either the whole file is visible or nothing is, and no retry creates a second version.
+//! too. The harness restarts dead processes without the fail point. Commands may be slow, but their results must be
+//! correct: either the whole file is visible or nothing is, and no retry creates a second version.
 
 use std::io::Write;
 use std::os::unix::fs::FileExt;
@@ -79,7 +79,7 @@ impl Walk {
         self.round += 1;
     }
 
-    /// Runs a command, restarts processes that end meanwhile, and returns how many did.
+    /// Runs a command, restarts processes that exit meanwhile, and returns their number.
     fn run(&mut self, arguments: &[&str], codes: &[i32]) -> usize {
         let (ran, ended) = self.installation.run_supervised(arguments);
         assert!(codes.contains(&ran.code), "{arguments:?} ended with {}: {}", ran.code, ran.err);
@@ -237,7 +237,7 @@ fn death_at_a_refusal_leaves_the_version_that_came_first() {
             until("the late upload to be open", || {
                 (walk.installation.status()?["uploads_open"].as_u64()? > 0).then_some(())
             });
-            // The supernodes reach the same fail point for this upload, so that they may die here already.
+            // This upload passes the same fail point, so a supernode may already die here.
             let early = walk.upload(&path);
             late.stdin.take().unwrap().write_all(b"too late").unwrap();
             let (ran, ended) = walk.installation.supervise(late, "the late upload");
@@ -435,7 +435,7 @@ fn death_while_a_node_is_retired_retires_it_all_the_same() {
             ended += walk.installation.start_missing();
             (walk.states().len() == 3).then_some(())
         });
-        assert!(ended > 0, "no process has died {side} the commit");
+        assert!(ended > 0, "no process died {side} the commit");
         walk.settle();
         walk.check("/admin/kept");
     }
@@ -448,7 +448,7 @@ fn death_at_the_report_of_a_damaged_copy_loses_nothing() {
         walk.upload("/admin/kept");
         let point = format!("replica.suspected:{side}");
         walk.arm(Role::Chunkserver, &point);
-        // Or the copy is replaced before anybody has seen that it is suspect.
+        // Pause repair, or the copy could be replaced before the test sees it as suspect.
         walk.run(&["heal", "pause"], &[0]);
         let copies = until("the copies to be known", || walk.copies("/admin/kept"));
         walk.damage(&copies[0].0);

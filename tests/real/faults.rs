@@ -15,7 +15,7 @@ const STANDSTILL: Duration = Duration::from_secs(4);
 
 /// Waits until copies on `name` no longer count, so that a stream has to read its chunks back from the other copies.
 fn wait_until_suspect(installation: &Installation, name: &str) {
-    until(&format!("{name} to be missed"), || {
+    until(&format!("{name} to become suspect"), || {
         let nodes = nodes(installation)?;
         let node = nodes.iter().find(|node| node["name"] == name)?;
         (node["state"] != "live").then_some(())
@@ -44,7 +44,7 @@ fn a_node_dies_while_it_receives_and_the_upload_goes_on() {
     installation.process(&victim).kill();
     wait_until_suspect(&installation, &victim);
     let receipt = upload.finish().ok().json();
-    assert_eq!(receipt["durability"]["copies"], 2, "with one of three down, writes go on with two copies");
+    assert_eq!(receipt["durability"]["copies"], 2, "with one of three down, writes continue with two copies");
     check_download(&installation, "/admin/f", &digest);
     // The file is still complete once the killed node is back.
     installation.restart(&victim, &[]);
@@ -136,11 +136,11 @@ fn an_emptied_disk_is_a_new_node_and_the_old_one_is_retired() {
     });
     check_download(&installation, "/admin/f", &digest);
     until("the old one to be retired", || (retire_dead_nodes(&installation) == 1).then_some(()));
-    // The new one has its vote, long before a silent voter is replaced without an order.
+    // The new node becomes a voter now, long before a silent voter would be replaced automatically.
     installation.wait_until_whole();
 }
 
-/// The other members have what the databases held, and the chunks of the node are intact.
+/// The databases are restored from the other members, and the node keeps its chunks.
 #[test]
 fn members_with_damaged_databases_fetch_them_from_the_others() {
     let mut installation = Installation::start(Shape::ONE_CLUSTER);
@@ -172,7 +172,7 @@ fn members_with_damaged_databases_fetch_them_from_the_others() {
     check_download(&installation, "/admin/f", &digest);
 }
 
-/// Retires the nodes that machines were before they lost their disks. Returns how many.
+/// Retires all dead nodes, which are the old identities of machines that lost their disks. Returns their number.
 pub(crate) fn retire_dead_nodes(installation: &Installation) -> usize {
     let nodes = nodes(installation).unwrap_or_default();
     let dead = nodes.iter().filter(|node| node["state"] == "dead");

@@ -1,5 +1,4 @@
-//! Small files move from the supernodes to a cluster. They can be read all the time, although a leader dies at every
-//! step.
+//! Small files move from the supernodes to a cluster. They stay readable although a leader dies at every step.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,7 +15,7 @@ use crate::fail_points::{RECLAIM_SOON, restart_all};
 use crate::many_names::for_each;
 use crate::shared_cache::read_whole;
 
-/// Nine tenths of it stay at the supernodes: 90 files.
+/// The inline budget. The supernodes keep 90 % of it, which is 90 files.
 const BUDGET: (&str, &str) = ("DBFS__SUPERNODE__LIMITS__INLINE_TOTAL_BYTES_MAX", "100000");
 const FILE_BYTES: usize = 1000;
 const KEPT: usize = 90;
@@ -35,7 +34,7 @@ async fn store(client: &Client, number: usize) {
     client.upload(Source::bytes(content(number)), &path(number), UploadOptions::default()).await.unwrap();
 }
 
-/// The files that a cluster holds, and all of its chunks.
+/// The number of files that the cluster holds, and its total number of chunks.
 fn in_cluster(installation: &Installation) -> Option<(usize, u64)> {
     let listed = installation.run(["list", "--json", "/admin/small"]);
     let moved = listed.out.matches("\"clusters\":[\"alpha\"]").count();

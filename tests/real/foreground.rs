@@ -52,7 +52,7 @@ fn up_in_the_foreground_outlives_its_program_and_bears_another_up() {
     let before = pid(&installation, "alpha-1").unwrap();
     signal(before, "KILL");
     until("the node to be started again", || pid(&installation, "alpha-1").filter(|now| *now != before));
-    until("it to say so", || says(&log, "the dbfs binary was replaced").then_some(()));
+    until("the notice about the replaced binary", || says(&log, "the dbfs binary was replaced").then_some(()));
     installation.leader_of("alpha");
 
     // A process that cannot start is retried after a pause, or when another `dbfs up` asks for it.
@@ -60,7 +60,7 @@ fn up_in_the_foreground_outlives_its_program_and_bears_another_up() {
     let whole = std::fs::read_to_string(&config).unwrap();
     std::fs::write(&config, "chunkserver: {colour: red}\n").unwrap();
     signal(pid(&installation, "alpha-1").unwrap(), "KILL");
-    until("it to be given up", || says(&log, "keeps failing").then_some(()));
+    until("the report that the node keeps failing", || says(&log, "keeps failing").then_some(()));
     let data = installation.data();
     let up = ["up", "--data", data.to_str().unwrap()];
     let ran = installation.run(up);
@@ -72,12 +72,12 @@ fn up_in_the_foreground_outlives_its_program_and_bears_another_up() {
     assert!(ran.out.contains("runs already"), "{}", ran.out);
     assert_eq!(pid(&installation, "supernode-1"), Some(supernode));
     installation.leader_of("alpha");
-    assert!(foreground.0.try_wait().unwrap().is_none(), "the first one goes on");
+    assert!(foreground.0.try_wait().unwrap().is_none(), "the first dbfs up keeps running");
 
     // On shutdown it stops all of its processes.
     let all = ["supernode-1", "alpha-1"].map(|name| pid(&installation, name).unwrap());
     signal(foreground.0.id(), "INT");
-    until("it to end", || foreground.0.try_wait().unwrap());
+    until("dbfs up to exit", || foreground.0.try_wait().unwrap());
     for pid in all {
         assert!(!Path::new(&format!("/proc/{pid}")).exists(), "{pid} was left behind");
     }

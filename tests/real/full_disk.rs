@@ -1,4 +1,4 @@
-//! Another program fills the file system of a node's disk to the last byte. Nobody who uses the installation notices.
+//! Another program completely fills the file system of a node's disk. No client operation fails.
 
 use std::fs::File;
 use std::io::Write;
@@ -16,8 +16,7 @@ const SMALL: [(&str, &str); 2] =
 pub(crate) struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// Restarts `node` with such a file system of 256 MiB as its only disk. Returns `None` where this process may not
-    /// mount anything.
+    /// Restarts `node` with a 256 MiB tmpfs as its only disk. Returns `None` if this process may not mount.
     pub(crate) fn give_to(installation: &mut Installation, node: &str) -> Option<Self> {
         let at = installation.scratch().join("small");
         std::fs::create_dir(&at).unwrap();
@@ -58,7 +57,7 @@ fn a_full_disk_takes_no_chunks_until_there_is_room() {
         let nodes = nodes(&installation)?;
         nodes.iter().find(|node| node["name"] == "alpha-3")?["copies"].as_u64()
     };
-    // So small a disk gets one chunk in thirty.
+    // A disk this small gets about one chunk in 30.
     let many = installation.scratch().join("many");
     std::fs::create_dir(&many).unwrap();
     for number in 0..32 {
@@ -72,12 +71,12 @@ fn a_full_disk_takes_no_chunks_until_there_is_room() {
 
     let filler = disk.0.join("filler");
     fill(&filler);
-    // Other nodes take what this one refuses, also before anybody has heard of it.
+    // Other nodes store the chunks that this node refuses, even before the leader knows that it is full.
     (0..6).for_each(|number| upload(&format!("/admin/{number}")));
     until("the full disk to show", || {
         installation.run(["status"]).out.contains("alpha-3 takes no new data").then_some(())
     });
-    // Its count of copies says nothing: rebalancing moves them off a full disk.
+    // Check placements, not the node's copy count: rebalancing moves copies off a full disk.
     upload_many();
     for number in 0..32 {
         let placement = installation.run(["placement", "--json", &format!("/admin/many/{number}")]).ok().json();

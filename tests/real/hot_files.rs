@@ -1,4 +1,4 @@
-//! A file that everybody reads gets further copies, and loses them when nobody does any more.
+//! A frequently read file gets extra copies, and loses them when the reads stop.
 
 use client::download::{DownloadOptions, Sink};
 use common::time::Clock;
@@ -31,7 +31,7 @@ async fn a_hot_file_has_further_copies_until_it_is_cold() {
         }
     });
     let copies = |path| Some(holders(&installation, path)?.concat().len());
-    until("two further copies", || copies("/admin/hot") == Some(4));
+    until("two extra copies", || copies("/admin/hot") == Some(4));
     eprintln!("four copies after {:.1?}", clock.now().since(begun));
     let serves = |node: u32| installation.metric(&format!("alpha-{node}"), "dbfs_data_gets_total") > 9.0;
     until("every node to serve it", || (1..=4).all(serves).then_some(()));
@@ -42,7 +42,7 @@ async fn a_hot_file_has_further_copies_until_it_is_cold() {
     assert_eq!(copies("/admin/cold"), Some(2));
     assert!(!reading.is_finished(), "no read fails");
     reading.abort();
-    until("the further copies to go", || copies("/admin/hot") == Some(2));
+    until("the extra copies to be dropped", || copies("/admin/hot") == Some(2));
     until("the chunk to leave the memory", || (of_cache("dbfs_cache_bytes") == 0.0).then_some(()));
     installation.run(["download", "/admin/hot", "-"]).ok();
 }

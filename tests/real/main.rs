@@ -1,6 +1,6 @@
 //! Whole installations of real processes, with real files and real faults.
 //!
-//! Every test starts its own installation and ends it; they take turns.
+//! Every test starts and stops its own installation. The harness limits how many run at once.
 
 // Tests may panic: an unexpected value has to fail the test.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
@@ -46,7 +46,7 @@ mod torture;
 mod traces;
 mod upgrade;
 
-/// Tests start in the order of their names, and this one takes the longest: by its name it is the first.
+/// Tests start in alphabetical order. This one takes the longest, so its name makes it start first.
 #[test]
 fn a_plan_of_random_faults_loses_nothing() {
     torture::run();

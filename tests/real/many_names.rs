@@ -1,5 +1,4 @@
-//! Many operations on names at once: they share requests, and each has its own outcome. Searches find what was just
-//! stored.
+//! Concurrent namespace operations are batched, and each has its own outcome. Searches find newly stored files.
 
 use client::Client;
 use client::download::{DownloadOptions, Sink};
@@ -12,7 +11,7 @@ use futures::StreamExt;
 
 use crate::clients::connect;
 
-/// More than a search walks before it asks the index.
+/// More entries than a search scans before it uses the index.
 const FILES: usize = 1500;
 
 fn path(number: usize) -> RemotePath {
@@ -43,7 +42,7 @@ async fn each_of_many_operations_has_its_own_outcome() {
     for_each(0..FILES, async |number| store(client, &path(number), number).await).await;
     assert_eq!(search(client, "499").await, [path(499), path(1499)]);
 
-    // Every other file of these does not exist.
+    // Every second path does not exist.
     let some = || (1400..FILES).flat_map(|number| [number, number + FILES]);
     let check = |number: usize, size: Result<u64, client::Error>| {
         let expected = if number < FILES { Ok(number as u64) } else { Err(Kind::NotFound) };

@@ -1,5 +1,5 @@
-//! Callers at the control ports who send requests without their end, requests that become large when they are decoded,
-//! and who take no replies. The memory of the servers stays within its limit, and an honest client is served.
+//! Floods the control ports with unfinished requests, requests that expand when decoded, and requests whose replies are
+//! never read. Server memory stays within its limit, and a normal client is served.
 
 use futures::stream::{self, StreamExt};
 use proto::names::v1::{ListReply, ListRequest, MakeDirectoryRequest};
@@ -15,11 +15,11 @@ const LIST: &str = "/dbfs.names.v1.Names/List";
 /// Together the callers of each kind ask for far more than [`BUFFERS_KEPT_MAX`].
 const REQUESTS: usize = 100;
 const REQUEST_BYTES: usize = 8 << 20;
-/// The list of so many directories is a reply of more than 1 MiB.
+/// Listing this many directories gives a reply of more than 1 MiB.
 const DIRECTORIES: usize = 150;
 const UNREAD: usize = 600;
 
-/// Sends `message`, and not the end of the request unless it `ends`. Reads nothing of the reply.
+/// Sends `message`, and finishes the request stream only if `ends`. Does not read the reply.
 async fn send<Q, R>(channel: &Channel, path: &str, message: Request<Q>, ends: bool) -> Result<Streaming<R>, Status>
 where
     Q: prost::Message + 'static,
@@ -33,7 +33,7 @@ where
     Ok(replies.into_inner())
 }
 
-/// Callers without an account. Each sends one request and waits for an answer that never comes, or refuses it.
+/// Unauthenticated callers. Each sends a request that is either refused or never answered.
 fn strangers(known: &Arc<Known>) -> Vec<Crowd> {
     let nodes = known.user.channel(&known.control[1], &Role::Chunkserver("alpha".to_owned()));
     let supernode = known.user.channel(&known.control[0], &Role::Supernode);
@@ -69,7 +69,7 @@ fn strangers(known: &Arc<Known>) -> Vec<Crowd> {
     ]
 }
 
-/// Makes directories with as much metadata as they may have.
+/// Creates directories with the maximum amount of metadata.
 async fn make_directories(known: &Known) {
     let (mut to_names, metadata) = (known.names(), "m".repeat(8000));
     for number in 0..DIRECTORIES {
@@ -81,7 +81,7 @@ async fn make_directories(known: &Known) {
     }
 }
 
-/// Callers who ask for long replies and do not take them.
+/// Callers that request large replies and do not read them.
 fn users(known: &Arc<Known>) -> Vec<Crowd> {
     let (known, supernode) = (Arc::clone(known), known.user.channel(&known.control[0], &Role::Supernode));
     vec![crowd("replies that nobody takes", UNREAD, move |_| {

@@ -1,5 +1,5 @@
-//! Crowds of hostile callers, without and with an account, while an honest client is served (P10). The test counts what
-//! succeeds; nothing is timed.
+//! Floods of hostile callers, with and without an account, while a normal client is served (P10). The test counts
+//! successes and does not measure time.
 
 use std::io;
 use std::net::SocketAddr;
@@ -33,29 +33,28 @@ use crate::rights::calls::{PASSWORD, hello, login, open, small_file};
 
 mod messages;
 
-/// A crowd keeps a core busy, so it counts as this many processes against the process limit.
+/// A flood keeps a core busy, so it counts as this many processes against the process limit.
 const CROWD_PROCESSES: u32 = 12;
-/// Rounds of the honest client during each crowd, at least.
+/// The minimum number of rounds of the normal client during each flood.
 const ROUNDS: usize = 3;
-/// Silent connections to each port. A data port has fewer places for them.
+/// Silent connections to each port; more than a data port has slots for.
 const SILENT: usize = 300;
 /// Callers of each other kind, and of each account.
 const CALLERS: usize = 8;
-/// Requests of each kind and account that are under way at the same time on one connection.
+/// Concurrent requests per kind and account on one connection.
 const REQUESTS: usize = 200;
-/// Connections of each account to data ports that do nothing further. Those of two accounts are more than there are
-/// places.
+/// Idle connections to data ports, per account. Two accounts together exceed the connection slots.
 const HELD: usize = 150;
-/// No buffer on the way holds the hostile user's file.
+/// The size of the hostile user's file; larger than any buffer between the node and the reader.
 const FILE_BYTES: u64 = 48 << 20;
 
-/// What a process may have more after a crowd than before, in bytes.
+/// The allowed growth of a process's memory after a flood, in bytes.
 const MEMORY_KEPT_MAX: f64 = 64.0 * 1024.0 * 1024.0;
-/// The same for a node that has served transfers: its allocator keeps some of the buffers for writes and reads, of
-/// which there are up to 128 MiB each.
+/// The allowed growth for a node that has served transfers. Its allocator keeps some of the write and read buffers,
+/// which take up to 128 MiB each.
 const BUFFERS_KEPT_MAX: f64 = 4.0 * MEMORY_KEPT_MAX;
 
-/// Hostile callers of one kind, and how often they have acted.
+/// A flood: hostile callers of one kind, and a count of their actions.
 pub(crate) struct Crowd {
     pub(crate) what: &'static str,
     pub(crate) callers: Vec<BoxFuture<'static, ()>>,
@@ -75,8 +74,8 @@ pub(crate) fn crowd(
             loop {
                 act(number).await;
                 acts.fetch_add(1, Ordering::Relaxed);
-                // When a test fails, its runtime ends: every act then fails at once, and only a task that yields can be
-                // stopped.
+                // When a test fails, its runtime shuts down. Every action then fails at once, and only a task that
+                // yields can be stopped.
                 tokio::task::yield_now().await;
             }
         })
@@ -84,7 +83,7 @@ pub(crate) fn crowd(
     Crowd { what, callers: (0..count).map(repeat).collect(), acts }
 }
 
-/// What the hostile callers know.
+/// The addresses and credentials that the hostile callers use.
 pub(crate) struct Known {
     /// All control ports, the supernode's first.
     pub(crate) control: Vec<String>,
@@ -121,7 +120,7 @@ impl Known {
         }
     }
 
-    /// Stores as many empty files as one request takes, and deletes them with another.
+    /// Stores a full batch of empty files, and deletes them with a second request.
     async fn store_and_delete(&self, mut names: NamesClient<Channel>) {
         let key = || common::random::Random::system().bytes::<16>();
         let paths = || (0..ITEMS_PER_REQUEST_MAX).map(|number| format!("/{}/small-{number}", self.user.name));
@@ -156,7 +155,7 @@ impl Known {
     }
 }
 
-/// Connects each time from another address.
+/// A transport that connects from a random loopback address each time.
 struct Anywhere;
 
 impl Transport for Anywhere {
@@ -179,7 +178,7 @@ async fn pause() {
     Clock::real().sleep(Duration::from_millis(20)).await;
 }
 
-/// Holds a connection until its server ends it.
+/// Holds a connection until the server closes it.
 async fn hold(mut connection: Connection) {
     while connection.is_reusable() {
         pause().await;
@@ -293,7 +292,7 @@ pub(crate) fn users(known: &Arc<Known>) -> Vec<Crowd> {
     ]
 }
 
-/// A user with many requests under way.
+/// A user with many concurrent requests.
 pub(crate) fn floods(known: &Arc<Known>) -> Vec<Crowd> {
     // On one connection to each server, so that the servers have most of the work.
     let (to_names, to_files, here) = (known.names(), known.files(), Arc::clone(known));
@@ -321,8 +320,8 @@ pub(crate) fn floods(known: &Arc<Known>) -> Vec<Crowd> {
     ]
 }
 
-/// Serves the honest client while `crowds` act, and runs `check` after each round. The crowds continue until
-/// `has_effect` is content with how often each has acted.
+/// Runs the normal client during the floods, and calls `check` after each round. The floods continue until `has_effect`
+/// accepts their action counts.
 async fn besiege(
     installation: &Arc<Installation>,
     source: &str,
@@ -355,14 +354,14 @@ async fn besiege(
         assert!(served.iter().all(|(code, _)| *code == 0), "round {round} is served: {served:#?}");
         check();
     }
-    eventually("the crowds to have an effect", async || has_effect(&acts_of)).await;
+    eventually("the floods to have an effect", async || has_effect(&acts_of)).await;
     stop.trigger();
     for caller in running {
         caller.await.unwrap();
     }
 }
 
-/// Makes the hostile user `name` with a file and an open upload.
+/// Creates the hostile user `name` with a file and an open upload.
 pub(crate) async fn prepare(installation: &Installation, name: &'static str) -> Known {
     let control: Vec<String> = installation.processes.iter().map(|process| process.control.clone()).collect();
     let mut user = Caller::client(installation, name, &[]);
@@ -430,7 +429,7 @@ async fn an_honest_client_is_served_in_every_crowd() {
         (grown[0] < MEMORY_KEPT_MAX && nodes).then_some(())
     };
 
-    // Whoever has logged in before can do so while others guess the password.
+    // A user who has logged in before can still log in while others guess the password.
     let log_in = || {
         let log_in = || async { known.names().login(login(known.user.name, PASSWORD)).await.ok() };
         tokio::task::block_in_place(|| until("the login", || Handle::current().block_on(log_in())));

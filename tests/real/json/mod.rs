@@ -14,8 +14,8 @@ use serde_json::Value;
 
 use page::Page;
 
-/// The smallest installation that still works after it has lost a cluster, and in which a node can be drained and
-/// another can have its vote.
+/// The smallest installation that survives the loss of a cluster, and in which a spare node can replace a drained
+/// voter.
 const SHAPE: Shape = Shape { supernodes: 1, clusters: 2, nodes: 4 };
 
 struct Contract {
@@ -171,7 +171,7 @@ impl Contract {
         self.failed.insert(self.command_of(arguments));
     }
 
-    /// `doctor` says what it has found, and then fails: this installation has reduced durability.
+    /// `doctor` prints its findings and then fails, because this installation has reduced durability.
     fn examine(&mut self) {
         let ran = self.run(&["doctor"]);
         assert_eq!(ran.code, 1, "{}", ran.out);
@@ -206,7 +206,7 @@ impl Contract {
         assert_eq!(said.last().unwrap()["code"], "E_INTERRUPTED");
     }
 
-    /// Waits for a process to end, and returns its stderr.
+    /// Waits for a process to exit, and returns its stderr.
     fn ended(&self, process: Child, code: i32) -> Vec<Value> {
         let ran = Ran::from(process.wait_with_output().unwrap());
         assert_eq!((ran.code, ran.out.as_str()), (code, ""), "{}", ran.err);
@@ -219,7 +219,7 @@ impl Contract {
         let config = self.installation.data().join(name).join("config.yaml");
         let mut command = self.installation.command();
         command.args(["--json", role, "--lifeline", "--config"]).arg(config);
-        // With the lifeline it ends with this test, even if the test panics.
+        // The lifeline makes the server exit with this test, even if the test panics.
         let process = command.stdin(Stdio::piped()).spawn().unwrap();
         let probes = self.installation.process(name).metrics.clone();
         until(&format!("{name} to serve"), || {
@@ -254,7 +254,7 @@ impl Contract {
             self.installation.process(name).kill();
         }
         // A cluster counts as lost once it has not reported for a while.
-        until("the cluster to be given up", || {
+        until("the cluster to be retired", || {
             let ran = self.run(&["cluster", "retire", "--yes", "beta"]);
             self.check_stderr(&ran.err);
             let printed = values(&ran.out);

@@ -51,7 +51,7 @@ impl Page {
     #[track_caller]
     pub(super) fn check(&self, name: &str, value: &Value) {
         self.check_object(name, &self.fields_of(name), value);
-        // A number that stands for "not known"; the contract uses null.
+        // Rejects `u64::MAX` as a marker for "unknown"; the contract uses null.
         assert!(!value.to_string().contains("18446744073709551"), "{name}: {value}");
     }
 
@@ -68,7 +68,7 @@ impl Page {
 
     #[track_caller]
     fn check_object(&self, at: &str, fields: &Fields, value: &Value) {
-        let object = value.as_object().unwrap_or_else(|| panic!("{at} is no object: {value}"));
+        let object = value.as_object().unwrap_or_else(|| panic!("{at} is not an object: {value}"));
         for (name, field) in fields {
             let is_there = object.contains_key(name);
             assert!(is_there || !field.is_always, "{at} without {name}: {value}");

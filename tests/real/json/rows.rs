@@ -1,6 +1,6 @@
 //! One row for each result of a command. Words in capitals are local files.
 
-/// The digest of a key that nobody has.
+/// The digest of a key that does not exist.
 pub(super) const KEY: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
 /// Commands that succeed, each with the section of `docs/reference/json.md` that describes its output.
