@@ -12,7 +12,7 @@ use std::process::{Command, Output};
 use dbfs_tests::skip;
 use tempfile::TempDir;
 
-/// The highest `systemd-analyze security` exposure allowed for the units, in tenths. docs/install/linux.md states it.
+/// The highest `systemd-analyze security` exposure allowed for the units, times 10. docs/install/linux.md states it.
 const EXPOSURE_MAX: &str = "12";
 
 fn run(command: &mut Command) -> Output {

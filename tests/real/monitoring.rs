@@ -1,5 +1,5 @@
-//! A real Prometheus watches a real installation with the rules and dashboards of `monitoring/`: every expression
-//! yields something, and real faults fire alerts.
+//! A real Prometheus scrapes a real installation with the rules and dashboards of `monitoring/`. Every expression
+//! returns data, and real faults fire alerts.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -16,7 +16,7 @@ use crate::paused_upload::nodes;
 use crate::placement::set_capacity;
 use crate::repair::{damage, holders};
 
-/// Parts of expressions that may yield nothing here, each with the reason.
+/// Fragments of expressions that may return no data here, each with the reason.
 const EMPTY: &[(&str, &str)] = &[
     ("increase(dbfs_raft_leaderships_total[1m])", "no leader changes until a process is killed"),
     ("outcome!=\"ok\"", "no loop fails while everything runs"),
@@ -79,13 +79,13 @@ fn everything_is_seen_and_faults_fire_alerts() {
     let may_be_empty = |expression: &str| EMPTY.iter().any(|(part, _)| expression.contains(part));
     let mut missing = all;
     let back = installation.scratch().join("again");
-    until("every expression to yield something", || {
-        // A rate needs something that happens after Prometheus has looked once.
+    until("every expression to return data", || {
+        // A rate needs activity after the first scrape.
         installation.run(["download", "/admin/f", back.to_str().unwrap()]).ok();
         let before = missing.len();
         missing.retain(|expression| prometheus.query(expression).is_empty() && !may_be_empty(expression));
         if missing.len() < before {
-            eprintln!("these yield nothing yet: {missing:#?}");
+            eprintln!("these return no data yet: {missing:#?}");
         }
         missing.is_empty().then_some(())
     });
@@ -98,7 +98,7 @@ fn everything_is_seen_and_faults_fire_alerts() {
          GF_PATHS_PROVISIONING=$PWD/monitoring/grafana grafana server --homepath /usr/share/grafana",
     );
 
-    // A disk without room, a damaged copy, and a node that is killed.
+    // Three faults: a nearly full disk, a damaged copy, and a killed node.
     let holders = holders(&installation, "/admin/f").unwrap().concat();
     let names = ["alpha-1", "alpha-2", "alpha-3"];
     let other = names.into_iter().find(|name| !holders.contains(&(*name).to_owned())).unwrap();
@@ -152,7 +152,7 @@ fn check_variables(prometheus: &Prometheus) {
     assert!(checked > 0);
 }
 
-/// Starts a Prometheus for `installation`. Its alerts fire at once, and not only after some minutes.
+/// Starts a Prometheus for `installation`. The `for` clauses are removed, so that alerts fire at once.
 fn watch(installation: &Installation) -> Prometheus {
     let rules = installation.scratch().join("rules");
     std::fs::create_dir(&rules).unwrap();
@@ -171,7 +171,7 @@ fn watch(installation: &Installation) -> Prometheus {
     Prometheus::start(&config)
 }
 
-/// Does what users do, so that nothing stays at zero.
+/// Runs typical user commands, so that the counters are not zero.
 fn use_everything(installation: &Installation, source: &str) {
     let back = installation.scratch().join("back");
     let mut adding = installation.command();
@@ -185,8 +185,8 @@ fn use_everything(installation: &Installation, source: &str) {
     installation.run(["list", "/admin"]).ok();
 }
 
-/// Every expression of the rules and dashboards. An alert yields nothing if all is well, so its comparisons yield 0 or
-/// 1 here.
+/// Every expression of the rules and dashboards. A healthy installation gives an alert expression no data, so its
+/// comparisons get the `bool` modifier.
 fn expressions(prometheus: &Prometheus) -> BTreeSet<String> {
     let mut all = BTreeSet::new();
     for file in files("dashboards") {

@@ -83,7 +83,7 @@ fn limit_capacity(installation: &mut Installation, cluster: &str, limit: &str) {
         set_capacity(installation, &name, limit);
     }
     let small = limit == "512MiB";
-    until(&format!("{cluster} to be at work again"), || {
+    until(&format!("{cluster} to report its new capacity"), || {
         let status = installation.status()?;
         let row = status["clusters"].as_array()?.iter().find(|row| row["name"] == cluster)?;
         let live = row["nodes"].as_array()?.iter().all(|node| node["state"] == "live");

@@ -1,6 +1,5 @@
-//! A hostile client stores as much as it can with a small quota, in several ways, while an honest user uploads. At no
-//! time more is on the disks than `docs/reference/limits.md` says, and after the time that it says it is gone (P8,
-//! P10).
+//! A hostile client with a small quota stores as much as it can, in several ways, while a normal user uploads. Disk use
+//! never exceeds the bound in `docs/reference/limits.md`, and the space is freed within the documented time (P8, P10).
 
 use std::sync::Arc;
 
@@ -29,13 +28,13 @@ const MIB: u64 = 1 << 20;
 const QUOTA: u64 = 4 * MIB;
 /// Twice the quota and `quota_spare_bytes`, on two nodes each.
 const HOSTILE_BYTES_MAX: u64 = 2 * (2 * QUOTA + 8 * MIB);
-/// Each stores twice the quota on two nodes, if nobody limits it.
+/// Without enforcement, each round would store twice the quota on two nodes.
 const ROUNDS: u64 = 8;
 const HONEST_BYTES: u64 = MIB / 4;
 /// Headers, journals and checkpoints.
 const OVERHEAD: u64 = 4 * MIB;
 
-/// Clean-up in seconds, and by drop orders alone: no inventory helps.
+/// Cleanup takes seconds and relies on drop orders alone, because inventories are delayed.
 const TIMINGS: [(&str, &str); 6] = [
     ("DBFS__CHUNKSERVER__TIMINGS__INVENTORY_DELAY", "2h"),
     ("DBFS__CHUNKSERVER__TIMINGS__GRANT_LIFETIME", "4s"),
@@ -81,7 +80,7 @@ impl Hostile {
         self.names.open_upload(self.user.request(request)).await.unwrap().into_inner()
     }
 
-    /// Stores the first chunk of an upload, also if it is stored already.
+    /// Stores the first chunk of an upload, even if it is already stored.
     async fn store(&mut self, upload: &names::UploadSession) -> Option<files::ChunkReceipt> {
         let request = files::PlanChunksRequest {
             ticket: upload.ticket.clone(),
@@ -131,7 +130,7 @@ impl Hostile {
         let _ = self.files.seal(request).await;
     }
 
-    /// Deletes everything for good.
+    /// Permanently deletes all files of the user.
     async fn delete(&mut self) {
         let list = names::ListRequest { path: "/mallory".to_owned(), ..names::ListRequest::default() };
         let listed = self.names.list(self.user.request(list)).await.unwrap().into_inner();
@@ -143,14 +142,14 @@ impl Hostile {
     }
 }
 
-/// What the hostile client does in each round.
+/// The hostile client's strategy.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Way {
-    /// Stores one chunk again and again, and never says another word.
+    /// Stores one chunk repeatedly, and never seals or aborts.
     NeverEnds,
-    /// Aborts what it has stored.
+    /// Aborts each upload after storing its chunk.
     Aborts,
-    /// Seals, publishes and deletes a file, and leaves another attempt at its chunk.
+    /// Seals, publishes and deletes a file, and leaves an unused second attempt of its chunk.
     PublishesAndDeletes,
     /// Seals uploads whose publication is refused: they were opened together, and only one fits.
     IsRefused,
@@ -162,7 +161,7 @@ async fn act(hostile: &mut Hostile, way: Way, round: u64, opened: &names::Upload
         Way::Aborts | Way::PublishesAndDeletes => hostile.open().await,
     };
     if round == 0 {
-        // The charge for the previous way ends a little after its bytes are gone.
+        // The quota charge of the previous strategy is released shortly after its bytes are freed.
         eventually("the charge for freed bytes to end", async || hostile.store(&upload).await).await;
     } else {
         hostile.store(&upload).await;
@@ -215,17 +214,17 @@ async fn a_quota_limits_what_is_on_the_disks() {
             most = most.max(used.unwrap());
         }
         expected += ROUNDS * 2 * HONEST_BYTES;
-        // Heartbeats bring the numbers, so the last ones are late.
+        // Usage figures arrive with heartbeats, so the last ones are late.
         let reports = || installation.metric_with("supernode-1", "dbfs_requests_total", "Heartbeat");
         let before = reports();
         until("three more reports of the cluster", || {
             most = most.max(used(&installation));
             reports() >= before + 3.0
         });
-        // On a busy machine an honest upload is sent again, and leaves its first attempts for a while.
+        // On a busy machine a normal upload may be retried, and its first attempts remain for a while.
         let bound = expected + HOSTILE_BYTES_MAX + ROUNDS * 2 * HONEST_BYTES;
         assert!(most <= bound, "{way:?}: {} MiB", (most - expected) / MIB);
-        assert!(most > expected, "{way:?}: it stores something");
+        assert!(most > expected, "{way:?}: the hostile client stored nothing");
         hostile.delete().await;
         until(&format!("the space of {way:?} to be free"), || (used(&installation) <= expected).then_some(()));
     }

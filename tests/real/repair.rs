@@ -1,4 +1,4 @@
-//! Redundancy comes back by itself: after the loss of a node, and after damage to a copy.
+//! Redundancy is restored automatically after the loss of a node and after damage to a copy.
 
 use std::fs::File;
 use std::io::{BufReader, Read};
@@ -62,9 +62,9 @@ fn nothing_is_copied_in_an_outage_until_an_administrator_says_so() {
     until("the outage to be shown", || {
         installation.run(["status"]).out.contains("2 of 5 nodes were lost").then_some(())
     });
-    // Each node has some heartbeats, whose replies would offer the work.
+    // Let each node send several heartbeats, whose replies would offer repair work.
     let steps = sum("dbfs_loop_steps_total");
-    until("the loops to go on", || (sum("dbfs_loop_steps_total") > steps + 100.0).then_some(()));
+    until("more steps of the background loops", || (sum("dbfs_loop_steps_total") > steps + 100.0).then_some(()));
     assert_eq!(sum("dbfs_data_copied_bytes_total"), before);
     installation.run(["heal", "start", "--force"]).ok();
     until("copies to be made", || (sum("dbfs_data_copied_bytes_total") > before).then_some(()));
@@ -129,7 +129,7 @@ fn a_node_returns_while_it_is_replaced() {
     assert_eq!(digest_of(&back), digest);
 }
 
-/// A file with a single copy, whose node is gone for now.
+/// The only copy of a file is on a node that is down.
 #[test]
 fn files_that_cannot_be_read_are_named() {
     let mut installation = start(Shape::ONE_CLUSTER, &[DEAD_SOON]);
@@ -156,10 +156,10 @@ fn files_that_cannot_be_read_are_named() {
     let told = installation.run(["status"]).out;
     assert!(told.contains("no copy that can be read"), "{told}");
     installation.restart(&victim, &[]);
-    until("nothing to be missed", || installation.try_run(["heal", "status", "--files"])?.out.is_empty().then_some(()));
+    until("all files to be readable", || installation.try_run(["heal", "status", "--files"])?.out.is_empty().then_some(()));
 }
 
-/// Two of the three nodes with a file are lost for good, and with them the majority of the cluster.
+/// Two of the three nodes with a file are lost permanently, and with them the cluster's majority.
 #[test]
 fn a_file_with_three_copies_outlives_two_nodes() {
     let mut installation = start(Shape::ONE_CLUSTER, &[]);
@@ -195,7 +195,7 @@ fn find(directory: &Path, page: &[u8]) -> Option<(PathBuf, u64)> {
     None
 }
 
-/// Payloads of large records begin at whole pages.
+/// Only page-aligned offsets are searched, because the payloads of large records are page-aligned.
 fn position(file: &Path, page: &[u8]) -> Option<u64> {
     // A file that was deleted meanwhile holds nothing.
     let mut file = BufReader::with_capacity(1 << 20, File::open(file).ok()?);
@@ -210,7 +210,7 @@ fn position(file: &Path, page: &[u8]) -> Option<u64> {
     None
 }
 
-/// Changes a byte of the page on the disks of `node`, and returns the page as it is now.
+/// Changes a byte of the page on the disks of `node`, and returns the damaged page.
 pub(crate) fn damage(installation: &Installation, node: &str, page: &[u8]) -> Vec<u8> {
     let (file, at) = find(&installation.data().join(node), page).expect("the node has the record");
     let mut damaged = page.to_vec();
@@ -232,11 +232,11 @@ fn remove_records(directory: &Path) {
     }
 }
 
-/// A node has lost its records and does not know. Users who read once are served by the other nodes, and what they
-/// missed is copied again, long before an inventory or the scrubber looks for it.
+/// A node has silently lost its records. Readers are served by the other nodes, and the copies that they found missing
+/// are repaired long before an inventory or the scrubber would notice.
 #[test]
 fn what_readers_miss_is_copied_again() {
-    // Neither an inventory nor the restart of the node is to have anything copied.
+    // Neither an inventory nor the node's restart may trigger repair.
     let patient =
         &[("DBFS__CHUNKSERVER__TIMINGS__INVENTORY_DELAY", "2h"), ("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "2m")];
     let mut installation = start(Shape::ONE_CLUSTER, &[DROP_SOON, patient]);
@@ -277,7 +277,7 @@ fn what_readers_miss_is_copied_again() {
     }
 }
 
-/// One copy of a chunk rots, is replaced when a read has found that, and then the other copy rots.
+/// One copy of a chunk is damaged, found by a read and replaced. The same then happens to the other copy.
 #[test]
 fn a_damaged_copy_is_replaced() {
     let installation = start(Shape::ONE_CLUSTER, &[DROP_SOON]);
@@ -300,7 +300,7 @@ fn a_damaged_copy_is_replaced() {
     installation.wait_until_whole();
 }
 
-/// The same without any read: the scrubber finds it.
+/// The scrubber finds a damaged copy that no client reads.
 #[test]
 fn rot_that_nobody_reads_is_found_and_replaced() {
     let installation = start(Shape::ONE_CLUSTER, &[DROP_SOON, SCRUB_SOON]);

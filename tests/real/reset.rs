@@ -1,4 +1,4 @@
-//! A node whose system disk was lost, and whose chunk disks were not.
+//! A node loses its system disk but keeps its chunk disks.
 
 use std::path::{Path, PathBuf};
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::paused_upload::nodes;
 
-/// Nothing is copied because a node is away for some time.
+/// A long failure timeout, so that the node's absence triggers no repair.
 const PATIENT: [(&str, &str); 2] =
     [("DBFS__CHUNKSERVER__STORE__SEGMENT_BYTES", "64MiB"), ("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "600s")];
 
@@ -42,7 +42,7 @@ fn check_files(installation: &Installation, digests: &[String]) {
     }
 }
 
-/// Returns the node `name`, once the supernodes have heard of all `copies`.
+/// Returns the node `name` once the status counts all `copies`.
 fn once_counted(installation: &Installation, copies: u64, name: &str) -> Value {
     until("all copies to be counted", || {
         let counted = nodes(installation)?.iter().filter_map(|node| node["copies"].as_u64()).sum::<u64>();
@@ -50,7 +50,7 @@ fn once_counted(installation: &Installation, copies: u64, name: &str) -> Value {
     })
 }
 
-/// The node comes back with what it had, is counted again, and votes.
+/// Waits until the node is live and a voter again, with the same id and number of copies.
 fn wait_until_back(installation: &Installation, name: &str, before: &Value) {
     until(&format!("{name} to be back with its chunks"), || {
         let now = node(installation, name)?;
@@ -89,7 +89,7 @@ fn a_node_that_has_lost_its_metadata_keeps_its_chunks() {
     wait_until_back(&installation, victim, &before);
     installation.wait_until_whole();
 
-    // Of what it shares with another node only its copies are left.
+    // Destroy another node's chunks, so that some files depend on the copies of the reset node.
     let other = ["alpha-1", "alpha-2", "alpha-3"].into_iter().find(|name| ![victim, &leader].contains(name)).unwrap();
     let chunks = installation.data().join(other).join("data/chunks");
     installation.process(other).kill();
@@ -98,7 +98,7 @@ fn a_node_that_has_lost_its_metadata_keeps_its_chunks() {
     check_files(&installation, &digests);
 }
 
-/// The identity was on the lost disk, too. An administrator vouches for the new one.
+/// The node's key is lost too, so an administrator must accept the new one.
 #[test]
 fn a_node_that_has_lost_its_key_needs_an_administrator() {
     let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &PATIENT);
@@ -128,7 +128,7 @@ fn a_node_that_has_lost_its_key_needs_an_administrator() {
     check_files(&installation, &[digest]);
 }
 
-/// Its cluster is lost, and a node alone cannot make it again.
+/// The whole cluster is down, and a single node cannot recreate it.
 #[test]
 fn no_node_founds_its_cluster_again() {
     let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &PATIENT);

@@ -40,8 +40,8 @@ fn acknowledged_files_survive_the_end_of_all_processes() {
     }
 }
 
-/// Only the configurations say where everybody is now. The members' records, the names layer's rows and the profile of
-/// the client still name the old addresses.
+/// Only the configuration files have the new addresses. The membership records, the names layer's rows and the client's
+/// profile still have the old ones.
 #[test]
 fn an_installation_moves_to_other_addresses_all_at_once() {
     let mut installation = Installation::start(Shape::ONE_CLUSTER);
@@ -78,7 +78,7 @@ pub(crate) fn move_to_own_ports(data: &Path) {
     }
 }
 
-/// Every process is restarted in turn, as for an upgrade, while people work. No command of theirs fails.
+/// Every process is restarted in turn under client load, as for an upgrade. No command fails.
 #[test]
 fn a_rolling_restart_fails_no_command() {
     let mut installation = Installation::start(Shape::ONE_CLUSTER);
@@ -104,8 +104,8 @@ fn a_rolling_restart_fails_no_command() {
     assert!(rounds > 0);
 }
 
-/// Uploads, downloads and deletes a file until `is_over`. Returns how often. Every command has to succeed. `scratch` is
-/// for this call alone.
+/// Uploads, downloads and deletes a file until `is_over`, and returns the number of rounds. Every command must succeed.
+/// Concurrent calls need separate `scratch` directories.
 pub(crate) fn work(caller: &Caller, scratch: &Path, is_over: &AtomicBool) -> u32 {
     let file = |name: &str| scratch.join(name).to_str().unwrap().to_owned();
     let (source, back) = (file("source"), file("back"));
@@ -123,7 +123,7 @@ pub(crate) fn work(caller: &Caller, scratch: &Path, is_over: &AtomicBool) -> u32
     rounds
 }
 
-/// Ends the load when it goes out of scope, also if the test fails.
+/// Stops the load when it is dropped, even if the test fails.
 pub(crate) struct Ending<'a>(pub(crate) &'a AtomicBool);
 
 impl Drop for Ending<'_> {
@@ -179,7 +179,7 @@ fn a_hangup_reloads_certificates(installation: &Installation) {
     for process in &installation.processes {
         signal(process.pid.unwrap(), "HUP");
     }
-    until("every process to read its certificates anew", || {
+    until("every process to reload its certificates", || {
         let done = |process: &Process| {
             let log = std::fs::read_to_string(&process.log).unwrap_or_default();
             log.contains("identity reloaded")

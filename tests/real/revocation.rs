@@ -1,5 +1,5 @@
-//! A login that has ended is refused everywhere: at supernodes, at every member of a cluster, and by nodes for the
-//! grants that it was given. Also while a supernode is down, and after restarts (P9).
+//! A revoked login is refused everywhere: by supernodes, by every member of a cluster, and by nodes for its grants.
+//! This also holds while a supernode is down, and after restarts (P9).
 
 use std::process::{Child, Stdio};
 
@@ -26,7 +26,7 @@ use crate::rights::calls::{PASSWORD, hello, login, open};
 const LARGE: u64 = 64 << 20;
 const RATE: &str = "2MiB";
 
-/// Everything that one login of a user was given.
+/// The token, tickets and grants of one login.
 struct Access {
     caller: Caller,
     version: u64,
@@ -38,7 +38,7 @@ fn running(installation: &Installation, tier: Tier) -> impl Iterator<Item = &Pro
     installation.processes.iter().filter(move |process| process.role == tier && process.is_running())
 }
 
-/// Repeats `call` at one process after the other, until one answers with something else than an error that passes.
+/// Retries `call` at each process in turn until one succeeds. Panics on an error that is not transient.
 async fn ask<T, F: Future<Output = Result<tonic::Response<T>, Status>>>(
     installation: &Installation,
     tier: Tier,
@@ -106,7 +106,7 @@ impl Access {
         Self { caller, version, upload: opened.upload_id, manifest }
     }
 
-    /// Tries everything at every running process. Returns who did what, and how it ended.
+    /// Tries every operation at every running process. Returns a description and the result of each attempt.
     async fn try_all(&self, installation: &Installation) -> Vec<(String, Result<(), Kind>)> {
         let mut all = Vec::new();
         let kind = |outcome: Result<(), Status>| outcome.map_err(|status| RpcError::from(status).kind);
@@ -155,9 +155,9 @@ impl Access {
         reading.await.map_err(|error| error.kind())
     }
 
-    /// Waits until everything is refused. Otherwise the grants are good for two minutes, and the tickets for an hour.
+    /// Waits until every operation is refused. Without revocation, grants last two minutes and tickets an hour.
     async fn is_over(&self, installation: &Installation) {
-        eventually("the ended login to be refused everywhere", async || {
+        eventually("the revoked login to be refused everywhere", async || {
             let found = self.try_all(installation).await;
             // Grants may have expired as well.
             let is_refused = found.iter().all(|(_, outcome)| matches!(outcome, Err(Kind::Denied | Kind::Stale)));
@@ -203,7 +203,7 @@ async fn a_login_that_has_ended_is_refused_everywhere() {
     assert_eq!(served, good.len() - 2, "{good:#?}");
     let mut transfers = [["upload", &source, "/disabled/late"], ["download", "/disabled/file", "-"]]
         .map(|arguments| slow(&installation, "disabled", &arguments));
-    until("the upload to be under way", || (installation.status()?["uploads_open"] == 2).then_some(()));
+    until("the upload to start", || (installation.status()?["uploads_open"] == 2).then_some(()));
     installation.run(["user", "disable", "disabled"]).ok();
     disabled.is_over(&installation).await;
     for transfer in &mut transfers {
@@ -212,17 +212,17 @@ async fn a_login_that_has_ended_is_refused_everywhere() {
     }
     assert_eq!(installation.run(["stat", "/disabled/late"]).code, 3);
 
-    // A supernode is down, the one that leads.
+    // Revoke a login right after the leading supernode dies.
     let changed = Access::of(&installation, "changed").await;
     let leader = installation.leader_of("names");
     installation.process(&leader).kill();
     let mut passwd = installation.command();
     passwd.env("DBFS_NEW_PASSWORD", "another password that is long enough");
     passwd.args(["user", "passwd", "changed"]);
-    until("another to lead", || passwd.output().unwrap().status.success().then_some(()));
+    until("a new leader", || passwd.output().unwrap().status.success().then_some(()));
     changed.is_over(&installation).await;
 
-    // One login ends, and no other.
+    // Logging out revokes only that login.
     let (left, stays) = (Access::of(&installation, "left").await, Access::of(&installation, "left").await);
     ask(&installation, Tier::Supernode, |at| {
         let request = left.caller.request(names::LogoutRequest::default());
@@ -231,7 +231,7 @@ async fn a_login_that_has_ended_is_refused_everywhere() {
     })
     .await;
     left.is_over(&installation).await;
-    // Whoever starts anew accepts nothing before it knows what has ended.
+    // A restarted process accepts nothing until it knows the revocations.
     let names: Vec<String> = installation.processes.iter().map(|process| process.name.clone()).collect();
     for name in names {
         installation.restart(&name, &[]);

@@ -1,5 +1,4 @@
-//! An installation of the previous release is upgraded, one process after the other, while people work with both
-//! commands.
+//! Upgrades an installation of the previous release one process at a time, under load from the old and the new client.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
@@ -83,7 +82,7 @@ fn keep_files(installation: &Installation, previous: &Path) -> Vec<(String, Stri
     [0, 100, 70_000, 5 << 20].map(keep).into()
 }
 
-/// Has the process `name` end as for a restart.
+/// Stops the process `name` with SIGTERM and waits for it to exit.
 fn end(installation: &mut Installation, name: &str) {
     signal(installation.process(name).pid.unwrap(), "TERM");
     until(&format!("{name} to end"), || is_over(installation.process(name)).then_some(()));
@@ -94,8 +93,8 @@ fn is_over(process: &mut Process) -> bool {
     !process.is_running()
 }
 
-/// Starts the process `name` with the program `previous`, which knows the feature level `known`. It works again if the
-/// group is at this level, and is refused with a line that says what to do if the level has risen.
+/// Downgrades the process `name` to `previous`, which supports feature level `known`. The process must work if the
+/// group is still at that level, and must otherwise exit with an upgrade hint.
 fn go_back(installation: &mut Installation, name: &str, previous: &Path, known: f64) {
     let level = installation.metric(name, LEVEL);
     end(installation, name);

@@ -1,4 +1,4 @@
-//! Clients share a real Redis. Whether it is empty, lies, hangs or is gone, they read what was written.
+//! Clients share a real Redis. They read correct data even if Redis is empty, returns wrong values, hangs or is down.
 
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -96,13 +96,13 @@ async fn the_shared_cache_changes_nothing_but_speed() {
     grows("hits", |counts| counts.hits, &mut || until("all files to be cached", || is_filled(&redis)));
     let stored = redis.run(&["GET", redis.run(&["RANDOMKEY"]).trim()]);
     assert!(stored.len() > 20_000 && !stored.contains("secret"), "entries are encrypted");
-    grows("lies", |counts| counts.wrong, &mut || drop(redis.run(&["EVAL", LIE, "0"])));
+    grows("wrong values", |counts| counts.wrong, &mut || drop(redis.run(&["EVAL", LIE, "0"])));
     grows("misses", |counts| counts.misses, &mut || drop(redis.run(&["FLUSHALL"])));
     grows("time-outs", |counts| counts.unavailable, &mut || signal(redis.process.0.id(), "STOP"));
     let port = redis.port.clone();
     drop(redis);
     let redis = Redis::start(port).unwrap();
-    grows("hits at the next Redis", |counts| counts.hits, &mut || until("it to fill", || is_filled(&redis)));
+    grows("hits at the next Redis", |counts| counts.hits, &mut || until("the new Redis to fill", || is_filled(&redis)));
     is_over.store(true, Ordering::Relaxed);
     load.await.unwrap();
     client.finish_reports().await;
@@ -113,7 +113,7 @@ async fn the_shared_cache_changes_nothing_but_speed() {
         assert!(shown() <= count as f64, "{outcome}");
     }
 
-    // A new version is another entry.
+    // A new version has a different cache key.
     client.upload(Source::bytes(content(9)), &path(0), UploadOptions::default()).await.unwrap();
     assert!(read(&client, 0).await == content(9));
     let cat = |url: &str| installation.command().env("DBFS_REDIS_URL", url).args(["cat", "/admin/0"]).output().unwrap();

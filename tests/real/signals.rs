@@ -1,4 +1,4 @@
-//! Signals: Ctrl-C ends every command with exit code 130, and the processes that it started end too.
+//! Signals: on Ctrl-C every command exits with status 130, and its child processes exit too.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -29,7 +29,7 @@ impl Running {
         let mut line = String::new();
         while !line.contains(text) {
             line.clear();
-            assert_ne!(self.out.read_line(&mut line).unwrap(), 0, "it ended without saying '{text}'");
+            assert_ne!(self.out.read_line(&mut line).unwrap(), 0, "the command exited without printing '{text}'");
         }
     }
 
@@ -38,7 +38,7 @@ impl Running {
     }
 
     fn code(mut self) -> Option<i32> {
-        // Reads the rest, so that a process which still writes can end.
+        // Drains the output, so that a process that is still writing can exit.
         std::io::copy(&mut self.out, &mut std::io::sink()).unwrap();
         self.child.wait().unwrap().code()
     }
@@ -46,7 +46,7 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // Its children hold a pipe from it (the lifeline), and end too.
+        // Its children exit too when their lifeline pipe closes.
         let _ = self.child.kill().and_then(|()| self.child.wait());
     }
 }
@@ -83,7 +83,7 @@ fn an_installation_in_the_foreground_ends_as_it_is_told() {
     assert_eq!(interrupted.code(), Some(130));
     assert!(!is_at_work_in(&data));
 
-    // As a background job under `nohup`, only SIGTERM ends it, with exit code 0.
+    // As a background job under `nohup`, it stops only on SIGTERM, with exit status 0.
     let mut ignoring = Running::start(started_by("trap '' HUP INT; exec", &up));
     ignoring.says("Ctrl-C stops it");
     for ignored in ["HUP", "INT"] {
@@ -95,7 +95,7 @@ fn an_installation_in_the_foreground_ends_as_it_is_told() {
     assert!(!is_at_work_in(&data));
 }
 
-/// `dbfs bench` deletes what it has stored.
+/// An interrupted `dbfs bench` deletes its files.
 fn interrupt_a_benchmark(installation: &Installation) {
     let mut command = installation.command();
     let benchmark = Running::start(interruptible(command.args(["bench", "--small", "--files", "1000000"])));

@@ -1,4 +1,4 @@
-//! Administrators move leadership in both tiers, and replace a supernode while people use the installation.
+//! Administrators transfer leadership in both tiers, and replace a supernode under client load.
 
 use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,8 +16,8 @@ impl Drop for Added {
     }
 }
 
-/// Starts `supernode-4` as `docs/operate/nodes-and-disks.md` describes it, with the configuration of `supernode-2` for
-/// the rest.
+/// Starts `supernode-4` as `docs/operate/nodes-and-disks.md` describes. Other settings come from the configuration of
+/// `supernode-2`.
 fn add_supernode(installation: &mut Installation) -> Added {
     let at = |name: &str| installation.scratch().join(name).display().to_string();
     let (identity, data, port) = (at("identity of supernode-4"), at("data of supernode-4"), own_ports(2));

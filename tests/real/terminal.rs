@@ -1,4 +1,4 @@
-//! `dbfs top` on a terminal, which `script` of util-linux lends it.
+//! Runs `dbfs top` on a pseudo-terminal from util-linux's `script`.
 
 use std::io::{Read, Write};
 use std::process::{Command, Stdio};
@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex};
 
 use dbfs_tests::{Installation, skip, until};
 
-/// What switches back from the screen that full-screen programs use.
+/// The escape sequence that leaves the alternate screen.
 const LEAVES_SCREEN: &str = "\x1b[?1049l";
 
-/// It shows the installation until a key is pressed, and leaves the terminal as it was.
+/// `dbfs top` shows the installation until `q` is pressed, and then restores the terminal.
 pub(crate) fn top_gives_the_terminal_back(installation: &Installation) {
     let top = installation.command();
     let program = top.get_program().to_str().unwrap();
@@ -40,6 +40,6 @@ pub(crate) fn top_gives_the_terminal_back(installation: &Installation) {
     until("top to end", || terminal.try_wait().unwrap());
     reading.join().unwrap();
     let text = text();
-    let (_, after) = text.split_once(LEAVES_SCREEN).unwrap_or_else(|| panic!("it stays on its screen: {text:?}"));
+    let (_, after) = text.split_once(LEAVES_SCREEN).unwrap_or_else(|| panic!("top did not leave the alternate screen: {text:?}"));
     assert!(after.contains("ended with 0") && after.contains("as it was"), "{after:?}");
 }

@@ -1,8 +1,8 @@
 //! Random faults under load, by a plan from a seed: killed, paused and stopped servers, total outages, cut and slow
 //! networks, disks that fail, hang, fill up or rot, damaged databases, and a node that loses everything.
 //!
-//! `DBFS_TORTURE_SECONDS` sets how long it lasts and `DBFS_SEED` repeats the plan of an earlier run, though not
-//! what it meets. The report says what clients saw:
+//! `DBFS_TORTURE_SECONDS` sets the duration. `DBFS_SEED` repeats the fault plan of an earlier run, but not its timing
+//! relative to the load. The report summarizes the clients' results:
 //!
 //! ```text
 //! cargo xtask soak --seconds 600 torture
@@ -35,13 +35,13 @@ const SECONDS: u64 = 60;
 const SEED: u64 = 1;
 const SHAPE: Shape = Shape { nodes: 4, ..Shape::ONE_CLUSTER };
 const CLIENTS: u64 = 3;
-/// How long it may take until everything has its copies again, and until nothing is left of deleted files.
+/// The timeout for restoring redundancy, and for reclaiming deleted files.
 const PATIENCE: Duration = Duration::from_secs(180);
-/// What a disk without chunks may hold more than a new one: heads of segments, and the journal.
+/// The space that a disk without chunks may use: segment headers and the journal.
 const OWN_FILES_BYTES_MAX: u64 = 8 << 20;
 
-/// Everything that normally takes minutes or days happens within seconds: deletion, repair, inventories and scrubbing
-/// meet the faults. Each time in the table "Data left by" of `docs/reference/limits.md` has to fit into [`PATIENCE`].
+/// Timers of seconds instead of minutes or days, so that deletion, repair, inventories and scrubbing overlap the
+/// faults. Each time in the table "Data left by" of `docs/reference/limits.md` must fit into [`PATIENCE`].
 const FAST: [(&str, &str); 13] = [
     ("DBFS__SUPERNODE__TIMINGS__TRASH_KEEP", "500ms"),
     ("DBFS__SUPERNODE__TIMINGS__TIDY_PERIOD", "200ms"),
@@ -71,7 +71,7 @@ struct Torture {
     begun: Instant,
 }
 
-/// The test, without its name.
+/// The body of the test, which is declared in `main.rs`.
 #[allow(clippy::disallowed_methods, reason = "a test watches real processes by the real clock")]
 pub(super) fn run() {
     let isolation = match std::env::var_os("DBFS_TORTURE_RELAY") {
@@ -150,7 +150,7 @@ impl Torture {
         Self { installation, network, disks, begun: Instant::now() }
     }
 
-    /// Has one thing go wrong, lets some time pass, and undoes it.
+    /// Injects one fault, waits, and undoes it.
     fn play(&mut self, Step { fault, lasting, calm }: Step) {
         eprintln!("{:5.1} s: {fault} for {lasting:.1?}", self.begun.elapsed().as_secs_f64());
         match fault {
@@ -217,7 +217,7 @@ impl Torture {
         pass(lasting);
         disk.end();
         if fault == DiskFault::Sync {
-            // Nobody knows what such a disk holds, until its server reads it again.
+            // After a failed fsync the disk's content is unknown until the server restarts and rereads it.
             self.installation.process(server).kill();
         }
     }
@@ -239,7 +239,8 @@ impl Torture {
         }
     }
 
-    /// The vote of the bad node must be replaced before it is emptied once more.
+    /// Wipes the bad node, but only while the installation is healthy: the voter lost in the previous wipe must be
+    /// replaced first.
     fn empty(&mut self) {
         if self.installation.status().is_none_or(|status| status["health"] != "healthy") {
             return;
@@ -254,7 +255,7 @@ impl Torture {
         let healing = Instant::now();
         self.installation.start_missing();
         within(PATIENCE, "every chunk to have its copies", || {
-            // A server that an error of its disk has ended is started by its supervisor.
+            // Restart servers that exited on a disk error, as a supervisor would.
             self.installation.start_missing();
             let cluster = self.installation.status()?["clusters"][0].clone();
             let live = cluster["nodes"].as_array()?.iter().filter(|node| node["state"] == "live").count();
@@ -266,7 +267,7 @@ impl Torture {
         healed
     }
 
-    /// Deletes all files, and returns what is left of them in the end.
+    /// Deletes all files, and describes any leftovers that are not reclaimed in time.
     #[allow(clippy::disallowed_methods, reason = "a test watches real processes by the real clock")]
     fn orphans(&self, clients: &mut [Load]) -> Vec<String> {
         let begun = Instant::now();
@@ -282,8 +283,7 @@ impl Torture {
         }
     }
 
-    /// Describes what outlasts the deletion of all files, a line each: files, uploads, chunks, and disks that are not
-    /// empty.
+    /// Describes the leftovers after all files were deleted, one per line: files, uploads, chunks and non-empty disks.
     fn left(&self) -> Vec<String> {
         let Some(status) = self.installation.status() else { return vec!["orphaned: no status".to_owned()] };
         let counts = ["/files", "/uploads_open", "/clusters/0/uploads_open", "/clusters/0/chunks"];

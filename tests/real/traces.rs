@@ -1,5 +1,5 @@
-//! The id of a command is in the logs of all servers that work for it. With the feature `otlp` they also export what
-//! they did to a collector in this process.
+//! The trace id of a command appears in the logs of all servers that handle it. With the feature `otlp`, the servers
+//! also export spans to a collector in this process.
 
 #[cfg(feature = "otlp")]
 mod collector;
@@ -9,7 +9,7 @@ use dbfs_tests::{Installation, Ran, Shape, until, write_generated};
 use crate::settings::{CHUNK, SMALL_CHUNKS};
 
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
-/// What the client says of itself.
+/// The client's span id.
 const CLIENT_SPAN: &str = "00f067aa0ba902b7";
 const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 3 };
 
@@ -79,7 +79,7 @@ async fn a_transfer_is_one_trace() {
     assert_eq!(forwarded.filter(by_another).count(), 2, "{spans:#?}");
     let served = |service: &str| spans.iter().any(|span| span.service == service);
     assert!(served("dbfs-supernodes") && served("dbfs-alpha"));
-    // The command looks whether the file is there already.
+    // The command first checks whether the file exists.
     let failed = spans.iter().filter(|span| !span.failure.is_empty()).map(|span| (&*span.name, &*span.failure));
     assert_eq!(failed.collect::<Vec<_>>(), [("Stat", "E_NOT_FOUND")]);
     assert!(spans.iter().all(|span| span.events.is_empty()), "{spans:#?}");

@@ -1,4 +1,4 @@
-//! Counts what each thread allocates, in every test that links this crate.
+//! Counts the bytes that each thread allocates, in every test that links this crate.
 
 #![allow(unsafe_code, reason = "an allocator is an unsafe interface; this one only forwards")]
 

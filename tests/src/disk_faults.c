@@ -1,7 +1,7 @@
 /* Makes the file operations of a server fail or hang, as a bad disk would. Loaded with LD_PRELOAD by disk_faults.rs.
  *
  * The file that DISK_FAULTS names holds one line: the operations (r, w, s for sync), the error number (0: they hang;
- * negative: they take so many milliseconds longer), and the path whose files are concerned. Without that file every
+ * negative: a delay in milliseconds), and the path whose files are affected. Without that file every
  * operation runs as usual. */
 
 #define _GNU_SOURCE

@@ -1,13 +1,13 @@
 //! Disks that fail or hang while a server uses them.
 //!
-//! All of a server's file operations go through the C library, those of SQLite included. A small library in front of it
-//! (`disk_faults.c`) has them fail where a bad disk would, so that the server runs unchanged and no test needs root.
+//! All of a server's file operations, including SQLite's, go through libc. A small preloaded library (`disk_faults.c`)
+//! injects the faults, so that the server runs unchanged and no test needs root.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// What the operations of a bad disk return.
+/// The kinds of disk faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DiskFault {
     /// Reads fail.
@@ -16,9 +16,9 @@ pub enum DiskFault {
     Write,
     /// Syncs fail.
     Sync,
-    /// Writes find no space.
+    /// Writes fail with `ENOSPC`.
     Full,
-    /// Nothing returns until the fault ends.
+    /// All operations block until the fault ends.
     Hang,
     /// Every operation takes 200 ms longer.
     Slow,
@@ -32,8 +32,8 @@ pub struct DiskFaults {
 }
 
 impl DiskFaults {
-    /// Prepares faults for a server whose environment will contain [`DiskFaults::environment`]. `scratch` is for the
-    /// files of this type alone.
+    /// Prepares faults for a server whose environment will contain [`DiskFaults::environment`]. Each instance needs its
+    /// own `scratch` directory.
     ///
     /// # Panics
     /// There is no C compiler.
@@ -59,7 +59,7 @@ impl DiskFaults {
         [("LD_PRELOAD".to_owned(), text(&self.library)), ("DISK_FAULTS".to_owned(), text(&self.control))]
     }
 
-    /// From now on, operations on the files below `directory` fail. The server may not have created it yet.
+    /// Starts `fault` for the files below `directory`, which need not exist yet.
     ///
     /// # Panics
     /// The scratch directory is gone.
@@ -77,13 +77,13 @@ impl DiskFaults {
         common::disk::write_durably(&self.control, line.as_bytes(), 0o600).expect("the control file can be written");
     }
 
-    /// The disk works again.
+    /// Ends the fault.
     pub fn end(&self) {
         let _ = std::fs::remove_file(&self.control);
     }
 }
 
-/// `path` as the kernel names it, even if its end does not exist.
+/// Resolves symbolic links in `path`, even if its last components do not exist.
 fn resolve_links(path: &Path) -> PathBuf {
     match (path.canonicalize(), path.parent().zip(path.file_name())) {
         (Ok(resolved), _) => resolved,

@@ -1,9 +1,9 @@
 //! Feeds decoders with damaged input. Each crate lists its decoders in one table, `src/fuzz.rs`, and runs it as a
 //! test.
 //!
-//! A case takes a valid input and damages it as its seed says. Whatever the result, a decoder must not panic,
-//! overflow, or allocate more than the input justifies, and a value that it returns must survive its encoder. A format
-//! with a checksum or a signature must decode to its examples alone.
+//! Each case mutates a valid input according to its seed. A decoder must not panic, overflow, or allocate more than the
+//! input's size justifies, and a decoded value must round-trip through the encoder. A format with a checksum or a
+//! signature must decode only to its example values.
 
 use std::fmt::{Debug, Display};
 use std::str::FromStr;
@@ -14,12 +14,12 @@ use common::time::Clock;
 
 use crate::allocations::allocated;
 
-/// Seeds in a run without a time.
+/// The number of seeds in a run without a time limit.
 const CASES: u64 = 2_000;
 const INPUT_BYTES_MAX: usize = 64 << 10;
 
-/// What a decoder may allocate for any input, and in addition for each of its bytes. One that believes a damaged
-/// length asks for more.
+/// A decoder's allocation limit: a fixed part, plus a part per input byte. A decoder that trusts a corrupt length
+/// exceeds it.
 const ALLOCATED_BYTES_MAX: usize = 1 << 20;
 const ALLOCATED_PER_BYTE_MAX: usize = 256;
 
@@ -30,7 +30,7 @@ const PIECES: &[&[u8]] = &[
     &[0xff; 8],
     &[0xff, 0xff, 0xff, 0xfe],
     &[0x80, 0, 0, 0],
-    // The longest number of a protobuf message.
+    // The longest protobuf varint.
     &[0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1],
     b"18446744073709551615",
     b"9223372036854775808",
@@ -49,7 +49,7 @@ const PIECES: &[&[u8]] = &[
     "\u{e9}".as_bytes(),
 ];
 
-/// Panics if a decoder does not withstand an input.
+/// Panics if a decoder mishandles an input.
 type Check = Box<dyn Fn(&[u8])>;
 
 /// A decoder, with valid inputs to damage.
@@ -70,8 +70,8 @@ impl Target {
         Self::build(name, examples.into_iter().collect(), encode, decode, |_| None)
     }
 
-    /// As [`Target::new`], for a format with a checksum or a signature, which must refuse whatever was changed.
-    /// `reseal` corrects the checksum of damaged input, so that damage reaches the fields behind it.
+    /// Like [`Target::new`], for a format with a checksum or a signature, which must reject modified input. `reseal`
+    /// recomputes the checksum of damaged input, so that the field parsers are fuzzed too.
     pub fn protected<T: PartialEq + Debug + 'static>(
         name: &'static str,
         examples: impl IntoIterator<Item = T>,
@@ -99,7 +99,7 @@ impl Target {
     ) -> Self {
         let inputs: Vec<Vec<u8>> = examples.iter().map(&encode).collect();
         for (example, input) in examples.iter().zip(&inputs) {
-            assert_eq!(decode(input).as_ref(), Some(example), "{name}: an example does not survive");
+            assert_eq!(decode(input).as_ref(), Some(example), "{name}: an example does not round-trip");
         }
         let check_value = move |input: &[u8], is_protected: bool| {
             let before = allocated();
@@ -108,8 +108,8 @@ impl Target {
             let bytes_max = ALLOCATED_BYTES_MAX + ALLOCATED_PER_BYTE_MAX * input.len();
             assert!(bytes <= bytes_max, "{bytes} bytes allocated for {} bytes of input", input.len());
             let Some(value) = decoded.filter(|value| !examples.contains(value)) else { return };
-            assert!(!is_protected, "passes for authentic: {value:?}");
-            assert_eq!(decode(&encode(&value)), Some(value), "another value after encoding and decoding");
+            assert!(!is_protected, "modified input was accepted: {value:?}");
+            assert_eq!(decode(&encode(&value)), Some(value), "the value does not round-trip");
         };
         let check = move |input: &[u8]| {
             let resealed = reseal(input);
@@ -136,8 +136,8 @@ impl Target {
 
 /// Runs the targets of a crate: the valid inputs, each of them with one bit of each byte flipped, then damaged ones.
 ///
-/// Without a time these are the same in each run. `DBFS_FUZZ_SECONDS` runs others, for that long. `DBFS_FUZZ_SEED` is
-/// the seed to begin with.
+/// By default every run checks the same cases. `DBFS_FUZZ_SECONDS` runs random seeds for that long, and
+/// `DBFS_FUZZ_SEED` sets the first seed.
 pub fn run(targets: &[Target]) {
     #[cfg(fuzzing)]
     if let Some(corpus) = std::env::var_os("DBFS_FUZZ_CORPUS") {

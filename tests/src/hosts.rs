@@ -1,6 +1,6 @@
-//! Puts each server of an installation on a host of its own: a network namespace on a bridge. A cut drops packets
-//! without a word, so connections time out and back off as they do between machines. Only for a test that is
-//! [`isolate`](crate::isolate)d.
+//! Puts each server of an installation on its own host: a network namespace on a bridge. A cut drops packets silently,
+//! so connections time out and back off as they do between machines. The test must call [`isolate`](crate::isolate)
+//! first.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -9,19 +9,19 @@ use std::process::Command;
 use crate::installation::{Installation, Ran};
 use crate::relay::{Effect, PIECE_BYTES, Rule};
 
-/// The last byte of the address at which the test and its clients are.
+/// The last byte of the address of the test and its clients.
 const CLIENTS: usize = 100;
 /// The last byte of a MAC address that no host has.
 const NOWHERE: usize = 255;
 
-/// The hosts of one installation. They end with the isolated process.
+/// The hosts of one installation. They disappear when the isolated process exits.
 pub struct Hosts {
-    /// The last byte of each server's IP and MAC address. Its namespace has its name.
+    /// The last byte of each server's IP and MAC address, by server name. The namespace is named after the server.
     numbers: BTreeMap<String, usize>,
 }
 
 impl Hosts {
-    /// What [`isolate`](crate::isolate) has to find.
+    /// The required programs; pass them to [`isolate`](crate::isolate).
     pub const PROGRAMS: &str = "ip tc nsenter";
 
     /// Restarts all servers of `installation` on hosts of their own. Their metrics can no longer be read.
@@ -63,7 +63,7 @@ impl Hosts {
         Self { numbers }
     }
 
-    /// Replaces all rules. [`Effect::Slow`] limits the rate of all that a server sends or receives.
+    /// Replaces all rules. [`Effect::Slow`] limits a server's outgoing or incoming bandwidth.
     ///
     /// # Panics
     /// The network cannot be changed.

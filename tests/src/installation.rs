@@ -18,7 +18,7 @@ use crate::ports::own_ports;
 use crate::process::{Process, Role};
 use crate::wait::{transient, until};
 
-/// The length of each log's end that a failed test prints.
+/// The number of final lines of each log that a failed test prints.
 const LOG_LINES: usize = 40;
 
 /// The ports reserved for one installation.
@@ -89,7 +89,7 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// The same with another build of the command.
+    /// Uses another build of the command.
     #[must_use]
     pub fn with_program(self, program: &Path) -> Self {
         Self { program: program.to_owned(), ..self }
@@ -318,7 +318,8 @@ impl Installation {
         started
     }
 
-    /// Runs a command and meanwhile restarts processes that end, as a supervisor would. Also returns how many ended.
+    /// Runs a command and meanwhile restarts processes that exit, as a supervisor would. Also returns the number of
+    /// restarts.
     pub fn run_supervised(&mut self, arguments: &[&str]) -> (Ran, usize) {
         let child = self.command().args(arguments).spawn().expect("dbfs runs");
         self.supervise(child, &format!("dbfs {}", arguments.join(" ")))
@@ -352,13 +353,13 @@ impl Installation {
     /// Reads a metric of the process `name` from its endpoint, and returns the sum of its samples.
     ///
     /// # Panics
-    /// The endpoint does not answer, or `docs/reference/metrics.md` does not have the metric: its sum would be 0
-    /// whatever happens.
+    /// The endpoint does not answer, or `docs/reference/metrics.md` does not list the metric (a misspelled name would
+    /// always read 0).
     pub fn metric(&self, name: &str, metric: &str) -> f64 {
         self.metric_with(name, metric, "")
     }
 
-    /// As [`Installation::metric`], of the series whose labels contain the text `label`.
+    /// Like [`Installation::metric`], for the series whose labels contain the text `label`.
     pub fn metric_with(&self, name: &str, metric: &str, label: &str) -> f64 {
         let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/metrics.md"));
         let listed = format!("`{}`", metric.trim_end_matches("_count").trim_end_matches("_sum"));
@@ -438,7 +439,7 @@ impl Installation {
 /// Sends a GET request for `path` to `address` and returns the whole answer.
 ///
 /// # Errors
-/// Nobody answers there.
+/// The connection or the request fails.
 pub fn http_get(address: &str, path: &str) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(address)?;
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n")?;

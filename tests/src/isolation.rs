@@ -1,4 +1,4 @@
-//! Runs a test in a process with a network and a `/run` of its own, so that it changes nothing on this machine.
+//! Runs a test in a process with its own network and `/run`, so that it does not affect the machine.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -8,10 +8,10 @@ use crate::budget::reserve;
 /// Set in the isolated process.
 const ISOLATED: &str = "DBFS_TEST_IS_ISOLATED";
 
-/// Where the calling test stands after [`isolate`].
+/// The result of [`isolate`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Isolation {
-    /// This is the isolated process: the test goes on.
+    /// This is the isolated process: the test continues.
     Inside,
     /// The test has passed in an isolated process.
     Passed,
@@ -23,7 +23,7 @@ pub enum Isolation {
 /// `processes` that it starts there count against the process limit of this process.
 ///
 /// # Panics
-/// The test fails there, or the caller is not on the thread of a test.
+/// The isolated test fails, or the caller is not on a test's thread.
 pub fn isolate(programs: &str, processes: u32) -> Isolation {
     if std::env::var_os(ISOLATED).is_some() {
         return Isolation::Inside;

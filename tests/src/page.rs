@@ -1,9 +1,8 @@
-//! Pages of the documentation that are written from the code.
+//! Checks documentation pages that are generated from the code.
 
 use std::path::Path;
 
-/// Compares the page `docs/reference/NAME` with `fresh`. With `DBFS_WRITE_PAGES` in the environment it is written
-/// instead.
+/// Compares the page `docs/reference/NAME` with `fresh`. If `DBFS_WRITE_PAGES` is set, writes the page instead.
 ///
 /// # Panics
 /// They differ, or the page cannot be read or written.
@@ -15,5 +14,5 @@ pub fn check_page(name: &str, fresh: &str) {
     let written = std::fs::read_to_string(file).unwrap_or_default();
     let differs = written.lines().zip(fresh.lines()).find(|(written, fresh)| written != fresh);
     let how = "DBFS_WRITE_PAGES=1 cargo test -p dbfs-cli -p dbfs --lib --bins the_page_says";
-    assert!(written == fresh, "docs/reference/{name} is out of date ({differs:?}); write it: {how}");
+    assert!(written == fresh, "docs/reference/{name} is out of date ({differs:?}); regenerate it: {how}");
 }

@@ -21,7 +21,7 @@ pub struct Prometheus {
 }
 
 impl Prometheus {
-    /// Whether `prometheus` and `promtool` are installed. If not, says how to install them, even if the test succeeds.
+    /// Whether `prometheus` and `promtool` are installed. If not, reports a skipped test with the installation command.
     pub fn is_installed() -> bool {
         let runs =
             |program: &str| Command::new(program).arg("--version").output().is_ok_and(|ran| ran.status.success());
@@ -54,10 +54,10 @@ impl Prometheus {
         started
     }
 
-    /// Evaluates an expression now, and returns what it yields.
+    /// Evaluates an instant query and returns its samples.
     ///
     /// # Panics
-    /// The expression is wrong.
+    /// The expression is invalid.
     pub fn query(&self, expression: &str) -> Vec<Value> {
         let encoded: String = expression.bytes().map(|byte| format!("%{byte:02x}")).collect();
         let answer = self.api(&format!("/api/v1/query?query={encoded}"));
@@ -90,7 +90,7 @@ impl Prometheus {
 
     fn get(&self, path: &str) -> Option<String> {
         let mut stream = TcpStream::connect(&self.address).ok()?;
-        // With 1.0 the reply comes in one piece.
+        // HTTP/1.0 avoids chunked encoding.
         write!(stream, "GET {path} HTTP/1.0\r\n\r\n").ok()?;
         let mut answer = String::new();
         stream.read_to_string(&mut answer).ok()?;
@@ -113,7 +113,7 @@ pub fn promtool(arguments: &[&str], input: &str) -> Ran {
     let mut command = Command::new("promtool");
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("promtool starts");
-    // It may end before it has read everything; then it says why.
+    // promtool may exit before it has read all input; its output then gives the reason.
     let _ = child.stdin.take().expect("stdin is a pipe").write_all(input.as_bytes());
     Ran::from(child.wait_with_output().expect("promtool ends"))
 }

@@ -1,8 +1,8 @@
-//! A network between the servers of an installation that a test can cut or slow down, each direction by itself.
+//! A TCP relay between the servers of an installation. A test can cut or slow down each direction separately.
 //!
-//! Every server binds a port that nobody knows, and advertises one at which this relay listens. What a cut holds back
-//! arrives once it ends, as TCP repeats what was lost. The relay finds out who opened a connection from the kernel's
-//! table of sockets, so that it needs no root and the servers run unchanged.
+//! Every server binds a hidden port and advertises the relay's port. Bytes held during a cut are delivered when it
+//! ends, as after TCP retransmission. The relay identifies the process that opened a connection from the kernel's
+//! socket table, so that it needs no root and the servers run unchanged.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,19 +21,19 @@ use crate::installation::Installation;
 use crate::ports::own_ports;
 use crate::process::Role;
 
-/// What is carried at once; [`Effect::Slow`] delays each such piece.
+/// The size of one forwarded piece; [`Effect::Slow`] delays each piece.
 pub(crate) const PIECE_BYTES: usize = 64 << 10;
 
-/// What happens to bytes on their way.
+/// The effect of a rule on traffic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// None arrives.
+    /// No bytes arrive.
     Cut,
     /// Each piece of up to 64 KiB arrives this much later.
     Slow(Duration),
 }
 
-/// The effect on all bytes from one server to another. `None` is everybody else, clients included.
+/// An effect on all traffic from one server to another. `None` matches any peer, including clients.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Rule {
     pub from: Option<String>,
@@ -42,7 +42,7 @@ pub struct Rule {
 }
 
 impl Rule {
-    /// Whether it applies to bytes on this way; `None` is a client.
+    /// Whether the rule applies to traffic from `from` to `to`; `None` is a client.
     pub(crate) fn covers(&self, from: Option<&String>, to: Option<&String>) -> bool {
         from != to
             && self.from.as_ref().is_none_or(|name| from == Some(name))
@@ -57,14 +57,14 @@ struct Rules {
     servers: BTreeMap<u32, String>,
 }
 
-/// The network of one installation. Dropping it ends all connections.
+/// The network of one installation. Dropping it closes all connections.
 pub struct Relay {
     rules: watch::Sender<Rules>,
     _runtime: Runtime,
 }
 
 impl Relay {
-    /// Restarts all servers of `installation` behind a relay. Their addresses stay as they are for everybody else.
+    /// Restarts all servers of `installation` behind a relay. Their advertised addresses do not change.
     ///
     /// # Panics
     /// A port is taken.
@@ -109,20 +109,20 @@ async fn accept(known: TcpListener, bound: SocketAddr, server: String, rules: wa
         };
         let rules = rules.clone();
         tokio::spawn(async move {
-            // A server that does not run refuses connections: this one ends at once.
+            // If the server is down, close the accepted connection at once.
             let Ok(reached) = TcpStream::connect(bound).await else { return };
             let _ = (opened.set_nodelay(true), reached.set_nodelay(true));
             let (from_opener, to_opener) = opened.into_split();
             let (from_server, to_server) = reached.into_split();
             let there = carry(from_opener, to_server, &link, true, rules.subscribe());
             let back = carry(from_server, to_opener, &link, false, rules.subscribe());
-            // An error at one end ends the connection at the other.
+            // An error on one side closes the other side.
             let _ = tokio::try_join!(there, back);
         });
     }
 }
 
-/// Carries bytes in one direction until there are no more.
+/// Forwards bytes in one direction until end of stream.
 async fn carry(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
@@ -153,9 +153,9 @@ async fn carry(
 
 /// One connection.
 struct Link {
-    /// The port of who opened it, and the advertised port of the server.
+    /// The opener's source port, and the server's advertised port.
     ports: (u16, u16),
-    /// Who opened it, once a rule asks for that; `None` for a client.
+    /// The server that opened the connection, looked up on first use; `None` for a client.
     opener: OnceLock<Option<String>>,
     server: String,
 }

@@ -19,8 +19,8 @@ pub enum Unavailable {
     Operator,
 }
 
-/// Says that a test, or a part of it, is skipped, and what to install or to run instead. It is seen even if the test
-/// succeeds, unlike what `eprintln!` writes.
+/// Reports that a test, or a part of it, is skipped. `reason` says what to install or run. The message bypasses output
+/// capture, so it is visible even if the test passes.
 ///
 /// # Panics
 /// The environment has `CI=true`, where `.ci/run` must install the prerequisite.

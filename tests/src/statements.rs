@@ -1,8 +1,8 @@
 //! Finds the SQL statements in source files, and checks their query plans.
 //!
-//! Every string literal that begins with a verb of SQL counts as a statement, so that none is missed. Names in braces
-//! are replaced by the constant of that name in the same file or, if there is none, in any other file. The caller
-//! supplies the values that are inserted at run time.
+//! Every string literal that begins with an SQL verb counts as a statement, so that none is missed. Names in braces are
+//! replaced by the constant of that name in the same file or, if there is none, in any other file. The caller supplies
+//! the values that are inserted at run time.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -209,7 +209,7 @@ impl CertificateContent {
     }
 }
 
-/// When a certificate expires, whoever issued it. Returns `None` if it cannot be read.
+/// The expiry time of a certificate from any issuer. Returns `None` if it cannot be read.
 pub fn expiry_of(certificate: &CertificateDer<'_>) -> Option<WallTime> {
     parse(certificate).map(|certificate| wall_time(certificate.validity().not_after))
 }

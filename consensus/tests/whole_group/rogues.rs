@@ -125,15 +125,15 @@ async fn no_certificate_of_a_group_ends_it() {
     let learner = nodes.iter().position(|node| !before.member(node.group().status().node_id).unwrap().voter);
     let learner = learner.unwrap();
     let voter = (0..4).find(|at| ![leads, learner].contains(at)).unwrap();
-    let stranger = installation.identity("a stranger");
+    let stranger = installation.identity("a non-member");
     let of = |at: usize| (Arc::clone(&nodes[at].settings.identity), id(&nodes[at]));
     let ((learners, learner), (voters, voter), lead) = (of(learner), of(voter), id(&nodes[leads]));
     let near = pb::LogId { term: before.term, index: before.applied.get() };
     let claim = |from, term, node| Claim { from, term, node, last: near };
     let (next, highest) = (before.term + 1, u64::MAX);
     let rogues = [
-        ("a stranger as a member", &stranger, claim(lead, next, lead)),
-        ("a stranger as itself", &stranger, claim(99, next, 99)),
+        ("a non-member as a member", &stranger, claim(lead, next, lead)),
+        ("a non-member as itself", &stranger, claim(99, next, 99)),
         ("a member as the leader", &voters, claim(lead, next, lead)),
         ("a learner for itself", &learners, claim(learner, next, learner)),
         ("a voter for another member", &voters, claim(voter, next, lead)),
@@ -334,7 +334,7 @@ async fn a_member_changes_its_key() {
     // Without a committed key, the member is refused.
     nodes[at].cut_off().await;
     std::fs::remove_file(nodes[at].directory().join("key.pem")).unwrap();
-    nodes[at].settings.identity = installation.identity("a stranger");
+    nodes[at].settings.identity = installation.identity("a non-member");
     nodes[at].start().await;
     eventually("it ends", async || nodes[at].group().status().fatal.is_some()).await;
     let why = nodes[at].group().status().fatal.unwrap();

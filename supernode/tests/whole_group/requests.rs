@@ -262,7 +262,7 @@ async fn numbers_of_many_sessions_never_repeat() {
     let mut ids = std::collections::BTreeSet::new();
     for number in 0..300 {
         let mut opening = root.opening(&format!("/root/{number}")).await;
-        // Every tenth upload gets its row at once.
+        // One upload in 10 gets its row at once.
         opening.repeatable = number % 10 != 0;
         assert!(ids.insert(root.open_upload(opening).await.unwrap().upload_id));
     }

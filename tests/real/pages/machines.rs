@@ -10,10 +10,10 @@ use super::{Reader, read, root};
 
 pub(super) const PAGE: &str = "docs/install/linux.md";
 
-/// Runs a command in new namespaces. All processes in them end with it.
+/// Runs a command in new namespaces. All processes in them exit with it.
 const ISOLATED: [&str; 6] = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"];
 const PROGRAMS: &str = "ip nsenter setpriv hostname dpkg dpkg-shlibdeps strip systemd-sysusers systemd-tmpfiles";
-/// What a user does again and again while the servers restart. None of it may fail.
+/// The client load during the rolling restart. It must never fail.
 const LOAD: &str = "dbfs upload holiday.mp4 /admin/load.mp4 && dbfs cat /admin/load.mp4 | cmp - holiday.mp4";
 
 #[test]
@@ -42,11 +42,11 @@ fn the_package_serves_from_three_machines_and_from_one() {
     }
     (1..=3).for_each(|n| site.follow_on(n, &start));
     site.follow(&store, str::to_owned);
-    // As after a login before the other supernodes had joined: the next command learns them.
+    // Simulate a login from before the other supernodes joined. The next command discovers them.
     site.run(r#"sed -zi 's/"supernodes": \[[^]]*]/"supernodes": ["10.0.0.1:7001"]/' "${XDG_CONFIG_HOME:-$HOME/.config}/dbfs/profiles.json""#);
     site.consult_the_doctor();
 
-    // The machine that founded both groups, and the only one that the login named.
+    // Machine 1 founded both groups, and is the only one that the login named.
     site.run("switch_off 1");
     site.wait_for("dbfs upload holiday.mp4 /admin/second.mp4", "");
     site.read_back("holiday.mp4");
@@ -90,8 +90,7 @@ fn on(n: u32, text: &str) -> String {
 struct Site(Reader);
 
 impl Site {
-    /// Creates the network, a file to store, and the package that the page shows for `build`, of the program under
-    /// test.
+    /// Creates the network and a file to store, and packages the binary under test with the page's `build` command.
     fn create(build: &Command) -> Self {
         let mut site = Self(Reader { shell: Shell::open_in(&ISOLATED), replaced: Vec::new() });
         let (root, program) = (root().display().to_string(), dbfs_binary().display().to_string());
@@ -117,7 +116,7 @@ impl Site {
         }
     }
 
-    /// Runs on machine `n` what the page shows for the first one.
+    /// Runs the page's commands for the first machine on machine `n`.
     fn follow_on(&mut self, n: u32, block: &[Command]) {
         let renumber = |text: String, stem| text.replace(&format!("{stem}1"), &format!("{stem}{n}"));
         self.follow(block, |text| on(n, &["\nn=", "/a", "@a", "@s"].into_iter().fold(text.to_owned(), renumber)));

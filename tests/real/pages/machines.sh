@@ -39,7 +39,7 @@ on() { # N COMMANDS
     nsenter --target "$(< "$MACHINES/$1/keeper")" --net --mount --uts bash -ec "cd '$PWD'; $2"
 }
 
-# Nobody is told: the link goes first.
+# The link goes down first, so that peers see no connection close.
 switch_off() { # N
   ip link set "port$1" down && on "$1" 'for unit in $(< "$ROOT/enabled"); do stop_unit "$unit" KILL; done'
 }
@@ -84,7 +84,7 @@ start_unit() (
   command=$(setting "$1" ExecStart)
   umask "$(setting "$1" UMask)"
   cd /
-  # The disk of a machine for tests may be nearly full.
+  # The disk of a test machine may be nearly full.
   HOME=/var/lib/dbfs DBFS__SUPERNODE__PLACEMENT__HIGH_WATER_PERCENT=100 \
     setpriv --reuid "$(setting "$1" User)" --regid "$(setting "$1" Group)" --clear-groups --no-new-privs \
     /run/${command#/usr/bin/} >> "$ROOT/units/$1.log" 2>&1 &

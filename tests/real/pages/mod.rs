@@ -1,6 +1,7 @@
-//! The documentation's commands, run as they are written, in a shell and in the order of the pages.
+//! Runs the documentation's commands verbatim, in a shell and in page order.
 //!
-//! A page with commands is in one of the lists below. [`page`] says how a page is read, and how its blocks are marked.
+//! Every page with commands is in one of the lists below. [`page`] describes how pages are parsed and blocks are
+//! marked.
 
 mod machines;
 mod page;
@@ -20,7 +21,7 @@ const FOR_USERS: [&str; 2] = ["README.md", "docs/using.md"];
 /// Starts and deletes its own installation.
 const QUICK_START: &str = "docs/quick-start.md";
 
-/// Pages that share the installation by hand. Each continues from the state that the previous one leaves.
+/// Pages that share the manually created installation. Each continues from the state that the previous one leaves.
 const FOR_OPERATORS: [&str; 4] = [
     BY_HAND,
     "docs/operate/nodes-and-disks.md",
@@ -44,8 +45,7 @@ const NOT_RUN: [(&str, &str); 5] = [
     ("docs/operate/monitoring.md", "needs Prometheus and Grafana; `monitoring.rs` tests the rules with Prometheus"),
 ];
 
-/// Commands that are not run wherever they are: programs that are not on every machine or need its administrator, and
-/// what needs a node without a vote.
+/// Commands that are skipped on every page. They need root, a program that not every machine has, or a non-voting node.
 const LEFT_OUT: [&str; 9] = [
     "curl",
     "dbfs cluster remove-voter GROUP",
@@ -58,7 +58,7 @@ const LEFT_OUT: [&str; 9] = [
     "timedatectl",
 ];
 
-/// The placeholders in the runbooks, and their values in the installation by hand.
+/// The placeholders in the runbooks, and their values in the manually created installation.
 const OPEN: [(&str, &str); 7] = [
     ("--ca-dir CA ", "--ca-dir ca "),
     ("CLUSTER", "alpha"),
@@ -98,7 +98,7 @@ fn what_the_pages_of_alerts_say_works() {
     reader.follow(ALERTS);
 }
 
-/// The beginnings of the ports in the pages, and of free ones, which come in blocks of ten.
+/// Maps the port prefixes in the pages to the prefixes of free blocks of ten ports.
 fn ports() -> [(&'static str, String); 3] {
     let first = own_ports(39).div_ceil(10);
     [("700", first), ("710", first + 1), ("720", first + 2)].map(|(page, own)| (page, own.to_string()))
@@ -131,10 +131,10 @@ fn the_book_is_built() {
     assert!(built.status.success() && book.path().join("docs/install/linux.html").is_file(), "{built:?}");
 }
 
-/// Somebody who types the commands of pages.
+/// A simulated reader who types the commands of pages.
 struct Reader {
     shell: Shell,
-    /// Texts in the commands, and what is typed in their place.
+    /// Substitutions applied to each command.
     replaced: Vec<(String, String)>,
 }
 
@@ -147,7 +147,7 @@ impl Reader {
     /// Runs the commands of `page`.
     ///
     /// # Panics
-    /// One of them does something else than the page shows.
+    /// The output or exit code of a command differs from the page.
     fn follow(&mut self, page: &str) {
         for block in blocks(&read(page)) {
             match block {
@@ -180,7 +180,7 @@ impl Reader {
         if command.takes_a_moment() {
             until(&command.text, attempt);
         } else {
-            assert!(attempt().is_some(), "{page} shows something else for: {}\n{}", command.text, command.shown);
+            assert!(attempt().is_some(), "{page} shows a different result for: {}\n{}", command.text, command.shown);
         }
     }
 }

@@ -1,10 +1,10 @@
 //! The commands of a page, with the output that it shows.
 //!
-//! In a block of `console`, lines after `$ ` are commands, and the others show what they print. A block of `bash` is
-//! one command, and fails at its first step that does. A comment right before a block concerns the test alone:
-//! `<!-- before: COMMANDS -->` makes what a reader has already; `<!-- not run: REASON -->` leaves the block out.
+//! In a `console` block, lines that start with `$ ` are commands, and the other lines are their output. A `bash` block
+//! is one command that stops at its first failing step. An HTML comment right before a block controls the test: `<!--
+//! before: COMMANDS -->` sets up the block's prerequisites, and `<!-- not run: REASON -->` skips the block.
 
-/// One command as the page has it.
+/// One command as written in the page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Command {
     pub(super) text: String,
@@ -16,7 +16,7 @@ pub(super) struct Command {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Block {
     Run(Vec<Command>),
-    /// Why it is not run.
+    /// A skipped block, with the reason.
     Left(String),
 }
 
@@ -55,8 +55,8 @@ fn block(comment: &str, mut commands: Vec<Command>) -> Block {
     Block::Run(commands)
 }
 
-/// The commands of a `console` block. One goes on in the next line after a backslash, and until the `EOF` that it
-/// names.
+/// The commands of a `console` block. A command continues after a trailing backslash, and to the end of a
+/// here-document.
 fn console(body: &[&str]) -> Vec<Command> {
     let mut commands: Vec<Command> = Vec::new();
     for line in body {
@@ -85,8 +85,8 @@ impl Command {
         self.text.contains("after a few seconds")
     }
 
-    /// Whether `printed` and the exit code are what the page shows. Words are compared; one with `...` stands for any
-    /// words.
+    /// Whether `printed` and the exit code match the page. The comparison is by word; a word with `...` matches any
+    /// number of words.
     pub(super) fn fits(&self, printed: &str, code: i32) -> bool {
         let words = |text: &'_ str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
         let succeeds = !self.shown.starts_with("error[");

@@ -1,4 +1,4 @@
-//! A shell in which a reader types the commands of a page: variables, jobs and the directory last from one to the next.
+//! A shell that runs the commands of a page. Variables, jobs and the working directory persist between commands.
 
 use std::io::Write;
 use std::os::unix::process::CommandExt;
@@ -13,7 +13,7 @@ use tempfile::TempDir;
 /// The longest time that one command may take.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Dropping it ends all that was started in it, and deletes all files.
+/// Dropping it stops all processes that were started in it, and deletes all files.
 pub(super) struct Shell {
     /// A new user's home.
     home: TempDir,
@@ -30,7 +30,7 @@ impl Shell {
         Self::open_in(&["env"])
     }
 
-    /// As [`Shell::open`], as the last argument of the command `wrapper`.
+    /// Like [`Shell::open`], but starts the shell through the command `wrapper`.
     pub(super) fn open_in(wrapper: &[&str]) -> Self {
         let reservation = reserve(Shape::FULL.processes());
         let home = tempfile::tempdir().unwrap();
@@ -43,10 +43,10 @@ impl Shell {
         Self { home, bash, count: 0, _reservation: reservation }
     }
 
-    /// Runs `command` and returns what it printed to a terminal, and its exit code.
+    /// Runs `command` and returns its combined stdout and stderr, and its exit code.
     ///
     /// # Panics
-    /// It does not end in time.
+    /// The command times out.
     pub(super) fn run(&mut self, command: &str) -> (String, i32) {
         self.count += 1;
         let (output, code) = (self.file("output"), self.file("code"));
@@ -67,7 +67,7 @@ impl Shell {
     }
 }
 
-/// Sets the environment of somebody who has never used DBFS.
+/// Sets the environment of a new user.
 fn as_new_user<'a>(command: &'a mut Command, home: &TempDir) -> &'a mut Command {
     let binaries = dbfs_binary().parent().unwrap().display().to_string();
     let path = std::env::var("PATH").unwrap_or_default();
@@ -76,7 +76,7 @@ fn as_new_user<'a>(command: &'a mut Command, home: &TempDir) -> &'a mut Command 
 
 impl Drop for Shell {
     fn drop(&mut self) {
-        // Jobs are in the group of the shell. What `dbfs up --detach` started is not.
+        // Jobs are in the shell's process group, but the servers of `dbfs up --detach` are not.
         let _ = kill_process_group(Pid::from_child(&self.bash), Signal::KILL);
         let _ = self.bash.wait();
         let mut down = Command::new(dbfs_binary());

@@ -1,4 +1,4 @@
-//! The kinds of callers, and what each can show.
+//! The kinds of callers and their credentials.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use rustls::ClientConfig;
 use tonic::Request;
 use tonic::transport::Channel;
 
-/// A caller with everything that it can show. What it lacks is empty.
+/// A caller with its credentials. Missing credentials are empty.
 #[derive(Clone)]
 pub(crate) struct Caller {
     pub(crate) name: &'static str,
@@ -50,7 +50,8 @@ impl Caller {
     /// A caller with a certificate of the installation's CA whose subject names no role. Only its host name claims one.
     pub(crate) fn with_client_certificate(installation: &Installation) -> Self {
         let (ca, own) = (installation.data().join("ca"), installation.scratch().join("client"));
-        // For the key and the files; `dbfs cert` issues no such certificate.
+        // Issued only to create the key and the files. The certificate is replaced below, because `dbfs cert` cannot
+        // issue this kind.
         Authority::open_or_create(&ca).unwrap().issue(&Role::Supernode, &[], &own).unwrap();
         let key = |file: &Path| KeyPair::from_pem(&std::fs::read_to_string(file).unwrap()).unwrap();
         let mut issuer = CertificateParams::default();

@@ -1,4 +1,4 @@
-//! A request for every method, of things that belong to the user `owner`. None of them changes what another needs.
+//! A request for every method, on objects of the user `owner`. No request changes state that another depends on.
 
 use std::path::Path;
 
@@ -39,14 +39,14 @@ use super::callers::Caller;
 
 pub(crate) const PASSWORD: &str = "a password that is long enough";
 
-/// What the requests are about.
+/// The objects that the requests refer to.
 pub(crate) struct World {
     pub(crate) supernode: String,
     /// The chunkserver's control port.
     pub(crate) node: String,
     data: Target,
     cluster: Bytes,
-    /// What the node says about itself.
+    /// The node's own member record.
     member: Option<raft::Member>,
     time: u64,
     upload: u64,
@@ -57,7 +57,7 @@ pub(crate) struct World {
     /// An attempt that may be written, and one that can be read.
     planned: AttemptId,
     stored: AttemptId,
-    /// With which the leader makes grants.
+    /// The key with which the leader seals grants.
     key: DataPlaneKey,
     epoch: Epoch,
 }
@@ -87,7 +87,7 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "names.v1.Names/Login" => ask!(NamesClient.login(login("owner", PASSWORD))),
         "names.v1.Names/WhoAmI" => ask!(NamesClient.who_am_i(names::WhoAmIRequest {})),
         "names.v1.Names/ReportCacheUse" => ask!(NamesClient.report_cache_use(names::ReportCacheUseRequest::default())),
-        // Without a password it ends after the right was checked.
+        // Without a password, the request fails after the permission check.
         "names.v1.Names/CreateUser" => ask!(NamesClient.create_user(names::CreateUserRequest::default())),
         "names.v1.Names/ListUsers" => ask!(NamesClient.list_users(names::ListUsersRequest {})),
         "names.v1.Names/SetPassword" => {
@@ -102,7 +102,7 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
                     .set_user_enabled(names::SetUserEnabledRequest { user: "revoked".to_owned(), enabled: false })
             )
         }
-        // An unknown role is refused after the right was checked.
+        // An unknown role is refused after the permission check.
         "names.v1.Names/SetRole" => {
             ask!(NamesClient.set_role(names::SetRoleRequest { user: "owner".to_owned(), role: 0 }))
         }
@@ -113,7 +113,7 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "names.v1.Names/SetBucket" => {
             ask!(NamesClient.set_bucket(names::SetBucketRequest { name: "owner".to_owned(), copies: 2 }))
         }
-        // A key from the future is refused after the right was checked, so that nobody is logged out.
+        // A key from the future is refused after the permission check, so that no user is logged out.
         "names.v1.Names/Logout" => {
             let mut request = caller.request(names::LogoutRequest { user: "owner".to_owned() });
             let key = "09".repeat(16).parse().unwrap();
@@ -192,7 +192,7 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
             trash_id: None,
             trash_id_max: Some(0),
         })),
-        // A generation that the cluster does not have is refused after the right was checked.
+        // An unknown generation is refused after the permission check.
         "registry.v1.Registry/Heartbeat" => ask!(RegistryClient.heartbeat(registry::HeartbeatRequest {
             cluster_id: world.cluster.clone(),
             epoch: u64::MAX,
@@ -249,7 +249,7 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "nodes.v1.Nodes/Heartbeat" => ask!(NodesClient.heartbeat(nodes::HeartbeatRequest {
             cluster_id: world.cluster.clone(),
             node_id: world.data.node.get(),
-            // Too many, so that the leader learns nothing from it.
+            // Too many entries, so that the leader rejects the heartbeat's content.
             dropped_replicas: vec![Bytes::new(); 10_000],
             ..nodes::HeartbeatRequest::default()
         })),
@@ -267,7 +267,7 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
                 ..nodes::LeaseCopiesRequest::default()
             }))
         }
-        // In the name of the node. Messages without a vote end after its key was checked.
+        // Sent in the node's name. Messages without a vote fail after the sender's key is checked.
         "raft.v1.Raft/Vote" => {
             ask!(RaftClient.vote(raft::VoteRequest { envelope, ..raft::VoteRequest::default() }))
         }
@@ -300,7 +300,7 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
             member: world.member.clone(),
             ..raft::AnnounceRequest::default()
         })),
-        // They name no sender, and end after the certificate was checked.
+        // These requests name no sender, and fail after the certificate check.
         "raft.v1.Raft/Describe" => ask!(RaftClient.describe(raft::DescribeRequest::default())),
         "raft.v1.Raft/Join" => ask!(RaftClient.join(raft::JoinRequest::default())),
         _ => panic!("write a request for {method} here, so that its callers are checked"),
@@ -356,8 +356,8 @@ fn manifest(version: u64, ticket: &[u8]) -> files::GetManifestRequest {
     files::GetManifestRequest { ticket: ticket.to_vec().into(), version, first_index: 0, limit: None }
 }
 
-/// Uses the grant for `operation`. Users show their own ones. Those between nodes are good, and every caller has them
-/// and says that it is the node that they name.
+/// Uses a grant for `operation`. Users present their own grants. For operations between nodes, every caller gets a
+/// valid grant and claims to be the node that it names.
 pub(crate) async fn transfer(world: &World, caller: &Caller, operation: Operation) -> Result<(), Error> {
     let (forwarded, me) = (AttemptId::new(world.epoch, 1), Some(world.data.node));
     let between_nodes = |attempt| world.grant(operation, attempt).seal(&world.key);
@@ -377,7 +377,7 @@ impl World {
     /// The operations for which there are grants, between the node and itself.
     pub(crate) fn operations(&self) -> Vec<Operation> {
         let node = self.data.node;
-        // A new operation does not compile here until it has a place in the row.
+        // A new operation does not compile until it is added to this sequence.
         let next = |last: &Operation| match last {
             Operation::WritePrimary { .. } => Some(Operation::WriteDelegate { primary: node }),
             Operation::WriteDelegate { .. } => Some(Operation::Read),
@@ -419,7 +419,7 @@ async fn get(world: &World, dialer: Dialer, grant: Vec<u8>) -> Result<(), Error>
     Ok(())
 }
 
-/// Writes `attempt` at a chunk.
+/// Writes one byte as `attempt`.
 async fn put(world: &World, dialer: Dialer, grant: Vec<u8>, attempt: AttemptId) -> Result<(), Error> {
     let mut connection = dialer.connect(&world.data).await?;
     let begin = PutBegin {
@@ -464,7 +464,7 @@ async fn accounts(installation: &Installation, to_names: &mut NamesClient<Channe
     [admin, owner, other, revoked]
 }
 
-/// Makes users, files and uploads, and the callers.
+/// Creates the users, files, uploads and callers.
 pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Caller>) {
     let (supernode, node) = (installation.processes[0].control.clone(), installation.processes[1].control.clone());
     let nobody = Caller::client(installation, "nobody", &[]);
@@ -551,7 +551,7 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
     let callers = vec![
         process("a supernode", &["supernode"], Role::Supernode),
         member,
-        process("a stranger with a certificate of the cluster", &["cluster certificate"], chunkserver("alpha")),
+        process("a non-member with a certificate of the cluster", &["cluster certificate"], chunkserver("alpha")),
         process("a node of another cluster", &[], chunkserver("beta")),
         Caller::with_client_certificate(installation),
         nobody,
@@ -565,7 +565,7 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
     (world, callers)
 }
 
-/// Has `caller` join the cluster as a node without disks. Returns what the leader tells its nodes.
+/// Joins `caller` to the cluster as a node without disks. Returns the leader's heartbeat reply.
 async fn join(node: &str, caller: &Caller, identity: &Path, cluster: &Bytes) -> nodes::HeartbeatReply {
     let to = || caller.channel(node, &Role::Chunkserver("alpha".to_owned()));
     let key = Identity::load(identity).unwrap().public_key();
@@ -594,7 +594,7 @@ async fn expired(installation: &mut Installation, world: &World, owner: &Caller)
         .map(|what| (format!("DBFS__SUPERNODE__TIMINGS__{what}_LIFETIME"), "100ms"));
     let name = installation.processes[0].name.clone();
     installation.restart(&name, &short.each_ref().map(|(key, value)| (key.as_str(), *value)));
-    // The supernode knows the cluster's leader once it has heard the cluster.
+    // The supernode knows the cluster's leader after the cluster's next heartbeat.
     installation.leader_of("alpha");
     let mut to_names = NamesClient::new(owner.channel(&world.supernode, &Role::Supernode));
     let file = names::ResolveRequest { path: "/owner/file".to_owned(), ..names::ResolveRequest::default() };

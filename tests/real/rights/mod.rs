@@ -1,5 +1,5 @@
-//! Every method of every service, and the requests of the bulk protocol, called by every kind of caller: each gets what
-//! `docs/reference/permissions.md` says, and nothing else (P9).
+//! Calls every method of every service, and every request of the bulk protocol, as every kind of caller. Each caller
+//! has exactly the access that `docs/reference/permissions.md` lists (P9).
 
 pub(crate) mod callers;
 pub(crate) mod calls;
@@ -16,14 +16,14 @@ use calls::World;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Outcome {
-    /// The caller has the right, whether or not the request made sense otherwise.
+    /// The permission check passed, whether or not the request then succeeded.
     Allowed,
-    /// The caller may not do it, or may not know that it exists.
+    /// Access was denied, or the object was hidden from the caller.
     Refused,
     NotServed,
 }
 
-/// Calls `method` until the answer is none that passes.
+/// Retries `method` until the result is not a transient error.
 async fn outcome(world: &World, caller: &Caller, port: &tonic::transport::Channel, method: &str) -> Outcome {
     eventually(&format!("{method} to answer {}", caller.name), async || {
         let Err(status) = calls::call(world, caller, port.clone(), method).await else {
@@ -33,7 +33,7 @@ async fn outcome(world: &World, caller: &Caller, port: &tonic::transport::Channe
             return Ok(Outcome::NotServed);
         }
         let error = RpcError::from(status);
-        // A ticket whose key nobody knows gets this answer for ever; an empty one is such a ticket.
+        // A ticket with an unknown key always gets this error, and so does an empty ticket.
         if error.code == "E_TICKET_KEY" || error.code == "E_GRANT_EXPIRED" {
             return Ok(Outcome::Refused);
         }
@@ -89,8 +89,8 @@ async fn every_caller_gets_what_the_table_says() {
     assert_eq!(grants.len(), world.operations().len(), "permissions.md has a row for each grant, and no other");
     let log = std::fs::read_to_string(&installation.process("alpha-1").log).unwrap();
     let is_alarm = |line: &str| line.contains("ERROR") && line.contains("refused a message in the name of a member");
-    assert!(log.lines().any(is_alarm), "the stranger with a certificate of the cluster raises an alarm");
-    // A certificate of another installation ends the handshake, so that no method is reached.
+    assert!(log.lines().any(is_alarm), "the non-member with a certificate of the cluster raises an alarm");
+    // A certificate of another installation fails the handshake, so that no method is reached.
     let stranger = Caller::of_another_installation(&installation);
     for (address, role) in [(&world.supernode, Role::Supernode), (&world.node, Role::Chunkserver("alpha".to_owned()))] {
         let port = stranger.channel(address, &role);

@@ -51,14 +51,14 @@ pub(crate) fn check_limits() {
     assert!(checked > 20, "{checked}");
     let metrics = read("docs/reference/metrics.md");
     for word in rows.iter().flat_map(|row| row.split(['`', '{'])).filter(|word| word.starts_with("dbfs_")) {
-        assert!(metrics.contains(&format!("| `{word}` |")), "{LIMITS} names {word}, which is no metric");
+        assert!(metrics.contains(&format!("| `{word}` |")), "{LIMITS} names {word}, which is not a metric");
     }
 }
 
 /// The rights of all methods, by name (`package.Service/Method`).
 ///
 /// # Panics
-/// The table lacks a method of a `.proto` file, or has one too many.
+/// The table's methods differ from those of the `.proto` files.
 pub(crate) fn methods() -> BTreeMap<String, Rights> {
     let found: BTreeMap<String, Rights> = rows()
         .into_iter()

@@ -1,4 +1,4 @@
-//! Clients that write, read and delete files under faults, and know what each path may hold.
+//! Clients that write, read and delete files under faults, and track the possible contents of each path.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -10,27 +10,27 @@ use dbfs_tests::{Caller, Ran, digest_of, write_generated};
 
 /// Paths of each client. Few, so that most uploads replace a file.
 const PATHS: u64 = 6;
-/// The longest time between two commands of a client, so that the tests beside it get on too.
+/// The longest pause between two commands of a client. Pauses leave CPU time for other tests.
 const REST_MILLIS_MAX: u64 = 1_000;
 /// Commands that take longer are printed, so that the plan shows the cause.
 const SLOW_AFTER: Duration = Duration::from_secs(5);
 /// Sizes of files in bytes, each equally likely. Chunks have 4 MiB.
 const SIZES: [u64; 8] = [0, 700, 5_000, 60_000, 1 << 20, 3 << 20, 9 << 20, 17 << 20];
 
-/// What a path can hold: a content by its digest, or `None` for no file.
+/// The content of a path: a digest, or `None` for no file.
 type Content = Option<String>;
 
-/// A path and everything that it may hold, by the outcomes of all commands so far.
+/// A path and its possible contents, given the outcomes of all commands so far.
 struct Tracked {
     path: String,
     possible: BTreeSet<Content>,
     /// All contents that were ever sent here.
     sent: BTreeSet<String>,
-    /// The outcome of a command is unknown: it may take effect at any time, so that the path is only read from now on.
+    /// The outcome of a command is unknown. It may take effect at any time, so the path is only read from now on.
     is_open: bool,
 }
 
-/// What a client did and saw.
+/// The results of one client.
 #[derive(Default, Debug)]
 pub(super) struct Tally {
     pub(super) acknowledged: u64,
@@ -40,7 +40,7 @@ pub(super) struct Tally {
     pub(super) unreadable: u64,
     /// The longest time without any command that succeeded.
     pub(super) longest_gap: Duration,
-    /// Sentences about what must never happen.
+    /// Descriptions of violated guarantees.
     pub(super) violations: Vec<String>,
 }
 
@@ -53,7 +53,7 @@ pub(super) struct Load {
 }
 
 impl Load {
-    /// The client `number`, which works in its own directory here and there.
+    /// The client `number`, with its own local and remote directory.
     pub(super) fn new(caller: Caller, directory: &Path, number: u64, seed: u64) -> Self {
         let directory = directory.join(format!("client-{number}"));
         std::fs::create_dir(&directory).unwrap();
@@ -144,9 +144,9 @@ impl Load {
 
     fn failed(&mut self, ran: &Ran) {
         self.tally.failed += 1;
-        // Whatever happens to the servers, the client waits, or says that they are unavailable.
+        // Under any server fault, the only permitted error is "unavailable".
         if ran.code != 5 {
-            self.tally.violations.push(format!("a wrong error: {ran:?}"));
+            self.tally.violations.push(format!("unexpected error: {ran:?}"));
         }
     }
 
@@ -160,7 +160,8 @@ impl Load {
             let what = match &found {
                 None => "lost",
                 Some(digest) if !tracked.sent.contains(digest) => "torn",
-                // An earlier change was applied once more, or this reader alone was told what was there before.
+                // An old content that persists means that an earlier change was applied twice; otherwise this read was
+                // stale.
                 Some(_) if again.as_ref() == Some(&found) => "duplicate",
                 Some(_) => "stale",
             };
@@ -170,7 +171,7 @@ impl Load {
         true
     }
 
-    /// What a path holds; `None` if there is no answer.
+    /// Reads the content of a path; `None` if the read failed.
     fn content(&mut self, path: usize) -> Option<Content> {
         let path = &self.paths[path].path;
         let back = self.directory.join("back");
@@ -203,7 +204,7 @@ impl Load {
         }
     }
 
-    /// Deletes every file that is there.
+    /// Deletes all files of this client.
     pub(super) fn delete_all(&mut self) {
         for path in &self.paths {
             self.caller.run(["delete", "--yes", &path.path]);

@@ -1,4 +1,4 @@
-//! The plan of a run: which faults come one after the other, and for how long. Pure, so that a seed repeats it.
+//! The plan of a run: the sequence of faults and their durations. It depends only on the seed.
 
 use std::fmt;
 use std::time::Duration;
@@ -6,9 +6,9 @@ use std::time::Duration;
 use common::random::Random;
 use dbfs_tests::DiskFault;
 
-/// The server whose chunks are damaged, and whose disks fail: with two copies, one disk at a time may do so.
+/// The only node whose chunks are damaged and whose disks fail, because two copies tolerate one bad disk.
 pub(super) const BAD_NODE: &str = "alpha-4";
-/// The supernode whose tables are damaged, and whose disk fails: the others have the same.
+/// The only supernode whose tables are damaged and whose disk fails.
 pub(super) const BAD_SUPERNODE: &str = "supernode-3";
 
 /// All servers of the installation.
@@ -21,7 +21,7 @@ const CALM_MILLIS_MAX: u64 = 3_000;
 
 type Server = &'static str;
 
-/// One thing that goes wrong.
+/// One fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fault {
     Kill(Server),
@@ -30,20 +30,19 @@ pub(super) enum Fault {
     Stop(Server),
     /// SIGSTOP, later SIGCONT.
     Pause(Server),
-    /// Nobody hears the server.
+    /// Cuts all traffic from the server.
     CutFrom(Server),
-    /// The server hears nobody.
+    /// Cuts all traffic to the server.
     CutTo(Server),
-    /// Both.
+    /// Cuts all traffic from and to the server.
     Isolate(Server),
-    /// The server and the other servers do not hear each other, while clients reach all: it may go on as the leader
-    /// that it was.
+    /// Partitions the server from the other servers, but not from clients. It may continue to act as a stale leader.
     Separate(Server),
-    /// The first server does not hear the second one.
+    /// Cuts traffic from the second server to the first.
     CutBetween(Server, Server),
-    /// Everything that the server sends or receives is late.
+    /// Delays all traffic from and to the server.
     Slow(Server, Duration),
-    /// Files below a directory of the server fail.
+    /// File operations below a directory of the server fail.
     Disk(Server, &'static str, DiskFault),
     /// Bytes in the records of the bad node change; the number is the seed of the changes.
     DamageChunks(u64),
@@ -53,7 +52,7 @@ pub(super) enum Fault {
     EmptyNode,
 }
 
-/// A fault, for how long it lasts, and the time until the next one.
+/// A fault, its duration, and the time until the next one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Step {
     pub(super) fault: Fault,
@@ -114,11 +113,11 @@ impl fmt::Display for Fault {
             Fault::KillAll => write!(f, "kill all"),
             Fault::Stop(server) => write!(f, "stop {server}"),
             Fault::Pause(server) => write!(f, "pause {server}"),
-            Fault::CutFrom(server) => write!(f, "nobody hears {server}"),
-            Fault::CutTo(server) => write!(f, "{server} hears nobody"),
+            Fault::CutFrom(server) => write!(f, "cut traffic from {server}"),
+            Fault::CutTo(server) => write!(f, "cut traffic to {server}"),
             Fault::Isolate(server) => write!(f, "isolate {server}"),
             Fault::Separate(server) => write!(f, "separate {server} from the others"),
-            Fault::CutBetween(one, other) => write!(f, "{one} does not hear {other}"),
+            Fault::CutBetween(one, other) => write!(f, "cut traffic from {other} to {one}"),
             Fault::Slow(server, delay) => write!(f, "slow links of {server} ({delay:?})"),
             Fault::Disk(server, directory, fault) => write!(f, "disk fault of {server}'s {directory} ({fault:?})"),
             Fault::DamageChunks(_) => write!(f, "damage chunks of {BAD_NODE}"),

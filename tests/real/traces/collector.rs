@@ -1,4 +1,4 @@
-//! An OpenTelemetry collector within the test process, which keeps the spans that it gets.
+//! An OpenTelemetry collector in the test process that stores the received spans.
 
 use std::sync::{Arc, Mutex};
 
@@ -45,7 +45,7 @@ impl Collector {
         &self.endpoint
     }
 
-    /// How many spans there are so far.
+    /// The number of spans received so far.
     #[allow(dead_code, reason = "only one of the tests counts all")]
     pub(crate) fn all(&self) -> usize {
         self.spans.lock().unwrap().len()

@@ -112,7 +112,7 @@ const SITUATIONS: &[Situation] = &[
         &["b@0, a@1.5, c@1.5, b@1.5, a@4.5, .., ok"],
     ),
     (
-        "the leader is silent for good, which its only follower notices later",
+        "the leader is permanently silent, which its only follower notices later",
         Some("b"),
         [&[Leads("b"), NoLeader], &[Nothing], &[Down]],
         &["b@0, a@1.5, c@1.5, b@1.5, a@4.5, .., E_TRANSPORT after 7 s"],

@@ -57,7 +57,7 @@ fn the_oldest_move_until_the_rest_fits_and_keep_their_versions() {
     assert_eq!(begin(&mut bench, 12), []);
     let moves = begin(&mut bench, 7);
     assert_eq!((versions(&moves), moves[0].copies), (vec![a, b], 2));
-    assert_eq!(begin(&mut bench, 7), [], "those under way suffice");
+    assert_eq!(begin(&mut bench, 7), [], "the moves in progress suffice");
     assert_eq!(find(&bench, "/ada/a"), (a, None));
     for _ in 0..2 {
         assert_eq!(finish(&mut bench, &moves[0], b"1234"), "ok");

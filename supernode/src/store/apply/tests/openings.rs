@@ -102,7 +102,7 @@ fn a_key_never_leads_to_two_versions() {
     let second = bench.unrecorded(upload.clone());
     assert_eq!(bench.publish_opening(&first), "ok");
     assert_eq!(bench.publish_opening(&second), "E_SESSION_LOST");
-    assert_eq!(bench.publish(id(&second), 100), "E_SESSION_LOST", "for good");
+    assert_eq!(bench.publish(id(&second), 100), "E_SESSION_LOST", "the loss is permanent");
     let third = bench.unrecorded(upload);
     bench.run(record(&third)).unwrap();
     assert!(is_lost(&bench, &third));
