@@ -141,7 +141,7 @@ fn a_node_gets_a_foreign_certificate(installation: &mut Installation, foreign: &
     let identity = installation.process("alpha-2").config.with_file_name("identity");
     foreign.issue("alpha.chunkserver.dbfs.internal", &identity);
     let log = installation.process("alpha-2").log.clone();
-    until("the node to load the certificate", || std::fs::read_to_string(&log).unwrap().contains("identity reloaded").then_some(()));
+    until("the identity reload", || std::fs::read_to_string(&log).unwrap().contains("identity reloaded").then_some(()));
     installation.restart("alpha-2", &[]);
     installation.wait_until_whole();
 }

@@ -156,7 +156,7 @@ fn files_that_cannot_be_read_are_named() {
     let told = installation.run(["status"]).out;
     assert!(told.contains("no copy that can be read"), "{told}");
     installation.restart(&victim, &[]);
-    until("all files to be readable", || installation.try_run(["heal", "status", "--files"])?.out.is_empty().then_some(()));
+    until("no unreadable files", || installation.try_run(["heal", "status", "--files"])?.out.is_empty().then_some(()));
 }
 
 /// Two of the three nodes with a file are lost permanently, and with them the cluster's majority.

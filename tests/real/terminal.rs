@@ -40,6 +40,6 @@ pub(crate) fn top_gives_the_terminal_back(installation: &Installation) {
     until("top to end", || terminal.try_wait().unwrap());
     reading.join().unwrap();
     let text = text();
-    let (_, after) = text.split_once(LEAVES_SCREEN).unwrap_or_else(|| panic!("top did not leave the alternate screen: {text:?}"));
+    let (_, after) = text.split_once(LEAVES_SCREEN).unwrap_or_else(|| panic!("screen not restored: {text:?}"));
     assert!(after.contains("ended with 0") && after.contains("as it was"), "{after:?}");
 }

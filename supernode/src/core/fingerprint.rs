@@ -96,7 +96,7 @@ mod tests {
     fn a_repetition_at_another_supernode_is_the_same_command() {
         assert_eq!(delete("/a", 1, 7), delete("/a", 2, 9));
         assert_ne!(delete("/a", 1, 7), delete("/b", 1, 7));
-        assert_ne!(delete("/a", 1, 7), delete("/a", 1, 0), "for good");
+        assert_ne!(delete("/a", 1, 7), delete("/a", 1, 0), "a permanent deletion");
         let password = |hash: &str, name: &str| {
             of_request(&Command::CreateUser(log::CreateUser {
                 name: name.to_owned(),
