@@ -1,5 +1,5 @@
-//! Client -> primary -> delegate in one process, over TLS on loopback: GiB/s, and CPU seconds per GiB of all three
-//! together. Compare like with like: the congestion control in force is printed.
+//! Measures the chain client -> primary -> delegate in one process, over TLS on loopback. Prints GiB/s, the combined
+//! CPU seconds per GiB, and the congestion control in use. Compare only runs with the same congestion control.
 //!
 //! ```text
 //! cargo bench -p dbfs-chunkserver --bench chain -- [key=value]...

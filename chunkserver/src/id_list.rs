@@ -1,4 +1,4 @@
-//! Lists of attempts or replicas, to and from their wire form.
+//! Converts lists of attempts or replicas to and from their wire form.
 
 use prost::bytes::Bytes;
 

@@ -259,8 +259,8 @@ impl Trailer {
         out
     }
 
-    /// Returns the length of the trailer that begins with `bytes` (at least [`TRAILER_FIXED_BYTES`]), or `None` if it
-    /// is no trailer.
+    /// Returns the length of the trailer that begins with `bytes` (at least [`TRAILER_FIXED_BYTES`]), or `None` if
+    /// `bytes` is not a trailer.
     pub(super) fn announced_bytes(bytes: &[u8]) -> Option<usize> {
         let mut rest = bytes.strip_prefix(&TRAILER_TAG)?.get(4..)?;
         let blocks = rest.try_get_u32().ok()?;

@@ -1,5 +1,4 @@
-//! The client library: uploads, downloads, updates and calls on names. The CLI and the gateways reach DBFS only
-//! through it.
+//! The client library: uploads, downloads, updates and namespace operations. The CLI reaches DBFS only through it.
 //!
 //! **Owns**: discovery of supernodes and cluster leaders, the client side of each operation (upload, download, update,
 //! names), verification of every byte in both directions, retries and their budgets.

@@ -1,5 +1,4 @@
-//! Supervision of spawned tasks: a caller that waits for a task's results learns whether it panicked, and the
-//! message.
+//! Supervises spawned tasks. If a task panics, the caller that waits for its results receives the panic message.
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};

@@ -1,4 +1,4 @@
-//! Tickets: a supernode's proof to a cluster that it may serve an upload or a read.
+//! Tickets: statements, signed by a supernode, that authorize a cluster to serve an upload or a read.
 
 use std::time::Duration;
 

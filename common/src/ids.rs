@@ -161,7 +161,7 @@ counter!(
     "upload number"
 );
 counter!(
-    /// One immutable content of a file. It has the same number as the [`UploadId`] that created it.
+    /// The immutable content of a file. It has the same number as the [`UploadId`] that created it.
     VersionId,
     "version id"
 );
@@ -186,8 +186,8 @@ counter!(
     "cluster generation"
 );
 counter!(
-    /// Which stored copy of an attempt a replica is: 1 for the copies that an upload writes; every later copy gets a
-    /// higher number from a counter of the cluster's log.
+    /// Distinguishes the stored copies of an attempt. The copies that an upload writes have generation 1. Every later
+    /// copy gets a higher number from a counter in the cluster's log.
     Generation,
     "generation"
 );
@@ -218,7 +218,7 @@ token!(
     "request id"
 );
 token!(
-    /// A node persists it before it asks to join, so that a join whose answer was lost is not committed twice.
+    /// Identifies a join request. A node persists it first, so that a retry after a lost reply is not committed twice.
     JoinNonce,
     "join nonce"
 );

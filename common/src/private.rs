@@ -1,5 +1,5 @@
 //! Permission checks for files with secrets: private keys, passwords, login tokens. Code that reads such a file first
-//! checks that other users cannot.
+//! checks that other users cannot read it.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};

@@ -82,7 +82,7 @@ common::settings! {
         pub snapshot_timeout: Duration = Duration::from_secs(600),
         /// Time after which a live learner replaces an unreachable voter.
         pub voter_replace_after: Duration = Duration::from_secs(300),
-        /// How long the group keeps the record of a member that was set aside. The member may still come back later.
+        /// How long the group keeps the record of a deactivated member. The member can still return after that.
         pub member_forget_after: Duration = Duration::from_secs(7 * 24 * 3600),
         /// Every page of the member's databases is read and verified within this time, including pages that no query
         /// reads.
@@ -124,8 +124,8 @@ common::settings! {
         /// Bytes of log kept for members that lag. Beyond them entries are purged even if `log_keep_entries` would keep
         /// them.
         pub log_keep_bytes: u64 = 256 << 20,
-        /// The maximum number of active members. The group also keeps the records of up to this many members that were
-        /// set aside.
+        /// The maximum number of active members. The group also keeps the records of up to this many deactivated
+        /// members.
         pub members_max: usize = 64,
         /// Free bytes on this member's disk below which the group refuses commands that add data. Commands that free
         /// space need this reserve.

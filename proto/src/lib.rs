@@ -2,9 +2,9 @@
 //! bulk data plane's frames, and the signed or authenticated values (tickets, grants, receipts) that one process
 //! issues and another verifies.
 //!
-//! **Owns**: every byte format on the wire. `proto/*.proto` has one file per arrow between processes.
 //! **Owns**: every byte format on the wire. `proto/*.proto` has one file per direction of communication between
 //! processes.
+//!
 //! **Never knows**: how a request is decided. Generated types are used only at the edges (`api/` folders and RPC
 //! clients).
 //!

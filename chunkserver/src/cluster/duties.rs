@@ -1,4 +1,4 @@
-//! The cluster's current dependencies on a node, as the leader sees them.
+//! Determines whether the cluster still depends on a node, according to the leader.
 
 use common::ids::NodeId;
 use consensus::{Condition, Member};

@@ -50,7 +50,7 @@ struct Known {
 }
 
 impl KnownUploads {
-    /// For a leadership that begins while the tables have rows of uploads up to `rows_up_to`.
+    /// Creates the state for a new leader. The tables may already have rows for uploads up to `rows_up_to`.
     pub(crate) fn new(rows_up_to: UploadId) -> Self {
         Self(Mutex::new(Known { open: Default::default(), rows_up_to, ended: BTreeSet::new() }))
     }

@@ -16,7 +16,7 @@ use service::group_error::group_error;
 
 use super::store::ClusterMachine;
 
-/// How long [`QueryCache::view`] returns a result although the tables have changed.
+/// How long [`QueryCache::view`] may return a cached result after the tables have changed.
 const FRESH_FOR: Duration = Duration::from_millis(500);
 
 pub(crate) struct QueryCache<T> {
@@ -56,7 +56,7 @@ impl<T: Send + 'static> QueryCache<T> {
         state.changes += 1;
     }
 
-    /// Returns a result that may lack the commands of the last half second.
+    /// Returns a result that may be up to 500 ms out of date.
     pub(crate) async fn view(&self) -> Result<Arc<T>, RpcError> {
         self.get(FRESH_FOR).await
     }

@@ -1,5 +1,5 @@
-//! While this node leads: takes over small files from supernodes that hold too many of them
-//! (`docs/internals/decisions.md#inline-files`).
+//! Moves inline files from the supernodes to this cluster when the supernodes hold too many
+//! (`docs/internals/decisions.md#inline-files`). Runs only on the leader.
 //!
 //! The leader acts as the client of an upload that the supernodes have opened: it plans the one chunk, sends it to the
 //! primary and seals it. Invariant (P1): the supernodes keep the content until they publish the upload, so that any

@@ -228,7 +228,7 @@ struct BadCopies<'a> {
 }
 
 impl<'a> BadCopies<'a> {
-    /// `several`: whether there may be more than one file.
+    /// `several` is true if there may be more than one file.
     fn new(console: &'a Console, several: bool) -> Self {
         Self { console, several, unreachable: BTreeMap::new() }
     }

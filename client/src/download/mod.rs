@@ -1,4 +1,4 @@
-//! Download: reads one version, verifies every byte, and uses any copies that are good.
+//! Download: reads one version from any intact copies, and verifies every byte.
 //!
 //! The steps: [`manifest`] finds the version and the locations of its chunks, [`pieces`] splits the requested
 //! range, [`fetch`] reads each piece from a copy, [`by_chunk`] or [`in_order`] checks digests and delivers the bytes.

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-/// The most grants in one request, a limit of the servers.
+/// The maximum number of grants in one request. The servers enforce this limit.
 const GRANTS_MAX: usize = 64;
-/// The most grants that wait for the next request.
+/// The maximum number of queued grants.
 const WAITING_MAX: usize = 1024;
 
 /// The copies of one cluster that wait to be reported.
@@ -15,7 +15,7 @@ pub(super) struct CopyReports(Mutex<Waiting>);
 #[derive(Default)]
 struct Waiting {
     read_grants: Vec<Bytes>,
-    /// Whether a task sends them.
+    /// Whether a task is sending the queued grants.
     is_sending: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Items of one kind that wait for a request to the supernodes.
+//! Batches items of one kind into requests to the supernodes.
 //!
 //! While requests are in flight, further items wait, and the next request carries them all. A single item therefore
 //! never waits, and many items share the cost of one call. Changes also share a Raft round, which costs as much as ten
@@ -16,9 +16,9 @@ use tokio::sync::oneshot;
 
 use crate::error::Error;
 
-/// The most requests in flight. With two, the servers stay busy while a reply is in transit.
+/// The maximum number of requests in flight. With two, the servers stay busy while a reply is in transit.
 const REQUESTS_MAX: usize = 2;
-/// The most bytes in one request: the servers accept 64 KiB from a client.
+/// The maximum size of one request. The servers accept 64 KiB from a client.
 pub(super) const REQUEST_BYTES_MAX: usize = 56 << 10;
 
 /// When a second request may start while one is in flight.
@@ -26,7 +26,7 @@ pub(super) const REQUEST_BYTES_MAX: usize = 56 << 10;
 pub(super) enum Overlap {
     /// As soon as an item waits.
     Always,
-    /// Once it is full. The leader commits one entry at a time, so two half requests would take two rounds.
+    /// Only when it is full. The leader commits one entry at a time, so two half-full requests would take two rounds.
     WhenFull,
 }
 

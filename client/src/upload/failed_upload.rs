@@ -1,5 +1,5 @@
-//! Handles uploads that end in any way but plain success: failures, unknown outcomes, and uploads that an earlier
-//! process finished.
+//! Handles uploads that do not simply succeed: failures, unknown outcomes, and uploads that an earlier process
+//! finished.
 //!
 //! Invariant (P1, P4): success is reported only if the published version has the bytes of this source. A version that
 //! an earlier process published under the same key is compared first, because that process may have had another

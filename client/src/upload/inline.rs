@@ -1,8 +1,8 @@
 //! Stores a small file inline at the supernodes, with one request and one commit.
 //!
 //! Invariant (P1, P4): as for every upload, failure is reported only if the file will never appear. If the reply is
-//! lost, the idempotency key resolves the outcome: either the file was stored under it, or an abort under it is
-//! committed.
+//! lost, the client uses the idempotency key to determine the outcome: it either finds the stored file or commits an
+//! abort for that key.
 
 use std::sync::Arc;
 
@@ -66,8 +66,8 @@ pub(super) async fn store(
     }
 }
 
-/// The result of an upload whose key has already stored the small file `entry`, in a request that was presumed lost or
-/// in an earlier run.
+/// Returns the receipt for an upload whose key has already stored the small file `entry`. The file was stored either by
+/// a request that was presumed lost or by an earlier run.
 pub(super) async fn known(
     router: &Arc<Router>,
     source: Option<Arc<Repeatable>>,

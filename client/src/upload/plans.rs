@@ -1,4 +1,4 @@
-//! The planner task: asks the cluster's leader for plans, several chunks at a time, ahead of need.
+//! The planner task: prefetches plans from the cluster's leader, several chunks at a time.
 //!
 //! The task owns the [`PlanCache`]; senders hold a [`Plans`] handle. After an idle period it sends an empty request,
 //! so that the cluster does not treat an upload with a slow source as abandoned.
@@ -94,7 +94,7 @@ struct Planner {
     wants: Vec<PlanRequest>,
     /// False after a full or partial refusal: the planner then requests only the chunks that senders wait for.
     may_plan_ahead: bool,
-    /// A third of a grant's lifetime, within limits: a cluster tolerates at least that lifetime of silence.
+    /// One third of a grant's lifetime, within limits. A cluster tolerates silence for at least the whole lifetime.
     keep_alive_interval: Duration,
 }
 

@@ -1,7 +1,7 @@
 //! Seal: fixes the version's content at its cluster, and waits until the names layer has published or refused it.
 //!
-//! Invariant: a seal is idempotent. The client repeats it after every lost answer, even if another leader took over.
-//! Silence never counts as an outcome.
+//! Invariant: a seal is idempotent. The client repeats it after every lost answer, even if another leader took over. A
+//! missing answer is never treated as an outcome.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! A session: the names layer's side of one upload, found again by its idempotency key.
 
 states! {
-    /// The names layer's side of one upload. An idempotency key leads to one session for the whole dedupe window. The
-    /// row is kept at least until the cluster has acknowledged the session's outcome.
+    /// The names layer's side of one upload. An idempotency key maps to one session for the whole deduplication window.
+    /// The row is kept at least until the cluster has acknowledged the session's outcome.
     Session is "session" {
         /// Not readable: nothing is visible yet. The client may write to the session's cluster; the session holds its
         /// quota reservation. Ended by `Publish` (from the cluster leader) or by `AbortUpload` (from the client, or
@@ -10,17 +10,17 @@ states! {
         Open = 1 "open",
         /// The path was pointed at the version: readable. Not writable. Final.
         Published = 2 "published",
-        /// The condition, a permission or the quota failed when publish was applied: never readable, not writable.
+        /// The precondition, permission check or quota check failed at publication. Never readable, not writable.
         /// Final.
         Refused = 3 "refused",
-        /// Ended before it was published: never readable; a later publish is answered with "refused". Final. A client
-        /// may report failure only in this state or in refused.
+        /// Ended before it was published. Never readable; a later publish is answered with "refused". Final. A client
+        /// may report failure only in this state or in `Refused`.
         Aborted = 4 "aborted",
     }
 }
 
 events! {
-    /// What the names log applies to a session.
+    /// The events that the names log applies to a session.
     SessionEvent moves Session {
         /// `Publish` was applied and every condition held.
         Publish: Open -> Published "session.published",

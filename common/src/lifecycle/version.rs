@@ -1,13 +1,13 @@
-//! A version: one immutable content of a file, from its seal to the removal of its manifest.
+//! A version: the immutable content of a file, from its seal to the removal of its manifest.
 //!
 //! Two logs hold a row for each version. Only the names log decides what happens to it (published, refused, trashed,
 //! released). The cluster log seals it, records the decision that the names layer reports, and reclaims it.
 //! Invariant: the cluster log is never ahead of the names log. So "unknown" never becomes "refused", and a sealed
 //! version is reclaimed only after a committed release or refusal.
 //!
-//! [`Version::next`] is the full life cycle. [`Version::next_in_cluster`] is the cluster's row, which may skip states
-//! that the names layer does not report: the cluster does not know the trash, and a release that arrives before the
-//! publication implies it.
+//! [`Version::next`] defines the full life cycle. [`Version::next_in_cluster`] defines it for the cluster's row, which
+//! may skip states that the names layer does not report. The cluster does not know about the trash, and a release
+//! implies publication even if it arrives first.
 
 use super::error::IllegalMove;
 

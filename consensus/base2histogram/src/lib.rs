@@ -1,9 +1,9 @@
-//! Replaces openraft's dependency of this name by histograms that record nothing (`[patch]` in the workspace's
+//! A stub for openraft's `base2histogram` dependency, whose histograms record nothing (`[patch]` in the workspace's
 //! manifest).
 //!
-//! openraft creates histograms even without its feature `runtime-stats`, which alone reads them. The first real
-//! histogram builds look-up tables for all 16 precisions: 25 MiB that every server keeps. This crate has only what
-//! openraft names without that feature.
+//! openraft always creates histograms, although only its `runtime-stats` feature reads them. The first real histogram
+//! builds look-up tables for all 16 precisions, which costs every server 25 MiB. This crate provides only the items
+//! that openraft uses without that feature.
 
 use std::fmt;
 use std::marker::PhantomData;

@@ -127,8 +127,8 @@ fn leading_for(proposer: &LogProposer) -> Duration {
     proposer.member_view.timekeeper.leading_for().unwrap_or_default()
 }
 
-/// For a `node` that is giving up its vote: the reason why its machine may not be switched off yet, or `None` if it
-/// may. Only the leader knows this.
+/// Returns why the machine of `node`, which is giving up its vote, may not be switched off yet, or `None` if it may.
+/// Only the leader knows this.
 pub(crate) fn needed_because(proposer: &LogProposer, node: NodeId) -> Option<&'static str> {
     let view = voters::collect_view(proposer, leading_for(proposer), None);
     order_validation::needed_because(&view, &proposer.member_view.targets, node.get())

@@ -92,8 +92,8 @@ struct Identified {
     seed: Seed,
 }
 
-/// Locks the directory and returns this member's identity; founds or joins the group first if there is none. Boxed,
-/// as [`run`] is.
+/// Locks the directory and returns this member's identity. If there is no identity yet, first founds or joins the
+/// group. The future is boxed for the same reason as in [`run`].
 fn identify(settings: &Settings) -> BoxFuture<'_, Result<Identified, Error>> {
     Box::pin(async move {
         let directory = DataDir::lock(&settings.directory)?;

@@ -2,7 +2,8 @@
 //! without readers.
 //!
 //! SQLite can reset its write-ahead log only while no reader is active. While the gate is held, no query begins. When
-//! the last running query ends, the gate requests a checkpoint, so that this does not depend on a further commit.
+//! the last running query ends, the gate requests a checkpoint, so that the reset does not have to wait for another
+//! commit.
 //!
 //! Invariants: no query waits here for longer than [`HOLD_MAX`]. Readers that this gate does not count (the copy of a
 //! snapshot) delay no query.

@@ -20,9 +20,9 @@ use crate::schema::{self, Kind, invalid, newer};
 /// The commands and feature levels that this build can apply.
 #[derive(Clone, Copy)]
 pub(crate) struct KnownFormats {
-    /// Fails for a command that the tier's machine cannot read.
+    /// Fails for a command that the group's state machine cannot decode.
     pub(crate) read_command: fn(Bytes) -> io::Result<()>,
-    /// The highest feature level of the tier's machine.
+    /// The highest feature level that the group's state machine supports.
     pub(crate) level: FeatureLevel,
 }
 

@@ -1,4 +1,4 @@
-//! Keeps a member that may run on an old copy of its data directory from electing a leader that lacks entries (P1).
+//! Keeps a member with an outdated copy of its data directory from electing a leader that is missing entries (P1).
 //!
 //! Raft elections are safe because a voter remembers the entries that it has acknowledged. A member restored from a
 //! backup does not, and nothing in its directory reveals that. A leader detects and refuses it

@@ -1,8 +1,8 @@
 //! The ballast: a file that keeps disk space allocated beside a member's databases. CockroachDB has one too.
 //!
-//! Why: commands that free space need some themselves. The group refuses to add data when a disk is nearly full, but
-//! another program may fill the disk to the last byte. A write to a database that then fails takes space from the
-//! ballast and is repeated, so that the member keeps working and deletions are committed (P11).
+//! Commands that free space need some space themselves. The group refuses to add data when a disk is nearly full, but
+//! another program may still fill the disk completely. If a database write then fails, the ballast is shrunk and the
+//! write is repeated, so that the member keeps working and deletions are committed (P11).
 
 use std::fs::File;
 use std::io;

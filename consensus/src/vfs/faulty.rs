@@ -1,5 +1,5 @@
-//! A test VFS over the operating system's files that counts fsyncs, fails them on request, and reports a full disk on
-//! request. All of it applies to the calling thread.
+//! A test VFS over the operating system's files. It counts fsyncs, and on request fails them or reports a full disk.
+//! Counters and faults are per thread.
 
 use std::cell::Cell;
 use std::ffi::{c_int, c_void};

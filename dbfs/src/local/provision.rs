@@ -1,9 +1,9 @@
 //! Creates the files of a new installation: CA, identities, the administrator's password, a configuration per
 //! process, the plan.
 //!
-//! Invariant: the plan is written last. After a crash before that, the next `dbfs up` creates the files again and
-//! keeps the CA and the password. It only uses a directory that is empty or an installation already, because
-//! `--purge` deletes the whole directory.
+//! Invariant: the plan is written last. After a crash before that, the next `dbfs up` creates the files again and keeps
+//! the CA and the password. The directory must be empty or already hold an installation, because `--purge` deletes the
+//! whole directory.
 
 use std::path::Path;
 

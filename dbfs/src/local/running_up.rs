@@ -1,4 +1,4 @@
-//! `dbfs up` while another `dbfs up` runs: asks that one to start the missing processes.
+//! Handles `dbfs up` when another `dbfs up` is running: asks that process to start any missing servers.
 
 use std::time::Duration;
 

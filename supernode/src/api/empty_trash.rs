@@ -30,7 +30,7 @@ pub(super) async fn handle(call: Call, request: wire::EmptyRequest) -> Result<wi
         return one(&call, session, &path, show::number(id)?).await;
     }
     let mut items = 0_u64;
-    // Items that enter the trash later have higher numbers, so that this loop does not touch them.
+    // Items that enter the trash later have higher numbers, so this loop does not touch them.
     let newest = request.trash_id_max.unwrap_or(NUMBER_MAX);
     let mut next = Some(newest.saturating_add(1).min(NUMBER_MAX));
     while let Some(before) = next {

@@ -1,4 +1,4 @@
-//! Weights of requests that take more than one permit of their lane (P10).
+//! The weights of expensive requests, which take more than one admission permit (P10).
 
 use proto::ITEMS_PER_REQUEST_MAX;
 use proto::names::v1 as wire;

@@ -5,8 +5,8 @@ use proto::names_log::v1::command::Body as Command;
 
 use super::schema::{SECOND, THIRD};
 
-/// The lowest level at which `command` may be proposed. The match has no wildcard, so that a new command needs a
-/// decision. A new field needs an arm with a guard: older members stop at a field that they do not know.
+/// The lowest level at which `command` may be proposed. The match has no wildcard, so that every new command must be
+/// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
 pub(super) const fn level_of(command: &Command) -> FeatureLevel {
     match command {
         Command::BeginMoves(_) => THIRD,

@@ -27,7 +27,7 @@ service::row! {
         /// Open, published, refused or aborted.
         pub(crate) state: State,
         pub(crate) user: UserId = user_id,
-        /// The user's login that opened the session, or asked for it last while it was open.
+        /// The login that opened the session, or the last one that requested it while it was open.
         pub(crate) login: u64 = login_id,
         pub(crate) key: IdempotencyKey = idempotency_key,
         /// When the client created the key, in cluster time, as reported by the client.
@@ -133,7 +133,7 @@ pub(crate) fn insert(connection: &Connection, session: &UploadSession) -> rusqli
     user::change(connection, session.user, Change { uploads_open: 1, ..Change::default() })
 }
 
-/// Inserts the row of a session that had none while it was open, and so was neither reserved nor counted.
+/// Inserts an ended session that was never recorded while open. It has no reservation and was not counted as open.
 pub(crate) fn insert_ended(
     connection: &Connection,
     session: &UploadSession,
@@ -163,7 +163,7 @@ pub(crate) enum End {
 }
 
 impl End {
-    /// The session after this end.
+    /// Returns `session` in its ended state.
     fn of(&self, session: &UploadSession, now: ClusterTime) -> rusqlite::Result<UploadSession> {
         let (event, recorded, code, message) = match self {
             End::Published { recorded } => (SessionEvent::Publish, *recorded, "", ""),
@@ -185,8 +185,9 @@ impl End {
 }
 
 /// Ends an open session: sets its state, frees its reservation, and lowers the user's count of open sessions.
-/// Errors: SQLite failed, or the session has already ended. Callers check the latter first, so it indicates damaged
-/// state.
+///
+/// Fails if SQLite fails or the session has already ended. Callers check the state first, so an ended session indicates
+/// damaged tables.
 pub(crate) fn end(
     connection: &Connection,
     session: &UploadSession,
@@ -228,7 +229,7 @@ pub(crate) fn idle(connection: &Connection, since: ClusterTime, limit: u32) -> r
     )
 }
 
-/// As [`idle`], of the sessions that still reserve bytes.
+/// Like [`idle`], but returns only sessions that still reserve bytes.
 pub(crate) fn idle_reserving(
     connection: &Connection,
     since: ClusterTime,
@@ -277,8 +278,8 @@ pub(crate) fn ended_unrecorded(
     )
 }
 
-/// Sessions that ended before `before` and whose outcomes their clusters have recorded, the earliest end first, at
-/// most `limit`.
+/// Returns up to `limit` sessions that ended before `before` and whose outcome their cluster has recorded, oldest
+/// first.
 pub(crate) fn recorded_before(
     connection: &Connection,
     before: ClusterTime,

@@ -1,4 +1,4 @@
-//! `LocateChunk`: where to read a chunk that was stored for an upload and that no manifest names yet.
+//! `LocateChunk`: returns the locations of a chunk that was stored for an upload but is not in a manifest yet.
 //!
 //! Invariant (P9): a caller can locate only chunks that were written for the upload that its ticket names. The receipt
 //! is the proof, because the nodes authenticate it. An unauthenticated receipt, or a receipt of another upload, gives

@@ -1,5 +1,5 @@
-//! Marks the chunks that refused and released versions leave behind, then dooms or spares them. Heartbeat replies
-//! carry the drop orders to the nodes. Forgets the replicas on nodes that are gone.
+//! Marks the chunks of refused and released versions for deletion, and later dooms or spares them. Heartbeat replies
+//! carry the drop orders to the nodes. Also forgets the replicas on nodes that are gone.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Decides which stored attempts are known dead.
+//! Decides which stored attempts are known to be dead.
 //!
 //! Invariant (P6): an attempt is never dead merely because it is unknown. An upload gets a number from a committed
 //! counter before any attempt is planned for it, and its seal permanently fixes its attempts. So an attempt without a

@@ -1,8 +1,7 @@
 //! Distinguishes the loss of nodes from a correlated outage, such as a failed switch, a power cut or an operator error.
 //!
-//! Invariant (P6): copying and dropping stop while more than a third of the nodes, or two zones, were lost within
-//! minutes of each other. The data is probably intact in that case, and re-replicating it would overload the remaining
-//! nodes.
+//! Invariant (P6): copying and dropping stop if more than a third of the nodes, or two zones, were lost within minutes
+//! of each other. The data is probably intact in that case, and re-replicating it would overload the remaining nodes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

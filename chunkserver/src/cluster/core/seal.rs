@@ -188,8 +188,8 @@ fn check_digest(claim: &ClaimedContent<'_>) -> Result<(), Refusal> {
     if expected == claim.digest { Ok(()) } else { Err(Refusal::Digest) }
 }
 
-/// Returns the copies of a chunk to record, or `None` if the chunk must be sent again: too few of its copies count,
-/// or it was written under another number of the same upload, which was lost with the only leader that knew it.
+/// Returns the copies of a chunk to record, or `None` if the chunk must be sent again. That is the case if too few of
+/// its copies count, or if it was written under an earlier upload number that only a failed leader knew.
 fn copies(terms: &Terms<'_>, receipt: &Receipt) -> Result<Option<Vec<(NodeId, DiskId)>>, Refusal> {
     if receipt.statement.upload != terms.number {
         return Ok(None);

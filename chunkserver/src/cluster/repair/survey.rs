@@ -31,8 +31,8 @@ const PERIOD: Duration = Duration::from_millis(500);
 const PAGE: u32 = 1000;
 /// Limit on versions that are reported as damaged.
 const DAMAGED_MAX: usize = 10_000;
-/// How often to scan for under-replicated chunks while the log counts more of them than the queue holds. The queue
-/// misses the chunks of a seal if the leader does not learn in time that the seal was committed.
+/// How often to scan for under-replicated chunks while the log counts more of them than the queue holds. The chunks of
+/// a sealed version can be missing from the queue if the leader learned too late that the seal was committed.
 const SHORT_PERIOD: Duration = Duration::from_secs(2);
 /// How often to scan for surplus copies even if nothing has changed. A copy that could not be dropped earlier may be
 /// droppable now.
@@ -56,7 +56,7 @@ enum Kind {
 }
 
 impl Kind {
-    /// Returns the next chunks after an attempt.
+    /// Returns the next page of chunks, starting after the attempt `after`.
     fn page(self, tables: &Connection, after: Option<AttemptId>) -> rusqlite::Result<Vec<AttemptId>> {
         match self {
             Self::Short => chunk::short(tables, after, PAGE),
@@ -129,7 +129,7 @@ impl Walks {
     }
 }
 
-/// Some chunks with their copies, and where the walk continues.
+/// A page of chunks with their copies, and the position at which the walk continues.
 pub(super) struct Page {
     pub(super) chunks: Vec<(ChunkRow, Vec<Copy>)>,
     pub(super) next: Pass,
@@ -265,8 +265,8 @@ impl Survey {
         }
         let (now, patience) = (cluster.clock.now(), cluster.config.timings.dead_after.get());
         for (disk, lost) in &mut self.lost {
-            // A missing or failing disk on a live node may return soon, for example after a restart. Wait as long as
-            // for a silent node to be declared dead.
+            // A missing or failing disk on a live node may return soon, for example after a restart. Wait for
+            // `dead_after`, as for a silent node.
             let row = topology.disks.get(disk).filter(|row| !row.drain_ordered);
             let node = row.and_then(|row| topology.nodes.get(&row.node));
             let waits = node.is_some_and(|node| node.state.may_be_chosen()) && now.since(lost.since) < patience;

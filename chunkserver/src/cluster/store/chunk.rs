@@ -1,4 +1,4 @@
-//! Rows of chunks: one per attempt that a seal has named.
+//! Rows of chunks: one for each attempt that is listed in a seal.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,7 +38,7 @@ service::row! {
         /// The number of replicas in state `Stored`, whether or not their disks are available.
         pub(crate) stored: u32,
         pub(crate) state: Chunk,
-        /// When a marked chunk is doomed or spared, or when the copies of a doomed chunk may be dropped.
+        /// For a marked chunk, when it will be doomed or spared. For a doomed chunk, when its copies may be dropped.
         pub(crate) deadline: ClusterTime = deadline_millis,
     }
 }

@@ -1,7 +1,7 @@
 //! Drop orders: one row per replica to drop, kept until its node reports the tombstone.
 //!
-//! Invariant (P6): a surplus copy is checked again when its order is due. While the other copies do not suffice, it is
-//! kept and can serve as a source for new copies.
+//! Invariant (P6): a surplus copy is checked again when its order is due. If the chunk has too few other copies by
+//! then, the copy is kept and can serve as a source for new ones.
 
 use std::collections::BTreeSet;
 
@@ -64,7 +64,7 @@ pub(super) fn exists(tables: &Connection) -> rusqlite::Result<bool> {
     tables.prepare_cached("SELECT 1 FROM drops LIMIT 1")?.exists([])
 }
 
-/// Returns those of `attempts` that `node` may drop: no version names them, and reclaim is not held there.
+/// Returns the `attempts` that `node` may drop: no version references them, and reclamation is not suspended there.
 pub(crate) fn unnamed(
     tables: &Connection,
     node: NodeId,
@@ -83,8 +83,8 @@ fn replicas(tables: &Connection, query: &str, parameters: impl Params) -> rusqli
     Ok(found.into_iter().map(|(attempt, generation)| ReplicaId::new(attempt, generation)).collect())
 }
 
-/// Orders the drop of a replica. A later order replaces an earlier one: a surplus copy of a chunk that is doomed is
-/// useless.
+/// Orders the drop of a replica. A later order replaces an earlier one, so that a surplus copy becomes `Useless` when
+/// its chunk is doomed.
 pub(super) fn add(tables: &Connection, of: &ReplicaRow, reason: Reason, due: ClusterTime) -> rusqlite::Result<()> {
     let statement = "INSERT OR REPLACE INTO drops (disk, attempt, generation, due_millis, surplus)
                      VALUES (?1, ?2, ?3, ?4, ?5)";

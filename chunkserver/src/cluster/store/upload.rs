@@ -1,9 +1,9 @@
-//! Rows of uploads: open -> sealed, or open -> abandoned, on one row that only applied commands change.
+//! Rows of uploads. An upload moves from open to either sealed or abandoned, and only applied commands change its row.
 //!
 //! Invariant: an upload gets a number from a committed counter before any attempt is planned for it. Leaders reserve
-//! numbers in blocks. The row is created by `OpenUpload` or, if that never ran, by the seal, in the leadership that
-//! assigned the number. So a number at or below the counter whose row is missing or abandoned is known dead (P6, P8),
-//! unless that leadership still knows the upload to be open ([`crate::cluster::open_uploads`]).
+//! numbers in blocks. Only the leader that assigned a number creates its row, with `OpenUpload` or else with the seal.
+//! So if a number is at or below the counter and its row is missing or abandoned, the upload is dead (P6, P8). The
+//! exception is an upload that is still open in that leader's memory ([`crate::cluster::open_uploads`]).
 
 use common::ids::{ClusterUploadSeq, UploadId};
 use common::lifecycle::Upload;

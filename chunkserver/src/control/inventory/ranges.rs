@@ -1,4 +1,4 @@
-//! Records which parts of a disk the leader has settled, so that they are not sent again.
+//! Records which parts of a disk are *settled* (confirmed by the leader), so that they are not reported again.
 //!
 //! The replicas on a disk fall into ranges with fixed bounds, so that a new or a dropped record changes only one
 //! range. Invariant (P8): a range counts as settled only for the leadership that settled every replica in it, and

@@ -1,8 +1,8 @@
 //! Tracks the peers that this node waits for while it holds memory for their transfers.
 //!
-//! Invariant (P10): no request waits long for memory that a slow peer holds. While a request waits, the peer that is
-//! furthest behind is disconnected. If the waiting user has used up its share of the memory, that is a peer of the same
-//! user. Otherwise it is a peer of the user with the most slow peers.
+//! Invariant (P10): no request waits long for memory that a slow peer holds. While a request waits, one slow peer is
+//! disconnected: the one that is furthest behind. If the waiting user has used up its share of the memory, the peer is
+//! chosen among that user's own. Otherwise it is chosen from the user with the most slow peers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -26,9 +26,9 @@ pub(crate) enum Repeatable {
     File {
         file: File,
         path: PathBuf,
-        /// The number of bytes to upload: the length at the open or at the last detected growth.
+        /// The number of bytes to upload: the file's length when it was opened, or when growth was last detected.
         extent: AtomicU64,
-        /// The state of the file at the open, or at the last read that confirmed all sent bytes.
+        /// The state of the file when it was opened, or at the last read that confirmed all sent bytes.
         seen: Mutex<FileState>,
     },
     Bytes(Bytes),

@@ -1,4 +1,4 @@
-//! A reader returns only what was written, whatever the node sends; a writer accepts only a receipt for what it sent.
+//! Tests that a reader returns only the written bytes, and that a writer accepts only a receipt for the bytes it sent.
 
 use std::time::Duration;
 

@@ -1,6 +1,5 @@
-//! Aborts an open upload, so that it can never be published (P4: only after this may a client report failure). A
-//! revoked token can still abort the uploads of its own login; otherwise a disabled user could not learn that they
-//! failed.
+//! Aborts an open upload, so that it can never be published. Only then may a client report failure (P4). A revoked
+//! token can still abort the uploads of its own login; otherwise a disabled user could not learn that they failed.
 
 use common::ids::UploadId;
 use common::lifecycle::Session as State;

@@ -1,5 +1,5 @@
-//! Raises the committed bound below which keys are refused. Deletes the sessions and replies that only refused keys
-//! could ask for, and old records of lost upload numbers (P4, P8).
+//! Raises the committed bound below which idempotency keys are refused. Deletes the sessions and replies that belong to
+//! such keys, and old records of lost upload numbers (P4, P8).
 //!
 //! Invariant: a session's row is deleted only after the cluster's log has recorded the outcome, so that no answer is
 //! ever derived from a missing row. The tempting alternative is to answer "refused" for every unknown upload. That is

@@ -1,8 +1,8 @@
 //! Sessions that get their row after they were opened, and the numbers that each epoch reserves for them.
 //!
 //! Invariant: an assigned number has a row, is lost, or is known only to the current leader. The first two states are
-//! final, whatever opening a late command carries. The first command of every epoch is `CloseUploads`: it marks the
-//! sessions that only earlier leaders knew as lost (P4).
+//! final, even if a late command tries to open the session. The first command of every epoch is `CloseUploads`. It
+//! marks as lost all sessions that only earlier leaders knew (P4).
 
 use common::ids::{ClusterGeneration, UploadId, UserId};
 use proto::names_log::v1 as log;

@@ -1,7 +1,7 @@
 //! Retires a permanently lost cluster, and drops its pending releases and outcomes in bounded steps (P8).
 //!
-//! Everything that the cluster has not recorded counts as recorded, because the cluster is now fenced and cannot ask
-//! again.
+//! Releases and outcomes that the cluster has not acknowledged are treated as acknowledged, because the cluster is now
+//! fenced and cannot ask again.
 
 use proto::names_log::v1 as log;
 

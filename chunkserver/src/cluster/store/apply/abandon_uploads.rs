@@ -1,5 +1,5 @@
-//! Abandons the uploads that are still open, unless their clients were active since `silent_since_millis`. Returns
-//! those that are abandoned now.
+//! Abandons the uploads that are still open, unless their clients have been active since `silent_since_millis`. Returns
+//! the uploads that are abandoned afterwards.
 
 use common::ids::UploadId;
 use common::lifecycle::{Upload, UploadEvent};

@@ -1,5 +1,5 @@
-//! Deletes the rows of uploads that ended long ago, and of their versions. Keeps those whose end the names layer does
-//! not know yet. Returns how many uploads it has forgotten.
+//! Deletes the rows of uploads that ended long ago, and of their versions. Keeps an upload until the names layer knows
+//! that it has ended. Returns the number of deleted uploads.
 
 use common::ids::UploadId;
 use common::time::ClusterTime;

@@ -1,5 +1,5 @@
-//! Marks the chunks that refused and released versions leave behind, a bounded number at a time. Marked chunks are
-//! doomed or spared after the undo window ([`super::doom_chunks`]).
+//! Marks the chunks of refused and released versions for deletion, a bounded number at a time. Marked chunks are doomed
+//! or spared after the undo window ([`super::doom_chunks`]).
 
 use common::ids::VersionId;
 use common::lifecycle::ChunkEvent;

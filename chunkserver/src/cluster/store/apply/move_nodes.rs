@@ -1,5 +1,5 @@
 //! Changes the states of nodes. Ignores a change that the node's current state does not allow. An order to start or
-//! cancel a drain is recorded in any state, so that the drain of a node that dies continues when it returns.
+//! cancel a drain is recorded in any state, so that a drain continues if its node dies and later returns.
 //!
 //! Invariant (P6): a node becomes drained only if the log assigns no copy to it, which is checked here.
 
@@ -14,7 +14,7 @@ use crate::cluster::store::node::{self, NodeRow};
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &MoveNodes) -> rusqlite::Result<()> {
     for one in &command.moves {
-        // Decoding accepts any number here. Skipping a move of a newer build would make the members diverge (P12).
+        // Decoding accepts any number here. Skipping an unknown state change would make the members diverge (P12).
         let to = NodeMove::try_from(one.r#move).map_err(|_| {
             unreadable("the cluster's log contains a node state change of a newer build: upgrade this member")
         })?;
