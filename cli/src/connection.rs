@@ -23,7 +23,7 @@ const FILES_AT_ONCE: usize = 16;
 /// The maximum number of addresses in a profile. Current supernodes come first, then former ones.
 const SUPERNODES_MAX: usize = 16;
 
-/// A token with less remaining lifetime is renewed before the command begins.
+/// A token that expires within this time is renewed before the command begins.
 const TOKEN_RENEW_BEFORE: Duration = Duration::from_secs(300);
 
 /// A logged-in client, with its user and profile.

@@ -72,7 +72,7 @@ pub trait Listen: Send {
     fn use_reserve(&mut self) {}
 }
 
-/// The unencrypted message that a process which does not serve yet sends to every client that connects.
+/// The unencrypted message that a starting process sends to every client that connects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Greeting {
     /// The process belongs to a group, or may belong to one.

@@ -54,7 +54,7 @@ pub(crate) fn listen(shutdown: &Shutdown, hangup: Hangup) -> std::io::Result<Int
     let mut terminate = signal(SignalKind::terminate())?;
     let (mut ending, mut reloading) = match &hangup {
         Hangup::End => (on(SignalKind::hangup())?, None),
-        // Also if SIGHUP was ignored: a server started with `nohup` has to reload as well.
+        // Listen even if SIGHUP was ignored: a server started with `nohup` has to reload as well.
         Hangup::Reload(_) => (None, Some(signal(SignalKind::hangup())?)),
     };
     let (shutdown, interrupted) = (shutdown.clone(), Interrupted::default());

@@ -245,7 +245,7 @@ impl<M: Machine> Process<M> {
     }
 }
 
-/// Returns once `others_answer` has held for [`KEY_LEARNED_AFTER`].
+/// Returns once `others_answer` has been true for [`KEY_LEARNED_AFTER`].
 async fn key_is_learned(clock: &Clock, others_answer: impl Fn() -> bool) {
     let mut since = clock.now();
     while clock.now().since(since) < KEY_LEARNED_AFTER {

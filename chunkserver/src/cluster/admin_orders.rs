@@ -62,7 +62,8 @@ async fn set_repair(cluster: &Cluster, leadership: &Leadership, order: wire::Rep
         let only_moves = order.paused != Some(true);
         let leased = leadership.repairs.queue.lock().leased(only_moves);
         for (node, copies) in leased {
-            // As for an expired lease: the node is ordered to drop them, and their tombstones refuse the writes.
+            // End the copies as if their leases had expired. The node must drop them, and their tombstones block late
+            // writes.
             end_copies(cluster, leadership, node, &[], &copies).await?;
         }
     }

@@ -2,8 +2,8 @@
 //! (`docs/internals/decisions.md#inline-files`). Runs only on the leader.
 //!
 //! The leader acts as the client of an upload that the supernodes have opened: it plans the one chunk, sends it to the
-//! primary and seals it. Invariant (P1): the supernodes keep the content until they publish the upload, so that any
-//! step may fail.
+//! primary and seals it. Invariant (P1): the supernodes keep the content until they publish the upload, so a failure at
+//! any step loses nothing.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

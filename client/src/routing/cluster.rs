@@ -18,7 +18,7 @@ use super::node_health::NodeHealth;
 use crate::error::Error;
 use crate::settings::Settings;
 
-/// The most pooled connections to the nodes of one cluster.
+/// The maximum number of pooled connections to the nodes of one cluster.
 const CONNECTIONS_MAX: usize = 128;
 
 /// The connections to one cluster, and the health of its nodes.
@@ -60,8 +60,8 @@ impl Cluster {
         })
     }
 
-    /// Returns the one of two nodes that hangs, meaning that it does not answer a new connection while the other does.
-    /// If neither answers, the network may be slow, which is no reason to give up on either
+    /// Finds which of two nodes hangs. A node hangs if it does not answer a new connection while the other does. If
+    /// neither answers, the network may just be slow, so neither counts as hung
     /// (`docs/internals/decisions.md#timeouts-detect-silence`).
     ///
     /// `patience` is the minimum time allowed for the slower node, because servers that share a busy machine answer one

@@ -35,8 +35,8 @@ pub(crate) struct MemberView {
 }
 
 impl MemberView {
-    /// All members, by id. During a change of voters only members of both voter sets count as voters: the group may
-    /// still need the old ones.
+    /// All members, by id. During a change of voters, a member counts as a voter only if it is in both the old and the
+    /// new voter set, because the group may still need the old set.
     pub(crate) fn members(&self) -> Arc<[Member]> {
         let voters: BTreeSet<u64> = {
             let metrics = self.raft.server_metrics();

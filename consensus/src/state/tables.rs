@@ -135,8 +135,8 @@ fn count_members(
     Ok((count, of_its_key))
 }
 
-/// Adds the joiner as a member and returns its id, or the existing id if its nonce is known or it comes back with an
-/// empty log. `Ok(Err(..))` is the reason for a refusal.
+/// Adds the joiner as a member and returns its id. Returns the existing id if the joiner's nonce is known, or if it is
+/// a member that returns with an empty log. `Ok(Err(..))` is the reason for a refusal.
 pub(crate) fn join(tx: &Transaction<'_>, index: u64, join: Join) -> rusqlite::Result<Result<u64, String>> {
     let record = join.record.unwrap_or_default().encode_to_vec();
     let nonce = join.nonce.to_vec();

@@ -213,7 +213,7 @@ impl Grant {
         }
     }
 
-    /// As [`Grant::open`], for a grant for any node.
+    /// Like [`Grant::open`], but accepts a grant for any node.
     ///
     /// # Errors
     /// The grant is forged, expired, or authenticated with an unknown key.

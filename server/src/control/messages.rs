@@ -37,7 +37,7 @@ const SEAL: &str = "/dbfs.files.v1.Files/Seal";
 const DECODED_MAX: usize = 4;
 /// Memory overhead of a request, excluding its message.
 const CALL_BYTES: u64 = 8 << 10;
-/// A request may take this time, and the time that its bytes need at [`BYTES_PER_SECOND_MIN`].
+/// A request may take this long, plus the time that its bytes need at [`BYTES_PER_SECOND_MIN`].
 const RECEIVE_GRACE: Duration = Duration::from_secs(30);
 const BYTES_PER_SECOND_MIN: u64 = 8 << 10;
 /// The flag and the length that precede a message.

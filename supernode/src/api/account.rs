@@ -1,6 +1,6 @@
 //! Finds the account that a request is about.
 //!
-//! The request may revoke the login that it carries. A retry after a lost reply therefore needs no valid login.
+//! The request may revoke the caller's own login. A retry after a lost reply therefore needs no valid login.
 
 use common::ids::UserId;
 use proto::error::RpcError;

@@ -85,8 +85,8 @@ pub(crate) fn an_administrator_exists(connection: &Connection) -> rusqlite::Resu
     row::one(connection, "SELECT EXISTS (SELECT 1 FROM users WHERE admin = 1 LIMIT 1)", [])
 }
 
-/// The user who made a command, checked again when it is applied: enabled, and with a login that has not ended.
-/// Errors: `Denied` otherwise.
+/// Returns the user who sent a command, after checking again that the user is enabled and the login has not ended.
+/// Errors: `Denied` if either check fails.
 pub(crate) fn caller(connection: &Connection, claimed: Option<log::Caller>) -> Result<User, ApplyError> {
     match of_token(connection, claimed.unwrap_or_default())? {
         Some((user, true)) => Ok(user),

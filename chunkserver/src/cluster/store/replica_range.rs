@@ -49,8 +49,8 @@ pub(super) fn change(
 }
 
 /// Compares `listed` with the log. `listed` holds consecutive ranges of `disk` that follow the range beginning at
-/// `after`. Returns the indices of the ranges whose recorded sum is equal and that have no other recorded range between
-/// them and their predecessor.
+/// `after`. Returns the indices of the matching ranges. A range matches if its sum equals the recorded one, and the log
+/// has no other range between it and its predecessor.
 pub(crate) fn equal(
     tables: &Connection,
     disk: i64,

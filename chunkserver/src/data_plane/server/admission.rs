@@ -123,7 +123,7 @@ impl ReadBudget {
         self.readers.take(&self.turns, principal, 1, clock, wait_max).await
     }
 
-    /// Reserves memory for the next `bytes` of a get, as [`ReadBudget::admit`].
+    /// Reserves memory for the next `bytes` of a get. Waits and fails like [`ReadBudget::admit`].
     pub(super) async fn reserve(
         &self,
         principal: UserId,

@@ -113,7 +113,7 @@ pub(super) fn find(tables: &Connection, user: UserId, key: IdempotencyKey) -> ru
     Ok(found)
 }
 
-/// Deletes replies that only keys created before `refused_before` can ask for, at most `limit`. Returns their number.
+/// Deletes up to `limit` replies whose keys were created before `refused_before`. Returns their number.
 pub(super) fn forget(tables: &Connection, refused_before: ClusterTime, limit: u32) -> rusqlite::Result<usize> {
     let forgotten: Vec<(UserId, u64)> = row::all(
         tables,
