@@ -9,8 +9,8 @@ use dbfs_tests::{Installation, Ran, Shape, dbfs_binary, digest_of, until, write_
 
 use crate::restart::move_to_own_ports;
 
-/// Supernodes store small files inline only if there are at least three of them.
-const SHAPE: Shape = Shape { supernodes: 3, clusters: 1, nodes: 1 };
+/// Small files are stored inline, and move to a cluster, only in an installation with full redundancy.
+const SHAPE: Shape = Shape::ONE_CLUSTER;
 /// The placeholder for the directory of the installation in an archive.
 const PLACE: &str = "/installation-of-the-fixture";
 /// The length of each file: empty, and one for each record layout (`docs/internals/formats.md`).
