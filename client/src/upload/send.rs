@@ -235,7 +235,7 @@ impl FailureAttribution {
         let code = match error {
             DataError::Failed(failure) => failure.code.clone(),
             DataError::Refused { goodbye, .. } => goodbye.code.clone(),
-            _ => ErrorCode::DataPlane.into(),
+            _ => ErrorCode::DataPlane,
         };
         let (nodes, for_all_chunks) = match error {
             // A primary that stalls may be waiting for its delegate. The client cannot tell which of the two is stuck,

@@ -7,6 +7,7 @@ use proto::registry::v1 as registry;
 use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
+#[allow(clippy::wildcard_imports, reason = "the measurements include this file without its test")]
 use super::*;
 
 const SEAL: &str = "/dbfs.files.v1.Files/Seal";

@@ -174,7 +174,7 @@ pub(crate) fn migrate(tables: &Connection, to: FeatureLevel) -> rusqlite::Result
 }
 
 /// As [`create`], then migrated to [`LATEST`].
-#[cfg(test)]
+#[cfg(any(test, feature = "measurements"))]
 pub(crate) fn create_latest(tables: &Connection) -> rusqlite::Result<()> {
     create(tables)?;
     (2..=LATEST.get()).try_for_each(|level| migrate(tables, FeatureLevel::new(level)))
