@@ -122,7 +122,7 @@ async fn a_directory_that_lost_its_identity_gets_no_new_one() {
     assert!(lab.disk().lose("identity"));
     let names = lab.disk().names();
     let (store, _) = lab.open_as(IDENTITY).await;
-    assert!(reason(&store).contains("no 'identity' file"), "{}", reason(&store));
+    assert!(reason(&store).contains("no DBFS 'identity' file"), "{}", reason(&store));
     assert_the_other_works(&store, 20).await;
     store.0.look_after_disks().await;
     assert_eq!(lab.disk().names(), names);

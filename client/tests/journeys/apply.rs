@@ -100,9 +100,9 @@ async fn what_cannot_be_done_is_refused_before_anything_changes() {
             "- {name: me, role: user}",
             2,
             "E_CONFIG",
-            "me: you apply the file as this user, who would be no administrator",
+            "me: you are logged in as this user, who would no longer be an administrator",
         ),
-        ("- {name: me, enabled: false}", 2, "E_CONFIG", "me: you apply the file as this user"),
+        ("- {name: me, enabled: false}", 2, "E_CONFIG", "me: you are logged in as this user"),
         ("buckets: [{name: eve}]", 2, "E_CONFIG", "eve: there is no such bucket"),
     ] {
         let file = user.write("installation.yaml", format!("{add}{more}\n").as_bytes());

@@ -59,8 +59,13 @@ async fn client_on_manual_time(fake: &Fake) -> (Client, ManualTime) {
 
 /// Runs `call` while `time` stands still. Fails if the call waits for that clock.
 async fn without_delay<T>(time: &ManualTime, call: impl Future<Output = T>) -> T {
+    advancing(time, Duration::ZERO, call).await
+}
+
+/// Runs `call`, and advances `time` by `step` at every poll interval.
+async fn advancing<T>(time: &ManualTime, step: Duration, call: impl Future<Output = T>) -> T {
     let wake_due_sleepers = eventually("the call to end", async || {
-        time.advance(Duration::ZERO);
+        time.advance(step);
         false
     });
     tokio::select! {
@@ -118,19 +123,26 @@ async fn a_group_without_a_quorum_is_given_up_once_and_for_all_calls_together() 
         settings.limits.give_up_after = Duration::from_millis(1_000);
         // The silent supernodes still accept connections.
         settings.limits.patient_give_up_after = settings.limits.give_up_after;
-        let client = fake.client_with(settings).await;
+        let (time, limit) = (ManualTime::default(), settings.limits.give_up_after);
+        settings.seams.clock = time.clock();
+        let client = without_delay(&time, fake.client_with(settings)).await;
         for call in ["whoami", "stat", "list users"] {
             for _ in 0..40 {
                 fake.world.script(call, fault.clone());
             }
         }
-        assert!(client.whoami().await.unwrap_err().kind().is_passing());
-        assert!(client.stat(&path("/me/x")).await.unwrap_err().kind().is_passing());
-        assert!(client.list_users().await.unwrap_err().kind().is_passing());
+        let step = Duration::from_millis(100);
+        assert!(advancing(&time, step, client.whoami()).await.unwrap_err().kind().is_passing());
+        // A call gives up early if its next wait would end after the deadline.
+        time.advance(limit);
+        // Only an attempt that gets no answer needs time to pass.
+        let step = if matches!(fault, Fault::Silence(_)) { step } else { Duration::ZERO };
+        assert!(advancing(&time, step, client.stat(&path("/me/x"))).await.unwrap_err().kind().is_passing());
+        assert!(advancing(&time, step, client.list_users()).await.unwrap_err().kind().is_passing());
         // The calls share one deadline, so the later ones do not retry.
         assert!(fake.world.count("stat") <= 1 && fake.world.count("list users") <= 1);
         // Calls that a single member can answer still succeed.
-        client.status().await.unwrap();
+        without_delay(&time, client.status()).await.unwrap();
     }
 }
 
