@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 pub struct Error {
     /// The text as given.
     pub text: String,
-    /// What is wrong, as the predicate of a sentence whose subject is `text`.
+    /// The problem, worded so that it follows `text` in the error message.
     pub reason: String,
     /// A suggested replacement; empty if none can be guessed.
     pub instead: String,

@@ -40,8 +40,8 @@ pub fn has_wildcard(text: &str) -> bool {
     false
 }
 
-/// The pattern of a search: a glob if the text has a wildcard, otherwise a substring of the name (with a slash: of
-/// the path).
+/// The pattern of a search. Text with a wildcard is a glob. Other text matches a substring of the name, or of the path
+/// if the text contains a slash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pattern(Form);
 

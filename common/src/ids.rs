@@ -251,9 +251,9 @@ pub struct AttemptId {
 }
 
 impl AttemptId {
-    /// Below every attempt that a leader plans.
+    /// Sorts before every attempt that a leader plans.
     pub const MIN: Self = Self { epoch: 0, sequence: 0 };
-    /// Above every attempt that a leader plans.
+    /// Sorts after every attempt that a leader plans.
     pub const MAX: Self = Self { epoch: u64::MAX, sequence: u64::MAX };
 
     /// The `sequence`-th attempt planned by the leader of `epoch`.

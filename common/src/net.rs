@@ -177,7 +177,7 @@ pub fn non_ephemeral_ports() -> RangeInclusive<u16> {
     beside(&outgoing.and_then(|text| range(&text)).unwrap_or(OUTGOING_USUAL))
 }
 
-/// The larger range below or above `outgoing`; all ports if neither range has 1000 ports.
+/// The larger of the two port ranges below and above `outgoing`; all of `PORTS` if both have fewer than 1000 ports.
 fn beside(outgoing: &RangeInclusive<u16>) -> RangeInclusive<u16> {
     let below = *PORTS.start()..=outgoing.start().saturating_sub(1);
     let above = outgoing.end().saturating_add(1)..=*PORTS.end();

@@ -152,7 +152,8 @@ mod tests {
     fn secrets_of_container_platforms_pass_and_open_files_do_not() {
         let file =
             FileAccess { is_directory: false, mode: 0o100_444, is_lent: false, is_read_only: true, is_in_memory: true };
-        // Docker's files for a process of root and of a user, and those of Kubernetes with and without an `fsGroup`.
+        // The modes that Docker uses for root and non-root processes, and that Kubernetes uses with and without an
+        // `fsGroup`.
         for mode in [0o444, 0o644, 0o440] {
             for is_lent in [false, true] {
                 assert!(!FileAccess { mode, is_lent, ..file }.is_exposed(), "{mode:o}");

@@ -115,8 +115,8 @@ impl Identity {
         Ok(Self { pem, chain: certificates, key: Arc::new(own), public_key, roots })
     }
 
-    /// Reads an identity that [`Identity::save`] wrote to the file `path`. It trusts the authority that this one
-    /// trusts.
+    /// Reads an identity that [`Identity::save`] wrote to the file `path`. The result trusts the same authority as
+    /// `self`.
     ///
     /// # Errors
     /// The file cannot be read, or holds no certificate or key.

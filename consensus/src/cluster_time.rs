@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use crate::state::Applied;
 
-/// The maximum advance of cluster time that is assumed for the time that this member was down.
+/// Cluster time is assumed to have advanced by at most this much while this member was down.
 const ABSENCE_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
 
 /// This member's knowledge of cluster time.

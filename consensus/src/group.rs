@@ -339,8 +339,8 @@ impl<M: Machine> Group<M> {
         order_execution::execute(&self.inner.proposer, self.watch(), node, order, dry_run).await
     }
 
-    /// For a member that is giving up its vote: the reason why its machine may not be switched off yet, or `None` if it
-    /// may. Only the leader knows this.
+    /// Returns the reason why the machine of a member that is giving up its vote must stay on, or `None` if it may be
+    /// switched off. Only the leader knows this.
     pub fn needed_because(&self, node: NodeId) -> Option<&'static str> {
         order_execution::needed_because(&self.inner.proposer, node)
     }

@@ -12,8 +12,8 @@ use common::units::ByteCount;
 
 use crate::fake::Fake;
 
-/// The size of each transfer. The promise covers 1.5 GiB; a fraction of that overflows any buffer that should not
-/// exist.
+/// The size of each transfer. The promise covers 1.5 GiB, but a fraction of that is enough to reveal unwanted
+/// buffering.
 const SIZE: u64 = 320 << 20;
 
 /// A reader of zeros, up to a length.

@@ -82,7 +82,8 @@ async fn streams_of_any_length_outlive_one_node_after_the_other() {
     }
 }
 
-/// The nodes answer no put of a chunk that was read back, so its bytes stay in the client's memory.
+/// The nodes delay their answers to the puts of chunks that were read back, so those chunks stay in the client's
+/// memory.
 #[tokio::test]
 async fn chunks_are_read_back_no_faster_than_they_are_stored() {
     const CHUNKS: usize = 9;
@@ -171,7 +172,7 @@ async fn a_stream_without_any_copy_left_fails_and_says_so() {
     assert_eq!((error.kind(), error.code()), (Kind::Retry, "E_COPIES_LOST"));
 }
 
-/// A cluster may abandon an upload that is silent for as long as a grant lives.
+/// A cluster may abandon an upload that has been silent for the lifetime of a grant.
 #[tokio::test]
 async fn an_idle_stream_sends_keep_alives_within_the_lifetime_of_a_grant() {
     let fake = Fake::start(1, 3).await;

@@ -92,7 +92,7 @@ async fn a_primary_that_dies_within_a_chunk_is_avoided() {
     assert!(progress.now().retries >= 1 && progress.now().bytes_moved > bytes.len() as u64);
 }
 
-/// A busy answer is no failure: the client waits for nodes that are busy more often than a chunk may fail.
+/// A busy answer does not count as a failure: the client keeps waiting even after more than `chunk_tries_max` of them.
 #[tokio::test]
 async fn nodes_that_are_busy_are_waited_for() {
     let fake = Fake::start(1, 3).await;
@@ -124,9 +124,9 @@ async fn nodes_that_stay_busy_are_given_up() {
     assert!(chain.contains("as the test asked"), "{chain}");
 }
 
-/// A cluster can be busy, for example, while a user with a quota has deleted files still on its disks or is sealing
-/// other large files. It also cannot validate tickets while no supernode answers. Transfers in progress wait longer for
-/// it than a single call does.
+/// Transfers in progress wait longer for a cluster than a single call does. A cluster can be busy, for example, while
+/// it still stores the deleted files of a user with a quota, or while that user is sealing other large files. It also
+/// cannot validate tickets while no supernode answers.
 #[tokio::test]
 async fn a_cluster_that_cannot_answer_now_is_waited_for() {
     let fake = Fake::start(1, 1).await;

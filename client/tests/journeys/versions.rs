@@ -25,8 +25,8 @@ fn range(first: usize, last: usize) -> DownloadOptions {
     DownloadOptions { range: Some(ByteRange::Between(first as u64, last as u64)), ..DownloadOptions::default() }
 }
 
-/// A range has no digest to compare. Only the check that the manifest still names the same chunk excludes other
-/// content.
+/// A range has no digest to compare. The only protection against other content is the check that the manifest still
+/// names the same chunk.
 #[tokio::test]
 async fn a_range_goes_on_only_with_the_chunk_it_began_with() {
     let fake = Fake::start(1, 2).await;
@@ -126,8 +126,8 @@ async fn a_download_stays_with_the_version_that_it_began_with() {
     assert!(std::fs::read(&target).unwrap() == bytes);
 }
 
-/// A part file has its bytes at their offsets in the file, a range begins at offset 0. Neither is reused for the
-/// other.
+/// The part file of a whole download stores bytes at their offsets in the file, but that of a range starts at offset 0.
+/// Neither is reused for the other kind of download.
 #[tokio::test]
 async fn a_range_takes_nothing_from_what_an_interrupted_download_left() {
     let fake = Fake::start(1, 2).await;

@@ -8,8 +8,8 @@
 //! | a read | fails | unchanged |
 //!
 //! A probe writes, syncs and reads back a test file. Invariant (P11): no probe clears a poisoned disk. After a failed
-//! fsync the kernel may have dropped the dirty pages, so that a second fsync succeeds and proves nothing. Only the
-//! recovery of a new process, which reads the medium, starts afresh.
+//! fsync the kernel may have dropped the dirty pages, so that a second fsync succeeds and proves nothing. Only a new
+//! process starts with a clean state, because its recovery reads the medium.
 
 use std::io;
 

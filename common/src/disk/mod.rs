@@ -357,7 +357,7 @@ impl DiskFile {
         let pending = self.file.sync();
         Box::pin(async move {
             let outcome = pending.await.map_err(|error| this.health.unsynced(&this.name, error));
-            // Another file's failure in the meantime casts doubt on this success too.
+            // If another file has failed in the meantime, this successful sync cannot be trusted either.
             outcome.and_then(|()| this.health.check())
         })
     }

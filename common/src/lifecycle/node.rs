@@ -3,8 +3,9 @@
 states! {
     /// One chunkserver in the cluster log.
     Node is "node" {
-        /// Returned after being dead: the leader reconciles its disks with the log before any copy counts. Read only as
-        /// a last resort; not chosen for new data. The leader admits it or declares it dead.
+        /// The node has returned after being declared dead. Its copies do not count until the leader has reconciled its
+        /// disks with the log. Read only as a last resort; not chosen for new data. The leader admits it or declares it
+        /// dead.
         Joining = 1 "joining",
         /// Read, written and chosen for new data. The leader may suspect it, and the operator may drain it.
         Live = 2 "live",

@@ -159,7 +159,7 @@ pub(super) fn write_file(path: &Path, content: &[u8], mode: u32) -> Result<(), E
 pub struct CertificateContent {
     /// The role that it proves.
     pub role: Role,
-    /// Host names and addresses that it is valid for besides.
+    /// The host names and addresses for which it is also valid.
     pub hosts: Vec<String>,
     /// When it becomes valid.
     pub valid_from: WallTime,
@@ -179,7 +179,7 @@ impl CertificateContent {
         Self { role, hosts: hosts.to_vec(), valid_from, valid_until }
     }
 
-    /// The same, valid for `lifetime` from `now` on.
+    /// Returns a copy that is valid for `lifetime`, starting at `now`.
     #[must_use]
     pub fn valid_for(self, lifetime: Duration, now: WallTime) -> Self {
         let lifetime = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
@@ -187,7 +187,7 @@ impl CertificateContent {
         Self { valid_from: now, valid_until: WallTime::from_millis(valid_until), ..self }
     }
 
-    /// The same, valid as long as before, from `now` on.
+    /// Returns a copy with the same lifetime, starting at `now`. A certificate that never expires is unchanged.
     #[must_use]
     pub fn renewed(self, now: WallTime) -> Self {
         if (self.valid_from, self.valid_until) == Self::ALWAYS {

@@ -51,8 +51,8 @@ pub(crate) async fn run(proposer: LogProposer) {
 }
 
 async fn begin(proposer: &LogProposer, term: u64) -> Result<(), Error> {
-    // Wait until this member has applied all earlier commits, because its first timestamp must be later than all of
-    // theirs.
+    // Wait until this member has applied all earlier commits, because its first timestamp must be later than the
+    // timestamps of those commits.
     let barrier = proposer.raft.ensure_linearizable(ReadPolicy::ReadIndex);
     match proposer.clock.timeout(proposer.timeout, barrier).await {
         Some(Ok(_)) => {}

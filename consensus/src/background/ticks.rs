@@ -1,5 +1,6 @@
-//! Disables openraft's timer on a member that hears from its leader, and on the leader, where this loop triggers the
-//! heartbeats instead. The timer ticks five times per heartbeat and would account for most of an idle member's work.
+//! Disables openraft's timer on followers that hear from their leader. Also disables it on the leader, where this loop
+//! triggers the heartbeats instead. The timer ticks five times per heartbeat and would account for most of an idle
+//! member's work.
 //!
 //! The leader of an idle group sends a heartbeat every `election_min / 2`, and followers check for leader contact at
 //! the same interval. A follower's timer is therefore running again at most 1.1 times `election_min` after the last

@@ -239,8 +239,8 @@ impl RaftLogStorage<Types> for LogStore {
             return Ok(());
         };
         self.shared.view.lock().committed = Some(committed);
-        // Not awaited; written with a later batch. Its only use is that a restarted member does not answer queries
-        // with an older state than before.
+        // The commit index is written with a later batch, and the write is not awaited. It is stored only so that a
+        // restarted member does not answer queries from an older state than before.
         let write = Write::Committed { committed: engine::log_id_out(&committed) };
         self.writes.send(write).await.map_err(|_| self.shared.gone())
     }

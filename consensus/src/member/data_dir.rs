@@ -123,7 +123,8 @@ impl DataDir {
         self.clear_mark()
     }
 
-    /// Returns the name of an unexpected file: one that a crash before the first identity was written cannot explain.
+    /// Returns the name of an unexpected file. Files that a crash can leave before the first identity is written are
+    /// expected.
     fn first_file(&self) -> Result<Option<String>, Error> {
         let unreadable = |error: io::Error| refusal(&self.path, format!("cannot be read: {error}"));
         for entry in std::fs::read_dir(&self.path).map_err(unreadable)? {

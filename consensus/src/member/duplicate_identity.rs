@@ -9,7 +9,7 @@
 //!
 //! An old copy lacks entries that the original has acknowledged. As a voter it could help to elect a leader without
 //! them. The leader therefore tells each starting member the last entry that this member is known to have stored. In
-//! addition, every member tells it whether its node has rejoined in the meantime (P1).
+//! addition, every member tells the starting process whether its node has since rejoined from another directory (P1).
 //!
 //! An outsider cannot use this check to lock a member out: a rival must have the member's key, as a copy does, and
 //! other reports count only if they come from members.

@@ -1,10 +1,11 @@
 //! Decides whether a new member may found the group. It asks all addresses in `join` first: a founder that lost its
 //! disk must not found a second group beside the existing one.
 //!
-//! Invariant: a process founds a group only if the process at each of these addresses reports that it belongs to none.
-//! A process reports this even while it is starting ([`common::net::reject_connections_until`]), so that seeds which
-//! all start for the first time do not wait for each other. If a group exists that is not reachable through `join`,
-//! `background/presence.rs` fails the founder of the second group as soon as it learns of the first.
+//! Invariant: a process founds a group only if the process at each of these addresses reports that it belongs to no
+//! group. A process reports this even while it is starting ([`common::net::reject_connections_until`]), so that seeds
+//! which all start for the first time do not wait for each other. If an existing group is not reachable through `join`,
+//! a second group may be founded. `background/presence.rs` then fails its founder as soon as the founder learns of the
+//! first group.
 
 use std::time::Duration;
 

@@ -56,8 +56,8 @@ fn plan(state: &mut State, asked: &PlanChunksRequest) -> Result<PlanChunksReply,
         let nodes: Vec<u64> = (1..=state.members.len() as u64).collect();
         let mut wanted: Vec<u64> = nodes.iter().copied().filter(|node| !chunk.avoid_nodes.contains(node)).collect();
         if wanted.len() < state.copies {
-            // As the real leader: the first chunk that cannot be planned ends the list. It is an error only if the
-            // list is empty.
+            // Like the real leader, ends the list at the first chunk that cannot be planned. Returns an error only if
+            // the list is empty.
             if plans.is_empty() {
                 let message = "too few nodes can take a chunk";
                 return Err(RpcError::new(Kind::Retry, "E_NOT_ENOUGH_NODES", message));

@@ -46,7 +46,7 @@ impl Drop for Fake {
 }
 
 impl Fake {
-    /// Starts `supernodes` supernodes and one cluster of `nodes` nodes. The first of each leads.
+    /// Starts `supernodes` supernodes and one cluster of `nodes` nodes. The first member of each group is its leader.
     pub(crate) async fn start(supernodes: usize, nodes: usize) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let authority = Authority::open_or_create(directory.path()).unwrap();

@@ -55,9 +55,9 @@ pub(crate) struct State {
     /// The planned length of each attempt, if the client gave one.
     pub(crate) lengths: BTreeMap<AttemptId, u64>,
     pub(crate) copies: usize,
-    /// The nodes that lose all chunks just before each of the next seals.
+    /// One entry per upcoming seal: the nodes that lose all their chunks just before that seal.
     pub(crate) wipe_before_seal: VecDeque<Vec<usize>>,
-    /// The names layer publishes only after the outcome was requested this often.
+    /// How many times the outcome must be requested before the names layer publishes.
     pub(crate) publish_after_asked: u32,
     /// How many repeatable sessions are lost just before publication.
     pub(crate) sessions_lost: u32,
@@ -180,7 +180,7 @@ impl World {
         self.state().calls.iter().filter(|seen| **seen == call).count()
     }
 
-    /// Records `call`, and plays the next fault for it or runs `work`.
+    /// Records `call`. Injects the next fault queued for it, or else runs `work`.
     pub(crate) async fn answer<T>(
         &self,
         call: &'static str,

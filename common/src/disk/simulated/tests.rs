@@ -158,7 +158,7 @@ async fn no_later_sync_saves_what_a_failed_one_gave_up() {
         assert_eq!(read(OpenMode::ReadDirect).await, 1);
         simulated.refuse_direct_io();
         assert_eq!(read(OpenMode::ReadDirect).await, 2);
-        // Only writing the content again does.
+        // The content reaches the medium only if it is written again.
         let cached = disk.open("a", OpenMode::Update).await.unwrap();
         assert!(!cached.reads_medium());
         cached.write(0, pages(2, 8)).await.unwrap();
