@@ -36,8 +36,8 @@ pub struct Settings {
     /// Control addresses (`host:port`) of possible members. They are needed to join, and to find the group after the
     /// addresses of all members have changed. This member's own address may be in the list.
     pub join: Vec<String>,
-    /// Whether to found the group if the directory is empty and the processes at all other addresses in `join` say that
-    /// they belong to none. Ignored if the directory holds a member already.
+    /// Whether this process may found the group. It does so only if the directory is empty and the processes at all
+    /// other addresses in `join` report that they belong to no group. Ignored if the directory already holds a member.
     pub found: bool,
     /// Number of voters: 1, 3 or 5. Further members are learners, and replace voters that stay unreachable.
     pub voters: usize,
@@ -73,8 +73,8 @@ common::settings! {
         pub idle_after: Duration = Duration::from_secs(10),
         /// Time after which a proposal fails with [`Error::OutcomeUnknown`].
         pub propose_timeout: Duration = Duration::from_secs(10),
-        /// How long a linearizable read waits for a confirmed read index, and then again until this member has applied
-        /// it.
+        /// The time limit for each of the two waits of a linearizable read: for a confirmed read index, and for this
+        /// member to apply the log up to that index.
         pub read_timeout: Duration = Duration::from_secs(5),
         /// Time after which a running query is interrupted.
         pub query_timeout: Duration = Duration::from_secs(10),
@@ -110,8 +110,8 @@ common::settings! {
         pub readers: usize = 4,
         /// The maximum number of concurrent scans, in addition to `readers`.
         pub scanners: usize = 3,
-        /// Length of the state machine's SQLite write-ahead log beyond which new queries wait for a moment, so that
-        /// SQLite can reset it.
+        /// If the state machine's SQLite write-ahead log is longer than this, new queries wait briefly so that SQLite
+        /// can reset it.
         pub wal_bytes_max: u64 = 64 << 20,
         /// Bytes of recent log entries cached in memory.
         pub log_cache_bytes: usize = 32 << 20,
@@ -121,8 +121,8 @@ common::settings! {
         pub snapshot_bytes: u64 = 64 << 20,
         /// Log entries kept for members that lag. A member that lags further receives a snapshot.
         pub log_keep_entries: u64 = 20_000,
-        /// Bytes of log kept for members that lag. Beyond them entries are purged even if `log_keep_entries` would keep
-        /// them.
+        /// Bytes of log kept for members that lag. Entries beyond this limit are purged even if `log_keep_entries`
+        /// would keep them.
         pub log_keep_bytes: u64 = 256 << 20,
         /// The maximum number of active members. The group also keeps the records of up to this many deactivated
         /// members.

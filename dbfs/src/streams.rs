@@ -1,5 +1,5 @@
-//! Detects standard streams that were closed when this process started (`<&-`, `>&-`), as some daemons and schedulers
-//! do.
+//! Detects standard streams that were already closed when this process started (`<&-`, `>&-`). Some daemons and
+//! schedulers start processes that way.
 //!
 //! The standard library opens `/dev/null` in their place before `main`. An upload from stdin would then store an
 //! empty file, and a download to stdout would lose every byte, both with exit code 0. So this check runs before the

@@ -112,7 +112,7 @@ fn damaged_page(connection: &Connection) -> rusqlite::Result<Option<String>> {
 }
 
 fn lacks_row(error: &rusqlite::Error) -> bool {
-    // A generic error of SQLite: the table does not exist.
+    // SQLite reports a missing table with its generic error code.
     let no_table = error.sqlite_error().is_some_and(|error| error.extended_code == ffi::SQLITE_ERROR);
     no_table || matches!(error, rusqlite::Error::QueryReturnedNoRows)
 }

@@ -100,7 +100,8 @@ async fn record(proposer: &LogProposer, node: NodeId, policy: VotePolicy) -> Res
     proposer.commit(Kind::SetVotePolicy(set)).await.map(drop)
 }
 
-/// Adds `key` to the committed keys of `member`. Its next join or start removes the keys that it does not have.
+/// Adds `key` to the committed keys of `member`. When the member next joins or starts, the keys that it does not have
+/// are removed.
 async fn accept_key(proposer: &LogProposer, member: &Member, key: Digest) -> Result<(), Error> {
     let mut record = member.record.clone();
     record.public_keys.push(key);
@@ -127,8 +128,8 @@ fn leading_for(proposer: &LogProposer) -> Duration {
     proposer.member_view.timekeeper.leading_for().unwrap_or_default()
 }
 
-/// Returns why the machine of `node`, which is giving up its vote, may not be switched off yet, or `None` if it may.
-/// Only the leader knows this.
+/// `node` is giving up its vote. Returns why its machine may not be switched off yet, or `None` if it may. Only the
+/// leader knows this.
 pub(crate) fn needed_because(proposer: &LogProposer, node: NodeId) -> Option<&'static str> {
     let view = voters::collect_view(proposer, leading_for(proposer), None);
     order_validation::needed_because(&view, &proposer.member_view.targets, node.get())

@@ -30,7 +30,8 @@ pub(crate) struct OwnKey {
     /// The key that this process used at startup. Connections made with it may still be open.
     first: Digest,
     path: PathBuf,
-    /// Whether the key file is up to date. It is if, at startup, it held this identity or a different key.
+    /// Whether the key file needs no update: at startup it held either the current key and certificate, or a different
+    /// key.
     is_kept: bool,
     /// The key in the file, which the next start will use. It must stay committed until the file holds another key.
     kept: Mutex<Digest>,

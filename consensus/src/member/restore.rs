@@ -29,8 +29,9 @@ pub struct Restored {
     pub replaced: Option<NodeId>,
 }
 
-/// Assigns the directory in `settings` to member `node` of the group `cluster`, which has lost its own directory. With
-/// `dry_run`, only checks that this is possible. The next start rejoins under the old id and fetches the group's data.
+/// Assigns the directory in `settings` to member `node` of the group `cluster`, after that member has lost its own
+/// directory. With `dry_run`, only checks that this is possible. The next start rejoins under the old id and fetches
+/// the group's data.
 ///
 /// # Errors
 /// [`Error::Retry`] if too few other members respond, because the data cannot be fetched without them.

@@ -142,7 +142,7 @@ fn find_loss(directory: &DataDir, identity: &Identity) -> io::Result<Option<Stri
 }
 
 /// Rejoins the group as the same member, and removes the log and the tables once the group no longer relies on them. If
-/// the process crashes in between, the next start finds them damaged or missing.
+/// the process crashes between the two steps, the next start finds the log and the tables damaged or missing.
 async fn join_again(
     settings: &Settings,
     seed: &Seed,

@@ -4,14 +4,14 @@
 //! wanted, or replaces a voter that stays unreachable. A learner that stays unreachable is set aside: it receives no
 //! log until it announces itself again. After a while the group forgets its record.
 //!
-//! A leaving member hands over its leadership, and its vote if another member can take it. A retired member loses its
-//! vote as soon as the others have a quorum without it, and is then removed permanently. A learner that an
-//! administrator prefers as a voter replaces a voter that is not preferred. `order_validation.rs` validates such
-//! orders.
+//! A leaving member hands over its leadership. It also hands over its vote if another member can take it. A retired
+//! member loses its vote as soon as the others have a quorum without it, and is then removed permanently. If an
+//! administrator prefers a learner as a voter, that learner replaces a voter that is not preferred.
+//! `order_validation.rs` validates such orders.
 //!
-//! Invariant: if a change of voters is interrupted, the next leader completes it to the configuration that the change
-//! was meant to reach (openraft's `voter_ids()` returns the union of the old and the new one). Surplus voters lose
-//! their vote, unreachable ones first.
+//! Invariant: if a change of voters is interrupted, the next leader completes it with the intended configuration
+//! (openraft's `voter_ids()` returns the union of the old and the new one). Surplus voters lose their vote, unreachable
+//! ones first.
 
 pub(crate) mod member_view;
 pub(crate) mod order_validation;
@@ -43,7 +43,7 @@ pub(crate) struct View {
     /// Members that have the whole log, or nearly.
     pub(crate) caught_up: BTreeSet<u64>,
     pub(crate) departures: Departures,
-    /// Members that an administrator wants to vote.
+    /// Members that an administrator prefers as voters.
     pub(crate) preferred: BTreeSet<u64>,
 }
 

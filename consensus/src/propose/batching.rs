@@ -33,7 +33,8 @@ impl Plug {
     /// Runs `proposing`, and holds the plug until it first yields.
     pub(crate) async fn during<F: Future>(&self, proposing: F) -> F::Output {
         let mut proposing = pin!(proposing);
-        // Fails if an entry is already waiting for the plug, so that a stream of callers cannot delay it forever.
+        // `try_read` fails if an entry is already waiting for the plug, so a stream of callers cannot delay that entry
+        // forever.
         let plugged = self.0.try_read();
         let first = futures::poll!(&mut proposing);
         drop(plugged);

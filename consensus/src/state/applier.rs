@@ -168,7 +168,7 @@ impl<M: Machine> Applier<M> {
             }
             next = jobs.blocking_recv();
         }
-        // A commit that is requested from now on is the next one, not this one.
+        // From now on, a request for a commit refers to the next commit, not this one.
         shared.asked.store(false, Ordering::SeqCst);
         let membership = batch.membership_changed;
         let shown = self.position.applied.map(|applied| applied.index);

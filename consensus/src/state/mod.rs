@@ -141,7 +141,8 @@ impl StateMachine {
 
     /// Pins the current state for a snapshot; `None` if nothing was applied yet.
     ///
-    /// Fsyncs it afterwards: openraft purges the log up to any snapshot that it has built, or was given at its start.
+    /// Fsyncs the state after pinning it, because openraft purges the log up to any snapshot that it has built or
+    /// received at startup.
     async fn pin(&self) -> io::Result<Option<Arc<Outgoing>>> {
         self.shared.flush_applied().await?;
         let shared = Arc::clone(&self.shared);

@@ -1,4 +1,4 @@
-//! Snapshots that are being sent to members which need log entries that were already purged.
+//! Snapshots that are being sent. A member receives one if the log entries that it needs were already purged.
 //!
 //! Invariants:
 //! - Members that need a snapshot at the same time receive the same copy. A member whose transfer broke off is

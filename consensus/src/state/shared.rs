@@ -28,7 +28,7 @@ pub(crate) struct Shared {
     pub(crate) position: watch::Sender<Applied>,
     /// The index up to which SQLite has committed, and up to which queries see entries; `None` before the first entry.
     pub(super) visible: watch::Sender<Option<u64>>,
-    /// Whether a commit was requested that has not begun.
+    /// Whether a commit has been requested but has not begun yet.
     pub(super) asked: AtomicBool,
     /// Number of transactions begun.
     pub(super) opened: watch::Sender<u64>,

@@ -20,7 +20,7 @@ use crate::state::member_row::MemberRow;
 const MEMBERS_PER_KEY_MAX: usize = 8;
 /// The `active` column of a member that was retired.
 const RETIRED: i64 = 3;
-/// Forgotten members whose keys are kept.
+/// The maximum number of forgotten members whose keys are kept.
 const FORGOTTEN_MAX: u32 = 1000;
 
 /// Loads the position and the membership; `None` in a new file.

@@ -298,7 +298,8 @@ async fn the_current_snapshot_is_durable() {
     assert_eq!(bench.durable.load(Ordering::SeqCst), 3);
 }
 
-/// Replaces each file in turn by one that cannot be synced: code that does not sync it would not fail.
+/// Replaces each file in turn with one that cannot be synced, so a call that still succeeds has skipped that file's
+/// fsync.
 #[tokio::test]
 async fn only_what_both_files_of_the_tables_have_synced_is_durable() {
     for name in ["state-1.db-wal", "state-1.db"] {

@@ -263,9 +263,9 @@ async fn feed(
     }
 }
 
-/// Delays requests that carry only a new commit index: the next entries carry it too, and openraft sends one request
-/// for each step. If another request follows within [`COMMIT_DELAY`], the delayed one is dropped, as if it were lost:
-/// the reply to a later request covers it.
+/// Delays requests that carry only a new commit index. openraft sends one each time the index advances, but the next
+/// request with entries carries the index too. If another request follows within [`COMMIT_DELAY`], the delayed one is
+/// dropped as if it were lost, because the reply to a later request covers it.
 fn delay_commit_only_requests(
     input: BoxStream<'static, AppendEntriesRequest<Types>>,
     clock: Clock,

@@ -1,9 +1,9 @@
 //! Verifies that a member which claims to be the leader was elected (P7).
 //!
-//! openraft accepts any leader with a higher term. But a real leader has the votes of a majority, and the term of a
-//! member's vote never decreases: a voter whose last vote has a lower term has not voted for that leader. A member that
-//! did not vote for the leader therefore asks the other voters. If those that may have voted for the leader are not a
-//! majority, it was not elected.
+//! openraft accepts any leader with a higher term, but a real leader has the votes of a majority. The term of a
+//! member's vote never decreases, so a voter whose last vote has a lower term cannot have voted for that leader. A
+//! member that did not vote for the leader therefore asks the other voters. If those that may have voted for the leader
+//! are not a majority, it was not elected.
 //!
 //! Voters that do not respond count as votes for the leader, so that a bare majority can still make progress. A member
 //! that has not heard from a leader for a while skips the check, because its list of voters may be outdated.

@@ -1,8 +1,8 @@
 //! The public keys of each member.
 //!
 //! The committed member records are authoritative. A member that lags behind, or has no records yet, may not know the
-//! current leader. It then also trusts the reports of others ([`MemberKeys::learn_members`]): those of known voters or,
-//! if too few of them respond, those of all processes that it asks. It ignores the reports once it has caught up.
+//! current leader. It then also trusts the reports of known voters ([`MemberKeys::learn_members`]). If too few of them
+//! respond, it trusts the reports of all processes that it asks. It ignores the reports once it has caught up.
 //!
 //! After a power cut the records may be older than the log. A member therefore also trusts the keys in its own log
 //! ([`MemberKeys::read_log`]). Otherwise the voters might not recognize each other, and none could be elected to commit
@@ -130,8 +130,8 @@ impl MemberKeys {
     }
 
     /// Returns the replies in `found` that can be trusted: those of known voters, if they form a majority together with
-    /// this member. Otherwise all replies are trusted. A minority may have missed a member's key change, and could then
-    /// neither elect a leader without that member nor accept it as the leader.
+    /// this member. Otherwise all replies are trusted, because a minority may have missed a member's key change. That
+    /// minority could then neither elect a leader without that member nor accept that member as the leader.
     fn trusted_replies<'a>(&self, found: &[&'a Described]) -> Vec<&'a Described> {
         let is_known = |said: &Described| {
             self.is_committed(said.reply.node, said.public_key) && self.votes_as_applied(said.reply.node)

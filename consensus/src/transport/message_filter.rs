@@ -204,7 +204,8 @@ impl MessageFilter {
         }
     }
 
-    /// Refuses the message with `vote` if `checked`, the result of checking its log positions, is an error.
+    /// `checked` is the result of checking a message's log positions. If it is an error, refuses the message, whose
+    /// vote is `vote`.
     pub(crate) fn pass(&self, vote: &Vote, caller: &Caller, checked: Result<(), String>) -> Result<(), Status> {
         checked.or_else(|reason| self.refuse(vote.leader_id.voted_for, caller, &reason))
     }
@@ -259,7 +260,7 @@ impl RefusalLog {
         Self { clock, group, told: Mutex::default() }
     }
 
-    /// Logs that a message was refused from the process at `from`, which claims to be member `node`. `is_certain` is
+    /// Logs the refusal of a message from the process at `from`, which claims to be member `node`. `is_certain` is
     /// false if a lagging member could explain the refusal.
     pub(crate) fn raise(&self, node: u64, from: &str, reason: &str, is_certain: bool) {
         let now = self.clock.now();

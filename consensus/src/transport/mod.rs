@@ -1,8 +1,9 @@
 //! The transport between members: `raft.proto` over mutual TLS.
 //!
 //! Invariant: every message names the protocol version, the kind of group, the group, the target node and its sender.
-//! The receiver refuses it if one of them does not match. It refuses a process whose certificate has another role
-//! before it reads the message, and one that lacks the key of the member that it names (`message_filter.rs`).
+//! The receiver refuses the message if one of them does not match. If the sender's certificate has another role, the
+//! receiver refuses the message without reading it. It also refuses a sender that lacks the key of the member it claims
+//! to be (`message_filter.rs`).
 //!
 //! Read `wire.rs` for the conversions, `peers.rs` for the addresses of members, `client.rs` for the calls that
 //! openraft makes, and `service.rs` for the server side.

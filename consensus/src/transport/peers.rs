@@ -67,7 +67,7 @@ struct Known {
 
 struct AddressHint {
     address: String,
-    /// The recorded address at that time. If the record changes, the hint is void.
+    /// The member's recorded address when the hint was made. If the record changes, the hint is void.
     instead_of: Option<String>,
 }
 

@@ -22,7 +22,7 @@ const FIRST_TERM_MAX: u64 = 1 << 48;
 const ENTRIES_PER_SECOND_MAX: u64 = 100_000;
 /// Log entries by which the group may be ahead of a member that was away for long: decades of entries.
 const ENTRIES_AHEAD_MAX: u64 = 1 << 40;
-/// A member that has heard no leader for longer may lag behind the group.
+/// A member that has not heard from a leader for longer than this may lag behind the group.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) struct PlausibleProgress {

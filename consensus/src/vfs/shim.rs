@@ -50,8 +50,8 @@ struct ShimFile {
 struct SpaceSource {
     /// The file's name. SQLite keeps it valid until it closes the file.
     name: ffi::sqlite3_filename,
-    /// Whether the file may take space from the ballast. Only write-ahead logs and their databases may. A snapshot copy
-    /// has no write-ahead log, so it may not.
+    /// Whether the file may take space from the ballast. This is true only for write-ahead logs and their databases,
+    /// and therefore not for a snapshot copy, which has no write-ahead log.
     may_take: bool,
 }
 

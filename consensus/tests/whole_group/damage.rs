@@ -27,7 +27,7 @@ fn is_voter(nodes: &[Node], at: usize, id: common::ids::NodeId) -> bool {
     nodes[at].group().status().member(id).is_some_and(|member| member.voter)
 }
 
-/// What is lost, and how.
+/// The name of a data loss, and the function that causes it.
 type Loss = (&'static str, fn(&Path));
 
 /// Damages every page of a database from its middle on.
@@ -263,7 +263,7 @@ async fn a_backup_that_starts_while_nobody_leads_elects_no_leader_that_lacks_ent
     assert!(times(nodes[restored].group(), "k").await > 0);
 }
 
-/// Without a quorum the group cannot remove the member, which is what invalidates its old votes.
+/// The member's old votes become invalid only when the group removes it, and that needs a quorum.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_member_waits_for_a_quorum_and_keeps_what_it_has() {
     let (_installation, mut nodes) = cluster(3, |settings: &mut Settings| {

@@ -243,7 +243,7 @@ async fn a_founder_that_lost_its_disk_founds_nothing_while_the_others_are_away()
     founder.settings.join = addresses;
     let waiting = tokio::time::timeout(Duration::from_secs(3), founder.try_start());
     assert!(waiting.await.is_err(), "it founded although nobody answered");
-    // One of them is not enough either: it has no leader.
+    // The founder also waits if only one other member runs, because that member has no leader.
     others[0].start().await;
     let waiting = tokio::time::timeout(Duration::from_secs(3), founder.try_start());
     assert!(waiting.await.is_err(), "it founded although one belongs to a group");

@@ -55,7 +55,7 @@ async fn readers_that_overlap_do_not_let_the_write_ahead_log_grow() {
     let group = nodes[0].group().clone();
     let over = Arc::new(AtomicBool::new(false));
     let mut readers = Vec::new();
-    // At any time one of them has a snapshot open. One slot stays free for the query of this test.
+    // At any time, one of these readers has a snapshot open. One slot stays free for the query of this test.
     for _ in 0..3 {
         let (group, over) = (group.clone(), Arc::clone(&over));
         readers.push(tokio::spawn(async move {

@@ -179,7 +179,7 @@ async fn a_power_cut_of_all_after_a_purge_loses_nothing_acknowledged() {
     for task in tasks {
         task.await.unwrap();
     }
-    // The logs are durable up to their ends. Each state machine is as old as the purge of its log allows.
+    // The logs are fully durable. Each state machine is the oldest one that its purged log can still bring up to date.
     let mut old = 0;
     for (node, purged) in nodes.iter_mut().zip(purged) {
         let (from, image) = (node.directory(), image(node));
@@ -265,7 +265,8 @@ async fn a_leader_cut_off_does_no_harm() {
     nodes[at].group().propose(set("k")).await.unwrap();
     let old = nodes[at].group().status().epoch.unwrap();
     cuts.isolate(&addresses[at], addresses.iter().filter(|address| **address != addresses[at]));
-    // A command that the isolated leader accepts at first may be applied or not, but it must not be acknowledged.
+    // The isolated leader may still accept a command. That command may or may not be applied, but it must not be
+    // acknowledged.
     let doubtful = nodes[at].group().propose(set("doubtful")).await;
     assert!(doubtful.is_err(), "{doubtful:?}");
     eventually("it knows that its leadership is not in force", async || nodes[at].group().status().epoch.is_none())

@@ -173,8 +173,8 @@ async fn no_certificate_of_a_group_ends_it() {
     assert!(after.members.iter().all(|member| member.control != "127.0.0.1:1"));
 }
 
-/// A voter claims to be the leader of the next term, and that its election may interrupt the current leader. No member
-/// has voted for it.
+/// A voter claims that it is the leader of the next term and that its election may interrupt the current leader. No
+/// member has voted for it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_voter_leads_without_an_election() {
     let (_installation, nodes) = cluster(3, |_| {}).await;

@@ -33,7 +33,7 @@ pub(super) struct Included {
 #[derive(Debug, Serialize)]
 pub(super) struct Missing {
     pub(super) name: String,
-    /// One sentence.
+    /// Why the file is missing, in one sentence.
     pub(super) reason: String,
 }
 

@@ -85,7 +85,7 @@ fn own_name() -> OsString {
 }
 
 impl LocalProcesses {
-    /// `running`: the processes of `home` that run already.
+    /// `running` lists the processes of `home` that are already running.
     pub(crate) fn new(home: InstallationDir, running: Running) -> Self {
         Self { home, running, children: BTreeMap::new() }
     }
@@ -141,7 +141,7 @@ impl LocalProcesses {
         self.running.save(&self.home.running())
     }
 
-    /// Returns the processes that ended since the last call: children, and processes that ran before.
+    /// Returns the processes that ended since the last call, both children and processes that were found running.
     pub(crate) fn ended(&mut self) -> Vec<Ended> {
         let mut ended = Vec::new();
         for (name, child) in &mut self.children {
@@ -192,7 +192,7 @@ impl LocalProcesses {
         self.end(&all, clock).await;
     }
 
-    /// Stops only the children; processes that ran before keep running.
+    /// Stops only the children, not the processes that were found running.
     pub(crate) async fn stop_children(mut self, clock: &Clock) {
         let (own, before) = std::mem::take(&mut self.running.processes)
             .into_iter()

@@ -110,8 +110,9 @@ impl Running {
         }
     }
 
-    /// Returns which processes of `configs` (name and configuration file of each) run. Reads the file at `path`, and
-    /// then the command lines of all processes, since the file may be missing, damaged or out of date.
+    /// Returns the running processes among `configs`, which holds the name and configuration file of each. Reads the
+    /// file at `path`, and then the command lines of all processes, since the file may be missing, damaged or out of
+    /// date.
     pub(crate) fn find(path: &Path, configs: &BTreeMap<String, PathBuf>) -> Self {
         let mut running = Self::load(path);
         running.processes.retain(|name, _| configs.contains_key(name));

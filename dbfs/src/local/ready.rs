@@ -18,14 +18,14 @@ use super::start_status::{Row, StartStatus};
 const READY_TIMEOUT: Duration = Duration::from_secs(90);
 /// If a process is missing, stop waiting once the status of the others has been stable for this long.
 const UNCHANGED_AFTER: Duration = Duration::from_secs(8);
-/// If the password is wrong and the status cannot be read, how long to watch for processes that end early.
+/// How long to watch for processes that end early when a wrong password prevents reading the status.
 const LOCKED_OUT_AFTER: Duration = Duration::from_secs(3);
 /// A process that fails at start-up exits within this time.
 const EARLY_EXIT_WINDOW: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(150);
 /// The timeout of one request: a process that is still starting does not answer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// An older cluster report may be left over from the previous run.
+/// A cluster report older than this may be left over from the previous run.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// The first administrator of a local installation.
@@ -190,7 +190,7 @@ async fn log_in(
     }
 }
 
-/// The rows to show for `status`; `None`: the supernodes have not answered yet.
+/// The rows to show for `status`, which is `None` if the supernodes have not answered yet.
 fn rows(plan: &Plan, status: Option<&Installation>) -> Vec<Row> {
     let supernodes = plan.supernodes.iter().map(|process| {
         let names = status.map(|status| &status.names);

@@ -30,7 +30,7 @@ pub(super) fn edit(text: &str, old: &[DirectoryConfig], new: &[DirectoryConfig])
     candidates.find(|text| common::config::parse::<Config>(text).is_ok_and(|found| found == wanted))
 }
 
-/// Returns one candidate text for each possible end of the list that starts `tail`, nearest end first.
+/// `tail` begins with the list. Returns one candidate text for each position at which the list may end, nearest first.
 fn candidates(head: &str, tail: &str, entries: &[String]) -> Vec<String> {
     let (list, ends): (String, Vec<usize>) = if tail.trim_start().starts_with('[') {
         (format!(" [{}]", entries.join(", ")), tail.match_indices(']').map(|(at, _)| at + 1).collect())

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use common::time::Clock;
 
-/// How many times per limit a wait checks for activity.
+/// How many times a wait checks for activity within its time limit.
 const CHECKS_PER_LIMIT: u32 = 8;
 
 /// The bytes that one connection has moved so far. Clones share the counters.

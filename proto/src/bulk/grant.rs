@@ -143,8 +143,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// What the caller can do: request a new grant for an expired one; retry after an unknown key, which arrives with
-    /// the node's next heartbeat.
+    /// What the caller can do. If the grant has expired, request a new one. If the key is unknown, retry: the key
+    /// arrives with the node's next heartbeat.
     pub const fn kind(self) -> Kind {
         match self {
             Error::Invalid | Error::Revoked => Kind::Denied,

@@ -340,8 +340,8 @@ pub fn running(nodes: &[Node]) -> Vec<&Group<Counters>> {
     running.map(Node::group).collect()
 }
 
-/// Repeats `read` while it asks for that, as callers do: a member that has just started may not have heard of a leader
-/// yet.
+/// Repeats `read` while it returns `Error::Retry`, as real callers do: a member that has just started may not have
+/// heard from a leader yet.
 pub async fn retry_read<T>(read: impl AsyncFn() -> Result<T, Error>) -> T {
     eventually("a read", async || match read().await {
         Err(error @ Error::Retry { .. }) => Err(error),

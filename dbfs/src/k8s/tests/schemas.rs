@@ -1,5 +1,5 @@
-//! Checks all objects against the schemas of every version of Kubernetes that docs/install/kubernetes.md names. They
-//! allow no unknown field.
+//! Checks all objects against the schemas of every version of Kubernetes that docs/install/kubernetes.md names. The
+//! schemas allow no unknown field.
 
 use std::collections::BTreeMap;
 use std::process::Command;

@@ -229,7 +229,7 @@ async fn a_writer_believes_only_a_receipt_for_what_it_sent() {
     }
 }
 
-/// For example the answer to an aborted put, which the node sent before it received the abort.
+/// A late answer occurs, for example, if the node answers a put before it receives the abort of that put.
 #[tokio::test]
 async fn a_late_answer_is_not_taken_for_that_of_the_next_request() {
     let (mut connection, mut node) = connect();
