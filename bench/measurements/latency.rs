@@ -162,8 +162,8 @@ fn humble() -> Runtime {
     builder.build().unwrap()
 }
 
-/// The baseline: keeps the flood's threads busy without sending requests. A server thread that wakes up waits
-/// milliseconds for a busy thread to leave the CPU, a delay that remote callers would not cause.
+/// The baseline: keeps the flood's threads busy without sending requests. A server thread that wakes up must wait
+/// milliseconds for a busy thread to leave the CPU. Remote callers would not cause this delay.
 fn idlers() -> Crowd {
     crowd("nobody", THREADS, |_| {
         Box::pin(async {

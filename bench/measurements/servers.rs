@@ -60,7 +60,7 @@ pub(crate) async fn how_long_lost_redundancy_takes_to_return() {
     }
 }
 
-/// A node with thousands of small records is killed.
+/// Kills a node that stores thousands of small records.
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 pub(crate) async fn how_fast_small_records_are_copied() {
     const FILES: usize = 10_000;

@@ -244,7 +244,7 @@ mod tests {
         let task =
             Task { workload: Workload::Small, action: Action::Stat, size: ByteCount::new(0), names: None, at_once: 1 };
         let mut results = Results::default();
-        // The machine becomes slower from round to round, and both stores with it.
+        // The machine and both stores become slower from round to round.
         for results_of_round in [900, 300, 90] {
             for (store, part) in [(0, 1), (1, 3)] {
                 let sample = Sample {

@@ -265,7 +265,7 @@ fn renamed(files: &Files, number: u64) -> (String, String) {
     (files.path(file, turn), files.path(file, turn + 1))
 }
 
-/// Four digits that some names contain.
+/// Returns a four-digit string that occurs in some file names.
 fn digits(file: u64) -> String {
     format!("{:04}", file % 10_000)
 }

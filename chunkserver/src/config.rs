@@ -151,8 +151,8 @@ common::settings! {
         pub seals_waiting_max: u32 = 1024,
         /// Uploads open in this cluster at the same time.
         pub uploads_open_max: u64 = 100_000,
-        /// Bytes that a user with a quota may have in unfinished uploads, beyond twice the quota. For a user without a
-        /// quota: bytes of retried chunks, beyond a quarter of the free space.
+        /// Bytes that a user with a quota may have in unfinished uploads, in addition to twice the quota. A user
+        /// without a quota may have this many bytes of retried chunks, in addition to a quarter of the free space.
         pub quota_spare_bytes: ByteCount = ByteCount::mib(8),
         /// Memory for cached manifests. Manifests are immutable, so the cache is never stale.
         pub manifest_cache_bytes_max: ByteCount = ByteCount::mib(64),
@@ -161,9 +161,9 @@ common::settings! {
         pub control_threads: u32 = 2,
         /// Threads for the data plane.
         pub data_threads: u32 = 2,
-        /// Kept free under `data_dir`, so that deletions can still be recorded when the disk is full. If any voter has
-        /// less, the cluster accepts no uploads. A chunk directory on the same file system keeps this much free in
-        /// addition.
+        /// Space kept free under `data_dir`, so that deletions can still be recorded when the disk is full. If any
+        /// voter has less free space, the cluster accepts no uploads. A chunk directory on the same file system adds
+        /// this amount to its own reserve.
         pub disk_reserve_bytes: ByteCount = ByteCount::mib(256),
     }
 }

@@ -48,7 +48,8 @@ pub(crate) struct Leadership {
     attempts: Mutex<BTreeMap<UserId, u64>>,
     /// Guards the last report of each node.
     nodes: Mutex<BTreeMap<NodeId, NodeReport>>,
-    /// Guards the nodes whose identity a refused second process claimed, until the node is informed.
+    /// Guards the nodes whose identity was claimed by a second process, which was refused. A node stays listed until it
+    /// has been informed.
     rivals: Mutex<BTreeSet<NodeId>>,
     pub(crate) uploads: KnownUploads,
     pub(crate) repairs: Repairs,
@@ -128,7 +129,7 @@ impl NodeReport {
 }
 
 impl Leadership {
-    /// For an epoch that begins while the tables have rows of uploads up to `rows_up_to`.
+    /// Creates the state for a new epoch. The tables may already have rows for uploads up to `rows_up_to`.
     pub(crate) fn new(
         epoch: Epoch,
         since: Instant,
@@ -196,7 +197,8 @@ impl Leadership {
             return Heartbeat::Rival;
         }
         if restarted {
-            // The refused rival was this restarted process, seen before its predecessor had timed out.
+            // The process that was refused as a duplicate was this one: it had restarted before its predecessor timed
+            // out.
             self.rivals.lock().remove(&node);
         }
         let before = nodes.remove(&node);

@@ -58,7 +58,7 @@ impl Supernodes {
     }
 
     /// Returns the data that a node needs to validate tickets and grants. Any supernode may answer.
-    /// Errors: no supernode could be reached that has a quorum.
+    /// Errors: no supernode with a quorum could be reached.
     pub(crate) async fn ticket_rules(&self, request: &wire::TicketRulesRequest) -> Result<wire::TicketRules, RpcError> {
         let send = |member: MemberChannel| {
             let request = member.request(request.clone());

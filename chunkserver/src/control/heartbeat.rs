@@ -30,7 +30,8 @@ use crate::id_list;
 use crate::node::HeartbeatUpdate;
 use chunkstore::Store;
 
-/// If this process is refused as a duplicate for longer than this, another process with its identity is really alive.
+/// If this process is refused as a duplicate for longer than this time, another process with the same identity must be
+/// running.
 const REFUSED_AFTER_RESTART_MAX: Duration = Duration::from_secs(5);
 /// Limit on damaged records that one heartbeat reads from the store, beyond those that were reported before.
 const SUSPECTS_MAX: usize = 4096;

@@ -129,7 +129,7 @@ async fn report_disk(
     Ok(reported)
 }
 
-/// Has the leader compare the sums of all ranges of a disk with its log. Those that are equal are settled.
+/// Asks the leader to compare the sums of all ranges of a disk with its log. Ranges with equal sums are settled.
 async fn compare_ranges(reporter: &Reporter, settled: &mut SettledRanges, disk: DiskId) -> Result<(), RpcError> {
     let mut ranges = Ranges::of(&reporter.store, disk);
     let (mut last, mut before, mut is_whole) = (None, None::<RangeContent>, true);

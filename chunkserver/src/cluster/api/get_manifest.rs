@@ -73,8 +73,8 @@ pub(super) async fn get_manifest(
     })
 }
 
-/// Returns page `number` of the manifest: from the cache, else from the locally applied state, else (if this member
-/// does not know the version) by a linearizable read.
+/// Returns page `number` of the manifest. Tries the cache first, then the locally applied state. If this member does
+/// not know the version, it uses a linearizable read.
 async fn page_of(cluster: &Cluster, version: VersionId, number: u32) -> Result<Arc<Page>, RpcError> {
     let now = cluster.clock.now();
     if let Some(page) = cluster.manifests.fresh(version, number, now) {

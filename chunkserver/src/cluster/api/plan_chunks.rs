@@ -33,8 +33,8 @@ use crate::cluster::store::upload;
 const CHUNKS_PER_PLAN_MAX: usize = 64;
 /// Limit on nodes to avoid for one chunk.
 const AVOID_NODES_MAX: usize = 64;
-/// Retried attempts of a user without a quota may use at most the free space divided by this. Each attempt has up to
-/// two copies, so at least half of the space remains for other users.
+/// For a user without a quota, retried attempts are limited to the free space divided by this value. Each attempt has
+/// up to two copies, so at least half of the space remains for other users.
 const REPEATED_SHARE: u64 = 4;
 
 pub(crate) async fn plan_chunks(
@@ -186,7 +186,7 @@ impl Planner<'_> {
     fn plan_all(mut self, chunks: &[wire::ChunkRequest]) -> Result<Vec<wire::ChunkPlan>, RpcError> {
         let leadership = self.leadership;
         let mut quota = leadership.write_quota.lock();
-        // If the upload ends after this check, ending it accounts for the charges made below.
+        // If the upload ends after this check, the code that ends it also handles the quota charges made below.
         if leadership.uploads.find(self.upload).is_none() {
             let message = format!("upload {} has ended", self.upload);
             return Err(RpcError::new(Kind::Conflict, ErrorCode::UploadEnded, message).hint("ask for its outcome"));

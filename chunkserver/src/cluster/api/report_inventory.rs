@@ -1,5 +1,6 @@
-//! `ReportInventory`: a node lists part of a disk's replicas. The reply says which of them are known to be dead, which
-//! recorded replicas are missing from the list, and how many need not be reported again.
+//! `ReportInventory`: a node lists part of a disk's replicas. The reply names the listed replicas that are known to be
+//! dead, and the recorded replicas that are missing from the list. It also says how many replicas need not be reported
+//! again.
 //!
 //! Invariant (P6): the leader decides from a linearizable read, which includes everything acknowledged before the
 //! request, never from possibly stale local state. It skips attempts that may be in flight: those of uploads that exist
@@ -154,7 +155,8 @@ pub(crate) async fn report_inventory(
     let undo = cluster.config.timings.mark_undo_window.as_millis();
     let now = cluster.group.now().as_millis();
     let before = ClusterTime::from_millis(now.saturating_sub(undo));
-    // Taken before the read, so that an upload that gets its row in between is seen by at least one of the two.
+    // Take this snapshot before reading the tables. An upload that gets its row in between then appears in the
+    // snapshot, in the tables, or in both.
     let unrecorded = leadership.uploads.unrecorded();
     let epoch = leadership.epoch;
     let in_flight = move |replica: &ReplicaId, item: &Item| {
@@ -262,9 +264,8 @@ fn evaluate(
     Ok(judged)
 }
 
-/// Returns the upload that `item` was written for. Its number may have been lost with the only leader that knew it,
-/// while the upload continues under a new number. Until the upload ends, this chunk may be the only copy of streamed
-/// data.
+/// Returns the upload that `item` was written for. If the only leader that knew the upload's number has died, the
+/// upload may continue under a new number. Until the upload ends, this chunk may be the only copy of streamed data.
 fn upload_of(connection: &Connection, item: &Item) -> rusqlite::Result<Option<UploadRow>> {
     match upload::find_number(connection, item.number)? {
         Some(row) => Ok(Some(row)),

@@ -107,7 +107,8 @@ fn sealed_with_other_content(upload: UploadId) -> RpcError {
     RpcError::new(Kind::Conflict, ErrorCode::UploadEnded, message).hint("ask for its outcome")
 }
 
-/// Commits the seal if its receipts suffice. Returns the content too if this request has sealed it.
+/// Commits the seal if the receipts suffice. If this request is the one that sealed the upload, also returns the
+/// content.
 async fn seal_now(
     cluster: &Arc<Cluster>,
     leadership: &Leadership,

@@ -29,7 +29,8 @@ const BATCH_MAX: usize = 1000;
 /// Limit on aborted uploads in one command. Any user can abort many, and the seals of others wait behind the command.
 const ABANDONS_PER_COMMAND_MAX: usize = 100;
 
-/// Sends one heartbeat and applies the reply. After new releases, the next follows at once: there may be more.
+/// Sends one heartbeat and applies the reply. If the reply has new releases, the next heartbeat follows at once,
+/// because more may be waiting.
 pub(super) async fn round((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
     if cluster.supernodes.is_empty() {
         tracing::warn!("no supernode is configured: nothing can be published (chunkserver.supernodes)");

@@ -95,9 +95,9 @@ impl Balance<'_> {
         Some((given.disk, taken.disk))
     }
 
-    /// Checks that a new copy on `target` leaves the chunk on `nodes` equally safe and the disks better balanced. The
-    /// rule for surplus copies decides which old copy is dropped. Returns that copy's disk and `target`, with their
-    /// usage after the move.
+    /// Checks that a move to `target` keeps the chunk, which is now on `nodes`, equally safe and improves the balance
+    /// of the disks. The rule for surplus copies decides which old copy is dropped. Returns that copy's disk and
+    /// `target`, with their usage after the move.
     fn plan_move_to(
         &self,
         target: &DiskUse,

@@ -23,8 +23,8 @@ pub(crate) struct Item {
     pub(crate) version: VersionId,
 }
 
-/// The recorded state of the item's upload: the upload with the item's number or, if there is none, the upload that
-/// creates the item's version.
+/// The recorded state of the item's upload. The upload is looked up by the item's number or, if no upload has that
+/// number, by the item's version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Known {
     /// The version that the upload makes.

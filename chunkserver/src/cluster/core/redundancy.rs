@@ -141,8 +141,9 @@ pub(crate) fn surplus(
     }
 }
 
-/// Whether `node` is one of the best targets for the next copy. Among nodes with free space, the best are in a
-/// different zone from the counted copies, else on a different host, and within the copy sets if possible.
+/// Whether `node` is one of the best targets for the next copy. Only nodes with free space are considered. The best are
+/// in a different zone from the counted copies or, failing that, on a different host. Among those, nodes within the
+/// copy sets are preferred.
 pub(crate) fn suits(
     node: NodeId,
     copies: &[Copy],

@@ -214,9 +214,9 @@ impl WriteQuota {
         }
     }
 
-    /// Returns at most `limit` attempts whose first generation `node` can drop. The caller checks that no version names
-    /// them. If a node does not report a drop in time, the charge ends anyway; its inventory frees the bytes when it
-    /// returns.
+    /// Returns at most `limit` attempts whose first generation `node` can drop. The caller checks that no version
+    /// references them. If a node does not report a drop in time, the charge ends anyway. When the node returns, its
+    /// inventory frees the bytes.
     pub(crate) fn due(&mut self, node: NodeId, now: Instant, limit: usize) -> BTreeSet<AttemptId> {
         while let Some((due, attempt)) = self.by_due.first().copied()
             && due + self.terms.settled_after <= now
@@ -227,8 +227,8 @@ impl WriteQuota {
         self.drops.range(of_node).take(limit).map(|(_, _, attempt)| *attempt).collect()
     }
 
-    /// Records that `node` has dropped `replicas`. Returns those that [`WriteQuota::due`] did not order, and those that
-    /// the node had already reported, because a replica may also have a drop order in the log.
+    /// Records that `node` has dropped `replicas`. Returns the replicas that [`WriteQuota::due`] did not order the node
+    /// to drop, and those that the node had already reported. They may have a drop order in the log.
     pub(crate) fn dropped(&mut self, node: NodeId, mut replicas: Vec<ReplicaId>) -> Vec<ReplicaId> {
         replicas.retain(|replica| {
             let attempt = replica.attempt();

@@ -56,7 +56,7 @@ const RETRY: Schedule =
 #[derive(Default)]
 struct PublishResult {
     outcomes: Vec<wire::PublishOutcome>,
-    /// Versions for which this request told the names layer that their outcomes are recorded.
+    /// Versions whose outcomes this request reported to the names layer as recorded.
     acknowledged: Vec<VersionId>,
 }
 

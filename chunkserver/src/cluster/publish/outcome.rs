@@ -89,7 +89,7 @@ pub(in crate::cluster) async fn find(cluster: &Cluster, version: VersionId) -> R
         let (code, message) = (row.refused_code, row.refused_message);
         return Ok(Some(reply(Outcome::Refused(Refused { code, message }))));
     }
-    // The chunks of a version that was deleted since may be gone.
+    // If the version has been deleted in the meantime, its chunks may be gone.
     let spread = (row.state != Version::Published).then(Spread::new);
     published(cluster, version, row.modified, row.copies, spread).await.map(Some)
 }

@@ -31,8 +31,8 @@ const PERIOD: Duration = Duration::from_millis(500);
 const PAGE: u32 = 1000;
 /// Limit on versions that are reported as damaged.
 const DAMAGED_MAX: usize = 10_000;
-/// How often to scan for under-replicated chunks while the log counts more of them than the queue holds. The chunks of
-/// a sealed version can be missing from the queue if the leader learned too late that the seal was committed.
+/// How often to scan for under-replicated chunks while their count in the log exceeds the number in the queue. The
+/// queue can miss the chunks of a sealed version if the leader learned too late that the seal was committed.
 const SHORT_PERIOD: Duration = Duration::from_secs(2);
 /// How often to scan for surplus copies even if nothing has changed. A copy that could not be dropped earlier may be
 /// droppable now.
@@ -50,8 +50,8 @@ enum Kind {
     Surplus,
     /// Chunks with a damaged replica, even if they have enough stored ones.
     Damaged,
-    /// Chunks with a replica on this disk. A draining disk may have a droppable replica even if its chunk has no more
-    /// than the wanted number, so `Surplus` would miss it.
+    /// Chunks with a replica on this disk. A replica on a draining disk may be droppable even if its chunk does not
+    /// exceed its replication factor, so `Surplus` would miss it.
     On(i64),
 }
 

@@ -66,8 +66,8 @@ pub(crate) fn scrub_ordered(tables: &Connection) -> rusqlite::Result<ClusterTime
     SCRUB_ORDERED.get(tables).map(ClusterTime::from_millis)
 }
 
-/// Pauses or resumes repair, rebalancing and scrubbing. Also records the operator's acceptance of node deaths up to
-/// `now` as real losses, and of chunks that the cluster never planned.
+/// Pauses or resumes repair, rebalancing and scrubbing. If the order says so, also records that the operator accepts
+/// node deaths up to `now` as real losses, or accepts chunks that the cluster never planned.
 pub(super) fn set_repair(
     tables: &Connection,
     order: &log::SetRepair,

@@ -21,8 +21,8 @@ impl Machine for ClusterMachine {
         schema::LATEST
     }
 
-    /// The match has no wildcard, so that a new command needs a decision. A new field needs an arm with a guard: older
-    /// members stop at a field that they do not know.
+    /// The match has no wildcard, so that every new command must be given a feature level. A new field needs a match
+    /// arm with a guard, because older members stop when they see a field that they do not know.
     fn level_of(command: &log::Command) -> FeatureLevel {
         let Some(command) = &command.command else {
             return FeatureLevel::FIRST;

@@ -15,7 +15,8 @@ use crate::cluster::store::{disk, replica_range};
 use crate::replica_sum::{ReplicaSum, range_of};
 use log::{Log, attempt, chunk, seal};
 
-/// Prints what a new leader pays for a node with a million small chunks that has not changed, and a seal for that.
+/// Prints the time that a new leader needs to compare an unchanged node with a million small chunks. Also prints the
+/// time that seals spend updating the range sums for this comparison.
 pub fn measure_inventory() {
     const CHUNKS: u64 = 10_000;
     let (mut log, clock) = (Log::with_nodes(2), Clock::real());

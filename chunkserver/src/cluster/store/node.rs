@@ -100,7 +100,7 @@ pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<NodeRow>> {
     row::all(tables, "SELECT * FROM nodes ORDER BY node_id", [])
 }
 
-/// Returns a node that is gone and has disks, whose replicas are to be forgotten.
+/// Returns a node that is gone but still has disks. The replicas on these disks must be forgotten.
 pub(crate) fn gone_with_disks(tables: &Connection) -> rusqlite::Result<Option<NodeId>> {
     let query = "SELECT node_id FROM nodes WHERE state = 6 AND node_id IN (SELECT node_id FROM disks)
                  ORDER BY node_id LIMIT 1";

@@ -26,7 +26,8 @@ service::row! {
         pub(crate) chunk_bytes: u64,
         /// The last committed activity of its client.
         pub(crate) heard: ClusterTime = heard_millis,
-        /// When it stopped owning data: when it was abandoned or, if it was sealed, when its version was gone.
+        /// When the upload stopped owning data: the time at which it was abandoned or, for a sealed upload, at which
+        /// its version reached the state gone.
         pub(crate) ended: Option<ClusterTime> = ended_millis,
     }
 }
@@ -47,8 +48,9 @@ pub(crate) fn highest(tables: &Connection) -> rusqlite::Result<UploadId> {
     Ok(known.max(forgotten(tables)?))
 }
 
-/// Returns the highest forgotten upload id. Uploads up to it that have no row may have ended and been forgotten (P4):
-/// the names layer assigns ids in ascending order, so it assigned each of them before the forgotten one ended.
+/// Returns the highest forgotten upload id. An upload with this id or a lower one that has no row may have ended and
+/// been forgotten (P4). The names layer assigns ids in ascending order, so all these ids were assigned before the
+/// forgotten upload ended.
 pub(crate) fn forgotten(tables: &Connection) -> rusqlite::Result<UploadId> {
     counter::UPLOADS_FORGOTTEN.get(tables).map(UploadId::new)
 }

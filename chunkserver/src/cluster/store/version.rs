@@ -35,7 +35,7 @@ service::row! {
         pub(crate) refused_message: String,
         /// Whether it was refused or released and has chunks that are not marked yet.
         pub(crate) marking: bool,
-        /// The index from which its chunks are not marked yet.
+        /// The index of the first chunk that is not marked yet.
         pub(crate) marked_to: u32,
         /// The replication factor.
         pub(crate) copies: u32,
@@ -66,7 +66,8 @@ pub(crate) fn undecided(tables: &Connection, limit: u32) -> rusqlite::Result<Vec
     row::all(tables, "SELECT * FROM versions WHERE state = 1 ORDER BY version LIMIT ?1", [limit])
 }
 
-/// Returns versions whose outcome is recorded here while the names layer may not know that it is, in order.
+/// Returns, in order, the versions whose outcome is recorded here but may not have been reported to the names layer as
+/// recorded.
 pub(crate) fn outcomes_unreported(tables: &Connection, limit: u32) -> rusqlite::Result<Vec<VersionId>> {
     row::all(tables, "SELECT version FROM outcomes_unreported ORDER BY version LIMIT ?1", [limit])
 }

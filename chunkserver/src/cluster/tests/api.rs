@@ -313,8 +313,8 @@ async fn chunks_that_no_manifest_names_are_located_by_their_own_receipts() {
     let grant = Grant::open(&replica.grant, &keys, me, member.cluster.context.now()).unwrap();
     assert_eq!((grant.operation, grant.attempt), (Operation::Read, attempt(&receipt)));
 
-    // The number ended with its leader. A seal no longer accepts this receipt, but the chunk can still be located by
-    // it.
+    // The upload number was lost when its leader died. A seal no longer accepts this receipt, but the receipt can still
+    // be used to locate the chunk.
     let key = keys.current().unwrap();
     let mut statement = Receipt::try_from(&receipt).unwrap().statement;
     statement.upload = ClusterUploadSeq::new(receipt.upload_number + 1);

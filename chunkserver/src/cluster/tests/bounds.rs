@@ -190,7 +190,7 @@ async fn a_full_disk_takes_what_frees_and_nothing_else() {
     let refused = code(member.plan(1, 1).await.unwrap_err());
     assert_eq!(refused, (Kind::Full, "E_NO_SPACE".to_owned()));
     let leadership = cluster.lead().unwrap();
-    // An upload is also refused under a number that was reserved while there was space, because it could not be sealed.
+    // An upload is refused even if its number was reserved while there was still space, because it could not be sealed.
     leadership.numbers.lock().await.free.extend(1..9);
     assert_eq!(code(member.plan(1, 1).await.unwrap_err()), refused);
     let epoch = leadership.epoch;

@@ -222,7 +222,8 @@ async fn a_damaged_copy_is_reported_to_the_leader() {
     beating.abort();
 }
 
-/// Attempts that no version names and no upload can still seal are dropped from the disk (P8), and no others (P6).
+/// An attempt is dropped from the disk if no version references it and no upload can still seal it (P8). All other
+/// attempts are kept (P6).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_inventory_rids_the_disk_of_the_dead_alone() {
     let member = Member::start_with(|config| {

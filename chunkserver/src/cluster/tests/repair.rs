@@ -60,7 +60,7 @@ async fn lease_a_copy(member: &Member) -> PlannedCopy {
     .await
 }
 
-/// A throttled copy, or one over a slow link, takes longer than an ordinary grant lasts. With such a grant it would
+/// A throttled copy, or one over a slow link, can outlast an ordinary grant. If it used an ordinary grant, it would
 /// restart forever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_grant_for_a_copy_lasts_as_long_as_the_copy_may_take() {

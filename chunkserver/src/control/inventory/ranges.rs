@@ -67,10 +67,11 @@ impl SettledRanges {
     }
 
     /// Settles the ranges in `listed` whose sums equal those in the leader's log. `listed` holds consecutive ranges of
-    /// `disk`. `is_whole` says whether the preceding range was equal; the result says the same for the last range.
+    /// `disk`. `is_whole` says whether the sum of the range before `listed` matched. Returns whether the sum of the
+    /// last range matched.
     ///
-    /// The range after a differing range is not settled either, because the log may have further replicas of the
-    /// differing range beyond the last one on the disk.
+    /// The range after a mismatched range is not settled either. The log may record replicas of the mismatched range
+    /// that come after that range's last replica on the disk.
     pub(super) fn settle_equal(
         &mut self,
         epoch: Epoch,

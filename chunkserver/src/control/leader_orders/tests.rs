@@ -95,7 +95,7 @@ async fn a_disk_that_hangs_delays_neither_the_caller_nor_another_disk() {
     let hung = lab.store.usage()[0].disk;
     let expected: Vec<ReplicaId> =
         parts.iter().filter(|(disk, _)| **disk != hung).flat_map(|(_, replicas)| replicas.clone()).collect();
-    // Repeated as a leader repeats it: one task per disk carries it out, and no further task waits.
+    // Repeat the order, as a leader would. One task per disk executes it, and no further task is queued.
     for _ in 0..50 {
         orders.drop_replicas(EPOCH, &replicas);
     }

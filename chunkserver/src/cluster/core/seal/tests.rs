@@ -150,7 +150,7 @@ fn digest_and_reservation_are_kept() {
     assert!(matches!(case.evaluate(), Err(Refusal::OverReservation { .. })));
     case.size_max = Some(5000);
     assert!(case.evaluate().is_ok());
-    // A full quota leaves nothing, which is not the same as no limit.
+    // An exhausted quota allows 0 bytes, which must not be treated as no limit.
     case.size_max = Some(0);
     assert!(matches!(case.evaluate(), Err(Refusal::OverReservation { .. })));
     let mut empty = Case::new(0);
