@@ -143,10 +143,11 @@ impl StoreState {
         Refusal(offline.or(draining).map(|reason| Error::Unwritable { reason }))
     }
 
-    /// The disks in order of preference: healthy ones first, then by free space per active writer. Returns only `disk`
-    /// if it is given, and otherwise skips draining disks. The first pass uses the cached free space, so that a hanging
-    /// disk does not delay a record that another disk can take. The second pass measures each disk and returns it
-    /// again.
+    /// Yields the disks in order of preference: healthy ones first, then by free space per active writer. Yields only
+    /// `disk` if it is given, and otherwise skips draining disks.
+    ///
+    /// Each disk is yielded twice. The first pass uses the cached free space, so that a hanging disk does not delay a
+    /// record that another disk can take. The second pass yields each disk after measuring its free space.
     fn by_preference(&self, disk: Option<DiskId>) -> impl Stream<Item = DiskHandle> + Send + use<> {
         let is_allowed = |handle: &&DiskHandle| match disk {
             Some(disk) => disk == handle.disk.owner.disk,

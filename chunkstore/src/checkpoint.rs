@@ -52,8 +52,8 @@ pub(super) async fn make(handle: &DiskHandle) -> Result<(), Error> {
     remove_old(handle, list).await
 }
 
-/// Writes the content of a checkpoint, and syncs the holes of the records that it no longer lists. Returns the length
-/// of the file.
+/// Writes the content of a checkpoint, and syncs the holes punched for records that the checkpoint no longer lists.
+/// Returns the length of the file.
 async fn write(handle: &DiskHandle, file: &DiskFile, journal: u64, number: u64) -> Result<u64, Error> {
     let disk = &handle.disk;
     let end = copy_index(handle, file, journal, number).await?;

@@ -56,9 +56,9 @@ pub(super) struct StoreDisk {
     idle: Mutex<Option<Vec<OpenSegment>>>,
     read_files: Cache<(SegmentId, bool), DiskFile>,
     next_journal: AtomicU64,
-    /// Guards the running measurement of free space: a channel that closes when it ends.
+    /// Guards a channel that closes when the running measurement of free space ends.
     measuring: Mutex<Option<watch::Receiver<()>>>,
-    /// Guards when the next attempt to use the disk is due.
+    /// Guards the time of the next attempt to use the disk.
     retry: Mutex<Retry>,
     /// Guards the operations whose failure was logged and that have not succeeded since.
     logged: Mutex<BTreeSet<&'static str>>,

@@ -1,8 +1,8 @@
 //! The identity file: which node of which cluster a data directory belongs to.
 //!
-//! Invariant (P7, P11): a directory of another cluster or node, or with files that are not DBFS's, is refused with an
-//! error that names the owner or a file, and nothing in it changes. The identity is durable before the first segment
-//! is created.
+//! Invariant (P7, P11): a directory is refused and left unchanged if it belongs to another cluster or node, or holds
+//! files that are not DBFS's. The error names the owner or one such file. The identity is durable before the first
+//! segment is created.
 
 use std::path::Path;
 
@@ -37,8 +37,8 @@ pub(super) async fn claim(disk: &Disk, who: Identity, random: &Random) -> Result
         let owner = parse(&read(disk).await?).map_err(|reason| refuse(disk, reason))?;
         check(owner, who).map_err(|reason| refuse(disk, reason))?;
         if foreign_file.is_none() {
-            // Only the identity exists, so the first start did not complete. If the sync of this entry failed then,
-            // no later sync persists it: write it again.
+            // Only the identity file exists, so the first start did not complete. If that start failed to sync the
+            // file's directory entry, no later sync persists it, so write the file again.
             replace(disk, NAME, print(owner)).await?;
         }
         return Ok((owner, false));

@@ -33,7 +33,7 @@ const EPOCH_GRACE: std::time::Duration = std::time::Duration::from_millis(500);
 pub struct Drops {
     /// Replicas whose tombstones are durable already.
     pub done: Vec<ReplicaId>,
-    /// The other replicas, by the disk that holds the record or will hold its tombstone.
+    /// The other replicas, grouped by the disk that holds their record or will hold their tombstone.
     pub by_disk: BTreeMap<DiskId, Vec<ReplicaId>>,
 }
 
@@ -53,7 +53,7 @@ impl StoreState {
             *highest = (*highest).max(epoch);
             return Ok(());
         }
-        // Persist the epoch on every writable disk, because a single disk that has it could fail next.
+        // Persist the epoch on every writable disk: if only one disk had it, the failure of that disk would lose it.
         let mut raising = JoinSet::new();
         for handle in self.disks() {
             let journal = handle.journal.clone();

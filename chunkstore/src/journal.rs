@@ -6,9 +6,9 @@
 //! file's number and the page's offset. An entry is a kind (1 byte) and 24 bytes: 1 tombstone (replica), 2 epoch
 //! (number, 16 zero bytes), 3 suspect (replica).
 //!
-//! Invariant: entries are applied to the index after the sync that covers them and before their callers get a result,
-//! by the same task that rotates the files. After it rotates from file N to the next, the index contains all entries
-//! of N, and a checkpoint made then no longer needs N.
+//! Invariant: entries are applied to the index after the sync that covers them and before their callers get a result.
+//! The task that applies them also rotates the files. After it rotates from file N to the next, the index therefore
+//! contains all entries of N, and a checkpoint made then no longer needs N.
 //!
 //! Space for a file is allocated in advance and the next file is created early, so that deletions can be persisted on
 //! a full disk (P11).

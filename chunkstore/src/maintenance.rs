@@ -25,8 +25,8 @@ use super::{checkpoint, reclaim};
 const CHECKPOINT_AFTER_BYTES: u64 = 4 << 30;
 const TICK: Duration = Duration::from_secs(1);
 
-/// A checkpoint costs time in proportion to the number of records. It therefore waits until one in this many records
-/// has changed, which bounds the cost per change.
+/// A checkpoint costs time in proportion to the number of records. It therefore waits until 1/`CHANGES_SHARE` of the
+/// records have changed, which bounds the cost per change.
 const CHANGES_SHARE: u64 = 16;
 /// After this many periods any change makes a checkpoint due.
 const PERIODS_MAX: u32 = 10;

@@ -39,8 +39,8 @@ use super::store_state::StoreState;
 /// once.
 const TRAILERS_CACHED_MAX: usize = 1024;
 
-/// How long startup waits for the disks to recover. Most disks need less to read the data written since their last
-/// checkpoint.
+/// How long startup waits for the disks to recover. For most disks this is enough to read the data written since their
+/// last checkpoint.
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
 
 /// An opened disk of this node.
@@ -52,7 +52,7 @@ pub(super) struct OwnDisk {
     is_new: bool,
 }
 
-/// An opened disk, or the error that makes it unusable together with its handle, if it could be opened.
+/// The result of opening a disk. The error comes with the disk's handle if the disk could be opened but is unusable.
 pub(super) type Opened = Result<OwnDisk, (Option<Disk>, Error)>;
 
 /// Returns the directories of `config`, none of them opened.

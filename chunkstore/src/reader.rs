@@ -313,9 +313,9 @@ impl StoreState {
         }
     }
 
-    /// Classifies a failed read. After a medium error, the record is lost to a bad sector if other parts of the disk
-    /// are readable, and the disk has failed if none are. Any other error is temporary (memory, file descriptors) and
-    /// says nothing about the record.
+    /// Classifies a failed read. A medium error means that a bad sector has destroyed the record if other parts of the
+    /// disk are readable. If none are, the whole disk has failed. Any other error is temporary (memory, file
+    /// descriptors) and says nothing about the record.
     async fn unreadable(&self, handle: &DiskHandle, replica: ReplicaId, part: &'static str, error: Error) -> Error {
         if !is_of_medium(&error) {
             return self.index.find_stored(replica).err().unwrap_or(error);

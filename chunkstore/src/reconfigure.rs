@@ -1,7 +1,7 @@
 //! Changes the data directories of an open store. New directories are attached. Directories that were removed from the
 //! configuration are released, so that their disks can be unmounted.
 //!
-//! Invariant: a directory that holds chunks and works is not released, unless the operator has replaced its disk.
+//! Invariant: a usable directory that holds chunks is not released, unless the operator has replaced its disk.
 
 use super::config::{DirectoryConfig, StoreConfig};
 use super::disk::ANSWER_MAX;

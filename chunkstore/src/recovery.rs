@@ -75,8 +75,8 @@ pub(super) struct Loaded {
 pub(super) async fn load(disk: &Disk, owner: Owner, number: DiskNumber, is_new: bool) -> Loaded {
     let mut loaded = Loaded::new(disk, owner, is_new);
     if let Err(error) = loaded.load_all(disk, owner, number).await {
-        // Discard the partial result. Without all journal entries, any record may have been dropped. Without all
-        // segments, no record can be reported as missing.
+        // Discard the partial result. If journal entries are missing, any record may have been dropped. If segments
+        // were not read, no record can be reported as missing.
         loaded.records = Records::default();
         loaded.content.segments.clear();
         loaded.hold(chain(&error));
@@ -119,7 +119,8 @@ impl Loaded {
         self.content.held.get_or_insert(reason);
     }
 
-    /// Fails if a file that the rest depends on cannot be read, or is of a version that this build does not read.
+    /// Fails if a file that the rest of recovery depends on cannot be read, or has a version that this build does not
+    /// support.
     async fn load_all(&mut self, disk: &Disk, owner: Owner, number: DiskNumber) -> Result<(), Error> {
         let names = disk.list().await?;
         for name in names.iter().filter(|name| name.ends_with(&aside(""))) {

@@ -119,8 +119,8 @@ impl Scanner {
         }
     }
 
-    /// First tries the offset that follows from the header's length, then searches: a streamed record may be shorter
-    /// than that.
+    /// Finds the trailer. First tries the offset computed from the length in the header, then searches, because a
+    /// streamed record may be shorter than that length.
     async fn find_trailer(&mut self, header: &Header, start: u64) -> Result<Option<Trailer>, Error> {
         let fits = |trailer: &Trailer| {
             trailer.replica == header.meta.replica

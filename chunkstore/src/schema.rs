@@ -60,8 +60,8 @@ pub(super) fn refuse_version(version: u16) -> String {
     }
 }
 
-/// Returns the checksum of `bytes` at `offset` of the file with `seed`. Bytes from another file, from an earlier
-/// file, from another offset, or forged by a client do not match it.
+/// Returns the checksum of `bytes` at `offset` of the file with `seed`. The checksum does not match bytes that come
+/// from another file, an earlier file or another offset, or that a client forged.
 pub(super) fn place_checksum(seed: u64, offset: u64, bytes: &[u8]) -> u64 {
     crc64(bytes) ^ mix(seed ^ mix(offset))
 }

@@ -23,9 +23,10 @@
 //! disk blocks, or payload that looks like a record (such as a backup of a data directory).
 //!
 //! **One writer at a time.** A writer takes one of the disk's idle segments, or a new one, and returns it only after
-//! its record is synced or abandoned. The next record overwrites an abandoned one. At any moment all records of a
-//! segment are therefore durable, except at most the last write. Each header states up to which offset (`settled`).
-//! With it, recovery distinguishes a record that a crash cut short (after that offset) from bit rot (before it).
+//! its record is synced or abandoned. The next record overwrites an abandoned one. At any moment, everything in a
+//! segment is therefore durable, except possibly the last write. Each header states the offset up to which the segment
+//! was durable (`settled`). Recovery uses it to distinguish a record that a crash cut short (after that offset) from
+//! bit rot (before it).
 //!
 //! **Growth.** Space is allocated record by record, before the writes, so that a full disk is detected before the
 //! first byte and records are not fragmented. A segment of `segment_bytes` takes no further record and is sealed:

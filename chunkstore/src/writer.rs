@@ -29,7 +29,8 @@ use super::small_record_batcher::SmallRecord;
 use super::space::Reservation;
 use super::store_state::StoreState;
 
-/// A record of at most this length is written with one write; a longer one in writes of at least this length.
+/// A record of at most this length is written with one write. A longer record is written in pieces of at least this
+/// length.
 const PIECE_BYTES: u64 = 1 << 20;
 /// Concurrent writes of one record.
 const WRITES_IN_FLIGHT_MAX: usize = 4;
@@ -316,8 +317,8 @@ impl Open {
     }
 }
 
-/// Removes the bytes after the last whole page of a payload of `length` from `parts` and returns them: less than a
-/// page.
+/// Removes and returns the bytes of `parts` that follow the last whole page of the payload. `length` is the length of
+/// the payload. The result is shorter than a page.
 fn split_off_last_page(parts: &mut Vec<Bytes>, length: u64) -> Bytes {
     let rest = (length % PAGE) as usize;
     match parts.pop() {

@@ -72,8 +72,9 @@ impl Pass {
         Self { before: self.began, ..Self::new(now) }
     }
 
-    /// Returns how many of `records` should be verified now. The count only paces the pass, because `done` includes
-    /// records that have since been dropped. Once the period is over, all remaining records are therefore due.
+    /// Returns how many of `records` should be verified now. The result is only an estimate for pacing, because `done`
+    /// includes records that have since been dropped. Once the period is over, all remaining records are due regardless
+    /// of the estimate.
     fn due(&self, records: u64, period: Duration, now: ClusterTime) -> u64 {
         if now >= self.began + period {
             return u64::MAX;
@@ -92,7 +93,7 @@ impl Pass {
 }
 
 impl ScrubProgress {
-    /// Returns the time since the least recently verified record of `disk` was verified.
+    /// Returns the longest time for which any record of `disk` has gone unverified.
     pub(crate) fn age(&self, disk: &DiskUsage, now: ClusterTime) -> Option<Duration> {
         self.0.lock().passes.get(&disk.disk).map(|pass| pass.age(disk.records, now))
     }
@@ -116,7 +117,8 @@ impl ScrubProgress {
         (pass, if pass.began == progress.ordered { Duration::ZERO } else { period })
     }
 
-    /// Whether a step must stop because scrubbing was paused, or because the order time is no longer `ordered`.
+    /// Whether a step must stop because scrubbing was paused, or because an administrator has ordered or cancelled a
+    /// scrub. `ordered` is the order time that the step last saw.
     fn interrupts(&self, ordered: ClusterTime) -> bool {
         let progress = self.0.lock();
         progress.is_paused || progress.ordered != ordered

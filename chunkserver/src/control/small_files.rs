@@ -34,7 +34,7 @@ use crate::cluster::api::{abandon::abandon, plan_chunks::plan_chunks, seal::seal
 use crate::data_plane::server::DataPlane;
 
 const PERIOD: Duration = Duration::from_millis(500);
-/// How long a batch waits for its publication, before the next one begins.
+/// How long to wait for a batch to be published before the next batch begins.
 const OUTCOME_WAIT_MILLIS: u32 = 5000;
 
 pub(crate) struct SmallFileMover {

@@ -1,9 +1,9 @@
 //! Copies a chunk from another node to a disk of this one.
 //!
 //! Invariant (P1, P3): every block is verified against the client's checksum when it arrives, and again by the store.
-//! The copy counts only once it is durable and has been read back from the medium, because a damaged copy may then be
-//! dropped. Copies take their memory from the budget for puts from other nodes, as one principal among others, so they
-//! neither starve uploads nor wait for memory indefinitely.
+//! The copy counts only once it is durable and has been read back from the medium, because the leader may then drop the
+//! damaged replica that it replaces. Copies take their memory from the budget for puts from other nodes, where they
+//! count as one principal. They therefore neither starve uploads nor wait for memory indefinitely.
 
 use std::time::Duration;
 
@@ -76,7 +76,7 @@ async fn copy_chunk(plane: &DataPlane, copy: &PlannedCopy) -> Result<Stored, Fai
         };
         match &outcome {
             Ok(()) => break,
-            // Another source does not help if this node refuses.
+            // If this node itself refuses the copy, another source does not help.
             Err(failure) if failure.node == plane.me() => break,
             Err(failure) => {
                 tracing::debug!(replica = %copy.meta.replica, %node, code = failure.code.as_str(), "cannot copy from a node");

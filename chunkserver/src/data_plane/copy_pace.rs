@@ -76,7 +76,7 @@ impl DiskPace {
 #[derive(Debug, Default)]
 struct UserActivity {
     since: Instant,
-    /// Blocks since then.
+    /// Blocks transferred in the current window.
     blocks: u64,
     /// Whether users were active in the previous window.
     were_active: bool,

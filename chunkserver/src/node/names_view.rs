@@ -99,7 +99,8 @@ impl std::fmt::Debug for NamesView {
 /// The logins that have ended. Each is kept until all tickets and grants issued to it have expired.
 #[derive(Default)]
 struct EndedLogins {
-    /// By user and login. Without a login: all logins of the user below the generation of the revocation.
+    /// Keyed by user and login. An entry without a login revokes all of the user's logins whose generation is lower
+    /// than the revocation's.
     revocations: HashMap<(u64, Option<u64>), Revocation>,
     newest: u64,
 }

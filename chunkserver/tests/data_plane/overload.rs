@@ -33,8 +33,8 @@ fn cramped() -> DataPlaneSettings {
     }
 }
 
-/// Sixteen clients compete for the memory of two puts. Each keeps its position in the queue, gets PROGRESS frames while
-/// it waits, and is served, although each would give up on a node that stays silent for long.
+/// Sixteen clients compete for the memory of two puts. Each keeps its position in the queue and is served. The clients
+/// would give up on a node that stays silent for long, but they get PROGRESS frames while they wait.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_clients_share_few_places_and_all_succeed() {
     let cluster = Arc::new(cluster_with(2, cramped()).await);

@@ -1,4 +1,4 @@
-//! A slow link is not a stalled link: nodes wait for the first and give up on the second.
+//! Nodes wait for a slow link, but give up on a stalled one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

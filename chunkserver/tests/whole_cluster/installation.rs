@@ -514,8 +514,8 @@ impl Installation {
         Ok(found)
     }
 
-    /// Reads a version with the manifest from `node`, each chunk from the first copy that can be read. Retries while
-    /// a chunk has none: a node may not know the key of the grants yet.
+    /// Reads a version with the manifest from `node`, taking each chunk from its first readable copy. Retries while a
+    /// chunk has no readable copy, because a node may not know the key of the grants yet.
     pub(crate) async fn read(&self, node: usize, version: u64) -> Vec<u8> {
         let mut content = Vec::new();
         for index in 0..self.manifest(node, version).await.unwrap().chunk_count {

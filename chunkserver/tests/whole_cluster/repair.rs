@@ -83,8 +83,8 @@ async fn lose_records(installation: &mut Installation, node: usize) {
     installation.live_nodes(3).await;
 }
 
-/// Waits until two copies of each chunk of version 1 can be read. `missed` is called with the grant of each that
-/// cannot.
+/// Waits until two copies of each chunk of version 1 can be read. Calls `missed` with the grant of each unreadable
+/// copy.
 pub(crate) async fn two_copies_are_read(
     installation: &Installation,
     node: usize,
@@ -109,8 +109,8 @@ pub(crate) async fn two_copies_are_read(
     }
 }
 
-/// An upload writes two copies, or one if the bucket's replication factor is 1. Repair makes the others, as far as
-/// there are enough nodes, and reports the rest as missing.
+/// An upload writes two copies, or one if the bucket's replication factor is 1. Repair adds as many further copies as
+/// the number of nodes allows, and reports the rest as missing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_file_has_as_many_copies_as_its_bucket_wants() {
     let installation = Installation::start().await;

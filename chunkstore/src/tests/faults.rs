@@ -126,7 +126,7 @@ async fn fail_one_start(lab: Lab, from: u64, count: u64, code: i32, met: &mut BT
     let reached = calls.len() as u64 >= from;
     met.extend(calls);
     lab.disk().set_faults(Faults::default());
-    // A record is suspect if one of its pages failed to read twice, until the next start reads the page.
+    // If a page fails to read twice, its record stays suspect until the next start reads the page.
     let is_bad_page = code == libc::EIO && count == 2;
     if !is_bad_page {
         assert_nothing_wrong(&store, &context).await;

@@ -40,7 +40,8 @@ fn reason(store: &Store) -> String {
     offline[0].reason.clone()
 }
 
-/// One disk is offline or refuses writes: the other takes them, and records of the first are not reported as absent.
+/// Asserts that, while one disk is offline or refuses writes, the other disk takes the writes, and records of the first
+/// are not reported as absent.
 async fn assert_the_other_works(store: &Store, sequence: u64) {
     assert_eq!(store.usage().iter().filter(|disk| disk.refuses_because.is_none()).count(), 1);
     write(store, sequence, 100_000).await.unwrap();

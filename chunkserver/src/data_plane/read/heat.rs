@@ -23,15 +23,15 @@ const GET_BYTES: u64 = 256 << 10;
 const READS_MIN: u64 = 4;
 /// A hot chunk costs at least this many times the average of the node's other chunks.
 const ABOVE_AVERAGE: u64 = 4;
-/// The thresholds are divided by this for a chunk that is already hot, because its extra copies take over some of the
-/// readers.
+/// For a chunk that is already hot, the thresholds are divided by this factor, because its extra copies take over some
+/// of the readers.
 const STAYS_HOT_DIVISOR: u64 = 4;
 
 #[derive(Debug)]
 pub(crate) struct ReadHeat {
     /// The minimum cost per second of a hot chunk; 0 disables detection.
     hot_from: ByteCount,
-    /// Guards the counts and the verdict together.
+    /// Guards the read counts and the list of hot chunks together.
     state: Mutex<State>,
 }
 

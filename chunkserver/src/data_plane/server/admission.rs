@@ -96,8 +96,8 @@ pub(super) struct ReadBudget {
 }
 
 impl ReadBudget {
-    /// A budget for `gets_max` gets at once, which read into `bytes_max` of memory. One principal may have
-    /// `share_percent`.
+    /// A budget for `gets_max` concurrent gets, which share `bytes_max` of memory. One principal may hold
+    /// `share_percent` of the budget.
     pub(super) fn new(gets_max: u32, bytes_max: ByteCount, share_percent: u32, readers: AwaitedPeers) -> Self {
         // The remaining eighth is for the store's other reads: trailers, and records that it verifies.
         let pages_max = (bytes_max.get() / PAGE_BYTES as u64 * 7 / 8).max(pages(1, BufferSize::Bulk));

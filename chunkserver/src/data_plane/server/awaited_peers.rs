@@ -1,8 +1,8 @@
 //! Tracks the peers that this node waits for while it holds memory for their transfers.
 //!
-//! Invariant (P10): no request waits long for memory that a slow peer holds. While a request waits, one slow peer is
-//! disconnected: the one that is furthest behind. If the waiting user has used up its share of the memory, the peer is
-//! chosen among that user's own. Otherwise it is chosen from the user with the most slow peers.
+//! Invariant (P10): no request waits long for memory that a slow peer holds. While a request waits, the slow peer that
+//! is furthest behind is disconnected. If the waiting user has used up its share of the memory, only that user's peers
+//! are candidates. Otherwise the candidates are the peers of the user with the most slow peers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// The awaited peers of one budget. Clones share them.
 #[derive(Clone)]
 pub(crate) struct AwaitedPeers {
-    /// Guards the peers by number, and the last number.
+    /// Guards the last assigned number, and the peers keyed by their numbers.
     peers: Arc<Mutex<(u64, BTreeMap<u64, AwaitedPeer>)>>,
     /// Counts evicted peers.
     ended: IntCounter,
@@ -87,8 +87,8 @@ impl AwaitedPeers {
         clock.timeout(wait_max, taking).await.flatten()
     }
 
-    /// Disconnects the slowest peer, if any is too slow. It is chosen from the user `of`, or else from the user with
-    /// the most slow peers.
+    /// Disconnects the slowest peer, if any is too slow. Considers only the peers of the user `of` if it is given, and
+    /// otherwise those of the user with the most slow peers.
     fn end_slowest(&self, of: Option<UserId>, now: Instant) {
         let mut peers = self.peers.lock();
         let slow = peers.1.iter().filter(|(_, peer)| peer.delay_at(now) >= DELAY_MAX);

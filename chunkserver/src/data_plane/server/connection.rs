@@ -1,9 +1,9 @@
 //! The reading half of a connection: tracks the requests in progress and passes frames to their tasks.
 //!
-//! Invariant: a frame of an unknown request is skipped silently, because a response that ended the request may cross
-//! frames that the peer had already sent for it. A protocol violation ends the connection with a goodbye frame that
-//! states the reason. When the reader ends, it closes the inboxes of unfinished puts and aborts unfinished gets. Puts
-//! that have received all their blocks run to completion, even if the peer never gets the response.
+//! Invariant: a frame of an unknown request is skipped silently, because the peer may have sent it before receiving the
+//! response that ended the request. A protocol violation ends the connection with a goodbye frame that states the
+//! reason. When the reader ends, it closes the inboxes of unfinished puts and aborts unfinished gets. Puts that have
+//! received all their blocks run to completion, even if the peer never gets the response.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -41,7 +41,8 @@ pub(super) struct ServedConnection<'a, R> {
     /// Set while the peer claims to be a node but has not been recognised as one.
     claim: Option<NodeClaim>,
     slot: &'a ConnectionSlot,
-    /// The login whose grant earned a client's connection its slot. The connection closes when that login ends.
+    /// For a client's connection, the login whose grant obtained the connection slot. The connection closes when that
+    /// login ends.
     login: Arc<OnceLock<Principal>>,
     activity: Activity,
     reader: FrameReader<R>,
@@ -187,7 +188,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
                 }
                 continue;
             }
-            // The connection is not idle while requests wait for this node and not for the peer.
+            // A connection does not count as idle while its requests are waiting for this node.
             if self.slots.available_permits() == slots {
                 let message = format!("no request for {idle:?}");
                 return Err(End::Goodbye(Goodbye::new(Kind::Retry, ErrorCode::Idle, message)));
@@ -364,8 +365,8 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         Ok(())
     }
 
-    /// Assigns a client's connection to a slot of the principal of its first valid grant. If the principal has used up
-    /// its share of slots, closes the connection, so that the client uses another one.
+    /// Moves a client's connection to a slot that counts against the principal of its first valid grant. If that
+    /// principal has used up its share of slots, closes the connection, so that the client uses another connection.
     fn belongs_to(&self, principal: Principal) -> Result<(), End> {
         if self.slot.admit_principal(principal.user) {
             if self.peer == Peer::Client {

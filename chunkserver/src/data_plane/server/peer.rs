@@ -11,7 +11,7 @@ pub(crate) enum Peer {
     Node(NodeId),
 }
 
-/// The id and certificates of a peer that claims to be a node, but whose key is not known as that node's key.
+/// The id and certificates of a peer that claims to be a node, but whose key this node does not recognise for that id.
 pub(super) struct NodeClaim {
     pub(super) node: NodeId,
     pub(super) certificates: Vec<CertificateDer<'static>>,

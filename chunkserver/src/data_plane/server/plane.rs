@@ -204,7 +204,7 @@ impl DataPlane {
         &self.0.clock
     }
 
-    /// Returns this node's child of the caller's trace context.
+    /// Creates a child of the caller's trace context for this node's part of the request.
     pub(crate) fn step(&self, caller: Option<TraceParent>) -> Option<TraceParent> {
         caller.map(|caller| caller.child(&self.0.random))
     }

@@ -11,8 +11,8 @@ use super::admitted_put::AdmittedPut;
 use crate::data_plane::server::DataPlane;
 use chunkstore::record::Stored;
 
-/// Signs this node's statement that `stored` is on stable storage, and adds that of the delegate, if there is one.
-/// Fails if the delegate's signature is not genuine or covers another statement.
+/// Signs this node's statement that `stored` is on stable storage, and adds the delegate's statement, if there is one.
+/// Fails if the delegate's signature is not genuine or covers a different statement.
 pub(super) fn of(
     plane: &DataPlane,
     admitted: &AdmittedPut,
@@ -45,8 +45,8 @@ pub(super) fn of(
     Ok(Receipt { statement, copies })
 }
 
-/// Returns the replica that `delegate` confirms for `statement`. A signature with a key that this node does not have
-/// yet is passed on unverified: the cluster leader verifies it.
+/// Returns the replica that `delegate` confirms for `statement`. If this node does not have the signature's key yet, it
+/// passes the signature on unverified, and the cluster leader verifies it.
 fn confirmed(statement: &Statement, delegate: &Receipt, expected: NodeId, keys: &DataPlaneKeys) -> Option<Copy> {
     match delegate.copies.as_slice() {
         [copy] if delegate.statement == *statement && copy.node == expected => {

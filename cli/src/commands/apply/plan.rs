@@ -139,12 +139,13 @@ impl Step {
         Self { kind, name: name.to_owned(), action, changes }
     }
 
-    /// `user ada`
+    /// Formats the kind and the name, for example `user ada`.
     pub(super) fn title(&self) -> String {
         format!("{} {}", human::word(&self.kind), self.name)
     }
 
-    /// `change     user ada: quota 1 GiB -> 2 GiB`; `name` is the name as it is shown.
+    /// Formats one line of the plan, for example `change     user ada: quota 1 GiB -> 2 GiB`. `name` is the display
+    /// name.
     pub(super) fn line(&self, name: &str) -> String {
         let change = |change: &Change| {
             let (field, from, to) = change.words();
