@@ -66,8 +66,8 @@ impl Admission {
     }
 
     /// While `is_contended` is set, limits each holder of a [shared](Admission::shared) lane to 25 % of the permits.
-    /// Meant for lanes whose admitted requests queue behind each other, so that a free permit alone does not make a
-    /// request fast.
+    /// Use it for lanes whose requests queue behind each other after admission: there, a request can be slow even if it
+    /// gets a permit at once.
     pub fn set_contended(&self, is_contended: bool) {
         self.permits.set_share(if is_contended { CONTENDED_SHARE_PERCENT } else { SHARE_PERCENT });
     }

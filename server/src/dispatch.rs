@@ -239,8 +239,8 @@ fn is_repeatable<Q: Idempotency>(request: &Request<Q>) -> bool {
     Q::IS_IDEMPOTENT || request.metadata().contains_key(IDEMPOTENCY_KEY_HEADER)
 }
 
-/// The most of the caller's timeout that is reserved for connection setup and for the reply's transit. Both are slow
-/// when all CPUs are busy. Callers' timeouts exceed any deliberate server-side wait by more than this.
+/// The maximum part of the caller's timeout that is reserved for connection setup and for the reply's transit. Both are
+/// slow when all CPUs are busy. Callers' timeouts exceed any deliberate server-side wait by more than this.
 const ON_THE_WAY_MAX: Duration = Duration::from_secs(1);
 
 /// The caller's timeout, minus an allowance for the transit of request and reply.

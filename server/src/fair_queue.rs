@@ -2,8 +2,8 @@
 //!
 //! Invariants (P10): a waiting request keeps its position until it is served or cancelled. Holders take turns, whatever
 //! the size of their requests; the requests of one holder are served first in, first out. No holder has more than its
-//! share, so that others find capacity at once even if that holder's requests are slow. A smaller request of another
-//! holder never overtakes the next request in line, so that large requests do not starve.
+//! share, so that others find capacity at once even if that holder's requests are slow. The next request in line is
+//! never overtaken by another holder's smaller request, so that large requests do not starve.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -99,7 +99,8 @@ impl<H: Ord + Clone> FairQueue<H> {
         if let Some(taken) = self.try_take(&holder, units) {
             return Some(taken);
         }
-        // Dropped after `served`: if this request is cancelled, those behind it need not wait for the next change.
+        // This guard is dropped after `served`. If this request is cancelled, the guard serves the requests behind it
+        // at once.
         let _leaving = Leaving(self);
         let (ready, served) = oneshot::channel();
         {

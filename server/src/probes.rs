@@ -226,7 +226,8 @@ mod tests {
             numbers.contains("dbfs_test_total{node=\"a\"} 1") && numbers.contains("process_cpu_seconds_total"),
             "{numbers}"
         );
-        // The probes differ: alive at once, ready once it serves, with a quorum once its group has one.
+        // Each probe has its own condition: the process is alive at once, is ready once it serves, and reports a quorum
+        // once its group has one.
         let answers = async || {
             let mut codes = Vec::new();
             for path in ["/livez", "/healthz", "/readyz", "/quorumz"] {

@@ -36,7 +36,8 @@ mod held_bytes;
 
 pub use held_bytes::HeldBytes;
 
-/// Descriptors per slot. Two listeners with three kinds of slots each leave 25 % of the descriptors for files.
+/// File descriptors budgeted per slot. With two listeners and three kinds of slots each, 25 % of the descriptors remain
+/// for files.
 const DESCRIPTORS_EACH: u64 = 8;
 /// How long a connection is protected from eviction if it has begun its TLS handshake. Without this grace period, an
 /// overloaded server would abort every handshake to admit the next one, and complete none.
@@ -380,8 +381,8 @@ impl Kind {
         self.held.get(holder).map_or(0, |held| held.connections)
     }
 
-    /// Whether a slot is free. Logs once when none is, and not again until 25 % of the slots have been free, so that a
-    /// flood does not fill the log.
+    /// Whether a slot is free. Logs a message when all slots are taken. The message is not repeated until 25 % of the
+    /// slots have been free again, so that a flood does not fill the log.
     fn has_room(&mut self) -> bool {
         let (listener, kind, most, open) = (self.listener, self.name, self.count_max, self.open.len());
         if open >= most && !self.is_crowded {

@@ -10,7 +10,8 @@ pub fn group_error(error: &Error) -> RpcError {
         Error::NotLeader { leader } => {
             return RpcError::not_leader(leader.as_ref().map(|leader| leader.control.clone()));
         }
-        // The command changed nothing, and callers do not know epochs: they can send it to the next leader.
+        // The command changed nothing, so the caller can send it to the next leader. Callers do not know about epochs,
+        // so they get `NotLeader`.
         Error::Stale { .. } => return RpcError::not_leader(None),
         Error::OutcomeUnknown => return RpcError::outcome_unknown(Kind::Retry),
         Error::Order { code, reason, hint } => return RpcError::new(error.kind(), code.clone(), reason).hint(*hint),

@@ -17,7 +17,7 @@ use proto::error::RpcError;
 use tokio::sync::{Mutex, MutexGuard};
 
 /// How many numbers one commit reserves. Numbers that a failed leader leaves unassigned are never used. Keep the block
-/// small: only numbers beyond it reveal lost state.
+/// small, because lost state can be detected only from numbers beyond the reserved block.
 pub const NUMBERS_RESERVED: u32 = 128;
 /// With this many numbers left, the next block is reserved in the background, so that no request waits for it.
 const NUMBERS_LOW: usize = 64;

@@ -34,7 +34,8 @@ const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(5);
 /// After this long, all running members have applied a newly committed key, and the leader has reported it to the other
 /// reachable groups.
 const KEY_LEARNED_AFTER: Duration = Duration::from_secs(10);
-/// The longest wait for other groups to learn a new key. A group that never accepts the old key may accept the new one.
+/// The longest wait for other groups to learn a new key. The new key is then used anyway, because a group that keeps
+/// refusing the old key may accept the new one.
 const KEY_LEARNED_WAIT_MAX: Duration = Duration::from_secs(600);
 const KEY_LEARNED_POLL_PERIOD: Duration = Duration::from_millis(500);
 
@@ -162,9 +163,9 @@ impl<M: Machine> Process<M> {
         self.run_on(&Handle::current(), part, work);
     }
 
-    /// Passes the identity in `directory` to `replace` whenever it changes on disk or a reload is requested, once the
-    /// group has committed its key for this member. `others_answer` returns whether the other groups that authenticate
-    /// members by key are reachable, and can therefore learn a new key.
+    /// Passes the identity in `directory` to `replace` whenever it changes on disk or a reload is requested. The group
+    /// first commits the identity's key for this member. Other groups may authenticate members by key; `others_answer`
+    /// returns whether those groups are reachable and can therefore learn a new key.
     pub fn follow_identity(
         &mut self,
         directory: PathBuf,

@@ -92,8 +92,8 @@ impl ClusterReports {
         Self { clock, received: Mutex::default() }
     }
 
-    /// Stores a report that the cluster sent in its epoch `epoch` and that arrived in our epoch `ours`, with the
-    /// cluster's updated row.
+    /// Stores a cluster's report together with the cluster's updated row. `epoch` is the cluster's epoch when it sent
+    /// the report; `ours` is the names group's epoch when the report arrived.
     /// Errors: `Stale`: the cluster has reported in a later epoch already.
     pub(crate) fn record_report(
         &self,
@@ -126,7 +126,8 @@ impl ClusterReports {
         self.current(ours).check_epoch(id, epoch, self.clock.now())
     }
 
-    /// Time since the last report of the cluster, or since our epoch `ours` began if there was none in it.
+    /// Time since the cluster's last report. If the cluster has not reported during our epoch `ours`, the time since
+    /// that epoch began.
     pub(crate) fn silence(&self, ours: Epoch, id: ClusterId) -> Duration {
         let current = self.current(ours);
         let last = current.reports.get(&id).map_or(current.since, |report| report.received);

@@ -114,8 +114,8 @@ common::settings! {
         /// Rows read for one page.
         pub page_rows_max: u32 = 20_000,
         pub uploads_open_per_user_max: u32 = 10_000,
-        /// Refused or aborted uploads of one user that still have a row; at this limit the user can open no further
-        /// upload.
+        /// Maximum number of refused or aborted uploads per user that still have a row. At this limit the user cannot
+        /// open another upload.
         pub uploads_failed_per_user_max: u32 = 10_000,
         /// Files and directories per user, including the trash. Each KiB of metadata counts as one more entry.
         pub entries_per_user_max: u64 = 10_000_000,
@@ -129,7 +129,7 @@ common::settings! {
         /// it is open.
         pub chunk_bytes: ByteCount = ByteCount::new(CHUNK_BYTES_MAX),
         /// Disk space kept free under `data_dir`, so that deletions still commit on a full disk. While any voter has
-        /// less, the group refuses commands that add data.
+        /// less free space than this, the group refuses commands that add data.
         pub disk_reserve_bytes: ByteCount = ByteCount::mib(256),
     }
 }

@@ -19,7 +19,8 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         // These keep data that would otherwise be freed, possibly under longer paths.
         | Command::Rename(_)
         | Command::RestoreTrash(_) => SpaceUse::Adds,
-        // Without items it only reports which outcomes the cluster has recorded, so that sessions can be deleted.
+        // A `Publish` without items only reports which outcomes the cluster has recorded, so that sessions can be
+        // deleted.
         Command::Publish(log::Publish { items, .. }) if items.is_empty() => SpaceUse::Frees,
         // A move adds a few rows and then frees the rows that hold the content.
         Command::Publish(_) | Command::BeginMoves(_) => SpaceUse::Concludes,
@@ -36,7 +37,7 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         | Command::ReleasesRecorded(_)
         | Command::RetireCluster(_)
         | Command::SettleRetired(_)
-        // A bounded number of rows per user, cluster or key. Ending logins must not wait for disk space.
+        // These add a bounded number of rows per user, cluster or key. Ending a login must not wait for disk space.
         | Command::SetPassword(_)
         | Command::SetRole(_)
         | Command::SetUserEnabled(_)

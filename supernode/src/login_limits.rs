@@ -92,7 +92,7 @@ struct Counter {
     latest: VecDeque<Instant>,
     /// Logins that are being checked.
     running: usize,
-    /// The end of the last delay, or the time of the last wrong password without one.
+    /// When the last delay ends; if the last wrong password caused no delay, the time of that attempt.
     until: Instant,
 }
 
@@ -309,7 +309,7 @@ mod tests {
         let own = limits.admit(from("ada", "10.0.0.1:6")).unwrap();
         assert!(own.is_familiar());
         own.record_success();
-        // At the owner's own address a guesser can cause a short delay, and none for a caller with a token.
+        // A guesser at the owner's own address can delay the owner briefly, but cannot delay a caller with a token.
         for _ in 0..20 {
             let (_, wait) = guess(&limits, from("ada", "10.0.0.1:7"));
             assert!(wait <= WINDOW, "{wait:?}");

@@ -44,7 +44,7 @@ pub(crate) struct OpenSessions {
 struct EpochSessions {
     /// The epoch whose first command is applied.
     begun: Option<Epoch>,
-    /// Its lock also guards the step from taking a number to storing its session.
+    /// The lock of `numbers` is also held from taking a number until its session is stored.
     numbers: ReservedNumbers,
     sessions: OpenUploads<Arc<OpenSession>>,
     keys: BTreeMap<(UserId, IdempotencyKey), UploadId>,
@@ -178,8 +178,8 @@ impl OpenSessions {
         known.sessions.get(*known.keys.get(&(user, key))?).cloned()
     }
 
-    /// Returns how many in-memory sessions `user` has, or `None` if no session can be opened in memory with `key`. That
-    /// is the case if there are too many sessions, the key's session just got its row, or epoch `ours` has ended.
+    /// Returns how many in-memory sessions `user` has. Returns `None` if no session can be opened in memory with `key`:
+    /// there are too many sessions, the key's session just got its row, or epoch `ours` has ended.
     pub(crate) fn room(&self, ours: Epoch, user: UserId, key: IdempotencyKey) -> Option<u64> {
         let known = self.known.lock();
         let known = known.of(ours)?;
@@ -228,9 +228,9 @@ impl OpenSessions {
         lasting.take(limit).map(|(_, session)| Arc::clone(session)).collect()
     }
 
-    /// Returns the number up to which every session either has a row or was never opened; 0 if that is currently
-    /// unknown. `last` must have been reserved before the call. Discards unassigned reserved numbers, which would
-    /// otherwise lower the result.
+    /// Returns a number such that every session up to it either has a row or was never opened; 0 if no such number is
+    /// currently known. `last` must have been reserved before the call. Discards reserved numbers that are still
+    /// unassigned, because they would lower the result.
     pub(crate) async fn close(&self, ours: Epoch, last: u64) -> u64 {
         let Some(numbers) = self.numbers(ours) else { return 0 };
         let mut numbers = numbers.lock().await;

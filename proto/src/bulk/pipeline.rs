@@ -25,8 +25,8 @@ pub const PIPELINED_REQUESTS_MAX: usize = 256;
 const QUEUE_JOBS_MAX: usize = 64;
 /// Maximum number of requests in one write.
 const JOBS_AT_ONCE_MAX: usize = 16;
-/// The limit of unanswered bytes on one connection, which the last write may exceed. It bounds how much a slow link
-/// has to transfer before it can answer a new put.
+/// Maximum total length of the unanswered requests on one connection; the last write may exceed it. The limit bounds
+/// how much data a slow link must transfer before a new put can be answered.
 const PIPELINED_BYTES_WAITING_MAX: u64 = 4 << 20;
 
 const _: () = assert!(PIPELINED_BYTES_MAX <= DATA_BYTES_MAX, "one data frame");
@@ -304,7 +304,8 @@ impl PipelineTask {
     }
 }
 
-/// Passes `outcome` to the caller. Returns its error too, because the connection cannot be trusted after it.
+/// Passes `outcome` to the caller. If it is an error, also returns a copy, because the connection can no longer be
+/// trusted.
 fn finish<T>(done: Done<T>, outcome: Result<T, Error>, node: NodeId) -> Result<(), Error> {
     let ended = outcome.as_ref().map(drop).map_err(|error| copy_error(error, node));
     // The caller may have dropped its future.

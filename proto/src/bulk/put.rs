@@ -54,7 +54,8 @@ impl Put<'_> {
         self.failure_so_far()
     }
 
-    /// States that all blocks were sent, and the chunk's digest. Returns when the chunk is durable on every node.
+    /// Tells the node that all blocks were sent, and sends the chunk's digest. Returns when the chunk is durable on
+    /// every node.
     ///
     /// # Errors
     /// As for [`Put::send`], or the answer timed out. The chunk may or may not be stored then; a new attempt is
@@ -97,8 +98,8 @@ impl Put<'_> {
         self.write(0, &[], &[]).await
     }
 
-    /// Like [`Connection::write`]. If the write fails or stalls, returns the peer's own error if one has arrived, as it
-    /// often has.
+    /// Like [`Connection::write`]. If the write fails or stalls, the peer has often sent an error already; in that
+    /// case, returns the peer's error.
     async fn write(&mut self, first_block: u32, checksums: &[u64], data: &[u8]) -> Result<(), Error> {
         let node = self.connection.target.node;
         let limit = self.connection.deadlines.frame;

@@ -98,8 +98,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
-    /// Waits for the next frame; `None` if the stream ends between frames. Skips unread data of the last frame, and
-    /// PROGRESS frames, whose arrival alone counts as activity. Cancel-safe: dropping the future loses nothing.
+    /// Waits for the next frame; `None` if the stream ends between frames. Skips any unread data of the last frame.
+    /// Also skips PROGRESS frames, which only count as activity. Cancel-safe: dropping the future loses nothing.
     ///
     /// # Errors
     /// The stream fails, ends within a frame, or contains something other than valid frames.

@@ -107,7 +107,8 @@ async fn exchange(route: &Route, peer: &Peer, request: Request<Body>) -> Result<
         Ok(message) => (message, None),
         Err(trailers) => (Bytes::new(), Some(trailers)),
     };
-    // The request's overhead covers a short reply, so that the outcome of a change always reaches its caller.
+    // A short reply fits into the overhead already charged for the request, so the outcome of a change always reaches
+    // its caller.
     if !memory.grow((message.len() as u64).saturating_sub(CALL_BYTES)) {
         return Err(no_memory(peer));
     }

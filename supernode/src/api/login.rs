@@ -17,8 +17,8 @@ use crate::core::user_name::PASSWORD_BYTES_MAX;
 use crate::login_limits::Origin;
 use crate::store::user::{self, User};
 
-/// Delay before a refused login is answered (like `pam_faildelay`). It limits a caller that retries immediately to 4
-/// handshakes per second instead of hundreds.
+/// Delay before a refused login is answered (like `pam_faildelay`). A caller that retries immediately can then cause
+/// only 4 handshakes per second instead of hundreds.
 const REFUSAL_DELAY: Duration = Duration::from_millis(250);
 
 pub(super) async fn delay_refusal(context: &Context, answer: &Result<Response<wire::LoginReply>, Status>) {

@@ -110,7 +110,8 @@ async fn open_in_memory(
     context.sessions.open(context, epoch, opening, context.clock.now()).await.map(Some)
 }
 
-/// Chooses the cluster for a new session; `None` if no cluster can be chosen but the key already has a session.
+/// Chooses the cluster for a new session. If no cluster can be chosen, returns `None` if `key` already has a session,
+/// and fails otherwise.
 async fn choose(
     context: &Context,
     epoch: Epoch,

@@ -132,8 +132,8 @@ impl Call {
         ))
     }
 
-    /// Checks that the peer has a key of a member that `cluster` has reported; `ours` is the epoch in which this
-    /// supernode leads.
+    /// Checks that the peer's key belongs to one of the members that `cluster` has reported. `ours` is the epoch in
+    /// which this supernode leads.
     pub(super) fn require_member(&self, ours: Epoch, cluster: &Cluster) -> Result<(), RpcError> {
         let now = self.context.now().as_millis();
         let keys = &cluster.members.0.keys;

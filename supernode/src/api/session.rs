@@ -129,9 +129,9 @@ impl LoginSession {
         }
     }
 
-    /// Commits a command of the user, at most once if the caller sent an idempotency key. An ended login causes no
-    /// commit. It can still get the stored reply to a retried request, because that request may be the one that ended
-    /// the login.
+    /// Commits a command of the user, at most once if the caller sent an idempotency key. If the login has ended,
+    /// nothing is committed. A retried request still gets its stored reply, because that request may be the one that
+    /// ended the login.
     /// Errors: `Denied`: the login has ended. Otherwise as
     /// [`NamesGroup::propose`](crate::names_group::NamesGroup::propose).
     pub(super) async fn propose(self, call: &Call, command: Command) -> Result<Reply, RpcError> {

@@ -19,7 +19,7 @@ pub(super) async fn handle(call: Call, request: wire::SetBucketRequest) -> Resul
     let command = log::SetBucket { caller: Some(session.claim()), name: name.clone(), copies };
     session.propose(&call, Command::SetBucket(command)).await?;
     tracing::info!(bucket = name, copies, "bucket replication factor set");
-    // Uploads are opened with reads that may lag. This read also makes the change visible to them.
+    // Opening an upload uses reads that may lag. The read below also ensures that those reads see the change.
     let find = move |tables: &rusqlite::Connection| -> Result<Option<wire::Bucket>, ApplyError> {
         let Some(bucket) = bucket::by_name(tables, &name)? else {
             return Ok(None);

@@ -38,8 +38,8 @@ struct StatusRows {
 pub(super) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::StatusReply, RpcError> {
     let context = &call.context;
     let session = LoginSession::of(&call).await?;
-    // Redirect only while there is a quorum. A leader that has long been silent may be gone, so this supernode answers
-    // instead.
+    // Redirect only while there is a quorum. Without one, the leader has long been silent and may be gone, so this
+    // supernode answers instead.
     if let Err(error) = context.leading()
         && error.leader.is_some()
         && context.group.sees_quorum()
@@ -188,7 +188,7 @@ fn group(context: &Context) -> wire::GroupStatus {
     }
 }
 
-/// Why a supernode that is meant to be a non-voter cannot be switched off yet; empty if it can.
+/// For a supernode that is meant to be a non-voter, the reason why it cannot be switched off yet; empty if it can be.
 fn needed_because(context: &Context, node: NodeId) -> String {
     let reason = match context.group.epoch() {
         Some(_) => context.group.needed_because(node),

@@ -98,8 +98,8 @@ async fn forget(context: &Context, epoch: Epoch) -> Result<(), RpcError> {
                 Ok((sessions, replies, raised, counter::UPLOAD.get(tables)?))
             })
             .await?;
-        // If there is nothing to delete, the committed bound may lag. That is safe: the records of every key that is
-        // still accepted still exist.
+        // If there is nothing to delete, the committed bound may lag. That is safe, because no records of an accepted
+        // key have been deleted.
         let lags = wanted > raised + window / LAGS_PER_WINDOW;
         if sessions.is_empty() && !replies && !lags {
             return Ok(());

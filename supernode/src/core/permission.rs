@@ -89,7 +89,7 @@ mod tests {
     fn the_matrix() {
         let path: RemotePath = "/me/x".parse().unwrap();
         let upload = UploadId::new(9);
-        // The request, then whether the owner, another user and an administrator may make it.
+        // Each case gives a request, and whether the owner, another user and an administrator may make it.
         let rows = [
             (Action::Path { path: &path, owner: Some(OWNER) }, [true, false, true]),
             (Action::Path { path: &path, owner: None }, [false, false, false]),

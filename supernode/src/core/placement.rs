@@ -124,8 +124,8 @@ impl<Id> Candidate<Id> {
         self.accepts_files && self.silent_for <= policy.silence_max && self.capacity_bytes > 0
     }
 
-    /// Whether there is room below the high-water mark for the file and the known bytes in flight, each counted
-    /// twice, because every byte is stored at least twice.
+    /// Whether the file and the known bytes in flight fit below the high-water mark. Both are counted twice, because
+    /// every byte is stored at least twice.
     fn has_room(&self, size_hint: Option<u64>, policy: Policy) -> bool {
         let reserved =
             u128::from(self.capacity_bytes) * u128::from(1000_u32.saturating_sub(policy.high_water_permille)) / 1000;

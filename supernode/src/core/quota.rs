@@ -16,7 +16,7 @@ pub(crate) struct Quota {
 }
 
 impl Quota {
-    /// `limit` `None` means no limit.
+    /// A `limit` of `None` means no limit.
     pub(crate) const fn new(limit: Option<u64>, used: u64, reserved: u64) -> Self {
         Self { limit, used, reserved }
     }

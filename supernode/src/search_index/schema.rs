@@ -70,12 +70,13 @@ service::row! {
     /// The progress of the index.
     #[derive(Clone, Debug)]
     pub(super) struct Position in position {
-        /// The last change that the index includes. Its name distinguishes this history from that of a restored backup.
+        /// The last change that the index includes. The changed name is stored too, to distinguish this history from
+        /// that of a restored backup.
         pub(super) sequence: u64,
         pub(super) directory: DirectoryId = directory_id,
         pub(super) name: String,
-        /// The last change in the tables when blocks were last written. Blocks may lack names that were removed up to
-        /// this change.
+        /// The latest change that the tables contained when blocks were last written. Blocks may lack names that were
+        /// removed by this change or an earlier one.
         pub(super) sequence_read: u64,
         /// The last file that the initial build has reached. The directory is `None` once the build is complete.
         pub(super) built_directory: Option<DirectoryId> = built_directory_id,

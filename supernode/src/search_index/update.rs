@@ -18,7 +18,7 @@ use crate::store::name_change::{self, NameChange};
 
 /// Maximum number of changes per step, and of files per step of the initial build.
 const NAMES_PER_STEP_MAX: u32 = if cfg!(test) { 20 } else { 8192 };
-/// A block is rewritten once it has more than one change per this many names.
+/// A block is rewritten once its number of changes, times this constant, exceeds its number of names.
 const NAMES_PER_CHANGE: u64 = 3;
 const _: () = assert!(BLOCK_NAMES_MAX as u64 / NAMES_PER_CHANGE < DOCUMENTS_PER_BLOCK_MAX);
 
@@ -84,7 +84,8 @@ impl Batch<'_> {
         by_block.into_iter().try_for_each(|((directory, _), (block, names))| self.change_block(directory, block, names))
     }
 
-    /// Indexes the changes of `names`. `block` is the nearest one to all of them; `None` if the directory has none.
+    /// Indexes the changes to `names`, which all have `block` as their nearest block. `block` is `None` if the
+    /// directory has no blocks.
     fn change_block(&mut self, directory: DirectoryId, block: Option<Block>, names: Vec<String>) -> Result<(), Error> {
         let bounds = || names.iter().chain(block.iter().flat_map(|block| [&block.first, &block.last]));
         let (first, last) = (bounds().min().cloned().unwrap_or_default(), bounds().max().cloned().unwrap_or_default());

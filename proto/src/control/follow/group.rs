@@ -94,7 +94,7 @@ impl RemoteGroup {
         self.state.lock().given_up = Some(UnansweredCall { unanswered_since, at });
     }
 
-    /// Records that the group, and not only one member, answered.
+    /// Records an answer which proves that the whole group works, not only one member.
     pub(super) fn works(&self) {
         self.state.lock().given_up = None;
     }

@@ -6,8 +6,8 @@
 //! There are two deadlines: a normal one for a group that does not answer, and a longer one for a busy group. A Busy
 //! answer shows that the group is alive, so it counts against the busy deadline and restarts the normal one. The same
 //! holds for `E_DEADLINE`, which a server sends only while its group works. The normal deadline is extended to the busy
-//! one if a member appears overloaded: it accepts new connections but does not answer, or it is a silent leader that
-//! its followers still name.
+//! one if a member appears overloaded. A member appears overloaded if it accepts new connections but does not answer,
+//! or if it is silent while its followers still name it as the leader.
 //!
 //! Consecutive calls to one group share the deadline, so that without a quorum a caller fails in time however many
 //! calls it makes. A silent process delays a call by at most `FIRST_TRY_MAX` before the next one is asked. Everything

@@ -27,7 +27,7 @@ const BACKED_OFF_FOR: Duration = Duration::from_secs(2);
 /// Why a call failed.
 #[derive(Debug)]
 pub enum CallError {
-    /// A server refused the call, or no attempt succeeded in time: the last answer.
+    /// A server refused the call, or no attempt succeeded in time. Holds the last answer.
     Answered(Box<RpcError>),
     /// No server answered.
     Unreachable {
@@ -116,7 +116,8 @@ impl RetryState {
         self.backed_off.iter().any(|(who, _)| error.leader.as_ref() == Some(who))
     }
 
-    /// The leader to which `address` redirects with `error`, unless that one timed out a moment ago.
+    /// The leader named by the redirect `error` from `address`; `None` if there is none, or if that leader timed out
+    /// recently.
     pub(super) fn redirect<'a>(&self, address: &str, error: &'a RpcError, now: Instant) -> Option<&'a str> {
         let leader = error.leader.as_deref().filter(|_| error.kind == Kind::NotLeader)?;
         let backed_off = self.backed_off.iter().any(|(who, until)| who == leader && *until > now);
@@ -141,7 +142,8 @@ impl RetryState {
             // Another member can be asked at once. Only a full round without an answer requires a wait.
             Kind::Retry => error.retry_after.is_zero() && members.iter().any(|other| !self.asked.contains(other)),
             Kind::Busy => false,
-            // Another process has taken over the address. That ends the call only if no member has answered either.
+            // Another process has taken over the address. The call fails only once all members have been asked and none
+            // has answered.
             Kind::Denied if error.code == ErrorCode::Untrusted => {
                 self.untrusted.get_or_insert_with(|| error.clone());
                 let is_round_over = members.iter().all(|other| self.asked.contains(other));

@@ -25,7 +25,8 @@ const MOVES_PER_COMMAND_MAX: usize = 64;
 const UNFINISHED_MAX: usize = 1024;
 /// Most rows of content that one command reads. Empty files count toward the limit, but are not moved.
 const ROWS_PER_COMMAND_MAX: u32 = 1000;
-/// The names group acknowledged at least two copies, even in a bucket with replication factor 1.
+/// The minimum number of copies of a moved file. The names group acknowledged at least two copies, even in a bucket
+/// with replication factor 1.
 const COPIES_MIN: u32 = 2;
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::BeginMoves) -> Result<log::Moves, ApplyError> {

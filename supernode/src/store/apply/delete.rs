@@ -1,5 +1,6 @@
-//! Moves a file, or a directory with everything in it, to the trash. Either adds one row to the trash. A permanent
-//! deletion does the same with a retention of zero; `expire_trash` then releases the versions in bounded steps.
+//! Moves a file, or a directory with everything in it, to the trash. In both cases one row is added to the trash. A
+//! permanent deletion does the same with a retention of zero; `expire_trash` then releases the versions in bounded
+//! steps.
 
 use std::time::Duration;
 

@@ -29,7 +29,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Forget) -> Result<log::
     let mut count = 0;
     for id in command.upload_ids.iter().take(ROWS_PER_COMMAND_MAX as usize) {
         let found = session::by_id(at.tables, UploadId::new(*id))?;
-        // Above the closed numbers, a missing row means a lost session.
+        // Keep rows whose number is above `closed`: for those numbers, a missing row means a lost session.
         if let Some(session) = found.filter(|session| *id <= closed && may_be_forgotten(session, refused_before)) {
             session::remove(at.tables, &session)?;
             count += 1;
@@ -43,7 +43,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Forget) -> Result<log::
     Ok(log::Worked { count: count + replies as u64, more: limit > 0 && replies as u64 >= u64::from(limit), bytes: 0 })
 }
 
-/// Whether no caller can need the row of `session` once keys created before `refused_before` are refused.
+/// Whether the row of `session` is no longer needed, given that keys created before `refused_before` are refused.
 pub(crate) fn may_be_forgotten(session: &UploadSession, refused_before: ClusterTime) -> bool {
     let answered = session.state != State::Open && session.recorded;
     answered && dedupe::may_forget(session.key_born, session.ended, refused_before)
