@@ -123,7 +123,8 @@ impl ClusterLog {
         self.hear(number, VersionEvent::Release);
     }
 
-    /// Whether this version is released or refused, and each of its chunks is dropped or named by another version.
+    /// Whether this version is released or refused, and each of its chunks is either dropped or referenced by another
+    /// version.
     pub(crate) fn may_reclaim(&self, number: Number) -> bool {
         let over = matches!(self.version(number), Some(Version::Released | Version::Refused));
         let done = |id: &ChunkId| self.chunks.get(id) == Some(&Chunk::Dropped) || self.is_held(*id);

@@ -18,14 +18,14 @@ use crate::state::{
     SessionRow, State, Told, UploadRow,
 };
 
-/// The most sessions per key, lost ones included.
+/// Maximum number of sessions per key, lost ones included.
 const SESSIONS_MAX: usize = 2;
 
 /// The kind of upload that the client makes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Writes {
     NewFile,
-    /// A small file: the seal creates its row, or an earlier commit if the upload takes long.
+    /// A small file. Its row is created by the seal, or by an earlier commit if the upload takes long.
     SmallFile,
     /// An update of an existing file: the seal names its own chunk and the only chunk of version 0.
     Update,

@@ -3,7 +3,8 @@
 //! The rules are those of `core/redundancy.rs`, `store/drop_order.rs` and `store/apply/` in `chunkserver/src/cluster/`;
 //! the transitions are those of `common::lifecycle`. A leader may propose any command at any time, which covers stale
 //! plans, rebalancing, expired leases, `heal stop` and changes of the leader. Orders and reports arrive at any later
-//! time, or again. One node dies and returns at will, once without its records; one node is drained and kept at will.
+//! time, or again. One node may die and return at any time, and may return once without its records. One node's drain
+//! may start and be cancelled at any time.
 //!
 //! Left out: several disks per node, placement, the undo window, the hold during an outage, and progress.
 
@@ -14,7 +15,7 @@ use stateright::{Checker, HasDiscoveries, Model, Property};
 
 const NODES: usize = 3;
 const WANTED: usize = 2;
-/// The two replicas of the upload, and two copies.
+/// Enough for the two replicas of the upload and two later copies.
 const GENERATIONS_MAX: usize = 4;
 /// The node that dies.
 const MORTAL: usize = 0;
@@ -49,7 +50,7 @@ enum Record {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum DropOrder {
     None,
-    /// In the log, and judged again when it is due.
+    /// The order is in the log, and is checked again when it is due.
     Surplus,
     /// May reach the node at any time. The order for a useless copy is sent without a further check.
     Sent,

@@ -1,7 +1,8 @@
 //! The actions of each role that no message triggers.
 //!
-//! A role sends every permitted message and makes every permitted decision at once. This covers later ones too: a
-//! message may arrive late or never, and a decision may be committed late or never, while the logs change.
+//! A role sends every permitted message and makes every permitted decision at once. This also covers a role that acts
+//! later, because a message may arrive late or never, and a decision may be committed late or never, while the logs
+//! change.
 
 use common::lifecycle::{Chunk, Replica, Session, Upload, Version};
 
@@ -50,7 +51,7 @@ impl Protocol {
         self.leader_judges_inventories(state, sent);
     }
 
-    /// The leader drops chunks on disks that neither the log nor its own memory needs.
+    /// The leader drops stored chunks that are needed neither by the log nor by an upload in its memory.
     fn leader_judges_inventories(&self, state: &State, sent: &mut Vec<Message>) {
         let in_flight = |chunk: &ChunkId| {
             let here = chunk.numbered_by() == Some(state.leader.epoch);

@@ -13,9 +13,9 @@ pub(crate) enum Broken {
     UnknownIsRefused,
     /// The names layer deletes an outcome before the cluster has acknowledged it.
     ForgetsTooEarly,
-    /// Like `ForgetsTooEarly`, and the leader also treats a missing session as "refused". (Both rules must hold,
-    /// although the model finds no violation if only the second one is broken: each protects against a violation of
-    /// the other.)
+    /// Like `ForgetsTooEarly`, and the leader also treats a missing session as "refused". The model finds no violation
+    /// if only the leader's rule is broken. Both rules must still hold, because each is a safeguard in case the other
+    /// is broken.
     AbsentIsRefused,
     /// `OpenUpload` does not store keys.
     KeyNotRemembered,
@@ -29,8 +29,7 @@ pub(crate) enum Broken {
     DroppedWithoutTombstones,
     /// The names layer sends a release only once, and does not wait for the acknowledgement.
     ReleaseSentOnce,
-    /// The leader treats chunks on a disk that its log does not name as dead, without checking the uploads in its own
-    /// memory.
+    /// The leader treats stored chunks that are not in its log as dead, without checking the uploads in its own memory.
     UnrecordedIsDead,
     /// A seal records an upload under a number that an earlier leader assigned.
     SealUnderAnOldNumber,

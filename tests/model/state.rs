@@ -120,8 +120,8 @@ pub(crate) struct Leader {
     pub(crate) opened: BTreeSet<Number>,
 }
 
-/// An entry that the leader proposes on its own decision. (`Open` and `Seal` follow a client's message, except for
-/// `Proposal::Open`.)
+/// An entry that the leader proposes on its own initiative. Apart from `Proposal::Open`, `Open` and `Seal` entries are
+/// triggered by a client's message instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Proposal {
     /// Records a small file whose upload takes long.

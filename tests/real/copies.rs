@@ -1,5 +1,5 @@
-//! Copied data directories: a cloned machine, a restored backup. Only one process with an identity may run, and a
-//! copy that lacks entries of its original must not start until its log is deleted.
+//! Copied data directories, as from a cloned machine or a restored backup. Only one process may run under each
+//! identity. A copy that lacks log entries of its original must not start until its log is deleted.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

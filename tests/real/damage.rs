@@ -1,5 +1,5 @@
 //! Corrupts the files of a node or a supernode: one kind at a time, all at once, and by rolling a disk back. No corrupt
-//! data is served. Replicated data is restored, and the log names any damaged file that only the node had.
+//! data is served. Replicated data is restored. If a damaged file has no copy elsewhere, the log names it.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -98,7 +98,7 @@ fn disks_are_added_and_removed_while_their_node_runs() {
     configure(&format!("{old}{new}"));
     until("the new disk to be used", || (disks()?.len() == 2).then_some(()));
 
-    // The old disk still holds chunks, or may at any time.
+    // Drain the old disk first, because it still holds chunks or may receive some at any time.
     installation.run(["node", "drain", "--wait", "--disk", &first, "alpha-1"]).ok();
     configure(&new);
     until("the old disk to be released", || (disks()? == [added.to_str().unwrap()]).then_some(()));

@@ -13,7 +13,8 @@ use crate::settings::{DEAD_SOON, SMALL_CHUNKS};
 /// Longer than any timeout between members of a group.
 const STANDSTILL: Duration = Duration::from_secs(4);
 
-/// Waits until copies on `name` no longer count, so that a stream has to read its chunks back from the other copies.
+/// Waits until the copies on `name` no longer count as available, so that a streaming upload has to read its chunks
+/// back from the other copies.
 fn wait_until_suspect(installation: &Installation, name: &str) {
     until(&format!("{name} to become suspect"), || {
         let nodes = nodes(installation)?;

@@ -26,7 +26,7 @@ use crate::rights::calls::{PASSWORD, hello, login, open};
 
 const MIB: u64 = 1 << 20;
 const QUOTA: u64 = 4 * MIB;
-/// Twice the quota and `quota_spare_bytes`, on two nodes each.
+/// Twice the quota, plus `quota_spare_bytes`, all stored on two nodes.
 const HOSTILE_BYTES_MAX: u64 = 2 * (2 * QUOTA + 8 * MIB);
 /// Without enforcement, each round would store twice the quota on two nodes.
 const ROUNDS: u64 = 8;

@@ -117,7 +117,7 @@ fn a_node_returns_while_it_is_replaced() {
     let victim =
         &holders(&installation, "/admin/f").unwrap().concat().into_iter().find(|name| *name != leader).unwrap();
     installation.process(victim).kill();
-    // A counter, because all copies can begin and end between two reports of the cluster.
+    // Check a counter, because all copying can begin and end between two reports of the cluster.
     let others = ["alpha-1", "alpha-2", "alpha-3"].into_iter().filter(|name| name != victim);
     let has_copied = |name| installation.metric(name, "dbfs_data_copied_bytes_total") > 0.0;
     until("copies to have begun", || others.clone().any(has_copied).then_some(()));
@@ -249,7 +249,7 @@ fn what_readers_miss_is_copied_again() {
     let leader = installation.leader_of("alpha");
     let of_file = |number| holders(&installation, &format!("/admin/d/{number}")).unwrap().concat();
     let copies: Vec<String> = (0..16).flat_map(of_file).collect();
-    // A node that has just joined may have none.
+    // Choose the node with the most copies, because a node that has just joined may have none.
     let others = ["alpha-1", "alpha-2", "alpha-3"].into_iter().filter(|name| *name != leader);
     let victim = others.max_by_key(|name| copies.iter().filter(|copy| copy == name).count()).unwrap();
     installation.process(victim).kill();

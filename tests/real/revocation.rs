@@ -1,5 +1,5 @@
-//! A revoked login is refused everywhere: by supernodes, by every member of a cluster, and by nodes for its grants.
-//! This also holds while a supernode is down, and after restarts (P9).
+//! A revoked login is refused everywhere: supernodes and all members of a cluster refuse its requests, and nodes refuse
+//! its grants. This also holds while a supernode is down, and after restarts (P9).
 
 use std::process::{Child, Stdio};
 

@@ -1,5 +1,6 @@
-//! Random faults under load, by a plan from a seed: killed, paused and stopped servers, total outages, cut and slow
-//! networks, disks that fail, hang, fill up or rot, damaged databases, and a node that loses everything.
+//! Injects random faults under load, following a plan generated from a seed. The faults are killed, paused and stopped
+//! servers; total outages; cut and slow networks; disks that fail, hang, fill up or corrupt data; damaged databases;
+//! and a node that loses all its data.
 //!
 //! `DBFS_TORTURE_SECONDS` sets the duration. `DBFS_SEED` repeats the fault plan of an earlier run, but not its timing
 //! relative to the load. The report summarizes the clients' results:

@@ -13,7 +13,7 @@ const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const CLIENT_SPAN: &str = "00f067aa0ba902b7";
 const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 3 };
 
-/// Uploads a file of a large and a small chunk in the trace, and downloads it.
+/// Uploads and downloads a file within the trace. The file has one large chunk and one small chunk.
 fn transfer(installation: &Installation) {
     let (source, copy) = (installation.scratch().join("source"), installation.scratch().join("copy"));
     write_generated(&source, CHUNK + 1, 1);
@@ -25,7 +25,7 @@ fn transfer(installation: &Installation) {
     }
 }
 
-/// Waits until `steps` are in the logs, in lines with the id.
+/// Waits until `steps` appear in log lines that carry the trace id.
 #[cfg(not(feature = "otlp"))]
 fn are_logged(installation: &Installation, steps: &[&str]) {
     until("each step to be logged with the id", || {

@@ -134,7 +134,8 @@ impl Target {
     }
 }
 
-/// Runs the targets of a crate: the valid inputs, each of them with one bit of each byte flipped, then damaged ones.
+/// Runs the targets of a crate: first on the valid inputs, then on those inputs with one bit flipped, for each byte in
+/// turn, and finally on damaged inputs.
 ///
 /// By default every run checks the same cases. `DBFS_FUZZ_SECONDS` runs random seeds for that long, and
 /// `DBFS_FUZZ_SEED` sets the first seed.

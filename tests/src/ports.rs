@@ -10,10 +10,11 @@ use common::net::non_ephemeral_ports;
 pub fn own_ports(count: u32) -> u16 {
     static TAKEN: AtomicU32 = AtomicU32::new(0);
     let lasting = non_ephemeral_ports();
-    // The same for every `count`: with different moduli, the blocks of two calls would overlap.
+    // The modulus must not depend on `count`, or the blocks of two calls would overlap.
     let lower_half = u32::try_from(lasting.len() / 2).unwrap_or(0);
     loop {
-        // Keeps a distance of some hundred ports from another test run that started on this machine a moment earlier.
+        // The process id offsets the ports by a few hundred from those of a test run that started on this machine just
+        // before.
         let at = TAKEN.fetch_add(count, Ordering::Relaxed) + 256 * (std::process::id() % 1024);
         let first = lasting.start() + u16::try_from(at % lower_half).unwrap_or(0);
         let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();

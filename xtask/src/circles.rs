@@ -12,7 +12,7 @@ use crate::tree::{SourceFile, Tree};
 /// The longest chain of re-exports that is followed.
 const RE_EXPORTS_MAX: usize = 8;
 
-/// For each file the files it imports, with the line of the first import.
+/// Maps each file to the files that it imports, with the line of the first import.
 type Graph<'a> = BTreeMap<&'a str, BTreeMap<&'a str, usize>>;
 
 pub(crate) fn check(tree: &Tree) -> Vec<String> {

@@ -56,7 +56,7 @@ const RUNS: [Run; 8] = [
     },
 ];
 
-/// Runs the named runs, or all of them, one after the other. Stops at the first failure.
+/// Executes the named runs, or all runs, in sequence. Stops at the first failure.
 pub(crate) fn run(root: &Path, mut arguments: impl Iterator<Item = String>) -> Result<()> {
     let (mut seconds, mut seed, mut selected) =
         (SECONDS_DEFAULT, RandomState::new().hash_one(0) % SEED_STEP, Vec::new());

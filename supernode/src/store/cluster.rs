@@ -37,7 +37,7 @@ service::row! {
         pub(crate) id: ClusterId = cluster_id,
         /// The name in the certificates of its nodes.
         pub(crate) name: String,
-        /// How often its state was founded or rebuilt.
+        /// Counts the times that the cluster's state was created or rebuilt.
         pub(crate) generation: ClusterGeneration,
         pub(crate) site: String,
         /// The addresses of its members.

@@ -15,10 +15,10 @@ pub(crate) const KEYS_REFUSED_BEFORE: Counter = Counter("keys_refused_before");
 pub(crate) const TRASH: Counter = Counter("trash");
 /// Assigns nothing. Bytes of content in the table `contents`.
 pub(crate) const INLINE_BYTES: Counter = Counter("inline_bytes");
-/// Assigns nothing. Moves to clusters have begun for the inline files up to this version.
+/// Assigns nothing. Every inline file up to this version has begun its move to a cluster.
 pub(crate) const MOVED_UP_TO: Counter = Counter("moved_up_to");
 /// Cluster numbers in the tables.
 pub(crate) const CLUSTER: Counter = Counter("cluster");
 pub(crate) const SIGNING_KEY: Counter = Counter("signing_key");
-/// Ended logins, in the order in which chunkservers learn them.
+/// Sequence numbers of revoked logins. Chunkservers receive the revocations in this order.
 pub(crate) const REVOCATION: Counter = Counter("revocation");

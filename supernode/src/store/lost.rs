@@ -41,8 +41,8 @@ pub(crate) fn forget(connection: &Connection, before: ClusterTime, limit: u32) -
     Ok(())
 }
 
-/// Records assigned numbers without a row as lost and closes them, at most `limit` numbers. Returns whether more are
-/// left.
+/// Closes up to `limit` assigned numbers, and records those without a row as lost. Returns whether more are left to
+/// close.
 pub(crate) fn close(connection: &Connection, limit: u64, now: ClusterTime) -> rusqlite::Result<bool> {
     let closed = counter::UPLOADS_CLOSED.get(connection)?;
     let assigned = counter::UPLOAD.get(connection)?;

@@ -13,8 +13,8 @@ use super::apply::fixture::{ALPHA, KEEP_MILLIS, TestGroup, WINDOW_MILLIS, user_c
 use super::schema;
 use crate::core::fingerprint;
 
-/// Tables with a row per cluster, key or counter, and the ancestors of a directory.
-/// The plans of the inverted index `documents` say `SCAN` for every look-up.
+/// Tables that may be scanned: those with one row per cluster, key or counter, and the ancestors of a directory. The
+/// inverted index `documents` is listed because its query plans say `SCAN` for every lookup.
 const SMALL: [&str; 7] = ["clusters", "signing_keys", "counters", "names_schema", "up", "position", "documents"];
 /// Statements for status reports and metrics. They read one row per user, which is acceptable because only
 /// administrators create users.

@@ -9,7 +9,7 @@ use super::counter;
 
 /// Maximum number of individually revoked logins per user. At this limit, all logins of the user are revoked at once.
 const LOGINS_PER_USER_MAX: u32 = 1000;
-/// Most expired rows that one command deletes.
+/// Maximum number of expired rows that one command deletes.
 const EXPIRED_PER_COMMAND_MAX: u32 = 100;
 
 service::row! {
@@ -17,7 +17,7 @@ service::row! {
     pub(crate) struct Revocation in revocations {
         pub(crate) sequence: u64,
         pub(crate) user: UserId = user_id,
-        /// `None`: all logins of the user of a lower generation.
+        /// `None` revokes all of the user's logins that have a lower generation.
         pub(crate) login: Option<u64> = login_id,
         pub(crate) generation: u64,
         /// The time after which all tokens and tickets of these logins have expired.

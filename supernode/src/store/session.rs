@@ -30,7 +30,7 @@ service::row! {
         /// The login that opened the session, or the last one that requested it while it was open.
         pub(crate) login: u64 = login_id,
         pub(crate) key: IdempotencyKey = idempotency_key,
-        /// When the client created the key, in cluster time, as reported by the client.
+        /// The key's creation time as reported by the client, in cluster time.
         pub(crate) key_born: ClusterTime = key_born_millis,
         /// Digest of the client's request under the key.
         pub(crate) command_digest: Vec<u8>,
@@ -158,7 +158,7 @@ pub(crate) enum End {
     Published { recorded: bool },
     /// It may not be published.
     Refused(Refusal),
-    /// Aborted; `recorded` if the cluster's log already knows that.
+    /// It is aborted. `recorded` is true if the cluster's log has already recorded the abort.
     Aborted { recorded: bool },
 }
 

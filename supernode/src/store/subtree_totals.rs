@@ -21,8 +21,8 @@ pub(crate) const PATH_DEPTH_MAX: usize = 255;
 /// How many directories, and how many files, a move may read to recompute bounds.
 const ROWS_PER_MOVE_MAX: usize = if cfg!(test) { 100 } else { 10_000 };
 
-/// The remaining read budget of a move. If it does not cover all directories, the old bounds decide. If it does not
-/// cover all files, one file is assumed to have the longest allowed name.
+/// The remaining read budget of a move. If the budget does not cover all directories, the move is checked against the
+/// old bounds. If it does not cover all files, one file is assumed to have the longest allowed name.
 struct RowsLeft {
     directories: usize,
     files: usize,
@@ -34,9 +34,9 @@ service::row! {
         /// Files, at any depth.
         pub(crate) files: u64 = files_below,
         pub(crate) bytes: u64 = bytes_below,
-        /// No path below is longer, in bytes, counted with one slash for each component.
+        /// Upper bound on the length of the paths below, in bytes, including one slash per component.
         pub(crate) longest: u64 = longest_below,
-        /// No path below has more components.
+        /// Upper bound on the number of components in the paths below.
         pub(crate) deepest: u64 = deepest_below,
     }
 }
@@ -47,7 +47,7 @@ impl SubtreeTotals {
         Self { files: 1, bytes, ..Self::under(name, Self::NOTHING) }
     }
 
-    /// The totals that a directory `name` with `inside` below it adds to its parent.
+    /// The totals that the directory `name` adds to its parent. `inside` holds the totals of its content.
     pub(crate) const fn under(name: &str, inside: Self) -> Self {
         Self { longest: inside.longest + 1 + name.len() as u64, deepest: inside.deepest + 1, ..inside }
     }

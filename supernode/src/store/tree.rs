@@ -100,7 +100,7 @@ pub(crate) fn is_empty(connection: &Connection, directory: DirectoryId) -> rusql
     )
 }
 
-/// Creates the directories `names`, each in the one before, the first in `above`. Returns the id of the last one.
+/// Creates the nested directories `names` under `above`. Returns the id of the innermost one.
 pub(crate) fn make(
     connection: &Connection,
     bucket: BucketId,

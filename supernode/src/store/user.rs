@@ -44,7 +44,7 @@ service::row! {
         pub(crate) entries: u64,
         /// Size of the stored replies to this user's requests, in bytes.
         pub(crate) replies_bytes: u64,
-        /// Idempotency keys of this user that were created earlier are refused.
+        /// This user's idempotency keys are refused if they were created before this time.
         pub(crate) keys_refused_before: ClusterTime = keys_refused_before_millis,
         pub(crate) created_wall_millis: u64,
     }

@@ -177,7 +177,7 @@ async fn a_session_that_lasts_survives_its_leader_and_another_is_lost_with_it() 
     }
 }
 
-/// No cluster takes part.
+/// The supernodes store small files without any cluster.
 #[tokio::test(flavor = "multi_thread")]
 async fn small_files_are_kept_by_a_majority() {
     let mut three = Three::start().await;

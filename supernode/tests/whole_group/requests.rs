@@ -245,7 +245,7 @@ async fn a_session_that_can_be_repeated_needs_no_row_until_it_ends() {
     assert_eq!(code(ada.open_upload(absent).await), "E_EXISTS");
     let foreign = repeatable(bob.opening("/ada/z").await);
     assert_eq!(code(bob.open_upload(foreign).await), "E_NOT_FOUND");
-    // The cluster learns of the abort, as of any other.
+    // The cluster learns of this abort in the same way as of any other abort.
     let opening = repeatable(ada.opening("/ada/z").await);
     let id = ada.open_upload(opening).await.unwrap().upload_id;
     let aborting = names::AbortUploadRequest { upload_id: id };
@@ -435,7 +435,7 @@ async fn who_is_over_quota_makes_room_and_who_is_disabled_learns_the_end() {
     let items = bob.trash("/bob").await.unwrap();
     assert_eq!((items[0].version, items[0].size), (Some(version), Some(100)));
     assert_eq!(bob.restore(items[0].trash_id).await.unwrap().version, version);
-    // A retry names the newest item that its client saw, and releases nothing that was deleted after it.
+    // The request names the newest item that its client saw, so a retry does not release items deleted later.
     let seen = items[0].trash_id;
     bob.delete_path("/bob/x", false, false).await.unwrap();
     assert_eq!(bob.empty_trash_up_to("/bob/x", Some(seen)).await.unwrap(), 0);

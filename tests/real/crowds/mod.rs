@@ -39,7 +39,7 @@ const CROWD_PROCESSES: u32 = 12;
 const ROUNDS: usize = 3;
 /// Silent connections to each port; more than a data port has slots for.
 const SILENT: usize = 300;
-/// Callers of each other kind, and of each account.
+/// The number of callers for each other kind of flood, and for each account.
 const CALLERS: usize = 8;
 /// Concurrent requests per kind and account on one connection.
 const REQUESTS: usize = 200;

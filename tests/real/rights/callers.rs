@@ -15,7 +15,7 @@ use tonic::transport::Channel;
 #[derive(Clone)]
 pub(crate) struct Caller {
     pub(crate) name: &'static str,
-    /// The rights of `docs/reference/permissions.md` that it has, and `grants`.
+    /// The caller's rights, as named in `docs/reference/permissions.md`, plus `grants`.
     pub(crate) rights: &'static [&'static str],
     pub(crate) token: String,
     pub(crate) upload_ticket: Vec<u8>,
@@ -64,7 +64,7 @@ impl Caller {
         Self::identified("a client with a certificate", &[], &own)
     }
 
-    /// A caller that trusts this installation and has a supernode's certificate of another one.
+    /// A caller that trusts this installation but presents a supernode certificate from another installation.
     pub(crate) fn of_another_installation(installation: &Installation) -> Self {
         std::fs::create_dir_all(installation.scratch().join("other-ca")).unwrap();
         let own = installation.scratch().join("stranger");

@@ -374,7 +374,7 @@ pub(crate) async fn transfer(world: &World, caller: &Caller, operation: Operatio
 }
 
 impl World {
-    /// The operations for which there are grants, between the node and itself.
+    /// The operations that need a grant. Operations between nodes use this node at both ends.
     pub(crate) fn operations(&self) -> Vec<Operation> {
         let node = self.data.node;
         // A new operation does not compile until it is added to this sequence.

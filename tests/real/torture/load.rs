@@ -12,7 +12,7 @@ use dbfs_tests::{Caller, Ran, digest_of, write_generated};
 const PATHS: u64 = 6;
 /// The longest pause between two commands of a client. Pauses leave CPU time for other tests.
 const REST_MILLIS_MAX: u64 = 1_000;
-/// Commands that take longer are printed, so that the plan shows the cause.
+/// Commands that take longer than this are printed, so that they can be matched to a fault in the plan.
 const SLOW_AFTER: Duration = Duration::from_secs(5);
 /// Sizes of files in bytes, each equally likely. Chunks have 4 MiB.
 const SIZES: [u64; 8] = [0, 700, 5_000, 60_000, 1 << 20, 3 << 20, 9 << 20, 17 << 20];
@@ -26,7 +26,8 @@ struct Tracked {
     possible: BTreeSet<Content>,
     /// All contents that were ever sent here.
     sent: BTreeSet<String>,
-    /// The outcome of a command is unknown. It may take effect at any time, so the path is only read from now on.
+    /// Whether a command had an unknown outcome. That command may take effect at any time, so the path is only read
+    /// from then on.
     is_open: bool,
 }
 
@@ -160,8 +161,8 @@ impl Load {
             let what = match &found {
                 None => "lost",
                 Some(digest) if !tracked.sent.contains(digest) => "torn",
-                // An old content that persists means that an earlier change was applied twice; otherwise this read was
-                // stale.
+                // If a second read returns the same old content, an earlier change was applied twice. Otherwise the
+                // first read was stale.
                 Some(_) if again.as_ref() == Some(&found) => "duplicate",
                 Some(_) => "stale",
             };

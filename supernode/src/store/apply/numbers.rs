@@ -59,7 +59,7 @@ impl Largest {
             open_per_user_max: _,
             failed_per_user_max: _,
         } = upload;
-        // A size has its own limit, with its own refusal.
+        // // An oversized `size_hint` is refused by a separate check, with a different error.
         let size = size_hint.filter(|size| *size <= NUMBER_MAX).unwrap_or(0);
         let version = condition.and_then(|condition| condition.if_version);
         self.see(*caller, &[*key_born_millis, size, version.unwrap_or(0)]);
@@ -114,7 +114,7 @@ impl Largest {
                 openings.iter().for_each(|opening| self.opening(Some(opening)));
             }
             Command::Forget(log::Forget {
-                // Never stored above the time at which the command is applied.
+                // // The stored value is capped at the time at which the command is applied.
                 keys_refused_before_millis: _,
                 upload_ids,
                 keys_limit: _,

@@ -45,7 +45,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: log::OpenUpload) -> Result<lo
 /// Assigns the number of an upload that gets its row in this command.
 pub(super) fn next_id(at: ApplyContext<'_>) -> rusqlite::Result<UploadId> {
     let id = UploadId::new(counter::UPLOAD.next(at.tables)?);
-    // The new row closes its number, if all lower numbers are closed.
+    // // Advance `UPLOADS_CLOSED` to the new number if all lower numbers are closed.
     if counter::UPLOADS_CLOSED.get(at.tables)? + 1 == id.get() {
         counter::UPLOADS_CLOSED.raise(at.tables, id.get())?;
     }

@@ -1,8 +1,8 @@
 //! Sessions that get their row after they were opened, and the numbers that each epoch reserves for them.
 //!
-//! Invariant: an assigned number has a row, is lost, or is known only to the current leader. The first two states are
-//! final, even if a late command tries to open the session. The first command of every epoch is `CloseUploads`. It
-//! marks as lost all sessions that only earlier leaders knew (P4).
+//! Invariant: the session of an assigned number has a row, is lost, or is known only to the current leader. The first
+//! two states are final, even if a late command tries to open the session. The first command of every epoch is
+//! `CloseUploads`. It marks as lost all sessions that only earlier leaders knew (P4).
 
 use common::ids::{ClusterGeneration, UploadId, UserId};
 use proto::names_log::v1 as log;
@@ -13,7 +13,7 @@ use crate::store::counter;
 use crate::store::session::{self, UploadSession};
 use crate::store::{bucket, lost, user};
 
-/// Most numbers that one command reserves or closes.
+/// Maximum count of upload numbers that one command reserves or closes.
 const NUMBERS_PER_COMMAND_MAX: u64 = 10_000;
 
 /// The state of an upload number.
@@ -22,7 +22,7 @@ pub(super) enum Found {
     Recorded(UploadSession),
     /// It has no row, but the command carries the opening from which the row can be made.
     Unrecorded(UploadSession),
-    /// It has no row, and its key has or may have opened another session since.
+    /// It has no row, and its key has since opened another session, or may have done so.
     KeyTaken,
     Lost,
     /// It was never opened, or its row was deleted.

@@ -16,14 +16,14 @@ use crate::core::refusal::Refusal;
 use crate::store::cluster::{self, Cluster, ClusterNumber};
 use crate::store::counter;
 
-/// Most members whose addresses are stored.
+/// Maximum number of members whose addresses are stored.
 const MEMBERS_MAX: usize = 256;
 /// Maximum number of stored keys. The newest are dropped, so that a report with many keys cannot displace the members'
 /// keys.
 const KEYS_MAX: usize = 1024;
 const KEY_BYTES: usize = 32;
-/// How long a key stays valid after a report omits it. A member that reports a false list, for example with a stolen
-/// key, thus cannot lock out the others: the cluster's leader corrects the list in its next report.
+/// How long a key stays valid after a report omits it. The delay gives the cluster's leader time to correct the list in
+/// its next report. A false list, sent for example with a stolen key, therefore cannot lock out the other members.
 const FORMER_KEY_LIFETIME: Duration = Duration::from_secs(600);
 
 pub(super) fn apply(at: ApplyContext<'_>, command: log::RegisterCluster) -> Result<log::Done, ApplyError> {

@@ -8,7 +8,7 @@ use super::{ApplyContext, ApplyError, cluster};
 use crate::core::refusal::Refusal;
 use crate::store::cluster::releases_recorded;
 
-/// Most releases that one command deletes.
+/// Maximum number of releases that one command deletes.
 const RELEASES_PER_COMMAND_MAX: u64 = 10_000;
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::ReleasesRecorded) -> Result<log::Done, ApplyError> {
@@ -26,7 +26,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::ReleasesRecorded) -> Re
         .into());
     }
     if command.sequence > cluster.releases_recorded {
-        // The cluster repeats the number with every heartbeat, until all of them are deleted.
+        // The cluster repeats the sequence number in every heartbeat until all releases up to it are deleted.
         let most = cluster.releases_recorded.saturating_add(RELEASES_PER_COMMAND_MAX);
         releases_recorded(at.tables, cluster.number, command.sequence.min(most))?;
     }

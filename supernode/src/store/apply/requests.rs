@@ -21,7 +21,7 @@ service::row! {
         key: IdempotencyKey = idempotency_key,
         command_digest: Vec<u8>,
         reply: Encoded<log::Reply>,
-        /// When the reply was given, or the key was created if that is later.
+        /// The time of the reply or the creation time of the key, whichever is later.
         latest: ClusterTime = latest_millis,
     }
 }
@@ -128,7 +128,7 @@ pub(super) fn forget(tables: &Connection, refused_before: ClusterTime, limit: u3
     Ok(forgotten.len())
 }
 
-/// Whether any reply could be deleted if keys created before `refused_before` were refused.
+/// Whether any stored reply has a key created before `refused_before`, and so could be deleted.
 pub(crate) fn replies_before(tables: &Connection, refused_before: ClusterTime) -> rusqlite::Result<bool> {
     let query = "SELECT EXISTS (SELECT 1 FROM requests WHERE latest_millis < ?1)";
     row::one(tables, query, [sql(refused_before)])

@@ -10,7 +10,7 @@ use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
 use crate::store::{cluster, session};
 
-/// Most rows that one command changes.
+/// Maximum number of rows that one command changes.
 const ROWS_PER_COMMAND_MAX: u32 = 1000;
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::RetireCluster) -> Result<log::Done, ApplyError> {

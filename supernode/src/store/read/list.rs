@@ -25,7 +25,7 @@ pub(crate) struct Listing<'a> {
     pub(crate) directories: bool,
     /// Where the previous page ended.
     pub(crate) position: Option<&'a str>,
-    /// Most entries in a page.
+    /// Maximum number of entries in a page.
     pub(crate) limit: usize,
     /// The rows and the time that a page may use.
     pub(crate) budget: Budget,

@@ -18,7 +18,7 @@ use crate::store::apply::ApplyError;
 use crate::store::schema::ROOT;
 use crate::store::{bucket, tree};
 
-/// Rows of the walk with which a page begins.
+/// Row budget of the short walk at the start of a page.
 const FIRST_WALK_ROWS: u32 = if cfg!(test) { 1 } else { 1200 };
 /// Maximum number of buckets for an indexed search. The index is queried once per bucket.
 const INDEXED_BUCKETS_MAX: u32 = 1000;

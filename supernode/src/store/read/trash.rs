@@ -18,7 +18,7 @@ pub(crate) struct Listing<'a> {
     pub(crate) path: &'a RemotePath,
     /// Only items with a lower number.
     pub(crate) before: u64,
-    /// Most items in a page.
+    /// Maximum number of items in a page.
     pub(crate) limit: usize,
     /// Rows that may be read for a page.
     pub(crate) rows_max: u32,

@@ -4,8 +4,9 @@
 //! whatever changed in between. A walk reads a bounded number of rows for a bounded time, and then returns its
 //! position (P10).
 //!
-//! In every directory, the files (by name) and the subdirectories (by name and slash) are merged. This gives path
-//! order, because the path of everything in a directory begins with its name and a slash.
+//! In every directory, the walk merges the files, sorted by name, with the subdirectories, sorted by name plus a
+//! trailing slash. This gives path order, because every path in a directory begins with the directory's name and a
+//! slash.
 //!
 //! This module does not check permissions. Only [`Start::Buckets`] limits a walk to the buckets of one owner (P9).
 
@@ -32,7 +33,7 @@ const UNNAMEABLE_SHOWN_BYTES: usize = 256;
 pub(crate) enum Start {
     /// A directory; the root holds the buckets of all users.
     Directory(DirectoryId),
-    /// Above the buckets of this user.
+    /// The root, restricted to the buckets of this user.
     Buckets(UserId),
 }
 

@@ -15,7 +15,7 @@ use crate::store::read::walk::Budget;
 #[derive(Clone, Debug)]
 enum Step {
     Put(String, u64),
-    /// Opens an upload without ending it; `true`: its session exists only in the leader's memory.
+    /// Opens an upload without ending it. If the flag is `true`, its session exists only in the leader's memory.
     Open(String, bool),
     /// Publishes, or aborts, one of the uploads opened so far.
     Publish(usize),

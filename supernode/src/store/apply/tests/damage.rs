@@ -1,5 +1,4 @@
-//! A row with a value that no build writes causes an error in every reader, instead of being replaced by a default
-//! (P5).
+//! If a row holds a value that no build writes, every reader returns an error and none substitutes a default (P5).
 
 use common::ids::{ClusterId, DirectoryId, IdempotencyKey, UploadId, UserId, VersionId};
 use common::time::ClusterTime;

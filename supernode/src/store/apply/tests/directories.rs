@@ -132,7 +132,7 @@ fn deletions_name_what_they_meant() {
         let nothing = command(&bench, path, None);
         assert_eq!(bench.code(nothing), "E_NOT_FOUND", "{path}");
     }
-    // Permanent: due at once.
+    // A permanently deleted item is due for release at once.
     let of_none = command(&bench, "/ada/x", Some(0));
     assert_eq!(bench.code(of_none), "E_VERSION", "no version is version 0");
     let now = command(&bench, "/ada/x", None);

@@ -177,7 +177,7 @@ fn the_quota_counts_reservations_and_the_trash() {
     let second = bench.open("ada", "/ada/b");
     let third = bench.opening("ada", "/ada/c");
     assert_eq!(bench.code(Command::OpenUpload(third)), "E_QUOTA");
-    // An upload may exceed its expected size if there is room, but not take the reservation of another.
+    // An upload may exceed its expected size if there is room, but may not use space reserved by another upload.
     assert_eq!(bench.publish(first, 151), "E_QUOTA");
     assert_eq!(bench.publish(second, 250), "ok");
     let fourth = bench.opening("ada", "/ada/d");
@@ -351,7 +351,8 @@ fn aborted_uploads_are_sent_until_the_cluster_knows() {
     assert_eq!(unrecorded(&bench), [id]);
     bench.run(abandoned(id)).unwrap();
     assert!(unrecorded(&bench).is_empty());
-    // The cluster seals the upload before it learns of the abort: it asks, is refused, and records that.
+    // The cluster seals the upload before it learns of the abort. It asks to publish, is refused, and records the
+    // refusal.
     let id = bench.open("ada", "/ada/y");
     bench.abort("ada", id).unwrap();
     assert_eq!(bench.publish(id, 100), "E_UPLOAD_ABORTED");
