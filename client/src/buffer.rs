@@ -10,8 +10,8 @@ use proto::bulk::frame::DATA_BYTES_MAX;
 /// The length of a buffer: one data frame.
 pub(crate) const FRAME_BYTES: usize = DATA_BYTES_MAX;
 
-/// The most bytes that are hashed on the async thread; larger inputs go to a blocking thread. Hashing this many takes
-/// less time than waking another thread twice.
+/// The maximum number of bytes that are hashed on the async thread; larger inputs go to a blocking thread. Hashing this
+/// many bytes takes less time than two thread wake-ups.
 pub(crate) const IN_PLACE_BYTES_MAX: usize = 32 << 10;
 
 /// The most idle buffers kept: enough for two chunks of a stream.
@@ -23,8 +23,8 @@ pub(crate) struct Buffers(Arc<Mutex<Vec<Vec<u8>>>>);
 
 /// A leased buffer. It returns to the pool when it, or the last [`Bytes`] made of it, is dropped.
 pub(crate) struct Buffer {
-    /// One page longer than a frame, so that the frame can be page-aligned for direct writes. An aligned allocation
-    /// would become fully resident at once, however little of it is used.
+    /// One page longer than a frame, so that the frame can be page-aligned for direct writes. The allocation itself is
+    /// not aligned, because it would then become fully resident at once, even if little of it is used.
     bytes: Vec<u8>,
     length: usize,
     home: Buffers,

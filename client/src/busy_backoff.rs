@@ -56,8 +56,8 @@ impl BusyBackoff {
             return None;
         }
         let wait = self.backoff.next(&settings.seams.random, Duration::ZERO)?;
-        // The node's `retry_after` is a lower bound. Jitter comes on top, so that the callers it delayed do not
-        // return together.
+        // The node's `retry_after` is a lower bound. Jitter is added to it, so that the delayed callers do not all
+        // retry at the same time.
         Some(floor + wait)
     }
 }

@@ -77,9 +77,9 @@ impl Client {
     /// metadata come from `state`.
     ///
     /// # Errors
-    /// As [`Client::upload`], and `NotResumable` if the upload was aborted or refused, is too old, or if `source` is
-    /// another file, has changed, or differs from the published bytes; also inside `UploadFailed`. After
-    /// [`Client::forget_upload`] the file can be uploaded from the beginning.
+    /// As [`Client::upload`]. Also `NotResumable`, possibly inside `UploadFailed`, in two cases: the upload was
+    /// aborted, was refused or is too old; or `source` is another file, has changed, or differs from the published
+    /// bytes. After [`Client::forget_upload`] the file can be uploaded from the beginning.
     pub async fn resume_upload(
         &self,
         state: &ResumeState,
@@ -90,9 +90,9 @@ impl Client {
         self.run_upload(source, &path, options, Some(resumed)).await
     }
 
-    /// Guarantees that an upload which will not be resumed is never published from now on. An already published
-    /// version stays. Call this before the same path is uploaded again: otherwise the old content could replace the
-    /// new.
+    /// Abandons an upload that will not be resumed, and guarantees that it is not published later. A version that is
+    /// already published remains. Call this before uploading the same path again: otherwise the old content could
+    /// replace the new.
     ///
     /// # Errors
     /// If no server answers. The upload may still be published then.

@@ -268,8 +268,8 @@ impl Error {
     }
 }
 
-/// The kind of a refusal at publication, which the wire does not carry. Covers every code that a publication can
-/// return.
+/// Derives the error kind from the code of a refused publication, because the wire message does not carry the kind.
+/// Covers every code that a publication can return.
 fn kind_of_refusal(code: &ErrorCode) -> Kind {
     match code {
         ErrorCode::Denied => Kind::Denied,

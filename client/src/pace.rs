@@ -1,7 +1,7 @@
 //! Adapts the number of parallel chunks to the speed of the link.
 //!
-//! Chunks that share a slow link all take long, occupy memory at the nodes for as long, and lose more progress when
-//! one of them fails. [`Pace`] reduces the parallelism to keep the time per chunk bounded.
+//! When many chunks share a slow link, each takes a long time, occupies memory at the nodes for that time, and loses
+//! more progress if it fails. [`Pace`] reduces the parallelism to keep the time per chunk bounded.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -98,7 +98,7 @@ mod tests {
         // 64 MiB at 20 KB/s, four at once.
         pace.record(64 << 20, Duration::from_secs(13_400), 4);
         assert_eq!(pace.at_once(), 1);
-        // One alone takes 20 s: three of them take a minute.
+        // One chunk alone takes 20 s, so three in parallel take a minute.
         for expected in [2, 3, 3] {
             pace.record(1 << 20, Duration::from_secs(20 * pace.at_once() as u64), pace.at_once());
             assert_eq!(pace.at_once(), expected);

@@ -58,7 +58,7 @@ pub struct Profile {
     /// When the token expires, by this machine's wall clock: a hint to renew it early. The server decides.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_expires: Option<WallTime>,
-    /// The password, only if `dbfs up` created the profile: the data of that installation is on the same disk anyway.
+    /// The password, stored only if `dbfs up` created the profile. That installation's data is on the same disk anyway.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
     /// The data directory of the local installation that `dbfs up` created.

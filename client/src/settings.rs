@@ -98,14 +98,14 @@ common::settings! {
         /// Replaces `give_up_after` once a transfer of this client has moved bytes, and while servers are busy or
         /// accept connections without answering.
         pub patient_give_up_after: Duration = Duration::from_secs(35),
-        /// The idle timeout of a data connection: the connection fails if no byte moves for this long. A slow one does
-        /// not fail.
+        /// The idle timeout of a data connection: the connection fails if no byte moves for this long. A connection
+        /// that is merely slow does not fail.
         pub data_stall_timeout: Duration = Duration::from_secs(10),
-        /// How long the client retries one chunk at busy nodes while no byte of it moves.
+        /// How long the client retries one chunk at busy nodes without making progress.
         pub busy_wait_max: Duration = Duration::from_secs(600),
         /// How long the client asks for the outcome of a seal or an abort before it reports the outcome as unknown.
         pub outcome_wait_max: Duration = Duration::from_secs(60),
-        /// The rate limit in bytes of files per second, both directions together; at least
+        /// The rate limit in bytes of file content per second, for uploads and downloads together; at least
         /// [`crate::BYTES_PER_SECOND_MIN`].
         pub bytes_per_second_max: Option<ByteCount> = None,
     }

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 /// The lowest limit. Below it the nodes consider a transfer stalled.
 pub const BYTES_PER_SECOND_MIN: ByteCount = ByteCount::new(128 << 10);
-/// The longest wait of a frame for its turn: half of the time that a node waits for a frame.
+/// The longest time that a frame may be delayed: half of the time that a node waits for a frame.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(8);
 /// The largest frame, in bytes.
 const FRAME_BYTES: u64 = 1 << 20;

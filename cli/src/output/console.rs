@@ -196,7 +196,7 @@ impl Console {
         self.asks
     }
 
-    /// Whether stdout is a terminal. It can then be redrawn, and control characters in names must be escaped.
+    /// Whether stdout is a terminal. If so, the output can be redrawn, and control characters in names must be escaped.
     pub const fn is_screen(&self) -> bool {
         self.out_is_terminal
     }

@@ -157,7 +157,7 @@ impl Failure {
         Self::of(ErrorCode::Usage, message)
     }
 
-    /// A failure of a local file operation: `action` as in "cannot read".
+    /// A failure of a local file operation. `action` begins the message, for example "cannot read".
     pub fn local(action: &str, path: &Path, error: &io::Error) -> Self {
         let exit = Exit::of(client::kind_of_io(error));
         Self::new(exit, ErrorCode::LocalFile, format!("{action} {}: {error}", path.display()))

@@ -1,8 +1,8 @@
 //! Preserves the modification time and the executable bit of local files.
 //!
 //! `upload -r` stores them as metadata under reserved keys (`proto::metadata`), and `download -r` restores them. The
-//! result reports what is not preserved: symbolic links and special files are skipped and counted; the times of
-//! directories with content, owners, other permissions, extended attributes and hard links are ignored.
+//! result reports everything that is not preserved. Symbolic links and special files are skipped and counted. Owners,
+//! other permissions, extended attributes, hard links and the times of non-empty directories are ignored.
 
 use std::collections::BTreeMap;
 use std::fs::{File, FileTimes, Metadata};

@@ -62,7 +62,7 @@ pub(crate) struct Retry<'a> {
 }
 
 impl BatchResult {
-    /// Creates an empty summary; `verb` as in "not moved".
+    /// Creates an empty summary. `verb` is the past participle for messages, such as `moved` in "not moved".
     pub(crate) fn new(context: &Context, verb: &'static str) -> Self {
         Self {
             verb,

@@ -1,7 +1,8 @@
 //! Interprets destinations, and refuses sources that cannot be written to them.
 //!
-//! Invariant: the meaning of a destination depends only on its text, never on existing files. With a trailing slash
-//! it means *into*, without one *as*, so that a repeated command has the same effect.
+//! Invariant: the meaning of a destination depends only on its text, never on existing files, so a repeated command has
+//! the same effect. With a trailing slash, the destination is the directory that receives the source. Without one, it
+//! is the new path of the source.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -46,7 +47,7 @@ pub(crate) enum Meaning {
     As,
 }
 
-/// Interprets `to`. `several` means that there may be more than one source, which need a directory.
+/// Interprets `to`. `several` means that there may be more than one source, so the destination must be a directory.
 pub(crate) fn meaning(to: &str, several: bool) -> Result<Meaning, Failure> {
     let last = to.rsplit('/').next().unwrap_or(to);
     if matches!(last, "" | "." | "..") {

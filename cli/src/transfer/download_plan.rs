@@ -70,7 +70,7 @@ impl Listed {
     }
 }
 
-/// The request for a download plan, without the paths.
+/// The inputs of a download plan, other than the paths.
 pub(crate) struct DownloadRequest<'a> {
     /// The connection to the installation.
     pub(crate) client: &'a Client,

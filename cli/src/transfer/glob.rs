@@ -11,7 +11,8 @@ impl From<common::glob::Error> for Failure {
     }
 }
 
-/// Selects files: with includes, only those that match one of them; never those that match an exclude.
+/// Selects files. If there are include patterns, a file must match one of them. A file that matches an exclude pattern
+/// is never selected.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Selection {
     include: Vec<Glob>,

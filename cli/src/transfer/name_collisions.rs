@@ -268,7 +268,7 @@ mod tests {
         std::fs::hard_link(scratch.0.join("b/x/2"), scratch.0.join("b/x/TWO")).unwrap();
         let clash = descent.go("b/x/TWO").unwrap();
         assert_eq!(clash, Some(("b/x/2".to_owned(), "b/x/TWO".to_owned())));
-        // Directories collide too, even with a finished one.
+        // Directory names collide too, even if the earlier directory is already finished.
         std::fs::create_dir(scratch.0.join("A")).unwrap();
         assert!(descent.go("A/1").unwrap().is_some());
         let folder = scratch.0.clone();

@@ -121,7 +121,8 @@ pub(crate) async fn expand(
     Ok(resolved)
 }
 
-/// Returns each entry once, as the first source names it, ordered by source and path.
+/// Returns the entries without duplicates, ordered by source and path. An entry that several sources name belongs to
+/// the first of them.
 fn distinct(
     place: &SpoolPlace,
     found: Sorter<Match>,
@@ -207,7 +208,8 @@ impl Level<'_> {
     }
 }
 
-/// Matches the pattern component by component. From a component with `**` on, matches everything below at once.
+/// Matches the pattern component by component. At a component with `**`, matches the rest of the pattern against the
+/// whole subtree.
 async fn matching(
     client: &Client,
     place: &SpoolPlace,

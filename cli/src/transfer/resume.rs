@@ -32,7 +32,7 @@ pub(crate) struct ResumeStates(Option<Arc<Place>>);
 #[derive(Debug)]
 pub(crate) struct Place {
     directory: PathBuf,
-    /// The installation and the user. States of others are ignored.
+    /// The installation and the user. States saved for another installation or user are ignored.
     identity: String,
     clock: Clock,
     console: Console,
@@ -70,7 +70,8 @@ impl ResumeStates {
     }
 
     /// The state file for uploading `local` to `to`; `None` if there is no directory for states, or if the file is
-    /// small and no earlier run left a state. The earlier file may have been large, and its upload must be ended.
+    /// small and no earlier run left a state. A small file can have a state if it was large during an earlier run, and
+    /// that run's upload must be ended.
     pub(crate) fn of(&self, local: &Path, to: &RemotePath) -> Option<ResumeFile> {
         let place = self.0.as_ref()?;
         // Symbolic links are not resolved, so the earlier upload is found even if a link's target has changed.
@@ -139,8 +140,8 @@ impl ResumeFile {
         let writer = tokio::spawn({
             let ended = Arc::clone(&ended);
             async move {
-                // Saves the first state at once. If the process is killed earlier, no later run finds the session,
-                // which reserves quota for a day.
+                // Saves the first state at once. If the process is killed before that, no later run can find the
+                // session, and the session keeps its quota reserved for a day.
                 checkpoint.started().await;
                 let mut written = None;
                 loop {

@@ -1,9 +1,9 @@
 //! Uploads one local file, and resumes it if an earlier run of the same command was interrupted.
 //!
-//! Invariant (P1, P4): a version of an earlier run is reported as stored only if the path currently has the bytes of
-//! the local file. An earlier upload that cannot be resumed (other file, other content, or an ended session) is
-//! aborted at the servers first, so that its old content never replaces the new. Then the same command uploads the
-//! file from the beginning.
+//! Invariant (P1, P4): a version from an earlier run is reported as stored only if the path currently has the bytes of
+//! the local file. An earlier upload cannot be resumed if the file or its content differs, or if its session has ended.
+//! Such an upload is first aborted at the servers, so that its old content never replaces the new. Then the same
+//! command uploads the file from the beginning.
 
 use std::path::Path;
 

@@ -38,9 +38,9 @@ pub(crate) struct Sorter<T> {
     run_bytes: usize,
     new: Vec<Keyed>,
     new_bytes: usize,
-    /// The sorted runs. The first level has runs that were sorted in memory, each further level runs merged from the
-    /// level before. Later runs of a level hold later records, and all runs of a level are later than those of the
-    /// next.
+    /// The sorted runs, by level. Runs of the first level were sorted in memory. Runs of each further level were merged
+    /// from the level before. Within a level, runs are ordered from oldest to newest. All runs of a level hold newer
+    /// records than the runs of the next level.
     levels: Vec<Vec<Spool<Keyed>>>,
     of: PhantomData<fn(T)>,
 }

@@ -184,7 +184,7 @@ pub(crate) struct Reader<T> {
     shared: Arc<Shared>,
     /// The offset of the next block in the file.
     at: u64,
-    /// Bytes of that block that were read before it was written to the file.
+    /// The number of bytes of that block that this reader consumed while the block was still in memory.
     taken: usize,
     block: Bytes,
     /// Whether a read has failed. The iterator then ends, so that no caller loops forever.
@@ -196,7 +196,7 @@ impl<T: Message + Default> Reader<T> {
     /// Returns the next record, and waits for it while the list is being written. `None` after the last record.
     pub(crate) async fn wait(&mut self) -> Result<Option<T>, Failure> {
         loop {
-            // Read first, so that no record added before the completion is missed.
+            // Check for completion before reading, so that no record added before the completion is missed.
             let is_complete = self.shared.state.lock().is_complete;
             match self.next() {
                 Some(record) => return record.map(Some),

@@ -126,8 +126,8 @@ struct OpenDirectory<'a, F> {
 }
 
 impl Walk<'_> {
-    /// Passes every entry to `see`, also those that cannot be read: directory by directory, each sorted by name. An
-    /// error of `see` ends the walk.
+    /// Passes every entry to `see`, including entries that cannot be read. Visits one directory at a time, with its
+    /// entries sorted by name. An error from `see` ends the walk.
     pub(crate) fn run(&self, see: &mut impl FnMut(Found) -> Result<(), Failure>) -> Result<LeftOut, Failure> {
         let mut left_out = LeftOut::default();
         let pending = Spool::new(self.place);

@@ -132,7 +132,7 @@ impl ChunkDownload {
         }
     }
 
-    /// The hasher over the chunk if the part already holds it.
+    /// Returns the hasher over the chunk if the part file already holds that chunk.
     async fn held(&self) -> Result<Option<ChunkHasher>, Error> {
         let Some(part) = self.part.clone().filter(|_| self.reuse && self.piece.is_whole()) else {
             return Ok(None);

@@ -1,8 +1,8 @@
 //! Writes to a part file with direct I/O, as long as the disk keeps up.
 //!
 //! Filling the page cache costs as much CPU time as receiving and verifying the bytes. But a direct write waits for the
-//! disk, and several chunks at once make a spinning disk seek. There, and on network file systems, the page cache is
-//! faster.
+//! disk, and writing several chunks at once makes a spinning disk seek. On spinning disks and network file systems, the
+//! page cache is therefore faster.
 
 use std::fs::File;
 use std::io;

@@ -1,7 +1,8 @@
 //! Reads a part of one chunk from any copy that can serve it.
 //!
-//! Invariant (P3): only blocks that match the checksums from the time of writing are passed on, in order and without
-//! gaps. If a copy fails in the middle, another continues from there. A bad copy is reported once per chunk.
+//! Invariant (P3): a block is passed on only if it matches the checksum computed when it was written. Blocks are passed
+//! on in order and without gaps. If a copy fails partway, the read continues from that point with another copy. A bad
+//! copy is reported once per chunk.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +35,7 @@ const BAD_COPIES_MAX: usize = 1000;
 /// requests the manifest again, because repair moves copies. Busy nodes have a separate limit, [`BusyBackoff`].
 /// Progress resets the rounds.
 const ROUNDS: Schedule = Schedule { first: Duration::from_millis(100), longest: Duration::from_secs(1), tries_max: 4 };
-/// How often expired grants are renewed without progress in between.
+/// The maximum number of times that expired grants are renewed without progress in between.
 const RENEWALS_MAX: u32 = 8;
 
 /// Whether the failure is temporary: the node is busy, is restarting, or has not received the newest leader's keys yet.

@@ -3,8 +3,8 @@
 //! The steps: [`manifest`] finds the version and the locations of its chunks, [`pieces`] splits the requested
 //! range, [`fetch`] reads each piece from a copy, [`by_chunk`] or [`in_order`] checks digests and delivers the bytes.
 //!
-//! Invariant (P3): only bytes that match the checksums from the time of writing are delivered. A file gets its name
-//! only after the whole content has the digest of the version.
+//! Invariant (P3): bytes are delivered only if they match the checksums computed when they were written. A file gets
+//! its final name only after its whole content has matched the digest of the version.
 
 mod by_chunk;
 mod cached;
@@ -114,8 +114,9 @@ async fn read_version(
 /// How many chunks the first manifest request asks for. Most files need no second request.
 const FIRST_PAGE_CHUNKS: u32 = 16;
 
-/// The tag in the name of every part file that a later process may resume. A target has at most one such part. If it
-/// holds data of another version or file, chunks with equal digests are reused and the rest is overwritten.
+/// The tag in the name of every part file that a later process may resume. A target has at most one such part file. If
+/// that file holds data of another version or file, chunks with matching digests are reused and the rest is
+/// overwritten.
 const RESUMABLE: &str = "download";
 
 struct Job {
@@ -222,7 +223,8 @@ impl Job {
         Ok((Delivered { digest_verified, resumed, damaged: None }, missing))
     }
 
-    /// Compares the digest of the file with the version's. Returns `false` for a range, which has none.
+    /// Compares the digest of the file with that of the version. Returns `false` if only a range was read, because a
+    /// range has no digest.
     fn verify(&self, digests: &ChunkDigests) -> Result<bool, Error> {
         let version = self.version();
         if self.selection.extent != Extent::whole(version.size) {

@@ -93,7 +93,8 @@ fn open(path: PathBuf, mut options: OpenOptions) -> Result<OutputKind, Error> {
     Ok(OutputKind::Direct { output: Box::pin(tokio::fs::File::from_std(file)), path, disk })
 }
 
-/// Resolves the links of `path` one by one, because the text of a link to a descriptor is not its target.
+/// Resolves the symbolic links of `path` one by one, because a link to a file descriptor does not contain the path of
+/// its target.
 fn kind_of(path: &Path) -> Result<Kind, Error> {
     let cannot = |at: &Path, error| Error::local("write", at, error);
     let mut at = path.to_owned();

@@ -1,8 +1,9 @@
 //! The part file of a download, `.NAME.dbfs-XXXXXXXX.part`, which is renamed to the target once it is complete.
 //!
-//! Invariant: the target is the old file or the complete new one, even after a power cut; an incomplete part never
-//! has the target's name. A file lock gives a part to one process at a time. A part remains after a failure only if a
-//! later download can resume it: not if the local disk is full, the version is gone, or the part is empty.
+//! Invariant: the target is either the old file or the complete new one, even after a power cut. An incomplete part
+//! file never has the target's name. A file lock ensures that only one process uses a part file at a time. After a
+//! failure, the part file is kept only if a later download can resume it. It is deleted if the local disk is full, the
+//! version is gone, or the part file is empty.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{File, Metadata, OpenOptions};
@@ -25,8 +26,8 @@ use crate::buffer::{Buffers, FRAME_BYTES};
 use crate::durable;
 use crate::error::Error;
 
-/// Longer names are truncated in the name of the part, which must fit wherever the target's name fits (255 bytes, on
-/// some file systems 143).
+/// Longer target names are truncated in the name of the part file, so that it stays within the file system's name limit
+/// (255 bytes, or 143 on some file systems).
 const STEM_BYTES_MAX: usize = 100;
 
 /// Write-back is started in ranges of this length during the download, so that the final flush waits only for the
@@ -46,8 +47,8 @@ pub(super) struct Part {
     direct: Option<DirectWriter>,
 }
 
-/// Deletes the part file on drop unless it can be resumed. The download owns this guard, rather than the last writing
-/// task, because the process may exit before that task finishes.
+/// Deletes the part file on drop unless it can be resumed. The download owns this guard. The last writing task cannot
+/// own it, because the process may exit before that task finishes.
 pub(super) struct PartGuard {
     part: Arc<Part>,
     verdict: Verdict,
@@ -90,8 +91,8 @@ fn is_written(file: &File, offset: u64, length: u64) -> bool {
     }
 }
 
-/// The write-back ranges ([`WRITE_BACK_BYTES`]) that a write of `length` bytes at `offset` completes, as one offset and
-/// length.
+/// Returns the offset and the total length of the write-back ranges ([`WRITE_BACK_BYTES`]) that are completed by a
+/// write of `length` bytes at `offset`.
 const fn ended_by(offset: u64, length: u64) -> Option<(u64, NonZeroU64)> {
     let start = offset - offset % WRITE_BACK_BYTES;
     let end = offset + length;
@@ -150,7 +151,7 @@ impl Part {
             .open(&path)
             .map_err(|error| Error::local("create", &path, error))?;
         let locked = durable::try_lock(&file, &path).map_err(|error| Error::local("lock", &path, error))?;
-        // Another download may have renamed the file to its target, and released it, since it was opened here.
+        // Since the file was opened here, another download may have renamed it to its target and released the lock.
         if !locked || !is_at(&file, &path) {
             let error = io::Error::new(io::ErrorKind::ResourceBusy, "another download is writing it");
             return Err(Error::local("write", path, error));
@@ -390,7 +391,7 @@ mod tests {
             if written {
                 guard.part.write(0, b"half").unwrap();
             }
-            // A task that still writes does not keep the part.
+            // The part file is deleted even if a task is still writing to it.
             let _writer = guard.part();
             guard.failed(&error);
             assert_eq!(left(), usize::from(stays), "{error}");

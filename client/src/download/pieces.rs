@@ -67,7 +67,7 @@ struct Walk {
     /// The index of the next chunk to request. `end` is the first index after the range.
     next: u32,
     end: u32,
-    /// Chunks from `next` on that need no request.
+    /// The chunks from `next` on whose locations are already known.
     known: Vec<Arc<Chunk>>,
     ready: std::vec::IntoIter<Piece>,
 }

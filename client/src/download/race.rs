@@ -179,7 +179,7 @@ impl CopyRead {
             Some(get) => get,
             None => {
                 let connection = self.chunk.cluster.pool.connection(&self.copy.target).await?;
-                // Only this read sets it.
+                // Only this read sets `activity`, so the call cannot fail.
                 let _ = self.activity.set(connection.activity().clone());
                 self.get.insert(Get::begin(connection, &self.request).await?)
             }

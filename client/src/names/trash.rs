@@ -87,7 +87,8 @@ impl Client {
     /// # Errors
     /// `NotFound`, `Denied`.
     pub async fn empty_trash(&self, path: &RemotePath) -> Result<u64, Error> {
-        // The newest item bounds the request: a retry after a lost answer releases nothing that was deleted meanwhile.
+        // The request covers only items up to the newest one that exists now. A retry after a lost answer therefore
+        // releases nothing that was deleted meanwhile.
         let mut pages = self.trash(path);
         let mut newest = None;
         while newest.is_none()

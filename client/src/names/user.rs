@@ -82,8 +82,8 @@ impl Client {
     /// `Denied` if the name or the password is wrong, or if the user is disabled.
     pub async fn login(&self, user: &str, password: &str) -> Result<Login, Error> {
         let request = wire::LoginRequest { user: user.to_owned(), password: password.to_owned() };
-        // A retried login only creates a second token. Any supernode can check a password, but only the leader
-        // certainly knows the newest one.
+        // A retry is safe, because it only creates a second token. Any supernode can check a password, but only the
+        // leader is certain to know the newest password.
         let reply: wire::LoginReply = self.0.ask(self.hashing("login"), request, rpc!(names.login)).await?;
         let user = reply.user.ok_or_else(|| Error::protocol("a login without a user"))?.try_into()?;
         self.0.set_token(Some(reply.token.clone()));

@@ -26,7 +26,8 @@ pub(super) const REQUEST_BYTES_MAX: usize = 56 << 10;
 pub(super) enum Overlap {
     /// As soon as an item waits.
     Always,
-    /// Only when it is full. The leader commits one entry at a time, so two half-full requests would take two rounds.
+    /// Only when the second request is full. The leader commits one entry at a time, so two half-full requests would
+    /// take two rounds.
     WhenFull,
 }
 
@@ -150,7 +151,8 @@ mod tests {
         assert_eq!(requests, [ITEMS_PER_REQUEST_MAX, 2, 1]);
     }
 
-    /// Each call adds an awaited change of `bytes`, and returns whether that starts a sender.
+    /// Returns a closure that adds a change of `bytes` bytes with a waiting caller. The closure returns whether a
+    /// sending task must be started.
     fn adder(queue: &RequestQueue<String, ()>, bytes: usize) -> impl FnMut() -> bool {
         let mut awaited = Vec::new();
         move || {

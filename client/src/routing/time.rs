@@ -5,8 +5,8 @@ use std::time::Duration;
 use common::time::{Clock, ClusterTime, Instant};
 use parking_lot::Mutex;
 
-/// The longest extrapolation before the client asks a supernode again. Cluster time stops while there is no leader,
-/// and the extrapolation would run ahead.
+/// The longest extrapolation before the client asks a supernode again. The limit is needed because cluster time stops
+/// while there is no leader, and the extrapolated time would run ahead of it.
 const COUNTED_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Default)]

@@ -35,8 +35,8 @@ pub(super) fn not_begun(path: &RemotePath, error: Error) -> Error {
     Error::UploadFailed { path: path.clone(), upload: None, source: Box::new(error) }
 }
 
-/// The error of a failed attempt to open an upload. Under a new key nothing can have been published. Under a key from
-/// the caller an earlier call may have published, unless the server's answer rules that out.
+/// The error for a failed attempt to open an upload. If the key is new, nothing can have been published. If the caller
+/// supplied the key, an earlier call may have published the upload, unless the server's answer rules that out.
 pub(super) fn not_opened(error: Error, key: UploadKey, path: &RemotePath, options: &UploadOptions) -> Error {
     if options.key.is_none() || (proves_absence(&error) && !is_of_login(&error)) {
         return not_begun(path, error);
@@ -110,7 +110,7 @@ impl FailedUpload<'_> {
                 let input = Input::Repeatable(Arc::clone(source));
                 Content::of_input(self.session, input).await?
             }
-            // The rest of a stream does not give the digest of the whole.
+            // The stream was partly consumed, so the digest of its whole content cannot be computed.
             (None, None) => return Err(other_bytes()),
         };
         if content.is_of(entry) { Ok(()) } else { Err(other_bytes()) }

@@ -1,8 +1,9 @@
 //! Handles changes of a local file while it is uploaded.
 //!
-//! Invariant: an upload is sealed only if all sent bytes were in the file at the same time. An unchanged file needs
-//! no proof. If the file grew, or its mode, links or name changed, it is read again: if every chunk equals what was
-//! sent, all of them were in the file when the second read began. Any other change fails the upload.
+//! Invariant: an upload is sealed only if all sent bytes were in the file at the same time. An unchanged file needs no
+//! further check. If the file grew, or its mode, links or name changed, it is read again. If every chunk still equals
+//! the data that was sent, then all chunks were in the file when the second read began. Any other change fails the
+//! upload.
 
 use std::sync::Arc;
 

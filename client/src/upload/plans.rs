@@ -27,7 +27,7 @@ const KEEP_ALIVE_INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// The shortest interval of keep-alive requests, however short the grants' lifetime.
 const KEEP_ALIVE_INTERVAL_MIN: Duration = Duration::from_millis(500);
 
-/// How long the planner insists on plans without failed nodes before it accepts those nodes again.
+/// How long the planner keeps asking for plans that avoid failed nodes before it accepts those nodes again.
 const AVOIDING_MAX: Duration = Duration::from_secs(1);
 
 /// A cloneable handle to the planner task.
@@ -160,9 +160,9 @@ impl Planner {
             }
             Err(error) => (error.into_rpc(), Vec::new()),
         };
-        // A leader that runs out of nodes or space plans the first chunks and omits the rest. The planner requests
-        // the omitted chunks again, without those that are not needed yet. Only a reply without any plan is a
-        // refusal.
+        // A leader that runs out of nodes or space plans the first chunks and omits the rest. The planner requests an
+        // omitted chunk again only if a sender is waiting for it. A reply counts as a refusal only if it contains no
+        // plan at all.
         self.may_plan_ahead = asked.len() == planned.len();
         for want in before {
             if !asked.contains(&want.index) || (!planned.contains(&want.index) && !planned.is_empty()) {

@@ -19,8 +19,8 @@ use crate::busy_backoff::is_busy;
 use crate::error::Error;
 use crate::progress::Progress;
 
-/// The longest pause of a source before the client closes the put, because nodes time out. The client sends the chunk
-/// again from memory once it is complete.
+/// The longest time that a source may pause before the client closes the put, which would otherwise time out at the
+/// nodes. Once the chunk has been read completely, the client sends it again from memory.
 const SOURCE_STALL_MAX: Duration = Duration::from_secs(5);
 
 /// How long a put may make no progress before the client probes its nodes.
@@ -81,7 +81,7 @@ pub(super) async fn put(
 }
 
 /// Returns once a node of the plan hangs. Probes the nodes whenever no bytes have moved for a while, at doubling
-/// intervals. Waits for a probe's answer as long as the attempt has taken so far, because a new attempt would cost
+/// intervals. The timeout of a probe is the time that the attempt has taken so far, because a new attempt would cost
 /// about as much.
 async fn hung_node(session: &OpenedUpload, plan: &Plan, connected: &OnceLock<Activity>) -> NodeId {
     let Some(delegate) = &plan.delegate else {

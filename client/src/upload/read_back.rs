@@ -3,10 +3,10 @@
 //! A stream cannot be read again. But every acknowledged chunk had two copies, and one is enough to send the chunk
 //! again.
 //!
-//! Invariants: a chunk is announced only after it was read back completely with the digest that was computed from the
+//! Invariants: a chunk is announced only after it was read back completely and matched the digest computed from the
 //! stream (P3). At most [`crate::Limits::stream_chunks_held_max`] chunks are in memory (P10). A chunk without a
-//! readable copy is skipped, at little cost if its nodes are known to be unreachable: the next seal requests it
-//! again.
+//! readable copy is skipped, and the next seal requests it again. Skipping costs little if the chunk's nodes are known
+//! to be unreachable.
 
 use std::io;
 use std::pin::Pin;

@@ -61,7 +61,7 @@ pub(super) async fn seal_until_done(
                 continue;
             }
             if let Some(source) = source {
-                // A changed source file is the better explanation, if it is the cause.
+                // If a change of the source file caused the failure, report that change instead.
                 growth::check(sending, chunks, source).await?;
             }
             return Err(Error::protocol("resent chunks that differ from the originals"));
@@ -77,7 +77,7 @@ pub(super) async fn seal_until_done(
     }
 }
 
-/// Sends the chunks `need` again as far as their bytes can be read. Returns how many were stored.
+/// Resends those chunks in `need` whose bytes can still be read. Returns how many were stored.
 async fn send_again(
     sending: &Sending,
     chunks: &mut StoredChunks,

@@ -147,7 +147,7 @@ impl From<Condition> for names::Condition {
 }
 
 impl OpenedUpload {
-    /// Whether the supernodes may lose the session because the client can send everything again.
+    /// Whether the client can send everything again. If so, the supernodes are allowed to lose the session.
     pub(super) fn is_repeatable(&self) -> bool {
         self.request.repeatable
     }

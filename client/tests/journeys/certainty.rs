@@ -90,7 +90,7 @@ async fn with_a_key_from_outside_silence_is_no_failure() {
     assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error:?}");
 }
 
-/// The servers check the login before the key. A missing permission is reported only if the key leads to no upload.
+/// The servers check the login before the key. A missing permission is reported only if no upload has that key.
 #[tokio::test]
 async fn a_login_that_is_over_says_nothing_of_an_earlier_call() {
     let fake = Fake::start(1, 3).await;
@@ -137,7 +137,7 @@ async fn an_interrupted_comparison_with_a_published_upload_is_no_failure() {
     assert!(matches!(ended, Err(Error::UploadInterrupted { .. })), "{ended:?}");
 }
 
-/// The abort of a failed run finds that an earlier run with the same key published other bytes.
+/// When a failed run aborts its upload, it finds that an earlier run with the same key published different bytes.
 #[tokio::test]
 async fn what_an_earlier_run_published_is_no_success_of_a_run_with_other_bytes() {
     let fake = Fake::start(1, 3).await;

@@ -453,7 +453,7 @@ async fn a_part_of_another_version_or_file_is_not_taken_for_this_one() {
     assert_eq!(names_in(&fake), ["got"]);
 }
 
-/// An unwritten part reads as zeros. The client must not read it, nor mistake it for the file.
+/// An unwritten part file reads as zeros. The client must not read it, nor mistake it for the complete file.
 #[tokio::test]
 async fn a_fresh_download_finds_nothing_in_its_part() {
     let fake = Fake::start(1, 2).await;

@@ -27,7 +27,7 @@ pub(crate) enum ChunkQueue {
 }
 
 impl ChunkQueue {
-    /// The chunks that the task `announce` sends.
+    /// Creates a queue that receives its chunks from the task `announce`.
     pub(crate) fn announced<F: Future<Output = ()> + Send + 'static>(
         announce: impl FnOnce(mpsc::Sender<Result<ChunkJob, Error>>) -> F,
     ) -> Self {

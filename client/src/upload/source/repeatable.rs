@@ -161,8 +161,8 @@ impl Repeatable {
     }
 }
 
-/// Whether the file ends exactly after `size` bytes. Files in `/sys` end earlier (they report one page). Files in
-/// `/proc` end later (they report 0), and so do growing logs.
+/// Whether the file ends exactly after `size` bytes. Files in `/sys` end earlier, because they report a size of one
+/// page. Files in `/proc` end later, because they report a size of 0. Growing logs also end later.
 fn has_stated_length(file: &File, size: u64) -> io::Result<bool> {
     let has_byte_at = |offset| loop {
         match file.read_at(&mut [0], offset) {
