@@ -59,7 +59,7 @@ async fn client_on_manual_time(fake: &Fake) -> (Client, ManualTime) {
 
 /// Runs `call` while `time` stands still. Fails if the call waits for that clock.
 async fn without_delay<T>(time: &ManualTime, call: impl Future<Output = T>) -> T {
-    advancing(time, Duration::ZERO, call).await
+    Box::pin(advancing(time, Duration::ZERO, call)).await
 }
 
 /// Runs `call`, and advances `time` by `step` at every poll interval.
