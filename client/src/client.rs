@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::routing::{Attempt, CallSpec, Router};
 use crate::settings::Settings;
 use crate::shared_cache::CacheCounts;
-use crate::upload::{self, Condition, ResumeState, Source, UploadKey, UploadOptions, UploadReceipt};
+use crate::upload::{self, Condition, ResumeState, Source, UploadDetails, UploadKey, UploadOptions, UploadReceipt};
 
 /// How long a process waits at exit for pending reports of bad copies.
 const REPORTS_TIME_MAX: Duration = Duration::from_secs(1);
@@ -76,6 +76,19 @@ impl Client {
         to: &RemotePath,
         options: UploadOptions,
     ) -> Result<UploadReceipt, Error> {
+        Ok(self.upload_with_details(source, to, options).await?.receipt)
+    }
+
+    /// Like [`Client::upload`], but also returns which clusters store the version.
+    ///
+    /// # Errors
+    /// As [`Client::upload`].
+    pub async fn upload_with_details(
+        &self,
+        source: Source,
+        to: &RemotePath,
+        options: UploadOptions,
+    ) -> Result<UploadDetails, Error> {
         self.run_upload(source, to, options, None).await
     }
 
@@ -94,6 +107,19 @@ impl Client {
         source: Source,
         options: UploadOptions,
     ) -> Result<UploadReceipt, Error> {
+        Ok(self.resume_upload_with_details(state, source, options).await?.receipt)
+    }
+
+    /// Like [`Client::resume_upload`], but also returns which clusters store the version.
+    ///
+    /// # Errors
+    /// As [`Client::resume_upload`].
+    pub async fn resume_upload_with_details(
+        &self,
+        state: &ResumeState,
+        source: Source,
+        options: UploadOptions,
+    ) -> Result<UploadDetails, Error> {
         let (path, resumed, options) = state.restore(options)?;
         self.run_upload(source, &path, options, Some(resumed)).await
     }
@@ -153,7 +179,7 @@ impl Client {
         to: &'a RemotePath,
         options: UploadOptions,
         resumed: Option<upload::ResumedUpload>,
-    ) -> BoxFuture<'a, Result<UploadReceipt, Error>> {
+    ) -> BoxFuture<'a, Result<UploadDetails, Error>> {
         Box::pin(upload::run(&self.0, source, to, options, resumed))
     }
 

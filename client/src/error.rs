@@ -284,7 +284,7 @@ fn kind_of_refusal(code: &ErrorCode) -> Kind {
             Kind::NotFound
         }
         ErrorCode::TooLarge | ErrorCode::Digest => Kind::Invalid,
-        ErrorCode::SessionLost => Kind::Retry,
+        ErrorCode::SessionLost | ErrorCode::NotEnoughClusters => Kind::Retry,
         _ => Kind::Conflict,
     }
 }

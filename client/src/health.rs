@@ -1,5 +1,6 @@
 //! Derives the overall health and a list of problems from an installation's status. Performs no I/O.
 
+mod replication;
 mod safety;
 
 use std::collections::BTreeSet;
@@ -16,6 +17,8 @@ use crate::names::{
 
 /// A cluster whose last report is older than this counts as unavailable.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
+/// The reason for which a draining cluster refuses new files.
+const DRAINING: &str = "it is draining";
 
 /// The overall health.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
@@ -225,12 +228,21 @@ fn check_cluster(cluster: &ClusterState, found: &mut Vec<Problem>) {
     }
 }
 
+/// Whether the cluster refuses new files because an administrator drains it.
+pub fn is_draining(cluster: &ClusterState) -> bool {
+    cluster.refuses_because == DRAINING
+}
+
 /// Adds the problem of a cluster that accepts no new files.
 fn check_refusal(cluster: &ClusterState, found: &mut Vec<Problem>) {
     let (name, reason) = (&cluster.name, &cluster.refuses_because);
     let problem = if no_space::is_supernode_metadata(reason) {
         let text = format!("no files, directories or users can be added: {reason}");
         Problem::new(Health::Unavailable, text, FREE_METADATA)
+    } else if is_draining(cluster) {
+        // An administrator requested this state, so it is healthy.
+        let fix = "wait with `dbfs cluster drain --wait` and retire it, or use `dbfs cluster drain --cancel`";
+        Problem::new(Health::Healthy, format!("cluster {name} accepts no new files: {reason}"), fix)
     } else {
         let fix = match no_space::is_node_metadata(reason) {
             true => FREE_METADATA,

@@ -32,8 +32,10 @@ pub mod health;
 pub mod profile;
 
 pub mod access;
+pub mod backup;
 pub mod download;
 pub mod names;
+pub mod replication;
 mod routing;
 pub mod upload;
 

@@ -80,7 +80,8 @@ impl TicketCache {
         }
     }
 
-    fn replace(&self, new: Result<Ticket, Error>) -> Result<Bytes, Error> {
+    /// Stores the result of a renewal.
+    pub(crate) fn replace(&self, new: Result<Ticket, Error>) -> Result<Bytes, Error> {
         let new = new?;
         *self.0.lock() = new.clone();
         Ok(new.bytes)

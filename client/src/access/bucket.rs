@@ -9,6 +9,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::json;
 use crate::names::Bucket;
+use crate::replication::ClusterPolicy;
 use crate::routing::rpc;
 
 /// A bucket with its own quota and usage.
@@ -29,6 +30,9 @@ pub struct BucketDetails {
     /// Whether the caller uses the bucket through a grant or an access key. If so, all quotas are `None` and all usage
     /// is 0.
     pub usage_hidden: bool,
+    /// How the bucket's files are spread over clusters.
+    #[serde(flatten)]
+    pub cluster_policy: ClusterPolicy,
 }
 
 /// New settings of a bucket. Fields that are `None` stay unchanged.
@@ -104,6 +108,7 @@ impl From<names::Bucket> for BucketDetails {
             used: ByteCount::new(wire.bucket_used_bytes),
             audit_reads: wire.audit_reads,
             usage_hidden: wire.usage_hidden,
+            cluster_policy: wire.cluster_policy.map(ClusterPolicy::from).unwrap_or_default(),
             bucket: wire.into(),
         }
     }

@@ -4,18 +4,18 @@ use std::sync::Arc;
 
 use common::digest::ChunkHasher;
 use common::error::Kind;
-use common::ids::NodeId;
 use common::units::BLOCK_BYTES;
 
 use super::digests::ChunkDigests;
-use super::fetch::Fetcher;
+use super::fetch::{Fetcher, ReadFailure};
+use super::manifest::{ChunkCopy, CopyId};
 use super::options::MissingRange;
 use super::part::Part;
 use super::pieces::{Piece, Selection, pieces};
 use super::race::Frame;
 use super::range::Extent;
 use crate::buffer::IN_PLACE_BYTES_MAX;
-use crate::error::{BadCopy, Error};
+use crate::error::Error;
 use crate::pace::run_paced;
 use crate::task::blocking;
 
@@ -102,11 +102,11 @@ impl ChunkDownload {
             let result = ChunkResult { index, hasher: None, resumed: 0, fetched, missing: Vec::new() };
             let served = match served {
                 Ok(served) => served,
-                Err(Error::ChunkNotReadable { bad, .. }) if self.skip_damaged => {
-                    let missing = Box::pin(self.salvage(length, bad, distrusted)).await?;
+                Err(failure) if self.skip_damaged => {
+                    let missing = Box::pin(self.salvage(length, failure, distrusted)).await?;
                     return Ok(ChunkResult { missing, ..result });
                 }
-                Err(error) => return Err(self.explain(error)),
+                Err(failure) => return Err(self.explain(failure.error)),
             };
             if !self.piece.is_whole() {
                 return Ok(result);
@@ -116,26 +116,27 @@ impl ChunkDownload {
             }
             self.fetcher.progress.subtract_bytes(fetched);
             self.fetcher.reader.report_digest(chunk, &served);
-            distrusted.extend(served);
+            distrusted.extend(served.iter().map(ChunkCopy::id));
         }
     }
 
-    /// Reads the remainder of the piece after every copy failed. `good` is the number of bytes already read, and `bad`
-    /// lists the failures. Writes zeros in place of the blocks that no copy can supply, and returns their ranges.
+    /// Reads the remainder of the piece after every copy failed. `good` is the number of bytes already read.
+    /// Writes zeros in place of the blocks that no copy can supply, and returns their ranges.
     async fn salvage(
         &self,
         good: u64,
-        mut bad: Vec<BadCopy>,
-        mut distrusted: Vec<NodeId>,
+        mut failure: ReadFailure,
+        mut distrusted: Vec<CopyId>,
     ) -> Result<Vec<MissingRange>, Error> {
         let (chunk, block) = (&self.piece.chunk, BLOCK_BYTES as u64);
         let fetcher = self.fetcher.without_retries_of_damage();
         let mut left = Extent { start: self.piece.wanted.start + good, end: self.piece.wanted.end };
         let mut missing: Vec<MissingRange> = Vec::new();
         loop {
+            let Error::ChunkNotReadable { bad, .. } = failure.error else { return Err(failure.error) };
             // A corrupt copy may still have the next block. Copies that failed for other reasons are skipped, because
             // they have used up their retries and would add a delay at every gap.
-            distrusted.extend(bad.iter().filter(|copy| copy.kind != Kind::Corrupt).map(|copy| copy.node));
+            distrusted.extend(failure.unavailable);
             let has_source = bad.iter().any(|copy| copy.kind == Kind::Corrupt);
             let end = if has_source { left.end.min((left.start / block + 1) * block) } else { left.end };
             let gap = self.leave_out(Extent { start: left.start, end }).await?;
@@ -152,10 +153,9 @@ impl ChunkDownload {
             let (frames, work) = fetcher.fetch(Arc::clone(chunk), left, distrusted.clone());
             let (served, received) = tokio::join!(work, rest.receive(frames));
             left.start += received?.1;
-            bad = match served {
+            failure = match served {
                 Ok(_) => return Ok(missing),
-                Err(Error::ChunkNotReadable { bad, .. }) => bad,
-                Err(error) => return Err(error),
+                Err(failure) => failure,
             };
         }
     }

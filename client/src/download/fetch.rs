@@ -2,13 +2,14 @@
 //!
 //! Invariant (P3): a block is passed on only if it matches the checksum computed when it was written. Blocks are passed
 //! on in order and without gaps. If a copy fails partway, the read continues from that point with another copy, so a
-//! chunk is readable as long as each block is intact in some copy. A bad copy is reported once per chunk.
+//! chunk is readable as long as each block is intact in some copy, in any cluster. A bad copy is reported once per
+//! chunk, to its own cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use common::error::Kind;
-use common::ids::NodeId;
+use common::ids::ClusterId;
 use common::path::RemotePath;
 use common::retry::Schedule;
 use parking_lot::Mutex;
@@ -17,8 +18,8 @@ use proto::error::ErrorCode;
 use tokio::sync::mpsc;
 
 use super::cached::Collector;
-use super::manifest::{Chunk, ChunkCopy, ReplicaState, Version};
-use super::race::{Frame, Race};
+use super::manifest::{Chunk, ChunkCopy, CopyId, ReplicaState, Version};
+use super::race::{Frame, Race, Search};
 use super::range::{Extent, trim};
 use crate::busy_backoff::{BusyBackoff, is_busy};
 use crate::error::{BadCopy, Error};
@@ -59,6 +60,23 @@ fn is_of_copy(error: &DataError) -> bool {
     }
 }
 
+fn is_corrupt((_, copy): &(CopyId, BadCopy)) -> bool {
+    copy.kind == Kind::Corrupt
+}
+
+/// Why a chunk could not be read.
+pub(crate) struct ReadFailure {
+    pub(crate) error: Error,
+    /// The copies that failed for another reason than corruption.
+    pub(super) unavailable: Vec<CopyId>,
+}
+
+impl From<Error> for ReadFailure {
+    fn from(error: Error) -> Self {
+        Self { error, unavailable: Vec::new() }
+    }
+}
+
 /// The context that all fetches of one download share.
 #[derive(Clone)]
 pub(super) struct Fetcher {
@@ -74,7 +92,9 @@ pub(crate) struct CopyReader {
     /// The path of the file, for errors.
     path: RemotePath,
     progress: Progress,
-    bad: Arc<Mutex<Vec<BadCopy>>>,
+    bad: Arc<Mutex<Vec<(CopyId, BadCopy)>>>,
+    /// The version, which other clusters may store too. `None` for the chunks of an open upload.
+    version: Option<Arc<Version>>,
     collector: Option<Collector>,
     /// Whether to use all [`ROUNDS`] even if a block is corrupt in every copy.
     retries_damage: bool,
@@ -82,7 +102,11 @@ pub(crate) struct CopyReader {
 
 impl Fetcher {
     pub(super) fn new(version: Arc<Version>, progress: Progress, collector: Option<Collector>) -> Self {
-        let reader = CopyReader { collector, ..CopyReader::new(&version.router, &version.path, progress.clone()) };
+        let reader = CopyReader {
+            collector,
+            version: Some(Arc::clone(&version)),
+            ..CopyReader::new(&version.router, &version.path, progress.clone())
+        };
         Self { reader, version, progress }
     }
 
@@ -93,21 +117,28 @@ impl Fetcher {
 
     /// Every copy that was corrupt or unreachable.
     pub(super) fn bad_copies(&self) -> Vec<BadCopy> {
-        self.reader.bad.lock().clone()
+        self.reader.bad.lock().iter().map(|(_, bad)| bad.clone()).collect()
     }
 
-    /// Returns a channel and a future that sends the frames of `wanted` (relative to the chunk) to it. Skips nodes in
-    /// `distrusted`. The future resolves to the nodes that sent data.
+    /// Returns a channel and a future that sends the frames of `wanted` (relative to the chunk) to it. Skips copies in
+    /// `distrusted`. The future resolves to the copies that sent data.
     pub(super) fn fetch(
         &self,
         chunk: Arc<Chunk>,
         wanted: Extent,
-        distrusted: Vec<NodeId>,
-    ) -> (mpsc::Receiver<Frame>, impl Future<Output = Result<Vec<NodeId>, Error>> + Send + use<>) {
+        distrusted: Vec<CopyId>,
+    ) -> (mpsc::Receiver<Frame>, impl Future<Output = Result<Vec<ChunkCopy>, ReadFailure>> + Send + use<>) {
         let (out, frames) = mpsc::channel(FRAMES_AHEAD_MAX);
         let (reader, version) = (self.reader.clone(), Arc::clone(&self.version));
         let work = async move {
             let locate = |chunk| locate_again(&version, chunk);
+            let is_preferred = version.holders.best(&[]).is_none_or(|best| best.id == chunk.cluster.id);
+            let has_failed = chunk.cluster.recent_failure(version.router.settings.seams.clock.now()).is_some();
+            let chunk = if has_failed && !is_preferred {
+                version.locate_elsewhere(&chunk, vec![chunk.cluster.id]).await.unwrap_or(chunk)
+            } else {
+                chunk
+            };
             reader.serve(chunk, wanted, &distrusted, &out, locate).await
         };
         (frames, work)
@@ -129,7 +160,7 @@ async fn locate_again(version: &Version, chunk: Arc<Chunk>) -> Result<Arc<Chunk>
 impl CopyReader {
     pub(crate) fn new(router: &Arc<Router>, path: &RemotePath, progress: Progress) -> Self {
         let (router, path) = (Arc::clone(router), path.clone());
-        Self { router, path, progress, bad: Arc::default(), collector: None, retries_damage: true }
+        Self { router, path, progress, bad: Arc::default(), version: None, collector: None, retries_damage: true }
     }
 
     /// Sends the range `wanted` of the chunk to `out`. Calls `locate` between two rounds to refresh the locations of
@@ -138,26 +169,26 @@ impl CopyReader {
         &self,
         chunk: Arc<Chunk>,
         wanted: Extent,
-        distrusted: &[NodeId],
+        distrusted: &[CopyId],
         out: &mpsc::Sender<Frame>,
         locate: impl Fn(Arc<Chunk>) -> L,
-    ) -> Result<Vec<NodeId>, Error>
+    ) -> Result<Vec<ChunkCopy>, ReadFailure>
     where
         L: Future<Output = Result<Arc<Chunk>, Error>>,
     {
         let settings = &self.router.settings;
         let seams = &settings.seams;
-        let index = chunk.index;
-        let mut chunk = chunk;
-        let mut left = wanted;
-        let mut served = Vec::new();
-        let mut bad: Vec<BadCopy> = Vec::new();
+        let (mut chunk, mut left) = (chunk, wanted);
+        let mut served: Vec<ChunkCopy> = Vec::new();
+        let mut bad: Vec<(CopyId, BadCopy)> = Vec::new();
+        let original = Arc::clone(&chunk);
+        let search = |tried| self.search(&original, tried, distrusted);
         let mut rounds = ROUNDS.start();
         let mut busy = BusyBackoff::new();
         let mut renewals = 0;
         loop {
             let copies = self.order(&chunk, distrusted, seams);
-            let mut race = Race::new(&self.router, &chunk, copies);
+            let mut race = Race::new(&self.router, &chunk, copies, &search);
             let (mut is_stale, mut asked_to_wait) = (false, None);
             while let Some((copy, received)) = race.next(left).await {
                 let error = match received {
@@ -165,8 +196,12 @@ impl CopyReader {
                         rounds.reset();
                         busy.progress();
                         renewals = 0;
-                        if !served.contains(&copy.target.node) {
-                            served.push(copy.target.node);
+                        if served.iter().all(|known| known.id() != copy.id()) {
+                            // Damage affects one chunk. After any other failure, the next chunks avoid the cluster.
+                            if copy.cluster.id != chunk.cluster.id && !bad.iter().any(is_corrupt) {
+                                chunk.cluster.record_failure(seams.clock.now());
+                            }
+                            served.push(copy);
                         }
                         self.pass_on(frame, &mut left, out).await?;
                         if left.length() == 0 {
@@ -186,24 +221,34 @@ impl CopyReader {
                 if is_transient(&error) {
                     asked_to_wait = asked_to_wait.max(Some(error.retry_after()));
                 }
-                let found = self.report(&chunk, &copy, &error);
-                bad.retain(|known| known.node != found.node);
-                bad.push(found);
+                bad.retain(|(known, _)| *known != copy.id());
+                bad.push((copy.id(), self.report(&chunk, &copy, &error)));
             }
             if !is_stale {
                 let wait = match asked_to_wait {
                     Some(floor) => busy.next(settings, floor),
-                    None if !self.retries_damage && bad.iter().all(|copy| copy.kind == Kind::Corrupt) => None,
+                    None if !self.retries_damage && bad.iter().all(is_corrupt) => None,
                     None => rounds.next(&seams.random, Duration::ZERO),
                 };
-                let Some(wait) = wait else {
-                    let path = self.path.clone();
-                    return Err(Error::ChunkNotReadable { path, index, bad });
-                };
+                let Some(wait) = wait else { return Err(self.unreadable(chunk.index, bad)) };
                 seams.clock.sleep(wait).await;
             }
             chunk = locate(chunk).await?;
         }
+    }
+
+    /// Looks for copies of `chunk` in a cluster outside `tried`.
+    fn search<'a>(&'a self, chunk: &'a Chunk, tried: Vec<ClusterId>, distrusted: &'a [CopyId]) -> Search<'a> {
+        Box::pin(async move {
+            let found = self.version.as_ref()?.locate_elsewhere(chunk, tried).await?;
+            Some((found.cluster.id, self.order(&found, distrusted, &self.router.settings.seams)))
+        })
+    }
+
+    fn unreadable(&self, index: u32, bad: Vec<(CopyId, BadCopy)>) -> ReadFailure {
+        let unavailable = bad.iter().filter(|copy| !is_corrupt(copy)).map(|(id, _)| *id).collect();
+        let bad = bad.into_iter().map(|(_, copy)| copy).collect();
+        ReadFailure { error: Error::ChunkNotReadable { path: self.path.clone(), index, bad }, unavailable }
     }
 
     /// Sends the part of `frame` that lies within `left`, and advances `left` past it.
@@ -225,12 +270,12 @@ impl CopyReader {
     }
 
     /// Orders the copies for reading: stored before suspect, reachable before unreachable, otherwise random.
-    fn order(&self, chunk: &Chunk, distrusted: &[NodeId], seams: &Seams) -> Vec<ChunkCopy> {
+    fn order(&self, chunk: &Chunk, distrusted: &[CopyId], seams: &Seams) -> Vec<ChunkCopy> {
         let avoided = chunk.cluster.health.avoided(NodeProblem::Late, seams.clock.now());
         let mut ranked: Vec<(u8, u64, &ChunkCopy)> = chunk
             .copies
             .iter()
-            .filter(|copy| !distrusted.contains(&copy.target.node))
+            .filter(|copy| !distrusted.contains(&copy.id()))
             .map(|copy| {
                 let doubtful = copy.state != ReplicaState::Stored;
                 let silent = matches!(copy.node_state, NodeState::Suspect | NodeState::Dead | NodeState::Gone);
@@ -252,6 +297,7 @@ impl CopyReader {
         };
         tracing::warn!(
             chunk = chunk.index,
+            cluster = %copy.cluster.name,
             node = %bad.node,
             reason = %bad.reason,
             "cannot read a copy of the chunk"
@@ -259,34 +305,37 @@ impl CopyReader {
         let out_of_reach =
             matches!(error, DataError::Connect { .. } | DataError::Timeout { .. } | DataError::WrongNode { .. });
         if out_of_reach {
-            chunk.cluster.health.avoid(bad.node, NodeProblem::Down, self.router.settings.seams.clock.now());
+            copy.cluster.health.avoid(bad.node, NodeProblem::Down, self.router.settings.seams.clock.now());
         }
-        if !is_transient(error) && self.note(bad.clone()) && is_of_copy(error) {
-            self.router.report_copy(&chunk.cluster, &copy.grant);
+        if !is_transient(error) && self.note(copy.id(), bad.clone()) && is_of_copy(error) {
+            self.router.report_copy(&copy.cluster, &copy.grant);
         }
         bad
     }
 
     /// Records the nodes whose blocks had valid checksums but did not match the chunk's digest. The caller must not
     /// read the chunk from them again.
-    pub(crate) fn report_digest(&self, chunk: &Chunk, served: &[NodeId]) {
-        for copy in chunk.copies.iter().filter(|copy| served.contains(&copy.target.node)) {
-            self.note(BadCopy {
-                chunk: chunk.index,
-                node: copy.target.node,
-                name: copy.name.clone(),
-                kind: Kind::Corrupt,
-                reason: "the chunk's digest does not match the manifest".to_owned(),
-            });
+    pub(crate) fn report_digest(&self, chunk: &Chunk, served: &[ChunkCopy]) {
+        for copy in served {
+            self.note(
+                copy.id(),
+                BadCopy {
+                    chunk: chunk.index,
+                    node: copy.target.node,
+                    name: copy.name.clone(),
+                    kind: Kind::Corrupt,
+                    reason: "the chunk's digest does not match the manifest".to_owned(),
+                },
+            );
         }
     }
 
     /// Records a bad copy. Returns true if it was not recorded before.
-    fn note(&self, bad: BadCopy) -> bool {
+    fn note(&self, id: CopyId, bad: BadCopy) -> bool {
         let mut all = self.bad.lock();
-        let known = all.iter().any(|known| known.chunk == bad.chunk && known.node == bad.node);
+        let known = all.iter().any(|(known_id, known)| known.chunk == bad.chunk && *known_id == id);
         if !known && all.len() < BAD_COPIES_MAX {
-            all.push(bad);
+            all.push((id, bad));
         }
         !known
     }

@@ -86,7 +86,7 @@ async fn fetch(fetcher: &Fetcher, piece: Result<Piece, Error>) -> Result<(Piece,
             all
         };
         let (served, all) = tokio::join!(work, collect);
-        served.map(|_| all)
+        served.map(|_| all).map_err(|failure| failure.error)
     }));
     let frames = task.await.map_err(Error::of_task)??;
     Ok((piece, frames))

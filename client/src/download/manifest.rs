@@ -13,11 +13,14 @@ use common::error::Kind;
 use common::ids::{AttemptId, ClusterId, Digest, NodeId, VersionId};
 use common::path::RemotePath;
 use common::units::CHUNK_BYTES_MAX;
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use proto::bulk::dial::Target;
 use proto::files::v1 as files;
 use proto::names::v1 as names;
 use serde::Serialize;
 
+use super::holders::Holders;
 use crate::error::Error;
 use crate::names::{Entry, EntryKind, NodeState};
 use crate::routing::{CallSpec, Cluster, Router, rpc};
@@ -25,6 +28,10 @@ use crate::ticket::{Ticket, TicketCache};
 
 /// The servers' limit on the number of chunks in one manifest page.
 pub(super) const PAGE_CHUNKS_MAX: u32 = 1024;
+/// How long a read waits for another cluster's manifest before it retries the copies that it knows.
+const OTHER_CLUSTER_WAIT: Duration = Duration::from_secs(5);
+/// Replaces [`OTHER_CLUSTER_WAIT`] if the other clusters have failed recently.
+const FAILED_CLUSTER_WAIT: Duration = Duration::from_secs(1);
 
 /// A resolved version.
 pub(super) struct Version {
@@ -36,20 +43,13 @@ pub(super) struct Version {
     pub(super) digest: Digest,
     /// The whole content, if the supernodes store it inline or the shared cache has it. No chunk is read in that case.
     pub(super) content: Option<Bytes>,
-    holders: Vec<Holder>,
+    pub(super) holders: Holders,
     ticket: TicketCache,
-}
-
-/// A cluster that stores the version.
-struct Holder {
-    cluster: Arc<Cluster>,
-    name: String,
 }
 
 /// Consecutive chunks of a version.
 pub(super) struct Page {
-    pub(super) cluster: ClusterId,
-    pub(super) cluster_name: String,
+    pub(super) cluster: Arc<Cluster>,
     pub(super) chunk_bytes: u64,
     pub(super) chunk_count: u32,
     pub(super) chunks: Vec<Arc<Chunk>>,
@@ -78,6 +78,18 @@ pub(crate) struct ChunkCopy {
     pub(crate) state: ReplicaState,
     pub(crate) node_state: NodeState,
     pub(crate) grant: Bytes,
+    pub(super) cluster: Arc<Cluster>,
+    /// Each cluster stores a chunk under its own attempt.
+    pub(super) attempt: AttemptId,
+}
+
+/// Identifies a copy of a given chunk. Node ids are unique only within a cluster.
+pub(crate) type CopyId = (ClusterId, NodeId);
+
+impl ChunkCopy {
+    pub(crate) fn id(&self) -> CopyId {
+        (self.cluster.id, self.target.node)
+    }
 }
 
 /// The state of one copy of a chunk, as its cluster reports it.
@@ -124,11 +136,7 @@ pub(super) async fn find(
     if size == 0 && digest != digest::empty() {
         return Err(Error::WrongDigest { path: path.clone() });
     }
-    let holders = reply
-        .clusters
-        .iter()
-        .map(|location| Ok(Holder { cluster: router.cluster(location)?, name: location.name.clone() }));
-    let holders: Vec<Holder> = holders.collect::<Result<_, Error>>()?;
+    let holders = clusters_of(router, &reply)?;
     let content = reply.content.clone();
     if holders.is_empty() && content.is_none() && size > 0 {
         return Err(Error::protocol("a file that no cluster holds"));
@@ -143,7 +151,7 @@ pub(super) async fn find(
         size,
         digest,
         content,
-        holders,
+        holders: Holders::new(holders, &router.settings.seams.clock),
         ticket: TicketCache::new(ticket_of(router, &reply)),
         router: Arc::clone(router),
         entry,
@@ -153,6 +161,10 @@ pub(super) async fn find(
 fn resolve_request(path: &RemotePath, version: Option<VersionId>) -> names::ResolveRequest {
     let version = version.map(VersionId::get);
     names::ResolveRequest { path: path.to_string(), version, takes_content: true, ..names::ResolveRequest::default() }
+}
+
+fn clusters_of(router: &Router, reply: &names::ResolveReply) -> Result<Vec<Arc<Cluster>>, Error> {
+    reply.clusters.iter().map(|location| router.cluster(location)).collect()
 }
 
 fn ticket_of(router: &Router, reply: &names::ResolveReply) -> Ticket {
@@ -172,26 +184,37 @@ impl Version {
         limit: u32,
         busy_give_up_after: Option<Duration>,
     ) -> Result<Page, Error> {
-        let mut failure = None;
-        for holder in &self.holders {
-            match self.page_from(holder, first, limit, busy_give_up_after).await {
-                Ok(page) => return Ok(page),
-                Err(error) => {
-                    tracing::debug!(
-                        cluster = %holder.name,
-                        %error,
-                        "the cluster returned no manifest"
-                    );
-                    failure.get_or_insert(error);
-                }
-            }
-        }
-        Err(failure.unwrap_or_else(|| Error::protocol("a file that no cluster holds")))
+        self.page_except(Vec::new(), first, limit, busy_give_up_after).await
     }
 
-    async fn page_from(
+    /// Locates `chunk` in a cluster outside `tried`. Returns `None` if there is none, or none answers in time.
+    pub(super) async fn locate_elsewhere(&self, chunk: &Chunk, tried: Vec<ClusterId>) -> Option<Arc<Chunk>> {
+        let clock = &self.router.settings.seams.clock;
+        let best = self.holders.best(&tried);
+        let has_failed = best.as_ref().is_some_and(|cluster| cluster.recent_failure(clock.now()).is_some());
+        let wait = if has_failed { FAILED_CLUSTER_WAIT } else { OTHER_CLUSTER_WAIT };
+        let Some(Ok(page)) = clock.timeout(wait, self.page_except(tried, chunk.index, 1, None)).await else {
+            best?.record_failure(clock.now());
+            return None;
+        };
+        page.chunks.into_iter().next().filter(|found| found.digest == chunk.digest)
+    }
+
+    fn page_except(
         &self,
-        holder: &Holder,
+        skipped: Vec<ClusterId>,
+        first: u32,
+        limit: u32,
+        busy_give_up_after: Option<Duration>,
+    ) -> BoxFuture<'_, Result<Page, Error>> {
+        let request = move |cluster| self.page_from(cluster, first, limit, busy_give_up_after).boxed();
+        self.holders.ask(skipped, request, || self.resolve_again()).boxed()
+    }
+
+    /// Like [`Version::page_within`], but asks only `cluster`.
+    pub(super) async fn page_from(
+        &self,
+        cluster: Arc<Cluster>,
         first: u32,
         limit: u32,
         busy_give_up_after: Option<Duration>,
@@ -204,14 +227,25 @@ impl Version {
         };
         let renew = || self.request_ticket();
         let ask = |spec| self.ticket.ask(&self.router, spec, renew, message, rpc!(files.get_manifest));
-        let spec = CallSpec { busy_give_up_after, ..CallSpec::any("get manifest", &holder.cluster.group) };
-        let reply = match ask(spec).await {
-            // A member that lags behind does not know a new version yet. The leader does.
-            Err(error) if error.kind() == Kind::NotFound => ask(CallSpec { of_leader: true, ..spec }).await,
-            reply => reply,
-        }?;
+        let spec = CallSpec { busy_give_up_after, ..CallSpec::any("get manifest", &cluster.group) };
+        let is_unknown = |reply: &Result<_, Error>| reply.as_ref().is_err_and(|error| error.kind() == Kind::NotFound);
+        let mut reply = ask(spec).await;
+        // A member that lags behind does not know a new version yet. The leader does.
+        if is_unknown(&reply) {
+            reply = ask(CallSpec { of_leader: true, ..spec }).await;
+        }
+        // After a repair, the cluster stores the version under another id, which only a new ticket names.
+        if is_unknown(&reply) && self.resolve_again().await {
+            reply = ask(CallSpec { of_leader: true, ..spec }).await;
+        }
+        let reply = reply?;
         self.router.record_bytes_moved();
-        self.check(holder, reply, first, limit)
+        self.check(&cluster, reply, first, limit)
+    }
+
+    /// Updates the ticket and the holders. Returns whether it succeeded.
+    fn resolve_again(&self) -> BoxFuture<'_, bool> {
+        async { self.ticket.replace(self.request_ticket().await).is_ok() }.boxed()
     }
 
     async fn request_ticket(&self) -> Result<Ticket, Error> {
@@ -221,14 +255,18 @@ impl Version {
             ..resolve_request(&self.path, Some(self.version))
         };
         let reply = self.router.resolve(request).await?;
-        for location in &reply.clusters {
-            self.router.cluster(location)?;
-        }
+        self.holders.replace(clusters_of(&self.router, &reply)?);
         Ok(ticket_of(&self.router, &reply))
     }
 
     /// Accepts a manifest only if it agrees with the names layer on the version, size and digest (P3).
-    fn check(&self, holder: &Holder, reply: files::GetManifestReply, first: u32, limit: u32) -> Result<Page, Error> {
+    fn check(
+        &self,
+        cluster: &Arc<Cluster>,
+        reply: files::GetManifestReply,
+        first: u32,
+        limit: u32,
+    ) -> Result<Page, Error> {
         let wrong = |what: &str| Error::protocol(format!("a manifest of {} with {what}", self.path));
         let same = reply.version == self.version.get()
             && reply.size == self.size
@@ -242,6 +280,7 @@ impl Version {
         if u64::from(reply.chunk_count) != self.size.div_ceil(reply.chunk_bytes) {
             return Err(wrong("a chunk count that does not match its size"));
         }
+        ClusterId::try_from(reply.cluster_id.as_ref()).map_err(|_| wrong("no cluster"))?;
         let expected = reply.chunk_count.saturating_sub(first).min(limit);
         if reply.chunks.is_empty() && expected > 0 {
             return Err(wrong("chunks missing"));
@@ -252,11 +291,10 @@ impl Version {
             if wire.index != index || wire.length != length || length == 0 {
                 return Err(wrong("non-contiguous chunks"));
             }
-            chunk(wire, offset, &holder.cluster).map(Arc::new)
+            chunk(wire, offset, cluster).map(Arc::new)
         });
         Ok(Page {
-            cluster: ClusterId::try_from(reply.cluster_id.as_ref()).map_err(|_| wrong("no cluster"))?,
-            cluster_name: holder.name.clone(),
+            cluster: Arc::clone(cluster),
             chunk_bytes: reply.chunk_bytes,
             chunk_count: reply.chunk_count,
             chunks: chunks.collect::<Result<_, _>>()?,
@@ -268,6 +306,7 @@ impl Version {
 pub(crate) fn chunk(wire: files::ChunkLocation, offset: u64, cluster: &Arc<Cluster>) -> Result<Chunk, Error> {
     let index = wire.index;
     let wrong = |what| Error::protocol(format!("chunk {index} of a manifest without {what}"));
+    let attempt = AttemptId::try_from(wire.attempt.as_ref()).map_err(|_| wrong("an attempt"))?;
     let copies = wire.replicas.into_iter().map(|replica| ChunkCopy {
         state: replica.state().into(),
         node_state: replica.node_state().into(),
@@ -276,13 +315,15 @@ pub(crate) fn chunk(wire: files::ChunkLocation, offset: u64, cluster: &Arc<Clust
         host: replica.host,
         zone: replica.zone,
         grant: replica.grant,
+        cluster: Arc::clone(cluster),
+        attempt,
     });
     Ok(Chunk {
         index,
         offset,
         length: wire.length,
         digest: Digest::try_from(wire.digest.as_ref()).map_err(|_| wrong("a digest"))?,
-        attempt: AttemptId::try_from(wire.attempt.as_ref()).map_err(|_| wrong("an attempt"))?,
+        attempt,
         copies: copies.collect(),
         copies_wanted: wire.copies_wanted,
         cluster: Arc::clone(cluster),

@@ -11,6 +11,7 @@ mod cached;
 mod digests;
 mod direct;
 mod fetch;
+mod holders;
 mod in_order;
 mod manifest;
 mod options;

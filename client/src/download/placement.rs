@@ -67,7 +67,7 @@ pub struct PlacedCopy {
     pub node_state: NodeState,
 }
 
-/// Reads the whole manifest of a file.
+/// Reads the whole manifest of a file, from the first of its clusters that answers.
 pub(crate) async fn placement(
     router: &Arc<Router>,
     path: &RemotePath,
@@ -81,15 +81,15 @@ pub(crate) async fn placement(
     let first = version.page(0, PAGE_CHUNKS_MAX).await?;
     let mut placement = Placement {
         entry: version.entry.clone(),
-        cluster_id: Some(first.cluster),
-        cluster: Some(first.cluster_name.clone()),
+        cluster_id: Some(first.cluster.id),
+        cluster: Some(first.cluster.name.clone()),
         chunk_size: ByteCount::new(first.chunk_bytes),
         chunks: Vec::new(),
     };
-    let count = first.chunk_count;
+    let (count, cluster) = (first.chunk_count, Arc::clone(&first.cluster));
     placement.extend(first);
     while let Some(next) = u32::try_from(placement.chunks.len()).ok().filter(|next| *next < count) {
-        placement.extend(version.page(next, PAGE_CHUNKS_MAX).await?);
+        placement.extend(version.page_from(Arc::clone(&cluster), next, PAGE_CHUNKS_MAX, None).await?);
     }
     Ok(placement)
 }

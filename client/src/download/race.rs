@@ -1,5 +1,6 @@
 //! Hedged reads of a range of a chunk. Reads from one copy, and also queries the next one if the first is silent for
-//! longer than usual. The first copy to send data wins, and the other reads are cancelled.
+//! longer than usual. The first copy to send data wins, and the other reads are cancelled. If all copies have failed,
+//! or the silence lasts, the copies in another cluster join the race.
 //!
 //! A slow node is not a stuck node (`docs/internals/decisions.md#timeouts-detect-silence`): a node counts as late only
 //! while no bytes arrive from it. Every byte is verified, and the caller trims bytes that it already has.
@@ -10,9 +11,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::error::Kind;
+use common::ids::ClusterId;
 use common::time::{Clock, Instant};
 use futures::StreamExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use futures::stream::FuturesUnordered;
 use proto::bulk::activity::{Activity, while_moving};
 use proto::bulk::error::Error as DataError;
@@ -28,6 +30,13 @@ use crate::routing::{NodeProblem, Router};
 
 /// How long a completed read waits for the node's final frame, so that the connection can be reused.
 const LAST_FRAME_WAIT: Duration = Duration::from_millis(50);
+/// How long all queried copies may be silent before the read looks for copies in another cluster.
+const CLUSTER_SILENCE_MAX: Duration = Duration::from_millis(450);
+
+/// A search for another cluster that has the chunk. Resolves to that cluster and its copies, best first.
+pub(super) type Search<'a> = BoxFuture<'a, Option<(ClusterId, Vec<ChunkCopy>)>>;
+/// Starts a [`Search`] that skips the given clusters.
+type StartSearch<'a> = &'a (dyn Fn(Vec<ClusterId>) -> Search<'a> + Sync);
 
 /// Verified bytes with their offset in the chunk.
 pub(crate) struct Frame {
@@ -36,7 +45,7 @@ pub(crate) struct Frame {
 }
 
 /// The reads of one part of a chunk.
-pub(super) struct Race {
+pub(super) struct Race<'a> {
     chunk: Arc<Chunk>,
     buffers: Buffers,
     clock: Clock,
@@ -48,12 +57,20 @@ pub(super) struct Race {
     /// The copies being read, in the order in which they were queried.
     asked: Vec<(ChunkCopy, Arc<OnceLock<Activity>>)>,
     reads: FuturesUnordered<BoxFuture<'static, (CopyRead, Received)>>,
+    /// The clusters whose copies take part.
+    clusters: Vec<ClusterId>,
+    start_search: StartSearch<'a>,
 }
 
 type Received = Result<Option<Frame>, DataError>;
 
-impl Race {
-    pub(super) fn new(router: &Router, chunk: &Arc<Chunk>, copies: Vec<ChunkCopy>) -> Self {
+impl<'a> Race<'a> {
+    pub(super) fn new(
+        router: &Router,
+        chunk: &Arc<Chunk>,
+        copies: Vec<ChunkCopy>,
+        start_search: StartSearch<'a>,
+    ) -> Self {
         Self {
             chunk: Arc::clone(chunk),
             buffers: router.buffers.clone(),
@@ -63,55 +80,81 @@ impl Race {
             damaged: Vec::new(),
             asked: Vec::new(),
             reads: FuturesUnordered::new(),
+            clusters: vec![chunk.cluster.id],
+            start_search,
         }
     }
 
     /// Returns a copy together with either the next frame of the range `left` or the copy's failure. Returns `None`
     /// once no remaining copy can have the first block of `left`.
     pub(super) async fn next(&mut self, left: Extent) -> Option<(ChunkCopy, Result<Frame, DataError>)> {
-        loop {
-            if self.reads.is_empty() {
-                self.ask_next(left)?;
+        let (read, received) = self.receive(left).await?;
+        let copy = read.copy.clone();
+        let outcome = match received {
+            Ok(Some(frame)) => {
+                self.won(read);
+                self.copies.extend(std::mem::take(&mut self.damaged));
+                Ok(frame)
             }
-            let health = &self.chunk.cluster.health;
+            // The copy is shorter than the chunk, which counts as corruption.
+            Ok(None) => Err(DataError::Corrupt {
+                node: copy.target.node,
+                attempt: copy.attempt,
+                block: u32::try_from(left.start / common::units::BLOCK_BYTES as u64).unwrap_or(u32::MAX),
+            }),
+            Err(error) => Err(error),
+        };
+        if let Err(error) = &outcome {
+            self.asked.retain(|(asked, _)| asked.target != copy.target);
+            if error.kind() == Kind::Corrupt {
+                self.damaged.push(copy.clone());
+            }
+        }
+        Some((copy, outcome))
+    }
+
+    /// Waits for the first result of any read, and starts further reads while all are silent.
+    async fn receive(&mut self, left: Extent) -> Option<(CopyRead, Received)> {
+        while self.reads.is_empty() && self.ask_next(left).is_none() {
+            let (cluster, copies) = (self.start_search)(self.clusters.clone()).await?;
+            self.add_cluster(cluster, copies);
+        }
+        let (mut silent_for, mut search) = (Duration::ZERO, None::<Search<'a>>);
+        loop {
+            let late_after = self.chunk.cluster.health.late_after();
             let moved = || {
                 let connections = self.asked.iter().filter_map(|(_, activity)| activity.get());
                 connections.map(Activity::read).fold(0, u64::wrapping_add)
             };
-            let silence = while_moving(&self.clock, health.late_after(), moved, std::future::pending(), || {});
-            let (read, received) = tokio::select! {
+            let moved_before = moved();
+            let silence = while_moving(&self.clock, late_after, moved, std::future::pending::<()>(), || {});
+            tokio::select! {
                 biased;
-                Some(next) = self.reads.next() => next,
-                None::<()> = silence, if !self.copies.is_empty() => {
-                    if health.take_hedge() {
-                        self.ask_next(left)?;
+                next = self.reads.next() => return next,
+                Some(found) = OptionFuture::from(search.as_mut()) => {
+                    (silent_for, search) = (Duration::ZERO, None);
+                    if let Some((cluster, copies)) = found {
+                        self.add_cluster(cluster, copies);
+                        self.ask_next(left);
                     }
-                    continue;
                 }
-            };
-            let copy = read.copy.clone();
-            let outcome = match received {
-                Ok(Some(frame)) => {
-                    self.won(read);
-                    self.copies.extend(std::mem::take(&mut self.damaged));
-                    Ok(frame)
-                }
-                // The copy is shorter than the chunk, which counts as corruption.
-                Ok(None) => Err(DataError::Corrupt {
-                    node: copy.target.node,
-                    attempt: self.chunk.attempt,
-                    block: u32::try_from(left.start / common::units::BLOCK_BYTES as u64).unwrap_or(u32::MAX),
-                }),
-                Err(error) => Err(error),
-            };
-            if let Err(error) = &outcome {
-                self.asked.retain(|(asked, _)| asked.target != copy.target);
-                if error.kind() == Kind::Corrupt {
-                    self.damaged.push(copy.clone());
+                _ = silence => {
+                    silent_for = if moved() == moved_before { silent_for + late_after } else { late_after };
+                    if silent_for >= CLUSTER_SILENCE_MAX && search.is_none() {
+                        search = Some((self.start_search)(self.clusters.clone()));
+                    }
+                    if self.copies.front().is_some_and(|copy| copy.cluster.health.take_hedge()) {
+                        self.ask_next(left);
+                    }
                 }
             }
-            return Some((copy, outcome));
         }
+    }
+
+    /// Puts the copies of another cluster at the front of the queue.
+    fn add_cluster(&mut self, cluster: ClusterId, copies: Vec<ChunkCopy>) {
+        self.clusters.push(cluster);
+        copies.into_iter().rev().for_each(|copy| self.copies.push_front(copy));
     }
 
     /// Ends the read after all data has arrived.
@@ -124,24 +167,24 @@ impl Race {
         let copy = self.copies.pop_front()?;
         let request = GetRequest {
             grant: copy.grant.to_vec(),
-            attempt: self.chunk.attempt,
+            attempt: copy.attempt,
             offset: left.start,
             length: left.length(),
             trace: Some(self.trace),
         };
         let activity = Arc::<OnceLock<Activity>>::default();
         self.asked.push((copy.clone(), Arc::clone(&activity)));
-        let (chunk, began) = (Arc::clone(&self.chunk), Some(self.clock.now()));
-        let read = CopyRead { copy, chunk, request, activity, began, get: None };
+        let began = Some(self.clock.now());
+        let read = CopyRead { copy, request, activity, began, get: None };
         self.reads.push(Box::pin(read.next(self.buffers.clone())));
         Some(())
     }
 
     /// Continues with `read` alone. The other copies go back into the queue, after those not queried yet.
     fn won(&mut self, mut read: CopyRead) {
-        let (health, now) = (&self.chunk.cluster.health, self.clock.now());
+        let now = self.clock.now();
         if let Some(began) = read.began.take() {
-            health.answered(read.copy.target.node, now.since(began));
+            read.copy.cluster.health.answered(read.copy.target.node, now.since(began));
         }
         if !self.reads.is_empty() {
             self.reads.clear();
@@ -155,7 +198,7 @@ impl Race {
                 // Don't penalize copies that were queried after the winner.
                 if is_earlier {
                     tracing::debug!(node = %copy.target.node, "node is not responding; reading another copy");
-                    health.avoid(copy.target.node, NodeProblem::Late, now);
+                    copy.cluster.health.avoid(copy.target.node, NodeProblem::Late, now);
                 }
                 self.copies.push_back(copy);
             }
@@ -167,7 +210,6 @@ impl Race {
 /// A read from one copy.
 struct CopyRead {
     copy: ChunkCopy,
-    chunk: Arc<Chunk>,
     request: GetRequest,
     /// Set once there is a connection.
     activity: Arc<OnceLock<Activity>>,
@@ -186,7 +228,7 @@ impl CopyRead {
         let get = match &mut self.get {
             Some(get) => get,
             None => {
-                let connection = self.chunk.cluster.pool.connection(&self.copy.target).await?;
+                let connection = self.copy.cluster.pool.connection(&self.copy.target).await?;
                 // Only this read sets `activity`, so the call cannot fail.
                 let _ = self.activity.set(connection.activity().clone());
                 self.get.insert(Get::begin(connection, &self.request).await?)

@@ -13,6 +13,9 @@ impl Report {
         for cluster in &self.installation.clusters {
             check(cluster, &self.safety_of(&cluster.name), &mut found);
         }
+        if let Some(status) = &self.replication {
+            super::replication::check(status, &mut found);
+        }
         let remedy = "see \"Group founded twice\" in docs/operate/recovery.md";
         found.extend(
             self.group_conflicts

@@ -11,6 +11,7 @@ mod installation;
 mod node_order;
 mod pages;
 mod repair_step;
+mod replication;
 mod report;
 mod trash;
 mod tree;

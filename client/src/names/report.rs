@@ -7,8 +7,10 @@ use proto::names::v1 as wire;
 
 use super::installation::Installation;
 use crate::access::AccessStatus;
+use crate::backup::BackupStatus;
 use crate::client::Client;
 use crate::error::Error;
+use crate::replication::ReplicationStatus;
 use crate::routing::{CallSpec, rpc};
 
 /// Everything that the servers report about the installation.
@@ -24,6 +26,10 @@ pub struct Report {
     pub group_conflicts: Vec<String>,
     /// `None` if the caller is not an administrator, or until all supernodes support shared access.
     pub access: Option<AccessStatus>,
+    /// `None` if the caller is not an administrator, or until all supernodes support backups.
+    pub backup: Option<BackupStatus>,
+    /// `None` if the caller is not an administrator, or until all supernodes support replication.
+    pub replication: Option<ReplicationStatus>,
 }
 
 /// Details about the safety of one cluster's data. The reasons are empty for users who are not administrators.
@@ -50,7 +56,14 @@ impl Report {
 
 impl From<Installation> for Report {
     fn from(installation: Installation) -> Self {
-        Self { installation, safety: BTreeMap::new(), group_conflicts: Vec::new(), access: None }
+        Self {
+            installation,
+            safety: BTreeMap::new(),
+            backup: None,
+            group_conflicts: Vec::new(),
+            access: None,
+            replication: None,
+        }
     }
 }
 
@@ -59,8 +72,10 @@ impl TryFrom<wire::StatusReply> for Report {
     fn try_from(mut wire: wire::StatusReply) -> Result<Self, Error> {
         let group_conflicts = std::mem::take(&mut wire.group_conflicts);
         let access = wire.access.take().map(AccessStatus::from);
+        let replication = wire.replication.take().map(ReplicationStatus::from);
+        let backup = wire.backup.take().map(BackupStatus::from);
         let safety = wire.clusters.iter().map(|cluster| (cluster.name.clone(), Safety::from(cluster))).collect();
-        Ok(Self { installation: Installation::try_from(wire)?, safety, group_conflicts, access })
+        Ok(Self { installation: Installation::try_from(wire)?, safety, backup, group_conflicts, access, replication })
     }
 }
 

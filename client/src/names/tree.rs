@@ -111,10 +111,10 @@ impl Client {
         self.0.ask(spec, wire::StatusRequest {}, rpc!(names.status)).await?.try_into()
     }
 
-    /// Admin: retires a cluster that is permanently lost.
+    /// Admin: retires a cluster that is permanently lost or drained. Its copies are recreated in other clusters.
     ///
     /// # Errors
-    /// `Denied`, `NotFound`, `Conflict` if the cluster still reports to the supernodes.
+    /// `Denied`, `NotFound`, `Conflict` if the cluster still reports to the supernodes and is not drained.
     pub async fn retire_cluster(&self, name: &str) -> Result<(), Error> {
         let request = wire::RetireClusterRequest { name: name.to_owned() };
         let _: wire::RetireClusterReply = self.change("retire cluster", request, rpc!(names.retire_cluster)).await?;

@@ -10,11 +10,13 @@ use common::ids::IdempotencyKey;
 use common::time::ClusterTime;
 use common::tls::Role;
 use proto::access::v1::access_client::AccessClient;
+use proto::backup::v1::backups_client::BackupsClient;
 use proto::control::{CallError, CallSpec, MemberChannel};
 use proto::error::{ErrorCode, RpcError};
 use proto::files::v1::files_client::FilesClient;
 use proto::names::v1 as names;
 use proto::names::v1::names_client::NamesClient;
+use proto::replication::v1::replication_client::ReplicationClient;
 use proto::trace::TRACE_PARENT_HEADER;
 use proto::trash::v1::trash_client::TrashClient;
 use proto::{
@@ -34,18 +36,23 @@ macro_rules! rpc {
             attempt.access().$call(request).await.map_err($crate::routing::explain_unimplemented)
         }
     };
+    (replication.$call:ident) => {
+        |attempt: $crate::routing::Attempt, request| async move {
+            attempt.replication().$call(request).await.map_err($crate::routing::explain_unimplemented)
+        }
+    };
     ($service:ident.$call:ident) => {
         |attempt: $crate::routing::Attempt, request| async move { attempt.$service().$call(request).await }
     };
 }
 pub(crate) use rpc;
 
-/// Converts the answer of a supernode that is too old to have the access service.
+/// Converts the answer of a supernode that is too old to have the requested service.
 pub(crate) fn explain_unimplemented(status: Status) -> Status {
     if status.code() != Code::Unimplemented {
         return status;
     }
-    RpcError::new(Kind::Invalid, ErrorCode::FeatureLevel, "a supernode runs a version without shared access").into()
+    RpcError::new(Kind::Invalid, ErrorCode::FeatureLevel, "a supernode runs a version without this feature").into()
 }
 
 /// The idempotency key of one change, with the cluster time of its creation.
@@ -90,6 +97,14 @@ impl Attempt {
 
     pub(crate) fn access(&self) -> AccessClient<Channel> {
         AccessClient::new(self.member.channel.clone()).max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX)
+    }
+
+    pub(crate) fn replication(&self) -> ReplicationClient<Channel> {
+        ReplicationClient::new(self.member.channel.clone()).max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX)
+    }
+
+    pub(crate) fn backups(&self) -> BackupsClient<Channel> {
+        BackupsClient::new(self.member.channel.clone()).max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX)
     }
 
     pub(crate) fn trash(&self) -> TrashClient<Channel> {

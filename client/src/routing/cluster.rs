@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::{ClusterId, NodeId};
-use common::time::Clock;
+use common::time::{Clock, Instant};
 use common::tls::{self, Role};
 use futures::future::{Either, select};
+use parking_lot::Mutex;
 use proto::bulk::dial::{Deadlines, Dialer, Target};
 use proto::bulk::pool::{self, Pool};
 use proto::control::RemoteGroup;
@@ -18,8 +19,13 @@ use super::node_health::NodeHealth;
 use crate::error::Error;
 use crate::settings::Settings;
 
+/// How long reads prefer other clusters after a cluster has failed.
+const AVOIDED_FOR: Duration = Duration::from_secs(30);
+
 /// The connections to one cluster, and the health of its nodes.
 pub(crate) struct Cluster {
+    pub(crate) id: ClusterId,
+    pub(crate) name: String,
     /// The Raft group, for control calls.
     pub(crate) group: RemoteGroup,
     /// Connections to the nodes, for the bytes of chunks.
@@ -28,6 +34,8 @@ pub(crate) struct Cluster {
     pub(crate) health: NodeHealth,
     /// Copies that could not be read.
     pub(super) copy_reports: CopyReports,
+    /// When the cluster last failed to serve a read.
+    failed_at: Mutex<Option<Instant>>,
 }
 
 impl Cluster {
@@ -50,11 +58,24 @@ impl Cluster {
         let (network, clock) = (seams.network.clone(), seams.clock.clone());
         let dialer = Dialer::new(network, Arc::clone(tls), &location.name, id, None, clock)?;
         Ok(Self {
+            id,
+            name: location.name.clone(),
             group: RemoteGroup::new(format!("members of cluster {}", location.name), role, Vec::new()),
             pool: Pool::new(dialer.with_deadlines(deadlines), limits),
             health: NodeHealth::new(),
             copy_reports: CopyReports::default(),
+            failed_at: Mutex::default(),
         })
+    }
+
+    /// Makes reads prefer other clusters for a while.
+    pub(crate) fn record_failure(&self, now: Instant) {
+        *self.failed_at.lock() = Some(now);
+    }
+
+    /// The time of the last failure, as long as reads should prefer other clusters.
+    pub(crate) fn recent_failure(&self, now: Instant) -> Option<Instant> {
+        self.failed_at.lock().filter(|at| now < *at + AVOIDED_FOR)
     }
 
     /// Finds which of two nodes hangs. A node hangs if it does not answer a new connection while the other does. If

@@ -11,6 +11,7 @@
 
 mod checkpoint;
 mod condition;
+mod details;
 mod failed_upload;
 mod growth;
 mod inline;
@@ -37,6 +38,7 @@ use proto::error::ErrorCode;
 
 pub use checkpoint::{Checkpoint, ResumeState};
 pub use condition::Condition;
+pub use details::UploadDetails;
 pub(crate) use failed_upload::{abort, forget};
 pub use key::UploadKey;
 pub use options::{OnInterrupt, UploadOptions};
@@ -74,7 +76,7 @@ pub(crate) async fn run(
     path: &RemotePath,
     options: UploadOptions,
     resumed: Option<ResumedUpload>,
-) -> Result<UploadReceipt, Error> {
+) -> Result<UploadDetails, Error> {
     let beginning = async {
         let input = Input::open(source).await?;
         let key = match options.key {
@@ -92,16 +94,20 @@ pub(crate) async fn run(
         && let Some(source) = input.repeatable()
         && let Some(receipt) = Box::pin(inline::store(router, source, key, path, &options)).await?
     {
-        return Ok(receipt);
+        return Ok(UploadDetails::unreplicated(receipt));
     }
     let mut lost = 0;
-    loop {
+    let (receipt, session) = loop {
         let opening = Box::pin(session::open(router, key, path, input.expected(), &options));
         let opened = options.shutdown.guard(opening).await.unwrap_or(Err(Error::Interrupted));
         let opened = opened.map_err(|error| failed_upload::not_opened(error, key, path, &options))?;
         let (session, outcome) = match opened {
             Opened::InCluster(session, outcome) => (session, outcome),
-            Opened::Inline(entry) => return inline::known(router, input.repeatable(), key, entry, &options).await,
+            Opened::Inline(entry) => {
+                return inline::known(router, input.repeatable(), key, entry, &options)
+                    .await
+                    .map(UploadDetails::unreplicated);
+            }
         };
         let known = resumed.as_ref().map(|resumed| resumed.receipts_for(&session)).unwrap_or_default();
         options.checkpoint.begin(key, &session, &options, input.stamp(), &known);
@@ -109,14 +115,15 @@ pub(crate) async fn run(
             UploadOutcome::Open => {}
             ended => {
                 let compared = failed_upload::already_ended(&session, ended, input, &options, resumed.is_some());
-                return Box::pin(compared).await;
+                let receipt = Box::pin(compared).await?;
+                break (receipt, session);
             }
         }
         let again = input.again().filter(|_| lost < SESSIONS_LOST_MAX);
         let (source, sealed) = (input.repeatable(), OnceLock::new());
         let work = Box::pin(send_and_seal(&session, input, &options, known, &sealed));
         let cause = match (options.shutdown.guard(work).await, again) {
-            (Some(Ok(receipt)), _) => return Ok(receipt),
+            (Some(Ok(receipt)), _) => break (receipt, session),
             (Some(Err(error)), Some(again)) if is_session_lost(&error) => {
                 tracing::info!(
                     upload = %session.upload,
@@ -133,8 +140,10 @@ pub(crate) async fn run(
             (None, _) => Error::Interrupted,
         };
         let ending = FailedUpload { session: &session, key, options: &options, source, sealed: sealed.get().copied() };
-        return Box::pin(ending.abort_or_recover(cause)).await;
-    }
+        let receipt = Box::pin(ending.abort_or_recover(cause)).await?;
+        break (receipt, session);
+    };
+    Ok(UploadDetails::confirm(&session, receipt).await)
 }
 
 fn is_session_lost(error: &Error) -> bool {

@@ -108,13 +108,13 @@ async fn read(
         let mut input: Pin<Box<dyn AsyncRead + Send>> = Box::pin(StreamReader::new(bytes));
         let holding = stream::hold(&mut input, buffers, chunk.offset, chunk.length, &held);
         let (served, whole) = tokio::join!(serving, holding);
-        let served = served?;
+        let served = served.map_err(|failure| failure.error)?;
         whole?;
         if held.borrow().end == Some(stored.end) {
             return Ok(state);
         }
         reader.report_digest(&chunk, &served);
-        distrusted.extend(served);
+        distrusted.extend(served.iter().map(|copy| copy.id()));
     }
 }
 

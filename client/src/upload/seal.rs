@@ -57,15 +57,20 @@ pub(super) async fn seal(session: &OpenedUpload, chunks: &StoredChunks, content:
     }
 }
 
-/// Asks for the outcome of the sealed upload until it is known or the time is up.
+/// Asks for the outcome of the sealed upload until it is known or the time is up. There is no time limit while
+/// other clusters copy the upload, because the supernodes refuse it if the copies fail.
 async fn outcome(session: &OpenedUpload) -> Result<Sealed, Error> {
     let clock = &session.router.settings.seams.clock;
-    let begun = clock.now();
+    let mut begun = clock.now();
     loop {
         if let Some(sealed) = ask_outcome(session, SERVER_WAIT).await? {
             return Ok(sealed);
         }
         if clock.now().since(begun) >= session.router.settings.limits.outcome_wait_max {
+            if session.status().await.is_ok_and(|status| status.replicating) {
+                begun = clock.now();
+                continue;
+            }
             return Err(Error::Call {
                 call: "publish",
                 source: Box::new(proto::error::RpcError::new(

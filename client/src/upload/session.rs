@@ -10,6 +10,7 @@ use bytes::Bytes;
 use common::ids::{ClusterId, UploadId};
 use common::path::RemotePath;
 use common::units::CHUNK_BYTES_MAX;
+use futures::future::BoxFuture;
 use proto::error::ErrorCode;
 use proto::names::v1 as names;
 use tonic::{Request, Response, Status};
@@ -18,6 +19,7 @@ use super::{Condition, UploadKey, UploadOptions};
 use crate::buffer::Buffers;
 use crate::error::Error;
 use crate::names::Entry;
+use crate::replication::ClusterPolicy;
 use crate::routing::{Attempt, CallSpec, Cluster, Router, rpc};
 use crate::ticket::{Ticket, TicketCache};
 
@@ -33,6 +35,8 @@ pub(super) struct OpenedUpload {
     pub(super) cluster_name: String,
     pub(super) cluster_id: ClusterId,
     pub(super) cluster: Arc<Cluster>,
+    /// The bucket's policy when the upload was opened.
+    pub(super) cluster_policy: ClusterPolicy,
     /// The buffer pool for the chunks that a stream holds in memory. Read-back shares it, so that it needs no extra
     /// memory.
     pub(super) buffers: Buffers,
@@ -113,6 +117,7 @@ pub(super) async fn open(
     let session = OpenedUpload {
         cluster: router.cluster(&location)?,
         cluster_id: Router::cluster_id(&location)?,
+        cluster_policy: wire.cluster_policy.map(ClusterPolicy::from).unwrap_or_default(),
         buffers: Buffers::default(),
         router: Arc::clone(router),
         upload: UploadId::new(wire.upload_id),
@@ -167,6 +172,13 @@ impl OpenedUpload {
     /// Asks the supernodes for the current state of the upload.
     pub(super) async fn outcome(&self) -> Result<UploadOutcome, Error> {
         UploadOutcome::of(send_open(&self.router, &self.request).await?.status.unwrap_or_default())
+    }
+
+    /// Reads the upload's status, without opening it again if the supernodes have lost it.
+    pub(super) fn status(&self) -> BoxFuture<'_, Result<names::UploadStatus, Error>> {
+        let request = names::GetUploadRequest { upload_id: self.upload.get(), wait_millis: 0 };
+        let spec = CallSpec::leader("get upload", self.router.supernodes());
+        Box::pin(self.router.ask(spec, request, rpc!(names.get_upload)))
     }
 
     async fn request_ticket(&self) -> Result<Ticket, Error> {

@@ -16,6 +16,7 @@ mod many_files;
 mod memory;
 mod names;
 mod outputs;
+mod replication;
 mod resume;
 mod sinks;
 mod small_files;

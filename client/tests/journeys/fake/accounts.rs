@@ -32,7 +32,7 @@ impl Account {
             name: "me".to_owned(),
             role: UserRole::Admin.into(),
             password: "secret".to_owned(),
-            quota_bytes: None,
+            ..CreateUserRequest::default()
         };
         Self::new(1, me)
     }

@@ -24,7 +24,7 @@ use proto::error::ErrorCode;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 
-use super::world::{CLUSTER, World};
+use super::world::World;
 
 /// A fault in one put.
 pub(crate) enum PutFault {
@@ -198,7 +198,7 @@ impl Node {
         mut reader: FrameReader<R>,
         mut writer: FrameWriter<W>,
     ) -> Result<(), Error> {
-        let ours = Hello::of(CLUSTER, Some(NodeId::new(self.number)));
+        let ours = Hello::of(self.world.state().cluster, Some(NodeId::new(self.number)));
         if handshake::answer(&mut reader, &mut writer, &ours).await.is_err() {
             return Ok(());
         }

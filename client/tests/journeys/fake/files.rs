@@ -16,7 +16,7 @@ use proto::files::v1::{
 use proto::names::v1::{Durability, NodeState, UploadState};
 use tonic::{Request, Response, Status};
 
-use super::world::{CLUSTER, State, Version, World, not_found};
+use super::world::{State, Version, World, not_found};
 
 type Answer<T> = Result<Response<T>, Status>;
 
@@ -82,7 +82,7 @@ fn plan(state: &mut State, asked: &PlanChunksRequest) -> Result<PlanChunksReply,
             expires_in_millis: state.grant_life.as_millis() as u64,
         });
     }
-    Ok(PlanChunksReply { upload_number: asked.upload_id, cluster_id: CLUSTER.bytes().to_vec().into(), plans })
+    Ok(PlanChunksReply { upload_number: asked.upload_id, cluster_id: state.cluster.bytes().to_vec().into(), plans })
 }
 
 /// Builds a grant with the data that the fake node needs: grant number, upload id and chunk index.
@@ -204,7 +204,7 @@ fn manifest(world: &World, state: &mut State, asked: &GetManifestRequest) -> Res
         chunk_count: version.receipts.len() as u32,
         chunks,
         grants_expire_in_millis: 60_000,
-        cluster_id: CLUSTER.bytes().to_vec().into(),
+        cluster_id: state.cluster.bytes().to_vec().into(),
     };
     if let Some(lie) = state.manifest_lie {
         lie(&mut reply);

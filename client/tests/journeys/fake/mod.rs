@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::{Client, Settings};
+use common::ids::ClusterId;
 use common::net::Network;
 use common::shutdown::Shutdown;
 use common::time::Clock;
@@ -52,6 +53,19 @@ impl Fake {
     pub(crate) async fn start(supernodes: usize, nodes: usize) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let authority = Authority::open_or_create(directory.path()).unwrap();
+        Self::start_with(&authority, directory, supernodes, nodes).await
+    }
+
+    /// Starts a fake with the same CA and node ids, but other cluster and attempt ids, to serve as a second cluster.
+    pub(crate) async fn start_sibling(&self) -> Self {
+        let authority = Authority::open_or_create(self.directory.path()).unwrap();
+        let sibling = Self::start_with(&authority, tempfile::tempdir().unwrap(), 1, self.nodes.len()).await;
+        sibling.world.state().cluster = ClusterId::new([8; 16]);
+        sibling.world.state().next_attempt = 1000;
+        sibling
+    }
+
+    async fn start_with(authority: &Authority, directory: tempfile::TempDir, supernodes: usize, nodes: usize) -> Self {
         let issue = |role: &Role, name: &str| {
             let own = directory.path().join(name);
             authority.issue(role, &["localhost".to_owned()], &own).unwrap();

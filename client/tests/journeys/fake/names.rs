@@ -82,6 +82,7 @@ fn session(state: &mut State, id: u64) -> Result<UploadSession, RpcError> {
         ticket: format!("ticket-{id}").into_bytes().into(),
         ticket_expires_in_millis: state.ticket_life.as_millis() as u64,
         chunk_bytes: state.chunk_bytes,
+        cluster_policy: state.cluster_policy,
         status: Some(state.status_of(id)?),
     })
 }
@@ -246,7 +247,7 @@ impl Names for Supernode {
                 return Ok(ResolveReply { entry: Some(entry), content: Some(content), ..ResolveReply::default() });
             }
             Ok(ResolveReply {
-                clusters: vec![state.location()],
+                clusters: state.holders.clone().unwrap_or_else(|| vec![state.location()]),
                 ticket: format!("read {}", entry.version).into_bytes().into(),
                 ticket_expires_in_millis: state.ticket_life.as_millis() as u64,
                 entry: Some(entry),

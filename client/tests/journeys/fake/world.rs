@@ -20,7 +20,7 @@ use tonic::{Response, Status};
 use super::accounts::Account;
 use super::data::Node;
 
-pub(crate) const CLUSTER: ClusterId = ClusterId::new([7; 16]);
+const CLUSTER: ClusterId = ClusterId::new([7; 16]);
 
 #[derive(Default)]
 pub(crate) struct World {
@@ -39,6 +39,11 @@ pub(crate) struct State {
     pub(crate) members: Vec<String>,
     pub(crate) data: Vec<String>,
     pub(crate) cluster_leader: usize,
+    pub(crate) cluster: ClusterId,
+    /// The clusters that `resolve` returns; `None` for only this one.
+    pub(crate) holders: Option<Vec<names::ClusterLocation>>,
+    /// The policy of every bucket. With `sync`, open uploads are reported as replicating.
+    pub(crate) cluster_policy: Option<names::ClusterPolicy>,
     pub(crate) chunk_bytes: u64,
     pub(crate) uploads: BTreeMap<u64, Upload>,
     pub(crate) files: BTreeMap<String, Version>,
@@ -49,7 +54,7 @@ pub(crate) struct State {
     pub(crate) metadata: BTreeMap<String, HashMap<String, String>>,
     /// The ids, paths and versions of deleted files, the oldest first.
     pub(crate) trash: Vec<(u64, String, Version)>,
-    next_attempt: u64,
+    pub(crate) next_attempt: u64,
     /// The node that stores the second copy of an attempt, as planned.
     pub(crate) delegates: BTreeMap<AttemptId, u64>,
     /// The planned length of each attempt, if the client gave one.
@@ -100,6 +105,9 @@ impl Default for State {
             members: Vec::new(),
             data: Vec::new(),
             cluster_leader: 0,
+            cluster: CLUSTER,
+            holders: None,
+            cluster_policy: None,
             chunk_bytes: 2 << 20,
             uploads: BTreeMap::new(),
             files: BTreeMap::new(),
@@ -268,7 +276,7 @@ impl State {
         self.old_addresses = self.old_addresses.saturating_sub(1);
         let members = self.members.iter().zip(&self.data).enumerate();
         names::ClusterLocation {
-            cluster_id: CLUSTER.bytes().to_vec().into(),
+            cluster_id: self.cluster.bytes().to_vec().into(),
             name: super::CLUSTER_NAME.to_owned(),
             generation: 1,
             members: members
@@ -337,6 +345,8 @@ impl State {
                 .map(|version| version.entry(&upload.path)),
             refused_code: upload.refused.0.clone(),
             refused_message: upload.refused.1.clone(),
+            replicating: upload.state == names::UploadState::Open
+                && self.cluster_policy.is_some_and(|policy| policy.sync),
         })
     }
 

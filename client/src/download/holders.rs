@@ -1,0 +1,116 @@
+//! The clusters that store a version, and hedged requests to them.
+//!
+//! Invariant: a cluster that fails or hangs delays a request by at most [`HEDGE_AFTER`] if another cluster has the
+//! version. The client remembers the failure, so that its other downloads ask that cluster last.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::ids::ClusterId;
+use common::time::{Clock, Instant};
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use parking_lot::Mutex;
+
+use crate::error::Error;
+use crate::routing::Cluster;
+
+/// How long a cluster may take to answer before the next one is asked too.
+const HEDGE_AFTER: Duration = Duration::from_millis(300);
+/// The minimum time between two searches for new holders. It doubles with each search, to spare the supernodes.
+const REFRESH_PAUSE_FIRST: Duration = Duration::from_millis(500);
+const REFRESH_PAUSE_MAX: Duration = Duration::from_secs(16);
+/// How long a search for new holders waits for the supernodes.
+const REFRESH_WAIT: Duration = Duration::from_secs(1);
+
+/// The clusters that store a version. Replication, drains and repairs change them during a download.
+pub(super) struct Holders {
+    clock: Clock,
+    state: Mutex<State>,
+}
+
+struct State {
+    /// In the supernodes' order of preference.
+    clusters: Vec<Arc<Cluster>>,
+    refreshed: Instant,
+    refresh_pause: Duration,
+}
+
+impl Holders {
+    pub(super) fn new(clusters: Vec<Arc<Cluster>>, clock: &Clock) -> Self {
+        let state = State { clusters, refreshed: clock.now(), refresh_pause: REFRESH_PAUSE_FIRST };
+        Self { clock: clock.clone(), state: Mutex::new(state) }
+    }
+
+    pub(super) fn replace(&self, clusters: Vec<Arc<Cluster>>) {
+        self.state.lock().clusters = clusters;
+    }
+
+    /// The first holder outside `skipped` that has not failed recently, or else the one with the oldest failure.
+    pub(super) fn best(&self, skipped: &[ClusterId]) -> Option<Arc<Cluster>> {
+        let (state, now) = (self.state.lock(), self.clock.now());
+        let others = state.clusters.iter().filter(|cluster| !skipped.contains(&cluster.id));
+        others.min_by_key(|cluster| cluster.recent_failure(now)).cloned()
+    }
+
+    /// Returns the first successful answer to `request` from a holder outside `skipped`. Once all known holders have
+    /// been asked, calls `refresh`, which should [replace](Self::replace) them.
+    pub(super) async fn ask<'a, T>(
+        &self,
+        mut skipped: Vec<ClusterId>,
+        request: impl Fn(Arc<Cluster>) -> BoxFuture<'a, Result<T, Error>>,
+        refresh: impl Fn() -> BoxFuture<'a, bool>,
+    ) -> Result<T, Error> {
+        let (mut asked, mut answers) = (Vec::<Arc<Cluster>>::new(), FuturesUnordered::new());
+        let mut failure = None::<Error>;
+        loop {
+            let is_waiting = !answers.is_empty();
+            let next = async {
+                if is_waiting {
+                    self.clock.sleep(HEDGE_AFTER).await;
+                }
+                if self.best(&skipped).is_none() && self.take_refresh() {
+                    self.clock.timeout(REFRESH_WAIT, refresh()).await;
+                }
+                self.best(&skipped)
+            };
+            let (id, answer): (ClusterId, Result<T, Error>) = tokio::select! {
+                biased;
+                Some(answer) = answers.next() => answer,
+                next = next => {
+                    if let Some(cluster) = next {
+                        let id = cluster.id;
+                        skipped.push(id);
+                        asked.push(Arc::clone(&cluster));
+                        answers.push(request(cluster).map(move |answer| (id, answer)));
+                    } else if !is_waiting {
+                        return Err(failure.unwrap_or_else(|| Error::protocol("a file that no cluster holds")));
+                    }
+                    continue;
+                }
+            };
+            let Err(error) = answer else {
+                let slower = asked.iter().take_while(|cluster| cluster.id != id);
+                slower.for_each(|cluster| cluster.record_failure(self.clock.now()));
+                return answer;
+            };
+            tracing::debug!(cluster = %id, %error, "a cluster that stores the file failed");
+            // A temporary error takes precedence, because that cluster may still have the version.
+            if failure.is_none() || error.kind().is_passing() {
+                failure = Some(error);
+            }
+        }
+    }
+
+    /// Returns whether a search for new holders is due, and if so schedules the next one.
+    fn take_refresh(&self) -> bool {
+        let (mut state, now) = (self.state.lock(), self.clock.now());
+        let is_due = now.since(state.refreshed) >= state.refresh_pause;
+        if is_due {
+            state.refreshed = now;
+            state.refresh_pause = (state.refresh_pause * 2).min(REFRESH_PAUSE_MAX);
+        }
+        is_due
+    }
+}

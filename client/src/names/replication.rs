@@ -1,0 +1,79 @@
+//! The calls that control and observe [copies across clusters](crate::replication).
+
+use std::sync::Arc;
+
+use common::units::ByteCount;
+use proto::replication::v1 as wire;
+
+use super::pages::Pages;
+use crate::client::Client;
+use crate::error::Error;
+use crate::replication::{BacklogEntry, ClusterAck, PolicyChange, ReplicationStatus};
+use crate::routing::{CallSpec, rpc};
+
+impl Client {
+    /// Admin: changes how a bucket's files, including the existing ones, are spread over clusters. With `dry_run`, only
+    /// checks the change.
+    ///
+    /// # Errors
+    /// `Denied`, `NotFound`, `Invalid` if the installation has too few clusters.
+    pub async fn set_cluster_policy(&self, bucket: &str, change: PolicyChange, dry_run: bool) -> Result<(), Error> {
+        let sync = change.cluster_ack.map(|ack| ack == ClusterAck::Sync);
+        let request =
+            wire::SetClusterPolicyRequest { bucket: bucket.to_owned(), clusters: change.clusters, sync, dry_run };
+        self.change("set cluster policy", request, rpc!(replication.set_cluster_policy)).await.map(drop)
+    }
+
+    /// Admin: begins to move all files out of a cluster. With `dry_run`, only checks the request.
+    ///
+    /// # Errors
+    /// `Denied`, `NotFound`, `Conflict` if a bucket needs more clusters than would remain.
+    pub async fn drain_cluster(&self, name: &str, dry_run: bool) -> Result<ReplicationStatus, Error> {
+        self.change_drain(wire::DrainClusterRequest { name: name.to_owned(), cancel: false, dry_run }).await
+    }
+
+    /// Admin: lets a draining cluster store files again. With `dry_run`, only checks the request.
+    ///
+    /// # Errors
+    /// `Denied`, `NotFound`.
+    pub async fn cancel_cluster_drain(&self, name: &str, dry_run: bool) -> Result<ReplicationStatus, Error> {
+        self.change_drain(wire::DrainClusterRequest { name: name.to_owned(), cancel: true, dry_run }).await
+    }
+
+    async fn change_drain(&self, request: wire::DrainClusterRequest) -> Result<ReplicationStatus, Error> {
+        Ok(self.change("drain cluster", request, rpc!(replication.drain_cluster)).await?.into())
+    }
+
+    /// Admin: limits the bytes per second that each cluster receives from other clusters. `None` removes the limit.
+    ///
+    /// # Errors
+    /// `Denied`, `Invalid` below 1 MiB.
+    pub async fn limit_replication(&self, rate: Option<ByteCount>) -> Result<ReplicationStatus, Error> {
+        let request = wire::LimitReplicationRequest { bytes_per_second_max: rate.map(ByteCount::get) };
+        Ok(self.change("limit replication", request, rpc!(replication.limit_replication)).await?.into())
+    }
+
+    /// Admin: returns the progress of replication. It accounts for every acknowledged upload.
+    ///
+    /// # Errors
+    /// `Denied`.
+    pub async fn replication_status(&self) -> Result<ReplicationStatus, Error> {
+        let spec = CallSpec::leader("replication status", self.0.supernodes());
+        Ok(self.0.ask(spec, wire::GetReplicationRequest {}, rpc!(replication.get_replication)).await?.into())
+    }
+
+    /// Admin: lists the versions that are behind or lost, in order of version.
+    pub fn replication_backlog(&self) -> Pages<BacklogEntry> {
+        let router = Arc::clone(&self.0);
+        Pages::new(move |token| {
+            let router = Arc::clone(&router);
+            async move {
+                let spec = CallSpec::leader("list backlog", router.supernodes());
+                let request = wire::ListBacklogRequest { after: token.parse().unwrap_or(0) };
+                let reply = router.ask(spec, request, rpc!(replication.list_backlog)).await?;
+                let next = reply.next.map(|next| next.to_string()).unwrap_or_default();
+                Ok((reply.entries.into_iter().map(BacklogEntry::from).collect(), next))
+            }
+        })
+    }
+}

@@ -1,0 +1,143 @@
+//! The progress of copies across clusters. The JSON form is a contract with scripts: see `docs/reference/json.md`.
+
+use std::time::Duration;
+
+use common::ids::VersionId;
+use common::units::ByteCount;
+use proto::names::v1 as names;
+use proto::replication::v1 as wire;
+use serde::Serialize;
+
+use crate::json;
+
+/// The state of replication in the installation. File counts include the trash, and uploads that wait for their copies.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct ReplicationStatus {
+    /// The number of buckets that keep their files in more than one cluster.
+    pub replicated_buckets: u64,
+    /// The number of files that need a copy in another cluster.
+    pub files_behind: u64,
+    /// The total size of these files.
+    #[serde(serialize_with = "json::bytes")]
+    pub bytes_behind: ByteCount,
+    /// How long the oldest of these files has waited.
+    #[serde(rename = "oldest_age_millis", serialize_with = "json::millis")]
+    pub oldest_age: Option<Duration>,
+    /// The number of files that only retired clusters stored. They do not count as behind.
+    pub files_lost: u64,
+    /// The number of files whose surplus copy is kept until the clusters with the other copies report again.
+    pub files_surplus: u64,
+    /// Whether existing files are being checked after a change. If so, the counts may still grow.
+    pub scanning: bool,
+    /// The recent copy rate of all clusters together.
+    #[serde(serialize_with = "json::bytes")]
+    pub bytes_per_second: ByteCount,
+    /// The rate limit of each receiving cluster.
+    #[serde(serialize_with = "json::bytes")]
+    pub bytes_per_second_max: Option<ByteCount>,
+    /// The time that the files behind take at the recent rate; `None` if they are not being copied.
+    #[serde(rename = "eta_millis", serialize_with = "json::millis")]
+    pub eta: Option<Duration>,
+    /// The files behind, by source and target.
+    pub routes: Vec<Route>,
+    /// The names of the clusters that are draining or drained.
+    pub draining: Vec<String>,
+    /// The number of files that these clusters still store.
+    pub files_to_drain: u64,
+}
+
+impl ReplicationStatus {
+    /// Whether every file that is not lost is in as many clusters as its bucket requires.
+    pub const fn is_caught_up(&self) -> bool {
+        self.files_behind == 0 && !self.scanning
+    }
+
+    /// Whether `cluster` is draining or drained.
+    pub fn is_draining(&self, cluster: &str) -> bool {
+        self.draining.iter().any(|name| name == cluster)
+    }
+
+    /// Whether `cluster` is draining, and no file is left in any draining cluster.
+    pub fn is_drained(&self, cluster: &str) -> bool {
+        self.is_draining(cluster) && self.files_to_drain == 0 && !self.scanning
+    }
+}
+
+/// The files that wait to be copied from one cluster to another.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Route {
+    /// The name of the cluster that has the files.
+    pub source: String,
+    /// The name of the cluster that receives them; `None` if no further cluster exists.
+    pub target: Option<String>,
+    /// The number of files.
+    pub files: u64,
+    /// Their total size.
+    #[serde(rename = "bytes", serialize_with = "json::bytes")]
+    pub size: ByteCount,
+    /// Why no copies are being made, or the error of a recent copy; empty if there is no problem.
+    pub problem: String,
+}
+
+/// A version that is behind or lost.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct BacklogEntry {
+    /// The version.
+    pub version: VersionId,
+    /// The name of its bucket.
+    pub bucket: String,
+    /// The length of its content.
+    #[serde(serialize_with = "json::bytes")]
+    pub size: ByteCount,
+    /// How long it has waited.
+    #[serde(rename = "age_millis", serialize_with = "json::millis")]
+    pub age: Duration,
+    /// The names of the clusters that store it; empty if it is lost.
+    pub clusters: Vec<String>,
+}
+
+impl From<names::ReplicationStatus> for ReplicationStatus {
+    fn from(wire: names::ReplicationStatus) -> Self {
+        let eta_millis = match wire.files_behind {
+            0 => Some(0),
+            _ => wire.bytes_behind.saturating_mul(1000).checked_div(wire.bytes_per_second),
+        };
+        Self {
+            replicated_buckets: wire.replicated_buckets,
+            files_behind: wire.files_behind,
+            bytes_behind: ByteCount::new(wire.bytes_behind),
+            oldest_age: wire.oldest_age_millis.map(Duration::from_millis),
+            files_lost: wire.files_lost,
+            files_surplus: wire.files_surplus,
+            scanning: wire.scanning,
+            bytes_per_second: ByteCount::new(wire.bytes_per_second),
+            bytes_per_second_max: wire.bytes_per_second_max.map(ByteCount::new),
+            eta: eta_millis.map(Duration::from_millis),
+            routes: wire.routes.into_iter().map(Route::from).collect(),
+            draining: wire.draining,
+            files_to_drain: wire.files_to_drain,
+        }
+    }
+}
+
+impl From<names::ReplicationRoute> for Route {
+    fn from(wire: names::ReplicationRoute) -> Self {
+        let target = Some(wire.target).filter(|name| !name.is_empty());
+        Self { source: wire.source, target, files: wire.files, size: ByteCount::new(wire.bytes), problem: wire.problem }
+    }
+}
+
+impl From<wire::BacklogEntry> for BacklogEntry {
+    fn from(wire: wire::BacklogEntry) -> Self {
+        Self {
+            version: VersionId::new(wire.version),
+            bucket: wire.bucket,
+            size: ByteCount::new(wire.size),
+            age: Duration::from_millis(wire.age_millis),
+            clusters: wire.clusters,
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! Extends the receipt of an upload with its durability across clusters.
+//!
+//! Invariant (P1): the result says `sync` only if the supernodes have confirmed that enough clusters store the version.
+//! The policy at the start of the upload does not prove this, because it may change before the publication.
+
+use serde::Serialize;
+
+use super::receipt::UploadReceipt;
+use super::session::OpenedUpload;
+use crate::replication::ClusterAck;
+
+/// A receipt, with the clusters that stored the version when it was acknowledged.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct UploadDetails {
+    /// The version, and its durability in the cluster that received it.
+    #[serde(flatten)]
+    pub receipt: UploadReceipt,
+    /// The mode that applied. `None` if the bucket uses one cluster, or the file is inline and depends on no cluster.
+    pub cluster_ack: Option<ClusterAck>,
+    /// The names of the clusters that are known to store the version.
+    pub clusters: Vec<String>,
+}
+
+impl UploadDetails {
+    pub(super) fn unreplicated(receipt: UploadReceipt) -> Self {
+        Self { cluster_ack: None, clusters: receipt.cluster.iter().cloned().collect(), receipt }
+    }
+
+    /// Never fails, because the version is published. Without a confirmation, reports the weaker mode.
+    pub(super) async fn confirm(session: &OpenedUpload, receipt: UploadReceipt) -> Self {
+        let policy = session.cluster_policy;
+        if policy.clusters <= 1 {
+            return Self::unreplicated(receipt);
+        }
+        if policy.cluster_ack == ClusterAck::Sync
+            && let Some(entry) = session.status().await.ok().and_then(|status| status.entry)
+            && entry.clusters.len() >= policy.clusters as usize
+        {
+            return Self { receipt, cluster_ack: Some(ClusterAck::Sync), clusters: entry.clusters };
+        }
+        Self { cluster_ack: Some(ClusterAck::Async), ..Self::unreplicated(receipt) }
+    }
+}
