@@ -20,6 +20,8 @@ pub mod commands;
 pub mod output;
 mod transfer;
 
+pub use transfer::attributes::restore as restore_attributes;
+
 #[cfg(test)]
 #[path = "../../client/src/health/fixture.rs"]
 mod fixture;
@@ -32,7 +34,7 @@ use std::time::Duration;
 use client::names;
 use commands::{
     apply, audit, bucket, cluster, delete, download, explain, grant, group, heal, key, leader, list, login, mkdir, mv,
-    node, placement, rebalance, scrub, search, stat, status, top, trash, update, upload, user,
+    node, placement, rebalance, replication, scrub, search, stat, status, top, trash, update, upload, user,
 };
 use context::Context;
 use futures::future::BoxFuture;
@@ -81,6 +83,7 @@ pub enum Command {
     /// Parsed by the `dbfs` crate, which adds the subcommands that run on the node's own machine.
     #[command(skip)]
     Node(node::Verb),
+    Replication(replication::Args),
     Heal(heal::Args),
     Rebalance(rebalance::Args),
     Scrub(scrub::Args),
@@ -107,6 +110,7 @@ const fn changes_something(command: &Command) -> bool {
         Command::Key(args) => args.changes_something(),
         Command::Apply(args) => args.changes_something(),
         Command::Rebalance(args) => args.changes_something(),
+        Command::Replication(args) => args.changes_something(),
         Command::Node(verb) => verb.changes_something(),
         Command::List(_)
         | Command::Search(_)
@@ -196,6 +200,7 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::Apply(args) => apply::run(context, args).await,
         Command::Cluster(args) => cluster::run(context, args).await,
         Command::Node(verb) => node::run(context, verb).await,
+        Command::Replication(args) => replication::run(context, args).await,
         Command::Heal(args) => heal::run(context, args).await,
         Command::Rebalance(args) => rebalance::run(context, args).await,
         Command::Scrub(args) => scrub::run(context, args).await,

@@ -24,9 +24,9 @@ const GROUPS: [(&str, &[&str]); 5] = [
         ],
     ),
     ("Access", &["login", "logout", "whoami", "user", "group", "bucket", "grant", "key", "audit", "apply"]),
-    ("Cluster", &["status", "top", "leader", "node", "cluster", "heal", "rebalance", "scrub"]),
+    ("Cluster", &["status", "top", "leader", "node", "cluster", "replication", "heal", "rebalance", "scrub", "backup"]),
     ("Servers", &["up", "down", "supernode", "chunkserver", "cert", "config-defaults", "k8s", "monitoring"]),
-    ("Tools", &["demo", "bench", "doctor", "debug", "explain", "version", "completion", "man"]),
+    ("Tools", &["demo", "bench", "doctor", "debug", "salvage", "explain", "version", "completion", "man"]),
 ];
 
 /// Sets a help template on the top-level command that lists its subcommands in groups.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use client::Client;
 use client::access::{BucketChange, BucketDetails};
 use client::names::{DeleteOptions, ListOptions};
+use client::replication::{ClusterAck, PolicyChange};
 use common::error::Kind;
 use common::path::RemotePath;
 use common::units::ByteCount;
@@ -23,6 +24,7 @@ use crate::connection::Connection;
 use crate::context::Context;
 use crate::output::console::Console;
 use crate::output::failure::Failure;
+use crate::output::human;
 use crate::transfer::batch::changes_at_once;
 
 /// How long `delete` waits for the servers to release the bucket's deleted files.
@@ -73,6 +75,12 @@ struct SetArgs {
     /// The number of copies for new uploads; with 1, a disk failure loses data
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(proto::COPIES_MAX)))]
     copies: Option<u32>,
+    /// Keep every file, including the existing ones, in this many clusters
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    clusters: Option<u32>,
+    /// Acknowledge an upload when all of its clusters have it (sync), or when one has it (async, the initial mode)
+    #[arg(long, value_name = "MODE")]
+    cluster_ack: Option<ClusterAck>,
     /// The bucket's quota, for example 500GiB, or `none`. Existing files are kept even if they exceed it
     #[arg(long, value_name = "SIZE")]
     quota: Option<Quota>,
@@ -139,16 +147,26 @@ async fn create(console: &Console, connection: &Connection, args: CreateArgs) ->
 }
 
 async fn set(console: &Console, client: &Client, args: SetArgs) -> Result<(), Failure> {
-    let SetArgs { name, copies, quota, owner, audit_reads, dry_run } = args;
+    let SetArgs { name, copies, clusters, cluster_ack, quota, owner, audit_reads, dry_run } = args;
     let settings = [
         copies.map(|copies| format!("copies {copies}")),
+        clusters.map(|clusters| format!("clusters {clusters}")),
+        cluster_ack.map(|ack| format!("cluster-ack {}", human::word(&ack))),
         quota.map(|quota| format!("quota {quota}")),
         owner.as_ref().map(|owner| format!("owner {owner}")),
         audit_reads.map(|audit_reads| format!("audit-reads {audit_reads}")),
     ];
     let settings: Vec<String> = settings.into_iter().flatten().collect();
     if settings.is_empty() {
-        return Err(Failure::usage("nothing to change: use --copies, --quota, --owner or --audit-reads"));
+        return Err(Failure::usage(
+            "nothing to change: use --copies, --clusters, --cluster-ack, --quota, --owner or --audit-reads",
+        ));
+    }
+    let mut policy = PolicyChange::default();
+    (policy.clusters, policy.cluster_ack) = (clusters, cluster_ack);
+    let sets_policy = policy != PolicyChange::default();
+    if sets_policy {
+        client.set_cluster_policy(&name, policy, true).await?;
     }
     if dry_run {
         preflight::require_admin(client).await?;
@@ -158,17 +176,27 @@ async fn set(console: &Console, client: &Client, args: SetArgs) -> Result<(), Fa
     }
     let mut change = BucketChange::default();
     (change.owner, change.quota, change.audit_reads) = (owner, quota.map(|quota| quota.0), audit_reads);
-    let is_only_copies = change == BucketChange::default();
-    // The number of copies is already validated, so it comes last: a refused command changes nothing.
-    if !is_only_copies {
+    let updates = change != BucketChange::default();
+    // The copies and the policy are already validated, so they come last: a refused command changes nothing.
+    if updates {
         client.update_bucket(&name, change).await?;
     }
     if let Some(copies) = copies {
         client.set_bucket_copies(&name, copies).await?;
     }
+    if sets_policy {
+        client.set_cluster_policy(&name, policy, false).await?;
+    }
     let details = preflight::find_bucket(client, &name).await?;
+    if !console.is_json() {
+        if clusters.is_some_and(|clusters| clusters > 1) {
+            console.note("existing files are copied in the background: see `dbfs replication status`");
+        } else if cluster_ack.is_some() && details.cluster_policy.clusters == 1 {
+            console.note("--cluster-ack has no effect until --clusters is at least 2");
+        }
+    }
     console.answer(&details, || {
-        if !is_only_copies {
+        if updates || sets_policy {
             return row(console, &details).join("  ");
         }
         format!("{name}  {} of each file that is uploaded from now on; earlier files keep theirs", copies_of(&details))
@@ -264,6 +292,8 @@ fn row(console: &Console, details: &BucketDetails) -> Vec<String> {
         copies_of(details),
         usage(details),
     ];
+    let (clusters, ack) = (details.cluster_policy.clusters, human::word(&details.cluster_policy.cluster_ack));
+    row.extend((clusters > 1).then(|| format!("{clusters} clusters, {ack}")));
     row.extend(details.audit_reads.then(|| "reads audited".to_owned()));
     row
 }

@@ -1,14 +1,15 @@
-//! `dbfs cluster`: retires a cluster, and changes the voters and the leader of a cluster or of the supernodes.
+//! `dbfs cluster`: removes a cluster, and changes the voters and the leader of a cluster or of the supernodes.
 
 use client::names::{NodeOrder, Replication, VotePolicy};
 use proto::error::ErrorCode;
 
+use crate::commands::cluster_removal::{self, DrainArgs, RetireArgs};
 use crate::commands::node;
 use crate::connection::Connection;
 use crate::context::Context;
 use crate::output::failure::Failure;
 
-/// Retires lost clusters, and changes Raft voters and leaders.
+/// Drains and retires clusters, and changes Raft voters and leaders.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Args {
     #[command(subcommand)]
@@ -17,11 +18,10 @@ pub struct Args {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Verb {
-    /// Retires a lost cluster (admin). Its files are abandoned, and it cannot rejoin
-    Retire {
-        /// The cluster's name, as `dbfs status` shows it
-        name: String,
-    },
+    /// Moves all files out of a cluster, so that it can be retired without loss (admin)
+    Drain(DrainArgs),
+    /// Retires a lost or drained cluster permanently (admin). Replicated files get new copies; its other files are lost
+    Retire(RetireArgs),
     /// Makes a member a voter, replacing an automatically chosen voter (admin)
     AddVoter(MemberArgs),
     /// Replaces a voter with another member (admin); undo with `dbfs node undrain`
@@ -51,7 +51,8 @@ struct MemberArgs {
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     match args.verb {
-        Verb::Retire { name } => retire(context, &name).await,
+        Verb::Drain(args) => cluster_removal::drain(context, args).await,
+        Verb::Retire(args) => cluster_removal::retire(context, args).await,
         Verb::AddVoter(member) => order(context, member, NodeOrder::AddVoter, "chosen to vote").await,
         Verb::RemoveVoter(member) => order(context, member, NodeOrder::RemoveVoter, "chosen as a non-voter").await,
         Verb::TransferLeader { group, member, dry_run } => {
@@ -63,18 +64,6 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             found.execute(context, &connection, NodeOrder::Lead, dry_run, "the leader").await
         }
     }
-}
-
-async fn retire(context: &Context, name: &str) -> Result<(), Failure> {
-    let console = &context.console;
-    let question = format!(
-        "Retire cluster {} permanently? Files that only this cluster stores become unreadable.",
-        console.name(name)
-    );
-    context.confirm(question).await?;
-    context.connection(None).await?.client.retire_cluster(name).await?;
-    let retired = serde_json::json!({ "retired": name });
-    console.answer(&retired, || format!("cluster {} is retired", console.name_out(name)))
 }
 
 async fn order(context: &Context, member: MemberArgs, order: NodeOrder, done: &str) -> Result<(), Failure> {

@@ -6,6 +6,7 @@ use proto::error::ErrorCode;
 use serde_json::{Value, json};
 
 use crate::certificates;
+use crate::commands::replication::summarize;
 use crate::context::Context;
 use crate::output::console::{Colour, Console};
 use crate::output::failure::{Exit, Failure};
@@ -98,7 +99,10 @@ pub(crate) fn json(report: &Report, more: &[String]) -> Value {
     };
     let clusters: Vec<Value> = report.installation.clusters.iter().map(with_safety).collect();
     let extra = json!({ "health": health, "problems": problems, "clusters": clusters, "access": report.access });
-    merge(json!(report.installation), extra)
+    merge(
+        merge(json!(report.installation), merge(extra, json!({ "backup": report.backup }))),
+        json!({ "replication": report.replication }),
+    )
 }
 
 /// Sets the fields of `extra` in `object`. Both are JSON objects.
@@ -144,10 +148,32 @@ fn lines(console: &Console, report: &Report, expiring: &[String]) -> Vec<String>
         lines.push(String::new());
         lines.extend(cluster_lines(console, cluster, report.safety_of(&cluster.name).misplaced_chunks));
     }
+    if let Some(status) = &report.replication
+        && (status.replicated_buckets > 0 || !status.draining.is_empty())
+    {
+        let (title, buckets) =
+            (console.paint_out(Colour::Bold, "replication"), human::count(status.replicated_buckets, "bucket"));
+        lines.extend([String::new(), format!("{title}  {buckets}; {}", summarize(status))]);
+    }
     if let Some(access) = &report.access {
         lines.extend([String::new(), access_line(console, access)]);
     }
+    lines.extend(report.backup.iter().map(|backup| backup_line(console, backup)));
     lines
+}
+
+fn backup_line(console: &Console, backup: &client::backup::BackupStatus) -> String {
+    let span = |millis: u64| common::human::span(std::time::Duration::from_secs(millis / 1000));
+    let mut parts = vec![
+        backup.age_millis.map_or_else(|| "none yet".to_owned(), |age| format!("{} ago", span(age))),
+        backup.interval_millis.map_or_else(|| "no schedule".to_owned(), |interval| format!("every {}", span(interval))),
+    ];
+    parts.extend(backup.overdue.then(|| console.paint_out(Colour::Yellow, "overdue")));
+    if !backup.unconfirmed.is_empty() {
+        let text = format!("unconfirmed recovery ({}): run `dbfs backup report`", backup.unconfirmed.join(", "));
+        parts.push(console.paint_out(Colour::Yellow, &text));
+    }
+    format!("{}  {}", console.paint_out(Colour::Bold, "backup"), parts.join("; "))
 }
 
 fn access_line(console: &Console, access: &AccessStatus) -> String {

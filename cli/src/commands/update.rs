@@ -19,7 +19,7 @@ use crate::transfer::remote::Remote;
 use crate::transfer::stdin::StdinOptions;
 use crate::transfer::{attributes, destination, walk};
 use client::names::Entry;
-use client::upload::{Source, UploadOptions, UploadReceipt};
+use client::upload::{Condition, Source, UploadDetails, UploadOptions, UploadReceipt};
 use client::{Client, Progress};
 
 /// Replaces a file's content atomically: readers see the old version or the new one.
@@ -80,21 +80,23 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         let source = if is_stdin { args.stdin.source() } else { Source::file(&args.source) };
         let options = UploadOptions {
             progress,
+            condition: if_match.map_or(Condition::Present, Condition::Version),
             metadata: metadata.clone(),
             shutdown: context.shutdown.clone(),
             ..UploadOptions::default()
         };
         let (client, to) = (connection.client.clone(), to.clone());
-        async move { Ok(client.update(source, &to, if_match, options).await?) }
+        async move { Ok(client.upload_with_details(source, &to, options).await?) }
     };
-    let print = |receipt: UploadReceipt| {
-        args.stdin.warn_if_emptied(console, replaced, &receipt);
+    let print = |details: UploadDetails| {
+        let receipt = &details.receipt;
+        args.stdin.warn_if_emptied(console, replaced, receipt);
         if console.is_json() {
             let source = args.source.display().to_string();
-            console.object(&With { extra: json!({ "source": source }), object: &receipt })?;
+            console.object(&With { extra: json!({ "source": source }), object: &details })?;
         } else {
-            receipt_lines(console, &receipt, false).iter().try_for_each(|line| console.line(line))?;
-            let UploadReceipt { chunks, chunks_sent, sent, .. } = &receipt;
+            receipt_lines(console, &details, false).iter().try_for_each(|line| console.line(line))?;
+            let UploadReceipt { chunks, chunks_sent, sent, .. } = receipt;
             // Inline and empty files have no chunks.
             if *chunks > 0 {
                 console.line(&format!("  sent    {chunks_sent} of {chunks} chunks, {sent}"))?;

@@ -30,7 +30,8 @@ use crate::transfer::send::send_one;
 use crate::transfer::stdin::StdinOptions;
 use crate::transfer::upload_plan::{UploadPlan, Work, left_out, roots};
 use client::access::Rights;
-use client::upload::{Condition, UploadOptions, UploadReceipt};
+use client::replication::ClusterAck;
+use client::upload::{Condition, UploadDetails, UploadOptions};
 use client::{Client, Progress};
 
 /// Uploads files, directories (-r) or stdin (-).
@@ -76,7 +77,7 @@ pub struct Args {
 
 /// The result for one file or directory.
 enum Done {
-    File(String, Box<UploadReceipt>),
+    File(String, Box<UploadDetails>),
     Directory(RemotePath),
 }
 
@@ -138,11 +139,11 @@ async fn upload_all(
     let (mut files, mut bytes) = (0, 0);
     let print = |done: Done| match done {
         Done::Directory(path) => Ok(path.to_string()),
-        Done::File(source, receipt) => {
+        Done::File(source, details) => {
             files += 1;
-            bytes += receipt.size.get();
-            stdin.warn_if_emptied(&context.console, replaced, &receipt);
-            print_receipt(context, &source, &receipt, several)?;
+            bytes += details.receipt.size.get();
+            stdin.warn_if_emptied(&context.console, replaced, &details.receipt);
+            print_receipt(context, &source, &details, several)?;
             Ok(source)
         }
     };
@@ -192,7 +193,7 @@ async fn upload_one(
             }
             let source = item.source();
             match Box::pin(send_one(client, states, &item, stdin, options)).await {
-                Ok(receipt) => Ok(Done::File(source, Box::new(receipt))),
+                Ok(details) => Ok(Done::File(source, Box::new(details))),
                 Err(failure) => Err(advise(failure, item.local.is_none()).at(&source)),
             }
         }
@@ -245,19 +246,20 @@ async fn print_plan(context: &Context, plan: UploadPlan) -> Result<(), Failure> 
     parts.end(None)
 }
 
-fn print_receipt(context: &Context, source: &str, receipt: &UploadReceipt, several: bool) -> Result<(), Failure> {
+fn print_receipt(context: &Context, source: &str, details: &UploadDetails, several: bool) -> Result<(), Failure> {
     let console = &context.console;
     if console.is_json() {
-        return console.object(&With { extra: json!({ "source": source }), object: receipt });
+        return console.object(&With { extra: json!({ "source": source }), object: details });
     }
     if several && console.verbosity() == 0 {
         return Ok(());
     }
-    receipt_lines(console, receipt, several).iter().try_for_each(|line| console.line(line))
+    receipt_lines(console, details, several).iter().try_for_each(|line| console.line(line))
 }
 
 /// Formats a receipt as text: one line if `short`, otherwise with the digest and the location of the copies.
-pub(crate) fn receipt_lines(console: &Console, receipt: &UploadReceipt, short: bool) -> Vec<String> {
+pub(crate) fn receipt_lines(console: &Console, details: &UploadDetails, short: bool) -> Vec<String> {
+    let receipt = &details.receipt;
     let path = console.name_out(receipt.path.as_str());
     let again = if receipt.already_published { ", stored by an earlier run" } else { "" };
     let first = format!("{path}  {}  version {}{again}", receipt.size, receipt.version);
@@ -281,6 +283,11 @@ pub(crate) fn receipt_lines(console: &Console, receipt: &UploadReceipt, short: b
             human::count(durability.zones.into(), "zone"),
         ));
     }
+    let clusters = details.clusters.join(", ");
+    lines.extend(details.cluster_ack.map(|ack| match ack {
+        ClusterAck::Sync => format!("  ack     sync: stored in clusters {clusters}"),
+        _ => format!("  ack     async: stored in cluster {clusters}; other clusters copy it in the background"),
+    }));
     lines
 }
 

@@ -70,8 +70,10 @@ codes! {
     ChunkNotStored, Unavailable, "A chunk could not be stored on any of the assigned nodes, despite retries.", "check with `dbfs \
         status` that at least two live nodes of the cluster have free space";
     ClientVersion, Usage, "This small file is stored inline on the supernodes, and the client is too old to read inline files.", "upgrade the client to the servers' version";
-    ClusterAlive, Conflict, "The cluster still reports to the supernodes, so it is not lost.", "stop its \
-        nodes first if you want to retire it";
+    Clusters, Usage, "A bucket needs at least one cluster, and at most as many as are neither retired nor draining.",
+        "`dbfs status` shows the clusters";
+    ClusterAlive, Conflict, "The cluster still reports to the supernodes, so it is not lost, and it is not drained.",
+        "move its files to other clusters first: `dbfs cluster drain NAME --wait`";
     ClusterEpoch, Unavailable, "A former leader of a cluster sent a report to the supernodes. No action is needed.", "";
     ClusterExists, Conflict, "Another cluster is registered under this name. The cluster was probably bootstrapped twice.", "give the new cluster another name, or restore the data of the old one";
     ClusterId, Usage, "A request contains an invalid cluster id. The sender runs an incompatible version.", "";
@@ -174,7 +176,7 @@ codes! {
         again; if it still fails, log in again";
     LastAdmin, Conflict, "This is the last enabled administrator. Without one, nobody could manage users.", "create or \
         enable another administrator first";
-    Limit, Usage, "The request has a page size of zero.", "request at least one entry per page";
+    Limit, Usage, "The request has a page size of zero, or a replication limit below 1 MiB/s.", "use a larger value";
     Load, Other, "A chunkserver cannot measure the load of its machine. The leader uses the last known load.",
         "see the chunkserver's log";
     LocalFile, Other, "A local file cannot be read or written. The message names the file and the reason.",
@@ -198,7 +200,7 @@ codes! {
     NodeKey, Denied, "The key in the node's identity_dir differs from the key that the cluster has registered for the node.", "restore the old identity; if it is lost, an administrator can accept the new key with `dbfs node accept-key`";
     NodeNeeded, Conflict, "The node is still needed: it holds copies, is a voter, or is the leader.", "drain it first: \
         `dbfs node drain --wait`";
-    NodeNotDrained, Conflict, "The drain of the node was cancelled while the command waited for it.", "run `dbfs node drain` again";
+    NodeNotDrained, Conflict, "The drain of the node or cluster was cancelled while the command waited for it.", "run `dbfs node drain` again";
     NodeNotFound, NotFound, "No node has this name.", "`dbfs node ls` shows all nodes";
     NodeRetired, Conflict, "An administrator retired the node permanently.", "to use its machine again, start a new node \
         with empty directories";
@@ -213,6 +215,9 @@ codes! {
         one";
     NotEmpty, Conflict, "The directory is not empty, or the bucket still has files or trash.",
         "use -r to delete a directory with all its content";
+    NotEnoughClusters, Unavailable, "A bucket with synchronous replication has too few available clusters, so the \
+        upload stored nothing. A drain that would leave too few clusters fails with this code and exit status 6.",
+        "start or add a cluster, or change --clusters or --cluster-ack with `dbfs bucket set`";
     NotEnoughNodes, Unavailable, "The cluster has too few live nodes with free space for the required \
         copies.", "`dbfs status` shows the nodes; start those that are down, or add some";
     NotFound, NotFound, "Nothing exists at this path, or you do not have permission to see it. Paths have the form \
@@ -290,6 +295,8 @@ codes! {
     ReceiptOrder, Usage, "The request to finish an upload has missing or misordered chunks.", "";
     Refused, Conflict, "The file was stored, but the supernodes refused to publish it. The message states why. \
         Its space is reclaimed.", "";
+    Replicating, Unavailable, "The supernodes delay the publication of a file until all of its clusters have it. Only \
+        clusters receive this code. No action is needed.", "";
     RequestsBusy, Unavailable, "The connection to the node has too many concurrent requests.", "run the \
         command again later";
     Rights, Usage, "The request names no right, or an unknown one.",

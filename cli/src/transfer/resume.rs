@@ -19,7 +19,7 @@ use crate::context::Context;
 use crate::output::console::Console;
 use client::Error;
 use client::durable;
-use client::upload::{Checkpoint, ResumeState, UploadOptions, UploadReceipt};
+use client::upload::{Checkpoint, ResumeState, UploadDetails, UploadOptions};
 
 /// The smallest file whose state is saved. Smaller files are sent again.
 const KEPT_FROM: ByteCount = ByteCount::mib(64);
@@ -116,7 +116,7 @@ impl ResumeFile {
 
     /// Saves the final state for a resume, or deletes it if there is nothing to resume. If the upload was never
     /// opened, the state of an earlier run remains.
-    pub(crate) fn save_or_delete(&self, options: &UploadOptions, result: &Result<UploadReceipt, Error>) {
+    pub(crate) fn save_or_delete(&self, options: &UploadOptions, result: &Result<UploadDetails, Error>) {
         match result {
             Err(Error::OutcomeUnknown { .. } | Error::UploadInterrupted { .. }) => {
                 if let Some(state) = options.checkpoint.current() {

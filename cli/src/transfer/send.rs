@@ -11,7 +11,7 @@ use crate::output::failure::Failure;
 use crate::transfer::resume::{ResumeFile, ResumeStates};
 use crate::transfer::stdin::StdinOptions;
 use crate::transfer::upload_plan::Item;
-use client::upload::{OnInterrupt, ResumeState, Source, UploadOptions, UploadReceipt};
+use client::upload::{OnInterrupt, ResumeState, Source, UploadDetails, UploadOptions, UploadReceipt};
 use client::{Client, Error};
 
 pub(crate) async fn send_one(
@@ -20,17 +20,17 @@ pub(crate) async fn send_one(
     item: &Item,
     stdin: StdinOptions,
     options: UploadOptions,
-) -> Result<UploadReceipt, Failure> {
+) -> Result<UploadDetails, Failure> {
     let Some(local) = &item.local else {
-        return Ok(client.upload(stdin.source(), &item.to, options).await?);
+        return Ok(client.upload_with_details(stdin.source(), &item.to, options).await?);
     };
     let Some(unfinished) = states.of(local, &item.to) else {
-        return Ok(client.upload(Source::file(local), &item.to, options).await?);
+        return Ok(client.upload_with_details(Source::file(local), &item.to, options).await?);
     };
     let options = UploadOptions { on_interrupt: OnInterrupt::Keep, ..options };
     if let Some(state) = unfinished.load() {
         match resume(client, &unfinished, &state, local, &options).await? {
-            ResumeResult::Done(receipt) => return Ok(receipt),
+            ResumeResult::Done(details) => return Ok(*details),
             ResumeResult::Restart(why) => {
                 let name = local.display();
                 unfinished.note(&format!("{name} is uploaded from the beginning: {why}"));
@@ -41,14 +41,14 @@ pub(crate) async fn send_one(
         unfinished.delete();
     }
     let kept = unfinished.keep(&options.checkpoint);
-    let result = client.upload(Source::file(local), &item.to, options.clone()).await;
+    let result = client.upload_with_details(Source::file(local), &item.to, options.clone()).await;
     drop(kept);
     unfinished.save_or_delete(&options, &result);
     Ok(result?)
 }
 
 enum ResumeResult {
-    Done(UploadReceipt),
+    Done(Box<UploadDetails>),
     /// The upload cannot be resumed, for this reason.
     Restart(String),
 }
@@ -70,9 +70,9 @@ async fn resume(
         return Ok(ResumeResult::Restart("it began with other metadata".to_owned()));
     }
     let kept = unfinished.keep(&options.checkpoint);
-    let result = client.resume_upload(state, Source::file(local), options.clone()).await;
+    let result = client.resume_upload_with_details(state, Source::file(local), options.clone()).await;
     drop(kept);
-    let receipt = match result {
+    let details = match result {
         Err(error) if error.is_upload_over() => {
             return Ok(ResumeResult::Restart(error.root_cause().to_string()));
         }
@@ -83,13 +83,14 @@ async fn resume(
             result?
         }
     };
+    let receipt = &details.receipt;
     // If this check fails, the state must be kept. Without it, the next run would store the file a second time.
-    if receipt.already_published && !is_current(client, &receipt).await? {
+    if receipt.already_published && !is_current(client, receipt).await? {
         let path = &receipt.path;
         return Ok(ResumeResult::Restart(format!("an earlier run stored the file, but {path} has changed since")));
     }
     unfinished.delete();
-    Ok(ResumeResult::Done(receipt))
+    Ok(ResumeResult::Done(Box::new(details)))
 }
 
 /// Whether the path of `receipt` currently has the content that the receipt describes.

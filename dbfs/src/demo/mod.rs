@@ -19,7 +19,7 @@ use environment::DemoEnvironment;
 
 const SIZE: Size = Size { supernodes: 3, clusters: 2, nodes: 3 };
 
-/// Stores files, kills a node and a leader, and verifies every byte.
+/// Stores files, kills a node, a leader and a whole cluster, and verifies every byte.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Starts nine processes on loopback in a temporary directory, and removes them afterwards. Takes less than a minute. \

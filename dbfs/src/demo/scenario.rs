@@ -1,5 +1,5 @@
 //! The steps of the demonstration: store files, list and search them, kill a node during an upload, kill a leader, wait
-//! until redundancy is back, verify every byte, update, delete, share.
+//! until redundancy is back, verify every byte, update, delete, share, kill a whole cluster.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::FileExt;
@@ -30,6 +30,10 @@ const COPIES_TIMEOUT: Duration = Duration::from_secs(300);
 /// remaining data is still being sent.
 const SECOND_MIN: ByteCount = ByteCount::new(80 << 20);
 
+/// The files of the replicated bucket. They are too large to be stored inline, so they depend on clusters.
+const REPLICATED_FILES: u64 = 8;
+const REPLICATED_SIZE: ByteCount = ByteCount::mib(1);
+
 const TREE: &str = "/admin/files";
 const FIRST: &str = "/admin/large-1.bin";
 const SECOND: &str = "/admin/large-2.bin";
@@ -56,7 +60,8 @@ pub(super) async fn run(demo: &mut DemoEnvironment, size: ByteCount) -> Result<(
     change(demo, &client).await?;
     share(demo).await?;
     demo.print_step("10. The status shows the dead nodes")?;
-    demo.dbfs(&["status"], Exit::Ok).await
+    demo.dbfs(&["status"], Exit::Ok).await?;
+    kill_cluster(demo, &client, &killed).await
 }
 
 async fn store(demo: &DemoEnvironment, client: &Client, material: &SampleFiles, large: &Path) -> Result<(), Failure> {
@@ -285,6 +290,40 @@ async fn share(demo: &DemoEnvironment) -> Result<(), Failure> {
     expect(material::digest(&copy)? == material::digest(&source)?, || format!("bob's copy of {file} differs"))?;
     demo.dbfs(&["audit", "--path", directory], Exit::Ok).await?;
     demo.print_result("bob read the file after the grant")
+}
+
+/// `dead` lists the nodes that earlier steps have killed.
+async fn kill_cluster(demo: &mut DemoEnvironment, client: &Client, dead: &[String]) -> Result<(), Failure> {
+    demo.print_step("11. Replicate a bucket, kill a whole cluster, and read every file of the bucket")?;
+    let (source, back, remote) = (demo.place("records"), demo.place("records-back"), "/vault/records");
+    std::fs::create_dir(&source).map_err(|error| Failure::local("cannot create", &source, &error))?;
+    let name = |number: u64| format!("{number}.bin");
+    let generate = |number| material::generate(&source.join(name(number)), REPLICATED_SIZE, 10 + number);
+    let digests: Vec<Digest> = (0..REPLICATED_FILES).map(generate).collect::<Result<_, _>>()?;
+    demo.dbfs(&["bucket", "create", "vault"], Exit::Ok).await?;
+    demo.dbfs(&["upload", "-r", &source.display().to_string(), remote], Exit::Ok).await?;
+    demo.dbfs(&["bucket", "set", "vault", "--clusters", "2"], Exit::Ok).await?;
+    let clock = demo.context.seams.clock.clone();
+    let copied = clock.timeout(COPIES_TIMEOUT, demo.dbfs(&["replication", "status", "--wait"], Exit::Ok)).await;
+    copied.ok_or_else(|| wrong(format!("files are still behind after {}", human::span(COPIES_TIMEOUT))))??;
+
+    // Kill the cluster that serves the first file, so that the download has to fail over.
+    let victim = client.placement(&path(remote)?.join(&name(0))?, None).await?.cluster;
+    let cluster = demo.plan.clusters.iter().find(|cluster| Some(&cluster.name) == victim.as_ref()).cloned();
+    let cluster = cluster.ok_or_else(|| wrong(format!("no cluster stores {remote}")))?;
+    for node in cluster.nodes.iter().filter(|node| !dead.contains(&node.name)) {
+        demo.kill(&node.name)?;
+    }
+    let began = clock.now();
+    demo.print_result(&format!("killed every node of cluster {}", cluster.name))?;
+    demo.dbfs(&["download", "-r", remote, &back.display().to_string()], Exit::Ok).await?;
+    let elapsed = human::span(clock.now().since(began));
+    for (file, expected) in (0..).map(name).zip(&digests) {
+        expect(material::digest(&back.join(&file))? == *expected, || {
+            format!("{remote}/{file} differs from its source")
+        })?;
+    }
+    demo.print_result(&format!("{} read intact from the other cluster, {elapsed} after the kill", count(digests.len())))
 }
 
 fn node_name(status: &Installation, cluster: &str, node: NodeId) -> Result<String, Failure> {

@@ -87,8 +87,8 @@ pub(crate) async fn wait(
             Some((client, Some(_))) => clock.timeout(REQUEST_TIMEOUT, client.report()).await.and_then(Result::ok),
             _ => None,
         };
-        // The report describes shared access once the names group has raised its feature level.
-        let has_level = report.as_ref().is_some_and(|report| report.access.is_some());
+        // The report describes replication once the names group has raised its feature level.
+        let has_level = report.as_ref().is_some_and(|report| report.replication.is_some());
         let status = report.map(|report| report.installation);
         let rows = with_missing(rows(plan, status.as_ref()), &missing);
         let waiting: Vec<String> = rows
@@ -219,9 +219,18 @@ fn rows(plan: &Plan, status: Option<&Installation>) -> Vec<Row> {
     });
     let clusters = plan.clusters.iter().flat_map(|cluster| {
         let state = status.and_then(|status| recent(cluster, status));
-        cluster.nodes.iter().map(move |process| node_row(process, cluster, state))
+        let is_retired = status.is_some_and(|status| is_retired(plan, cluster, status));
+        cluster.nodes.iter().map(move |process| {
+            let row = node_row(process, cluster, state);
+            if is_retired { Row { state: "retired".to_owned(), ready: true, ..row } } else { row }
+        })
     });
     supernodes.chain(clusters).collect()
+}
+
+/// Every cluster of a founded installation has registered, and the status omits only retired clusters.
+fn is_retired(plan: &Plan, cluster: &Cluster, status: &Installation) -> bool {
+    plan.founded && !status.clusters.is_empty() && status.clusters.iter().all(|state| state.name != cluster.name)
 }
 
 fn node_row(process: &Process, cluster: &Cluster, state: Option<&ClusterState>) -> Row {
@@ -245,7 +254,8 @@ fn node_row(process: &Process, cluster: &Cluster, state: Option<&ClusterState>) 
     let expected = voters(u32::try_from(cluster.nodes.len()).unwrap_or(u32::MAX)) as usize;
     let has_voters = state.nodes.iter().filter(|node| node.member.voter).count() >= expected;
     // An installation that is out of space must still start, so that files can be deleted.
-    let is_serving = state.accepts_files || proto::no_space::is_reason(&state.refuses_because);
+    let is_serving =
+        state.accepts_files || client::health::is_draining(state) || proto::no_space::is_reason(&state.refuses_because);
     row(
         format!("{}, {role}{refuses}", human::word(&node.state)),
         is_live && has_voters && state.leader.is_some() && is_serving,

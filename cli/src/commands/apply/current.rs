@@ -21,10 +21,12 @@ pub(super) struct Current {
     pub(super) grants: BTreeMap<(RemotePath, Grantee), Rights>,
     /// The paths that would gain rights, but are files or are below a file.
     pub(super) files: BTreeSet<RemotePath>,
+    /// The number of clusters that are not draining. 0 if the file does not use replication.
+    pub(super) clusters: usize,
 }
 
 impl Current {
-    /// Fails with `E_FEATURE_LEVEL` if the file uses shared access and the servers do not support it.
+    /// Fails with `E_FEATURE_LEVEL` if the file uses a feature that the servers do not support.
     pub(super) async fn read(client: &Client, wanted: &Wanted, file: &str) -> Result<Self, Failure> {
         let (users, buckets) = (client.list_users().await?, client.list_bucket_details().await?);
         let mut current = Self {
@@ -35,6 +37,10 @@ impl Current {
         if wanted.uses_shared_access() {
             let groups = client.list_groups(None).all().await?;
             current.groups = groups.into_iter().map(|group| (group.name, BTreeSet::from_iter(group.members))).collect();
+        }
+        if wanted.buckets.iter().any(|bucket| bucket.clusters.is_some() || bucket.cluster_ack.is_some()) {
+            let (replication, clusters) = (client.replication_status().await?, client.status().await?.clusters);
+            current.clusters = clusters.iter().filter(|cluster| !replication.is_draining(&cluster.name)).count();
         }
         let (mut listed, mut checked) = (BTreeSet::new(), BTreeSet::new());
         for grant in &wanted.grants {

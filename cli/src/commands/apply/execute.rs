@@ -2,6 +2,7 @@
 
 use client::access::{BucketChange, Rights};
 use client::names::{NewUser, Role};
+use client::replication::PolicyChange;
 use client::{Client, Error};
 use common::random::Random;
 use common::units::ByteCount;
@@ -75,13 +76,15 @@ async fn apply_user(client: &Client, step: &Step, password: Option<String>) -> R
 
 async fn apply_bucket(client: &Client, step: &Step, creates: bool) -> Result<(), Error> {
     let name = &step.name;
-    let (mut update, mut copies) = (BucketChange::default(), None);
+    let (mut update, mut copies, mut policy) = (BucketChange::default(), None, PolicyChange::default());
     for change in &step.changes {
         match change {
             Change::Owner { to, .. } => update.owner = Some(to.clone()),
             Change::QuotaBytes { to, .. } => update.quota = Some(to.map(ByteCount::new)),
             Change::AuditReads { to, .. } => update.audit_reads = Some(*to),
             Change::Copies { to, .. } => copies = Some(*to),
+            Change::Clusters { to, .. } => policy.clusters = Some(*to),
+            Change::ClusterAck { to, .. } => policy.cluster_ack = Some(*to),
             _ => {}
         }
     }
@@ -93,6 +96,9 @@ async fn apply_bucket(client: &Client, step: &Step, creates: bool) -> Result<(),
     }
     if let Some(copies) = copies {
         client.set_bucket_copies(name, copies).await?;
+    }
+    if policy != PolicyChange::default() {
+        client.set_cluster_policy(name, policy, false).await?;
     }
     Ok(())
 }

@@ -40,6 +40,8 @@ An example file with every key:
       owner: ada                     # needed to create the bucket
       quota: 100GiB                  # or none
       copies: 3
+      clusters: 1                    # how many clusters store each file
+      cluster_ack: async             # or sync
       audit_reads: true
   groups:
     - name: team

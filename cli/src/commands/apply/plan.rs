@@ -117,10 +117,18 @@ impl<'a> Planner<'a> {
         }
         self.buckets.entry(name.clone()).or_default();
         let (copies, audits) = known.map_or((COPIES_DEFAULT, false), |known| (known.bucket.copies, known.audit_reads));
+        let policy = known.map(|known| known.cluster_policy).unwrap_or_default();
+        let (clusters, available) = (bucket.clusters.filter(|to| *to != policy.clusters), self.current.clusters);
+        if clusters.is_some_and(|to| !(1..=available).contains(&(to as usize))) {
+            return Err(format!("clusters must be 1 to {available}, the number of clusters that are not draining"));
+        }
+        let ack = policy.cluster_ack;
         let changes = [
             new_owner.map(|to| Change::Owner { from: owner.cloned(), to: to.clone() }),
             quota_change(known.and_then(|known| known.quota), bucket.quota),
             bucket.copies.filter(|to| *to != copies).map(|to| Change::Copies { from: copies, to }),
+            clusters.map(|to| Change::Clusters { from: policy.clusters, to }),
+            bucket.cluster_ack.filter(|to| *to != ack).map(|to| Change::ClusterAck { from: ack, to }),
             bucket.audit_reads.filter(|to| *to != audits).map(|to| Change::AuditReads { from: audits, to }),
         ];
         Ok(Step::new(Kind::Bucket { comes_with_user }, name, known.is_some(), changes))
@@ -222,6 +230,7 @@ mod tests {
             groups: [("team".to_owned(), ["ada".to_owned()].into())].into(),
             grants: [(("/docs".parse().unwrap(), Grantee::Group("team".to_owned())), Rights::READ)].into(),
             files: ["/docs/file".parse().unwrap()].into(),
+            clusters: 2,
         };
         plan(&Wanted::parse(text, "f")?, "f", &current, "ada")
     }
@@ -233,13 +242,13 @@ grants:
 - {path: /new/a/, group: all, rights: 'list, read'}
 - {path: /docs, group: team, rights: []}
 groups: [{name: team, members: [eve]}, {name: all}]
-buckets: [{name: new, owner: eve, quota: 9, audit_reads: true}, {name: docs, owner: bob}]
+buckets: [{name: new, owner: eve, quota: 9, audit_reads: true}, {name: docs, owner: bob, cluster_ack: sync}]
 users: [{name: eve, password_file: p}]";
         let steps = plan_text(text).unwrap();
         let expected = [
             "create     user eve",
             "create     bucket new: owner eve, quota 9 B, audit_reads true",
-            "change     bucket docs: owner ada -> bob",
+            "change     bucket docs: owner ada -> bob, cluster_ack async -> sync",
             "change     group team: members +eve -ada",
             "create     group all",
             "create     grant /new/a to group all: rights list,read",
@@ -270,6 +279,7 @@ grants: [{path: /docs, group: team, rights: [read]}, {path: /docs, user: bob, ri
             ("users: [{name: bob}]\nbuckets: [{name: bob}]", "needs an owner"),
             ("users: [{name: bob, quota: 4}]\nbuckets: [{name: docs, owner: bob}]", "quota of bob"),
             ("buckets: [{name: new, owner: eve}]", "no user"),
+            ("buckets: [{name: docs, clusters: 3}]", "clusters must be 1 to 2"),
             ("groups: [{name: team, members: [eve]}]", "no user"),
             ("grants: [{path: /docs, user: team, rights: read}]", "no user team"),
             ("grants: [{path: /docs, group: ada, rights: read}]", "no group ada"),

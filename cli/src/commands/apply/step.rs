@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use client::access::{Grantee, Rights};
 use client::names::Role;
+use client::replication::ClusterAck;
 use common::units::ByteCount;
 use serde::{Serialize, Serializer};
 
@@ -64,6 +65,14 @@ pub(super) enum Change {
         from: u32,
         to: u32,
     },
+    Clusters {
+        from: u32,
+        to: u32,
+    },
+    ClusterAck {
+        from: ClusterAck,
+        to: ClusterAck,
+    },
     Owner {
         from: Option<String>,
         to: String,
@@ -97,6 +106,8 @@ impl Change {
             Self::QuotaBytes { from, to } => ("quota", quota(from), quota(to)),
             Self::Enabled { from, to } => ("enabled", from.to_string(), to.to_string()),
             Self::Copies { from, to } => ("copies", from.to_string(), to.to_string()),
+            Self::Clusters { from, to } => ("clusters", from.to_string(), to.to_string()),
+            Self::ClusterAck { from, to } => ("cluster_ack", human::word(from), human::word(to)),
             Self::Owner { from, to } => ("owner", from.clone().unwrap_or_default(), to.clone()),
             Self::AuditReads { from, to } => ("audit_reads", from.to_string(), to.to_string()),
             Self::Rights { from, to } => ("rights", from.to_string(), to.to_string()),

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use client::access::{Grantee, Rights};
 use client::names::Role;
+use client::replication::ClusterAck;
 use common::config;
 use common::path::RemotePath;
 use proto::COPIES_MAX;
@@ -51,6 +52,8 @@ pub(super) struct WantedUser {
 pub(super) struct WantedBucket {
     pub(super) name: Spanned<String>,
     pub(super) copies: Option<u32>,
+    pub(super) clusters: Option<u32>,
+    pub(super) cluster_ack: Option<ClusterAck>,
     pub(super) owner: Option<String>,
     pub(super) quota: Option<Quota>,
     pub(super) audit_reads: Option<bool>,

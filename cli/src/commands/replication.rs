@@ -1,0 +1,217 @@
+//! `dbfs replication`: shows and limits the copying of files between clusters.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use client::Client;
+use client::names::ListOptions;
+use client::replication::{BacklogEntry, ReplicationStatus, Route};
+use common::error::Kind;
+use common::path::RemotePath;
+use common::units::ByteCount;
+use serde::Serialize;
+use serde_json::json;
+use tokio::sync::watch;
+
+use crate::commands::quota::Quota;
+use crate::context::Context;
+use crate::output::console::Console;
+use crate::output::failure::Failure;
+use crate::output::human;
+use crate::output::progress::{ProgressDisplay, Reading};
+
+/// The pause between two requests of `--wait` doubles from the first value to the second.
+const POLL_FIRST: Duration = Duration::from_millis(50);
+const POLL_MAX: Duration = Duration::from_millis(500);
+/// The lowest limit that the supernodes accept.
+const RATE_MIN: ByteCount = ByteCount::mib(1);
+
+/// Shows and limits the copying of files between clusters.
+#[derive(Clone, Debug, clap::Args)]
+pub struct Args {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Clone, Debug, clap::Subcommand)]
+enum Verb {
+    /// Shows the files and bytes that wait for a copy, the age of the oldest, the rate and the ETA (admin)
+    Status {
+        /// First wait until no file is behind
+        #[arg(long)]
+        wait: bool,
+        /// Also list the files that are behind or lost
+        #[arg(long)]
+        files: bool,
+    },
+    /// Limits the rate at which each cluster receives copies (admin)
+    Limit {
+        /// Bytes per second, for example 100MiB, or `none`
+        #[arg(value_parser = parse_rate)]
+        rate: Quota,
+        /// Print what would be changed
+        #[arg(short = 'n', long)]
+        dry_run: bool,
+    },
+}
+
+impl Args {
+    pub(crate) const fn changes_something(&self) -> bool {
+        matches!(self.verb, Verb::Limit { .. })
+    }
+}
+
+#[derive(Serialize)]
+struct StatusOutput {
+    #[serde(flatten)]
+    status: ReplicationStatus,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    files: Option<Vec<BacklogFile>>,
+}
+
+#[derive(Serialize)]
+struct BacklogFile {
+    /// `None` if the version is in the trash, or its upload is not acknowledged yet.
+    path: Option<String>,
+    #[serde(flatten)]
+    entry: BacklogEntry,
+}
+
+fn parse_rate(text: &str) -> Result<Quota, String> {
+    match text.strip_suffix("/s").unwrap_or(text).parse::<Quota>().map_err(|error| error.to_string())? {
+        Quota(Some(rate)) if rate < RATE_MIN => Err(format!("the minimum is {RATE_MIN}; `none` removes the limit")),
+        rate => Ok(rate),
+    }
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    let (console, client) = (&context.console, &context.connection(None).await?.client);
+    let mut status = client.replication_status().await?;
+    match args.verb {
+        Verb::Status { wait, files } => {
+            if wait {
+                status = wait_until(context, client, status, ReplicationStatus::is_caught_up).await?;
+            }
+            let files = if files { Some(list_backlog(client).await?) } else { None };
+            if console.is_json() {
+                return console.document(&StatusOutput { status, files });
+            }
+            print_status(console, &status)?;
+            print_files(console, &files.unwrap_or_default())
+        }
+        Verb::Limit { rate: Quota(rate), dry_run } => {
+            if !dry_run {
+                client.limit_replication(rate).await?;
+            }
+            console.answer(&json!({ "bytes_per_second_max": rate.map(ByteCount::get), "dry_run": dry_run }), || {
+                format!("replication {} {}", if dry_run { "would have" } else { "has" }, describe_limit(rate))
+            })
+        }
+    }
+}
+
+/// Polls from `status` on until `is_done`, and displays the progress. Outlasts outages of the supernodes.
+pub(super) async fn wait_until(
+    context: &Context,
+    client: &Client,
+    mut status: ReplicationStatus,
+    is_done: impl Fn(&ReplicationStatus) -> bool,
+) -> Result<ReplicationStatus, Failure> {
+    let (console, clock) = (&context.console, &context.seams.clock);
+    let (progress, shown) = watch::channel(Reading::default());
+    let _display = ProgressDisplay::start(console, clock, move || shown.borrow().clone());
+    let mut pause = POLL_FIRST;
+    while !is_done(&status) {
+        let blocked = status.routes.iter().find(|route| !route.problem.is_empty());
+        let problem = blocked.map(|route| format!("; {}", route.problem)).unwrap_or_default();
+        progress.send_modify(|reading| reading.name = format!("waiting: {}{problem}", summarize(&status)));
+        clock.sleep(pause).await;
+        pause = (pause * 2).min(POLL_MAX);
+        match client.replication_status().await {
+            Err(error) if error.kind().is_passing() => console.failure(&error.into()),
+            answer => status = answer?,
+        }
+    }
+    Ok(status)
+}
+
+/// Describes the backlog, for example `3 files behind (1 GiB), oldest 5s, 100 MiB/s, ETA 10s`.
+pub(super) fn summarize(status: &ReplicationStatus) -> String {
+    let behind = format!("{} behind ({})", human::count(status.files_behind, "file"), status.bytes_behind);
+    if status.is_caught_up() {
+        return format!("up to date, {behind}");
+    }
+    let oldest = human::span(status.oldest_age.unwrap_or_default());
+    let eta = status.eta.map_or_else(|| "unknown".to_owned(), human::span);
+    let scanning = if status.scanning { "; still checking existing files" } else { "" };
+    format!("{behind}, oldest {oldest}, {}/s, ETA {eta}{scanning}", status.bytes_per_second)
+}
+
+fn describe_limit(rate: Option<ByteCount>) -> String {
+    rate.map_or_else(|| "no rate limit".to_owned(), |rate| format!("a limit of {rate}/s per cluster"))
+}
+
+fn print_status(console: &Console, status: &ReplicationStatus) -> Result<(), Failure> {
+    console.line(&summarize(status))?;
+    let buckets = human::count(status.replicated_buckets, "replicated bucket");
+    console.line(&format!("{buckets}, {}", describe_limit(status.bytes_per_second_max)))?;
+    if !status.draining.is_empty() {
+        let left = human::count(status.files_to_drain, "file");
+        console.line(&format!("draining {}: {left} left", status.draining.join(", ")))?;
+    }
+    let exceptions = [
+        (status.files_lost, "lost with a retired cluster"),
+        (status.files_surplus, "with a surplus copy, which is kept until the other clusters report"),
+    ];
+    for (files, state) in exceptions.into_iter().filter(|(files, _)| *files > 0) {
+        console.line(&format!("{} {state}", human::count(files, "file")))?;
+    }
+    let row = |route: &Route| {
+        let ends = format!("{} -> {}", route.source, route.target.as_deref().unwrap_or("(none)"));
+        vec![ends, human::count(route.files, "file"), route.size.to_string(), human::plain(&route.problem)]
+    };
+    print_section(console, &["ROUTE", "BEHIND", "SIZE", "PROBLEM"], &status.routes.iter().map(row).collect::<Vec<_>>())
+}
+
+fn print_files(console: &Console, files: &[BacklogFile]) -> Result<(), Failure> {
+    let row = |BacklogFile { path, entry }: &BacklogFile| {
+        let state =
+            if entry.clusters.is_empty() { "lost".to_owned() } else { format!("in {}", entry.clusters.join(",")) };
+        let unnamed = || format!("(version {} in /{}: in the trash, or being uploaded)", entry.version, entry.bucket);
+        vec![state, entry.size.to_string(), console.name_out(&path.clone().unwrap_or_else(unnamed))]
+    };
+    print_section(console, &["STATE", "SIZE", "PATH"], &files.iter().map(row).collect::<Vec<_>>())
+}
+
+fn print_section(console: &Console, header: &[&str], rows: &[Vec<String>]) -> Result<(), Failure> {
+    if rows.is_empty() {
+        return Ok(());
+    }
+    console.line("")?;
+    console.table_with_header(header, rows, &[])
+}
+
+/// Returns the backlog with paths. The supernodes have no index from version to path, so this lists the affected
+/// buckets.
+async fn list_backlog(client: &Client) -> Result<Vec<BacklogFile>, Failure> {
+    let entries = client.replication_backlog().all().await?;
+    let buckets: BTreeSet<String> = entries.iter().map(|entry| entry.bucket.clone()).collect();
+    let mut unnamed: BTreeMap<_, _> = entries.into_iter().map(|entry| (entry.version, entry)).collect();
+    let mut files = Vec::new();
+    for bucket in buckets.iter().filter_map(|name| RemotePath::root().join(name).ok()) {
+        let mut pages = client.list(&bucket, ListOptions { recursive: true, ..ListOptions::default() });
+        while !unnamed.is_empty() {
+            let page = match pages.next_page().await {
+                Ok(Some(page)) => page,
+                Err(error) if error.kind() != Kind::NotFound => return Err(error.into()),
+                // The listing is complete, or the bucket was deleted meanwhile.
+                _ => break,
+            };
+            files.extend(page.into_iter().filter_map(|file| {
+                Some(BacklogFile { entry: unnamed.remove(&file.version()?)?, path: Some(file.path.to_string()) })
+            }));
+        }
+    }
+    files.extend(unnamed.into_values().map(|entry| BacklogFile { path: None, entry }));
+    Ok(files)
+}
