@@ -36,6 +36,7 @@ pub mod config;
 pub mod disk_identity;
 pub mod drops;
 pub mod error;
+pub mod offline;
 pub mod record;
 pub mod recovery;
 pub mod segment;

@@ -55,7 +55,7 @@ pub(super) fn refuse_version(version: u16) -> String {
         format!("of format {version}, which a newer build wrote; run the newer version")
     } else {
         format!(
-            "of format {version}, a pre-release format that this build cannot read; configure an empty directory and upload the data again (the old directory is unchanged)"
+            "of format {version}, a pre-release format that this build cannot serve; configure an empty directory and migrate the data with `dbfs salvage` (the old directory is unchanged)"
         )
     }
 }

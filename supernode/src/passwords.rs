@@ -116,6 +116,19 @@ impl Passwords {
     }
 }
 
+/// Checks a hash from another installation. It must have this build's parameters, because they determine the memory
+/// and the time that each login takes (P9, P10).
+pub(crate) fn check_imported_hash(text: &str) -> Result<(), RpcError> {
+    let is_own = PasswordHash::new(text).is_ok_and(|known| {
+        known.algorithm == ARGON2ID_IDENT
+            && known.version == Some(Version::default().into())
+            && ParamsString::try_from(&Params::default()).is_ok_and(|own| own == known.params)
+            && known.hash.is_some_and(|hash| hash.len() == Params::DEFAULT_OUTPUT_LEN)
+    });
+    let message = "the password hash is not an argon2id hash with the parameters that DBFS uses";
+    if is_own { Ok(()) } else { Err(RpcError::new(Kind::Invalid, ErrorCode::Password, message)) }
+}
+
 fn hash(password: &[u8], salt: Salt, params: Params, memory: &mut Vec<Block>) -> Option<PasswordHash> {
     memory.resize(params.block_count(), Block::new());
     let shown = ParamsString::try_from(&params).ok()?;
@@ -210,5 +223,16 @@ mod tests {
             assert!(grown < 100, "{grown} MiB more than before");
             assert!(passwords.idle.lock().len() <= 2);
         });
+    }
+
+    #[test]
+    fn imported_hash_with_other_parameters_is_refused() {
+        let salt = Salt::new(&[7; SALT_BYTES]).unwrap();
+        let own = hash(b"password", salt, Params::default(), &mut Vec::new()).unwrap().to_string();
+        assert!(check_imported_hash(&own).is_ok());
+        let without_output = own.rsplit_once('$').unwrap().0;
+        for other in [&own.replace("m=", "m=99"), &own.replace("argon2id", "argon2i"), without_output, "password"] {
+            assert!(check_imported_hash(other).is_err(), "{other}");
+        }
     }
 }

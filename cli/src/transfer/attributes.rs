@@ -42,7 +42,7 @@ pub(crate) fn of(found: &Metadata) -> BTreeMap<String, String> {
 }
 
 /// Restores the stored properties of a local file or directory.
-pub(crate) fn restore(local: &Path, metadata: &BTreeMap<String, String>) -> Result<(), Failure> {
+pub fn restore(local: &Path, metadata: &BTreeMap<String, String>) -> Result<(), Failure> {
     let restore = || {
         // The target may be a pipe that the download wrote to directly. A pipe must not be opened again.
         let found = std::fs::metadata(local)?;

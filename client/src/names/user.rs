@@ -109,8 +109,23 @@ impl Client {
             password: user.password,
             role: wire::UserRole::from(user.role).into(),
             quota_bytes: user.quota.map(ByteCount::get),
+            password_hash: String::new(),
         };
         self.change_with(self.hashing("create user"), request, rpc!(names.create_user)).await?.try_into()
+    }
+
+    /// Admin: like [`Client::create_user`], with the password hash that another installation has stored, and no quota.
+    ///
+    /// # Errors
+    /// `Denied`, `Conflict` if the name is taken, `Invalid` for a bad name or a hash that DBFS did not compute.
+    pub async fn import_user(&self, name: &str, password_hash: &str, role: Role) -> Result<User, Error> {
+        let request = wire::CreateUserRequest {
+            name: name.to_owned(),
+            password_hash: password_hash.to_owned(),
+            role: wire::UserRole::from(role).into(),
+            ..wire::CreateUserRequest::default()
+        };
+        self.change("import user", request, rpc!(names.create_user)).await?.try_into()
     }
 
     /// Admin: removes another user with their grants, group memberships and access keys.

@@ -10,6 +10,7 @@ use super::serve::Call;
 use super::session::LoginSession;
 use super::show;
 use crate::core::user_name::{check_name, check_password};
+use crate::passwords::check_imported_hash;
 use crate::store::user;
 
 pub(super) async fn handle(call: Call, request: wire::CreateUserRequest) -> Result<wire::User, RpcError> {
@@ -19,11 +20,18 @@ pub(super) async fn handle(call: Call, request: wire::CreateUserRequest) -> Resu
     session.require_admin(context, "create users").await?;
     let admin = request.role() == wire::UserRole::Admin;
     let password = Zeroizing::new(request.password);
-    check_name(&request.name).and_then(|()| check_password(&password))?;
+    check_name(&request.name)?;
+    let password_hash = if password.is_empty() && !request.password_hash.is_empty() {
+        check_imported_hash(&request.password_hash)?;
+        request.password_hash
+    } else {
+        check_password(&password)?;
+        context.passwords.hash(password, Some(session.user_id())).await?
+    };
     let command = log::CreateUser {
         caller: Some(session.claim()),
         name: request.name.clone(),
-        password_hash: context.passwords.hash(password, Some(session.user_id())).await?,
+        password_hash,
         admin,
         quota_bytes: request.quota_bytes,
         wall_millis: context.clock.wall().as_millis(),

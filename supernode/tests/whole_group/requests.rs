@@ -425,6 +425,7 @@ async fn who_is_over_quota_makes_room_and_who_is_disabled_learns_the_end() {
         password: "password of bob".to_owned(),
         role: names::UserRole::User.into(),
         quota_bytes: Some(150),
+        ..names::CreateUserRequest::default()
     };
     assert_eq!(root.create_user(request).await.unwrap().quota_bytes, Some(150));
     let bob = root.login("bob", "password of bob").await;

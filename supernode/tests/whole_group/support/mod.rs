@@ -248,7 +248,7 @@ impl Client {
             name: name.to_owned(),
             password: format!("password of {name}"),
             role: names::UserRole::User.into(),
-            quota_bytes: None,
+            ..names::CreateUserRequest::default()
         };
         self.create_user(request).await.unwrap();
         self.login(name, &format!("password of {name}")).await

@@ -1,0 +1,192 @@
+//! Reads private copies of a stopped member's databases and replays log entries on them, for `dbfs salvage`.
+//!
+//! Invariant: SQLite never opens the member's own files, because even a reader recovers the write-ahead log. A copy
+//! never becomes a member again, so replay ignores the entries that concern only membership.
+
+use std::fs::File;
+use std::io;
+use std::path::Path;
+
+use common::ids::{ClusterId, Epoch, LogIndex};
+use common::time::ClusterTime;
+use prost::Message;
+use rusqlite::Connection;
+
+use crate::machine::{CommandContext, FeatureLevel, Machine};
+use crate::schema::{self, Entry, Identity, Kind, Leadership, LogId, Membership, Owner, Position, meta_key};
+use crate::sqlite::{self, failure};
+use crate::state::with_suffix;
+
+/// The term and the index of a log entry. A greater value is more recent.
+pub type EntryId = (u64, u64);
+
+/// The label and the id of the group of the member in `directory`, if its identity is intact.
+pub fn group_of(directory: &Path) -> Option<(String, ClusterId)> {
+    let identity: Identity = schema::open("the identity", &std::fs::read(directory.join("identity")).ok()?).ok()?;
+    Some((identity.group, ClusterId::try_from(identity.cluster.as_ref()).ok()?))
+}
+
+/// The last entry that the log at `log` is known to have held, even if the log is now damaged.
+pub fn recorded_end(log: &Path) -> Option<EntryId> {
+    crate::log::end_mark::read(log).map(|end| end.last)
+}
+
+/// Copies the database `from` and its write-ahead log to the new file `to`, and opens the copy.
+fn open_copy(from: &Path, to: &Path) -> io::Result<Connection> {
+    io::copy(&mut File::open(from)?, &mut File::create_new(to)?)?;
+    match File::open(with_suffix(from, "-wal")) {
+        Ok(mut wal) => drop(io::copy(&mut wal, &mut File::create_new(with_suffix(to, "-wal"))?)?),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        Err(error) => return Err(error),
+    }
+    sqlite::open_copy(to)
+}
+
+fn read_sealed<T: Message + Default>(connection: &Connection, query: &str) -> io::Result<T> {
+    let sealed: Vec<u8> = connection.query_row(query, [], |row| row.get(0)).map_err(failure)?;
+    schema::open("a record", &sealed)
+}
+
+/// A copy of a member's log.
+#[derive(Debug)]
+pub struct LogCopy {
+    connection: Connection,
+    /// The member's group.
+    pub group: ClusterId,
+    /// The last entry; `None` if the log is empty or its end is damaged.
+    pub last: Option<EntryId>,
+}
+
+impl LogCopy {
+    /// Copies the log `from` to the new file `to`.
+    ///
+    /// # Errors
+    /// The copy fails, or the log's owner cannot be read.
+    pub fn open(from: &Path, to: &Path) -> io::Result<Self> {
+        let connection = open_copy(from, to)?;
+        let query = format!("SELECT value FROM meta WHERE key = '{}'", meta_key::OWNER);
+        let owner: Owner = read_sealed(&connection, &query)?;
+        let last = connection.query_row("SELECT term, idx FROM log ORDER BY idx DESC LIMIT 1", [], |row| {
+            Ok((row.get::<_, i64>(0)?.cast_unsigned(), row.get::<_, i64>(1)?.cast_unsigned()))
+        });
+        let group = ClusterId::try_from(owner.cluster.as_ref()).map_err(schema::invalid)?;
+        Ok(Self { connection, group, last: last.ok() })
+    }
+
+    /// The term and the payload of entry `index`, if it is present and intact.
+    fn entry(&self, index: u64) -> Option<(u64, Vec<u8>)> {
+        let mut query =
+            self.connection.prepare_cached("SELECT term, payload, checksum FROM log WHERE idx = ?1").ok()?;
+        let (term, payload, checksum): (i64, Vec<u8>, i64) =
+            query.query_row([index.cast_signed()], |row| row.try_into()).ok()?;
+        let term = term.cast_unsigned();
+        (schema::row_checksum(index, term, &payload) == checksum.cast_unsigned()).then_some((term, payload))
+    }
+}
+
+/// A copy of a member's state machine, of any format.
+#[derive(Debug)]
+pub struct StateCopy {
+    /// The tables. Reading a damaged page fails.
+    pub tables: Connection,
+    /// The position, including replayed entries.
+    pub position: Position,
+    /// The number of voters in the group.
+    pub voters: usize,
+}
+
+impl StateCopy {
+    /// Copies the state machine `from` to the new file `to`.
+    ///
+    /// # Errors
+    /// The copy fails, or the position cannot be read.
+    pub fn open(from: &Path, to: &Path) -> io::Result<Self> {
+        let tables = open_copy(from, to)?;
+        let mut position: Position = read_sealed(&tables, "SELECT position FROM consensus_state")?;
+        position.level = position.level.max(FeatureLevel::FIRST.get());
+        let voters = count_voters(&read_sealed(&tables, "SELECT membership FROM consensus_state")?);
+        Ok(Self { tables, position, voters })
+    }
+
+    /// Creates the state before the first log entry in the new file `path`.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn empty(machine: &impl Machine, path: &Path) -> io::Result<Self> {
+        let mut tables = sqlite::open_copy(path)?;
+        let tx = tables.transaction().map_err(failure)?;
+        machine.create(&tx).and_then(|()| tx.commit()).map_err(failure)?;
+        let position =
+            Position { format: schema::STATE_FORMAT, level: FeatureLevel::FIRST.get(), ..Position::default() };
+        Ok(Self { tables, position, voters: 0 })
+    }
+
+    /// The last applied entry.
+    pub fn applied(&self) -> Option<EntryId> {
+        self.position.applied.map(|id| (id.term, id.index))
+    }
+
+    /// Applies the next entry from the first of `logs` that has it intact. Returns `false` if none has. `logs` must be
+    /// sorted with the most recent first. Like a new leader, this also applies entries that were not yet committed.
+    ///
+    /// # Errors
+    /// The entry cannot be applied. The state is then unchanged.
+    pub fn replay_next(&mut self, machine: &mut impl Machine, logs: &[LogCopy]) -> io::Result<bool> {
+        let (term_min, index) = self.applied().map_or((0, 0), |(term, index)| (term, index + 1));
+        let mut entries = logs.iter().filter_map(|log| log.entry(index));
+        let Some((term, payload)) = entries.find(|(term, _)| *term >= term_min) else {
+            return Ok(false);
+        };
+        let id = LogId { term, index };
+        match payload.split_first() {
+            Some((&schema::TAG_ENTRY, entry)) => self.apply(machine, id, Entry::decode(entry)?)?,
+            Some((&schema::TAG_MEMBERSHIP, membership)) => self.voters = count_voters(&Membership::decode(membership)?),
+            _ => {}
+        }
+        self.position.applied = Some(id);
+        Ok(true)
+    }
+
+    fn apply<M: Machine>(&mut self, machine: &mut M, id: LogId, entry: Entry) -> io::Result<()> {
+        let mut position = self.position.clone();
+        position.cluster_time = position.cluster_time.max(entry.cluster_time);
+        let epoch = position.leadership.map_or(0, |leadership| leadership.epoch);
+        let tx = self.tables.transaction().map_err(failure)?;
+        match entry.kind {
+            Some(Kind::Commands(all)) => {
+                for command in all.commands.into_iter().filter(|command| command.epoch.is_none_or(|own| own == epoch)) {
+                    position.sequence += 1;
+                    let at = CommandContext {
+                        index: LogIndex::new(id.index),
+                        sequence: position.sequence,
+                        epoch: Epoch::new(epoch),
+                        level: FeatureLevel::new(position.level),
+                        now: ClusterTime::from_millis(position.cluster_time),
+                    };
+                    // Ignores unknown fields, because pre-release commands have fields that are now reserved.
+                    machine.apply(&tx, &at, M::Command::decode(command.body)?).map_err(failure)?;
+                }
+            }
+            Some(Kind::LeaderStarted(started)) if started.term == id.term => {
+                position.leadership = Some(Leadership { epoch: id.index, term: id.term, node: started.node });
+            }
+            Some(Kind::RaiseLevel(raise)) if raise.level > machine.level().get() => {
+                return Err(schema::newer(format!("feature level {} needs a newer build", raise.level)));
+            }
+            Some(Kind::RaiseLevel(raise)) => {
+                while position.level < raise.level {
+                    position.level += 1;
+                    machine.migrate(&tx, FeatureLevel::new(position.level)).map_err(failure)?;
+                }
+            }
+            _ => {}
+        }
+        tx.commit().map_err(failure)?;
+        self.position = position;
+        Ok(())
+    }
+}
+
+fn count_voters(membership: &Membership) -> usize {
+    membership.configs.last().map_or(0, |voters| voters.nodes.len())
+}

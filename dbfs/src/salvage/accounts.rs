@@ -1,0 +1,187 @@
+//! Carries users, buckets, groups, grants and quotas over to a running installation. Objects are matched by name.
+//!
+//! Invariants:
+//! - An existing user keeps their password, role and quota, so the administrator's own login keeps working.
+//! - Files never go into a bucket that belongs to another user in the target (P9).
+//! - Quotas are set after the files are copied, because a user may store more than a lowered quota allows.
+
+use cli::output::failure::Failure;
+use client::access::{BucketChange, BucketDetails, Grantee, Rights};
+use client::names::{Role, User};
+use common::units::ByteCount;
+use proto::error::ErrorCode;
+use service::row::FromRow;
+
+use super::installation::Installation;
+use super::names::Names;
+use super::report::{Report, damaged};
+
+service::row! {
+    struct UserRow in users {
+        name: String,
+        password_hash: String,
+        admin: bool,
+        enabled: bool,
+    }
+}
+
+pub(super) struct Accounts<'a> {
+    names: &'a Names,
+    target: &'a Installation,
+    report: &'a Report,
+    /// The target's users and buckets before the salvage.
+    users: Vec<User>,
+    buckets: Vec<BucketDetails>,
+}
+
+impl<'a> Accounts<'a> {
+    pub(super) fn read(names: &'a Names, target: &'a Installation, report: &'a Report) -> Result<Self, Failure> {
+        let (users, buckets) =
+            (target.wait(target.client.list_users())?, target.wait(target.client.list_bucket_details())?);
+        Ok(Self { names, target, report, users, buckets })
+    }
+
+    /// Creates the users and buckets.
+    pub(super) fn create(&self) -> Result<(), Failure> {
+        let client = &self.target.client;
+        let users: Vec<UserRow> =
+            self.rows("users", "SELECT name, password_hash, admin, enabled FROM users ORDER BY user_id")?;
+        let copies = self.names.column_or("buckets", "copies", "2");
+        let query = format!(
+            "SELECT b.name, u.name, {copies} FROM buckets b JOIN users u ON user_id = owner ORDER BY bucket_id"
+        );
+        let buckets: Vec<(String, String, u32)> = self.rows("buckets", &query)?;
+        buckets.iter().try_for_each(|(name, owner, _)| self.check_owner(name, owner, &users))?;
+        for UserRow { name, password_hash, admin, enabled } in &users {
+            let subject = format!("user {name}");
+            if self.user(name).is_some() {
+                self.report.console.note(&format!("{subject} exists in the target, and keeps its password and role"));
+            } else {
+                self.change(
+                    &subject,
+                    client.import_user(name, password_hash, if *admin { Role::Admin } else { Role::User }),
+                )?;
+            }
+            if !enabled && *name != self.target.user {
+                self.change(&subject, client.set_user_enabled(name, false))?;
+            }
+        }
+        for (name, owner, copies) in &buckets {
+            let (subject, existing) = (format!("bucket {name}"), self.bucket(name));
+            let came_with_user = self.user(name).is_none() && users.iter().any(|user| user.name == *name);
+            if existing.is_none() && !came_with_user {
+                self.change(&subject, client.create_bucket(name, Some(owner), None))?;
+            } else if existing.map_or(name, |found| &found.bucket.owner) != owner {
+                self.update_bucket(name, |change| change.owner = Some(owner.clone()))?;
+            }
+            if existing.is_none_or(|found| found.used.get() == 0 && found.bucket.copies != *copies) {
+                self.change(&subject, client.set_bucket_copies(name, *copies))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Only the empty first bucket of a user of the source may get another owner.
+    fn check_owner(&self, name: &str, owner: &str, users: &[UserRow]) -> Result<(), Failure> {
+        let Some(BucketDetails { bucket, used, .. }) = self.bucket(name) else {
+            return Ok(());
+        };
+        if bucket.owner == owner
+            || (bucket.owner == name && used.get() == 0 && users.iter().any(|user| user.name == name))
+        {
+            return Ok(());
+        }
+        let message = format!("bucket {name} belongs to {owner} in the source, but to {} in the target", bucket.owner);
+        Err(Failure::of(ErrorCode::BucketExists, message)
+            .hint("change the bucket's owner in the target, or salvage to a local directory"))
+    }
+
+    /// Sets the quotas, and creates the groups and grants.
+    pub(super) fn finish(&self) -> Result<(), Failure> {
+        let client = &self.target.client;
+        // Pre-release tables, which have the column `files`, store no limit as 0.
+        let marker = self.names.column_or("users", "files", "NULL");
+        let query =
+            format!("SELECT name, quota_bytes FROM users WHERE quota_bytes >= ({marker} IS NOT NULL) ORDER BY user_id");
+        for (name, quota) in self.rows::<(String, u64)>("users", &query)? {
+            if self.user(&name).is_none_or(|user| user.quota.is_none()) {
+                self.change(&format!("user {name}"), client.set_quota(&name, Some(ByteCount::new(quota))))?;
+            }
+        }
+        let query = "SELECT name, quota_bytes, audit_reads FROM bucket_details JOIN buckets USING (bucket_id)
+            WHERE quota_bytes IS NOT NULL OR audit_reads ORDER BY bucket_id";
+        for (name, quota, audit_reads) in self.rows::<(String, Option<u64>, bool)>("bucket_details", query)? {
+            let quota = self.bucket(&name).and_then(|found| found.quota).or(quota.map(ByteCount::new));
+            self.update_bucket(&name, |change| {
+                (change.quota, change.audit_reads) = (Some(quota), audit_reads.then_some(true))
+            })?;
+        }
+        if !self.rows::<bool>("access_keys", "SELECT 1 FROM access_keys ORDER BY key_id")?.is_empty() {
+            self.report.console.warn("access keys are not carried over; create new ones with `dbfs key create`");
+        }
+        let query = "SELECT name, clusters FROM bucket_policies JOIN buckets USING (bucket_id) WHERE clusters > 1 ORDER BY bucket_id";
+        for (name, clusters) in self.rows::<(String, u32)>("bucket_policies", query)? {
+            let command = format!("dbfs bucket set {name} --clusters {clusters}");
+            self.report
+                .console
+                .warn(&format!("bucket {name} had copies in several clusters; restore them with `{command}`"));
+        }
+        self.share()
+    }
+
+    fn share(&self) -> Result<(), Failure> {
+        let client = &self.target.client;
+        for group in self.rows::<String>("user_groups", "SELECT name FROM user_groups ORDER BY group_id")? {
+            self.change(&format!("group {group}"), client.create_group(&group))?;
+        }
+        let query =
+            "SELECT g.name, u.name FROM group_members JOIN user_groups g USING (group_id) JOIN users u USING (user_id)
+            ORDER BY user_id";
+        for (group, user) in self.rows::<(String, String)>("group_members", query)? {
+            self.change(&format!("group {group}"), client.change_members(&group, &[user], &[]))?;
+        }
+        let to_user: fn(String) -> Grantee = Grantee::User;
+        for (grantees, grantee) in [("users ON user_id", to_user), ("user_groups ON group_id", Grantee::Group)] {
+            let query = format!(
+                "SELECT rtrim(prefix, '/'), name, rights FROM grants JOIN {grantees} = grantee ORDER BY prefix"
+            );
+            for (path, name, rights) in self.rows::<(String, String, Rights)>("grants", &query)? {
+                let subject = format!("grant on {path}");
+                self.change(&subject, client.change_grant(&path.parse()?, &grantee(name), rights, Rights::NONE))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn user(&self, name: &str) -> Option<&User> {
+        self.users.iter().find(|user| user.name == name)
+    }
+
+    fn bucket(&self, name: &str) -> Option<&BucketDetails> {
+        self.buckets.iter().find(|details| details.bucket.name == name)
+    }
+
+    /// Runs `query` if the source has `table`, and reports unreadable rows.
+    fn rows<R: FromRow>(&self, table: &str, query: &str) -> Result<Vec<R>, Failure> {
+        let (rows, is_complete) = self.names.readable_rows(query, ());
+        if !is_complete && self.names.has_table(table) {
+            self.report.lose(&format!("table {table}"), damaged("some rows are unreadable"))?;
+        }
+        Ok(rows)
+    }
+
+    fn update_bucket(&self, name: &str, fill: impl FnOnce(&mut BucketChange)) -> Result<(), Failure> {
+        let mut change = BucketChange::default();
+        fill(&mut change);
+        self.change(&format!("bucket {name}"), self.target.client.update_bucket(name, change))
+    }
+
+    /// Sends a request unless this is a dry run, and reports a refusal.
+    fn change<T>(&self, subject: &str, request: impl Future<Output = Result<T, client::Error>>) -> Result<(), Failure> {
+        self.report.check_interrupt()?;
+        match (!self.report.is_dry_run).then(|| self.target.wait(request)) {
+            Some(Err(failure)) if failure.code != ErrorCode::GroupExists => self.report.lose(subject, failure),
+            _ => Ok(()),
+        }
+    }
+}

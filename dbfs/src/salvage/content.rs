@@ -1,0 +1,180 @@
+//! Assembles a file from the replicas of its chunks, taking each block from any replica in which it is intact.
+//!
+//! Invariant (P3): a [`Reader`] reports the end of the file only if all its bytes match the file's digest.
+//!
+//! No manifest is used. If the attempts of a chunk differ, for example because the source grew during the upload, the
+//! file's digest identifies the right one.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use chunkstore::offline::SegmentFile;
+use cli::output::failure::Failure;
+use common::digest::combine;
+use common::ids::Digest;
+use common::shutdown::Shutdown;
+use common::units::BLOCK_BYTES;
+
+use super::chunks::Replica;
+use super::report::damaged;
+
+/// How many combinations of differing attempts are considered, and how many of those are read.
+const COMBINATIONS_MAX: usize = 4096;
+const TRIALS_MAX: usize = 8;
+
+/// Everything that was found of a file.
+pub(super) struct Content {
+    pub(super) size: u64,
+    pub(super) digest: Digest,
+    pub(super) inline: Option<Vec<u8>>,
+    pub(super) replicas: Vec<Replica>,
+}
+
+/// Replicas that were written with the same bytes.
+#[derive(Clone)]
+struct Chunk {
+    length: u64,
+    /// `None` if no trailer is intact. The length is then an upper bound, and blocks have no checksums.
+    digest: Option<Digest>,
+    replicas: Vec<Replica>,
+}
+
+/// Returns the different contents that were written for each chunk index, those with a digest first.
+fn variants(replicas: &[Replica]) -> BTreeMap<u32, Vec<Chunk>> {
+    let mut all: BTreeMap<u32, Vec<Chunk>> = BTreeMap::new();
+    let (complete, others): (Vec<_>, Vec<_>) = replicas.iter().partition(|replica| replica.record.digest.is_some());
+    for replica in complete.into_iter().chain(others) {
+        let record = &replica.record;
+        let known = all.entry(record.index).or_default();
+        let same = known.iter_mut().filter(|chunk| chunk.digest.is_some()).find(|chunk| match record.digest {
+            Some(_) => chunk.digest == record.digest,
+            None => chunk.replicas.iter().any(|other| other.record.attempt == record.attempt),
+        });
+        match same {
+            Some(chunk) => chunk.replicas.push(replica.clone()),
+            None => known.push(Chunk { length: record.length, digest: record.digest, replicas: vec![replica.clone()] }),
+        }
+    }
+    all
+}
+
+impl Content {
+    /// Describes a file of which no metadata is left. Its block checksums verify it, provided that the last chunk is
+    /// short: after a chunk of full length, further chunks may be missing.
+    pub(super) fn from_records(replicas: Vec<Replica>, shutdown: &Shutdown) -> Result<Self, Failure> {
+        let unverifiable = || damaged("its metadata is lost, and its chunks do not show that it is complete");
+        let mut chunks = VecDeque::new();
+        for (expected, (index, mut found)) in (0..).zip(variants(&replicas)) {
+            found.retain(|chunk| chunk.digest.is_some());
+            chunks.push_back(found.pop().filter(|_| index == expected && found.is_empty()).ok_or_else(unverifiable)?);
+        }
+        let (first, last) = chunks.front().zip(chunks.back()).ok_or_else(unverifiable)?;
+        if last.length.is_power_of_two() && last.length >= first.length.max(BLOCK_BYTES as u64) {
+            return Err(unverifiable());
+        }
+        let size = chunks.iter().map(|chunk| chunk.length).sum();
+        let digest = Reader { chunks, shutdown: shutdown.clone(), ..Reader::default() }.verify()?;
+        Ok(Self { size, digest, inline: None, replicas })
+    }
+
+    pub(super) fn open(&self, shutdown: &Shutdown) -> Result<Reader, Failure> {
+        let reader =
+            |chunks| Reader { chunks, expected: Some(self.digest), shutdown: shutdown.clone(), ..Reader::default() };
+        if self.inline.is_some() {
+            return Ok(Reader { inline: self.inline.clone(), ..reader(VecDeque::new()) });
+        }
+        let variants = variants(&self.replicas);
+        let count = variants.values().map(Vec::len).fold(1, usize::saturating_mul).min(COMBINATIONS_MAX);
+        let mut candidates =
+            (0..count).filter_map(|number| self.combination(&variants, number).ok()).take(TRIALS_MAX).peekable();
+        while let Some(chunks) = candidates.next() {
+            if candidates.peek().is_none() || reader(chunks.clone()).verify().is_ok() {
+                return Ok(reader(chunks));
+            }
+        }
+        self.combination(&variants, 0).map(reader)
+    }
+
+    /// Chooses one variant of each chunk, by the digits of `number`. Fails if they cannot be the file.
+    fn combination(&self, variants: &BTreeMap<u32, Vec<Chunk>>, mut number: usize) -> Result<VecDeque<Chunk>, Failure> {
+        let (mut chunks, mut left, mut index) = (VecDeque::new(), self.size, 0);
+        while left > 0 {
+            let missing = || damaged(format!("chunk {index} is on none of the disks"));
+            let choices = variants.get(&index).ok_or_else(missing)?;
+            let mut chunk = choices.get(number % choices.len()).ok_or_else(missing)?.clone();
+            chunk.length = chunk.length.min(left);
+            (number, left, index) = (number / choices.len(), left - chunk.length, index + 1);
+            chunks.push_back(chunk);
+        }
+        let digests: Option<Vec<Digest>> = chunks.iter().map(|chunk| chunk.digest).collect();
+        match digests.as_deref().and_then(combine) {
+            Some(digest) if digest != self.digest => Err(damaged("its chunks do not match its digest")),
+            _ => Ok(chunks),
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Reader {
+    inline: Option<Vec<u8>>,
+    /// The chunks that are not completely read yet.
+    chunks: VecDeque<Chunk>,
+    /// The open segments of the first of `chunks`, and its next block.
+    files: Vec<(SegmentFile, Replica)>,
+    block: u32,
+    hasher: Box<blake3::Hasher>,
+    expected: Option<Digest>,
+    shutdown: Shutdown,
+}
+
+impl Reader {
+    /// Returns the next bytes, or `None` at the end of a verified file.
+    pub(super) fn read(&mut self) -> Result<Option<Vec<u8>>, Failure> {
+        if self.shutdown.is_triggered() {
+            return Err(Failure::interrupted());
+        }
+        let bytes = if self.inline.is_some() { self.inline.take() } else { self.read_block()? };
+        if let Some(bytes) = &bytes {
+            self.hasher.update(bytes);
+        } else if self.expected.is_some_and(|expected| expected != self.digest()) {
+            return Err(damaged("its content does not match its digest"));
+        }
+        Ok(bytes)
+    }
+
+    /// Reads the whole file and returns its digest.
+    pub(super) fn verify(mut self) -> Result<Digest, Failure> {
+        while self.read()?.is_some() {}
+        Ok(self.digest())
+    }
+
+    fn digest(&self) -> Digest {
+        Digest::new(self.hasher.finalize().into())
+    }
+
+    fn read_block(&mut self) -> Result<Option<Vec<u8>>, Failure> {
+        let (Some(chunk), block) = (self.chunks.front(), self.block) else {
+            return Ok(None);
+        };
+        if block == 0 {
+            let open = |replica: &Replica| Some((SegmentFile::open(&replica.segment).ok()?, replica.clone()));
+            self.files = chunk.replicas.iter().filter_map(open).collect();
+        }
+        let left = chunk.length as usize - block as usize * BLOCK_BYTES;
+        let is_intact = |bytes: &Vec<u8>| {
+            chunk.digest.is_none()
+                || self.files.iter().any(|(file, replica)| file.confirms_block(&replica.record, block, bytes))
+        };
+        let mut copies = self
+            .files
+            .iter()
+            .filter_map(|(file, replica)| file.read_block(&replica.record, block, left.min(BLOCK_BYTES)));
+        let lost = || damaged(format!("the block at byte {} is damaged in every copy", self.hasher.count()));
+        let bytes = copies.find(is_intact).ok_or_else(lost)?;
+        self.block += 1;
+        if left <= BLOCK_BYTES {
+            self.chunks.pop_front();
+            self.block = 0;
+        }
+        Ok(Some(bytes))
+    }
+}

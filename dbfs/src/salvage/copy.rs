@@ -1,0 +1,95 @@
+//! Copies the entries of a walk to the target, several at a time.
+
+use std::sync::OnceLock;
+use std::sync::mpsc::sync_channel;
+
+use cli::output::failure::Failure;
+use common::path::{self, RemotePath};
+use parking_lot::Mutex;
+use proto::error::ErrorCode;
+
+use super::directory::LocalDirectory;
+use super::installation::Installation;
+use super::report::{Outcome, Report};
+use super::tree::{Entry, Visit};
+
+const WORKERS_MAX: usize = 16;
+
+pub(super) enum Target {
+    Directory(LocalDirectory),
+    Installation(Installation),
+}
+
+/// Maps a path of the source to its path in the target.
+type Place<'a> = &'a (dyn Fn(&RemotePath) -> Result<RemotePath, path::Error> + Sync);
+
+#[derive(Clone, Copy)]
+pub(super) struct Copier<'a> {
+    pub(super) target: &'a Target,
+    pub(super) report: &'a Report,
+}
+
+impl Copier<'_> {
+    /// Copies the entries that `walk` visits, and reports each. Fails only if the salvage cannot continue.
+    pub(super) fn copy(
+        self,
+        place: Place<'_>,
+        walk: impl FnOnce(Visit<'_>) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let (sender, receiver) = sync_channel::<Entry>(WORKERS_MAX);
+        let (receiver, fatal) = (Mutex::new(receiver), OnceLock::new());
+        let check = || fatal.get().cloned().map_or_else(|| self.report.check_interrupt(), Err);
+        let work = || {
+            for entry in std::iter::from_fn(|| receiver.lock().recv().ok()).filter(|_| check().is_ok()) {
+                let copied = self.copy_entry(&entry, place);
+                if let Err(failure) =
+                    copied.or_else(|failure| self.report.lose_entry(entry.path.as_str(), entry.is_trash, failure))
+                {
+                    fatal.get_or_init(|| failure);
+                }
+            }
+        };
+        std::thread::scope(|scope| {
+            let mut workers = Vec::new();
+            walk(&mut move |entry| {
+                if workers.len() < WORKERS_MAX {
+                    workers.push(scope.spawn(work));
+                }
+                sender.send(entry).expect("the receiver outlives the walk");
+                check()
+            })
+        })?;
+        check()
+    }
+
+    fn copy_entry(self, entry: &Entry, place: Place<'_>) -> Result<(), Failure> {
+        let to = place(&entry.path)?;
+        let Some(content) = &entry.content else {
+            return match self.target {
+                _ if self.report.is_dry_run => Ok(()),
+                Target::Directory(directory) => directory.make_directory(&to, entry),
+                Target::Installation(installation) => installation.make_directory(&to, entry),
+            };
+        };
+        let is_same = match self.target {
+            Target::Directory(directory) => directory.compare(&to, content)?,
+            Target::Installation(installation) => {
+                installation.stat(&to)?.map(|found| found.digest() == Some(content.digest))
+            }
+        };
+        let outcome = match is_same {
+            Some(true) => Outcome::Present,
+            Some(false) => return Err(Failure::of(ErrorCode::Exists, "the target has other content at this path")),
+            None => {
+                let reader = content.open(&self.report.shutdown)?;
+                match self.target {
+                    _ if self.report.is_dry_run => reader.verify().map(drop),
+                    Target::Directory(directory) => directory.write(&to, entry, reader),
+                    Target::Installation(installation) => installation.upload(&to, entry, content.size, reader),
+                }?;
+                Outcome::Salvaged
+            }
+        };
+        self.report.add_file(entry.path.as_str(), entry.is_trash, content.size, outcome)
+    }
+}

@@ -1,0 +1,135 @@
+//! `dbfs salvage`: copies the files out of the data directories of a stopped installation.
+//!
+//! Invariants:
+//! - The source directories are only read. Databases are opened as copies in a temporary directory.
+//! - A file appears in the target only when it is complete and verified (P3).
+//! - No file in the target is replaced, so a second run completes the first.
+//!
+//! Paths and digests come from the supernodes' tables, and content from the self-describing records in the segments.
+//! The clusters' tables are needed only for files that have lost their names. The work is synchronous, on its own
+//! threads.
+
+mod sources;
+
+mod names;
+pub(crate) mod pre_release;
+
+mod chunks;
+mod content;
+mod tree;
+mod unnamed;
+
+mod copy;
+mod directory;
+mod installation;
+
+mod accounts;
+mod trash;
+
+mod report;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use cli::context::Context;
+use cli::output::failure::Failure;
+use cli::output::progress::ProgressDisplay;
+use client::profile::is_profile_name;
+use common::path::RemotePath;
+
+use accounts::Accounts;
+use chunks::ChunkIndex;
+use copy::{Copier, Target};
+use directory::LocalDirectory;
+use installation::Installation;
+use report::Report;
+use sources::Sources;
+use tree::Tree;
+
+/// Copies the files out of a stopped installation's data directories, without a quorum.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "\
+The data directories are not changed, and no file in the target is replaced. Files that cannot be verified are listed, \
+and the command then exits with status 9.
+
+Examples:
+  dbfs salvage /var/lib/dbfs /mnt/disk1 --to rescued   write rescued/BUCKET/PATH
+  dbfs salvage old-data --to local:/                   copy files, trash and users into the profile 'local'")]
+pub(crate) struct Args {
+    /// Directories to search for the data of supernodes, nodes and disks
+    #[arg(required = true, value_name = "DIR")]
+    directories: Vec<PathBuf>,
+    /// A local directory, or a running installation: PROFILE:/, or / for the current profile
+    #[arg(long, value_name = "TARGET")]
+    to: PathBuf,
+    /// Also write the trash to a local TARGET, as .trash/ID/BUCKET/PATH. An installation always receives the trash
+    #[arg(long)]
+    trash: bool,
+    /// Verify all files and list those that cannot be salvaged, but write nothing
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    context.console.only_reports();
+    let sources = Sources::find(&args.directories, &context.console)?;
+    let target = open_target(context, &args.to, &sources).await?;
+    let report = Arc::new(Report::new(context, args.dry_run));
+    let (shown, filled) = (Arc::clone(&report), Arc::clone(&report));
+    let display = ProgressDisplay::start(&context.console, &context.seams.clock, move || shown.progress());
+    let work = tokio::task::spawn_blocking(move || salvage(&sources, &target, &filled, args.trash));
+    work.await.map_err(client::Error::of_task)??;
+    drop(display);
+    report.finish()
+}
+
+async fn open_target(context: &Context, to: &Path, sources: &Sources) -> Result<Target, Failure> {
+    let text = to.to_string_lossy();
+    let profile = match text.split_once(':').filter(|(name, _)| is_profile_name(name)) {
+        Some((name, "" | "/")) => Some(name),
+        Some((name, path)) if path.starts_with('/') => {
+            return Err(Failure::usage("files keep their paths, so the target must be a whole installation")
+                .hint(format!("use --to {name}:/")));
+        }
+        _ if text == "/" => None,
+        _ => return LocalDirectory::new(to, &sources.roots).map(Target::Directory),
+    };
+    Installation::connect(context, profile).await.map(Target::Installation)
+}
+
+fn salvage(sources: &Sources, target: &Target, report: &Report, with_trash: bool) -> Result<(), Failure> {
+    let scratch = sources::Scratch::new()?;
+    let names = names::load(sources, &scratch, report)?;
+    let index = ChunkIndex::build(&sources.segments, &scratch, report)?;
+    let mut tree = Tree::new(&names, &index, report);
+    let copier = Copier { target, report };
+    report.begin_copying(tree.total_bytes());
+    match target {
+        Target::Directory(directory) => {
+            if !report.is_dry_run {
+                directory.create()?;
+            }
+            copier.copy(&|path| Ok(path.clone()), |send| tree.walk_buckets(send))?;
+            let items = tree.trash()?;
+            if !with_trash && !items.is_empty() {
+                report.console.note("the trash is not written; --trash includes it");
+            }
+            for item in items.iter().filter(|_| with_trash) {
+                let place = |path: &RemotePath| format!("/.trash/{}{path}", item.id).parse();
+                copier.copy(&place, |send| tree.walk_trash(item, send))?;
+            }
+            copier.copy(&|path| Ok(path.clone()), |send| unnamed::walk(&mut tree, sources, &scratch, send))?;
+            if report.is_dry_run { Ok(()) } else { directory.sync() }
+        }
+        Target::Installation(installation) => {
+            let accounts = Accounts::read(&names, installation, report)?;
+            accounts.create()?;
+            // The trash comes first, because each item must briefly occupy its original path.
+            trash::carry_over(&mut tree, installation, copier)?;
+            copier.copy(&|path| Ok(path.clone()), |send| tree.walk_buckets(send))?;
+            let place = |path: &RemotePath| format!("/{}{path}", installation.user).parse();
+            copier.copy(&place, |send| unnamed::walk(&mut tree, sources, &scratch, send))?;
+            accounts.finish()
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Data of the pre-release build 3a557ae: servers refuse it before they change anything, and salvage converts a copy.
+
+use std::path::{Path, PathBuf};
+
+use chunkstore::offline::has_first_format;
+use cli::output::failure::Failure;
+use consensus::copied::StateCopy;
+use proto::error::ErrorCode;
+use rusqlite::Connection;
+use serde_json::Value;
+
+use super::sources::{Scratch, is_state};
+
+/// The format of that build's Raft state tables.
+pub(super) const STATE_FORMAT: u32 = 1;
+
+pub(super) fn convert(tables: &mut Connection) -> rusqlite::Result<()> {
+    let tx = tables.transaction()?;
+    tx.execute_batch(include_str!("pre_release.sql"))?;
+    tx.commit()
+}
+
+/// Fails if the directory of `dbfs up` holds pre-release data.
+pub(crate) fn check_installation(home: &Path) -> Result<(), Failure> {
+    if entries(home)
+        .any(|process| has_first_format(&process.join("data/chunks")) || is_pre_release(&process.join("data")))
+    {
+        Err(refusal(home))
+    } else {
+        Ok(())
+    }
+}
+
+/// Fails if a server's `data_dir` holds pre-release data.
+pub(crate) fn check_data_dir(data: &Path) -> Result<(), Failure> {
+    if is_pre_release(data) { Err(refusal(data)) } else { Ok(()) }
+}
+
+/// Like [`check_data_dir`], for a configuration that this build rejects, because it may have keys of the old build.
+pub(crate) fn check_config(file: &Path) -> Result<(), Failure> {
+    let config: Value = common::config::load(file).unwrap_or_default();
+    let keys = ["/supernode/data_dir", "/chunkserver/data_dir"];
+    let paths = keys.iter().filter_map(|key| config.pointer(key)?.as_str()).filter(|path| !path.is_empty());
+    paths.map(Path::new).try_for_each(check_data_dir)
+}
+
+fn is_pre_release(data: &Path) -> bool {
+    has_old_state(data) || has_old_state(&data.join("group"))
+}
+
+fn has_old_state(member: &Path) -> bool {
+    let format = |state: &Path| {
+        let scratch = Scratch::new().ok()?;
+        StateCopy::open(state, &scratch.new_path()).ok().map(|copy| copy.position.format)
+    };
+    // Only later builds write `key.pem`, so a normal start copies nothing.
+    !member.join("key.pem").exists()
+        && entries(member).any(|path| is_state(&path) && format(&path) == Some(STATE_FORMAT))
+}
+
+fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> {
+    std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+fn refusal(path: &Path) -> Failure {
+    let message = format!(
+        "{} holds data of a pre-release build, which only `dbfs salvage` can read; nothing was changed",
+        path.display()
+    );
+    Failure::of(ErrorCode::DataDir, message).hint(
+        "start a new installation in other directories, then run `dbfs salvage DIR... --to PROFILE:/` on the old ones",
+    )
+}

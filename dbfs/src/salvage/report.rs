@@ -1,0 +1,117 @@
+//! Prints the outcome of each file, the progress and the totals.
+
+use cli::context::Context;
+use cli::output::console::Console;
+use cli::output::failure::{Exit, Failure};
+use cli::output::human;
+use cli::output::progress::Reading;
+use common::shutdown::Shutdown;
+use common::units::ByteCount;
+use parking_lot::Mutex;
+use proto::error::ErrorCode;
+use serde::Serialize;
+use serde_json::json;
+
+/// The failure for data that is missing or cannot be verified.
+pub(super) fn damaged(reason: impl Into<String>) -> Failure {
+    Failure::new(Exit::Integrity, ErrorCode::Damaged, reason)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Outcome {
+    Salvaged,
+    /// The target already had the file.
+    Present,
+    Failed,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Totals {
+    files: u64,
+    bytes: u64,
+    present: u64,
+    failed: u64,
+}
+
+pub(super) struct Report {
+    pub(super) console: Console,
+    pub(super) shutdown: Shutdown,
+    pub(super) is_dry_run: bool,
+    totals: Mutex<Totals>,
+    stage: Mutex<Reading>,
+}
+
+impl Report {
+    pub(super) fn new(context: &Context, is_dry_run: bool) -> Self {
+        let stage = Mutex::new(Reading { name: "reading the metadata".to_owned(), ..Reading::default() });
+        let (console, shutdown) = (context.console.clone(), context.shutdown.clone());
+        Self { console, shutdown, is_dry_run, totals: Mutex::default(), stage }
+    }
+
+    pub(super) fn check_interrupt(&self) -> Result<(), Failure> {
+        if self.shutdown.is_triggered() { Err(Failure::interrupted()) } else { Ok(()) }
+    }
+
+    pub(super) fn show(&self, stage: String) {
+        self.stage.lock().name = stage;
+    }
+
+    pub(super) fn begin_copying(&self, total: Option<u64>) {
+        *self.stage.lock() = Reading { name: "salvaging".to_owned(), done: Some(0), total };
+    }
+
+    pub(super) fn progress(&self) -> Reading {
+        let stage = self.stage.lock().clone();
+        Reading { done: stage.done.map(|_| self.totals.lock().bytes), ..stage }
+    }
+
+    pub(super) fn add_file(&self, path: &str, is_trash: bool, size: u64, outcome: Outcome) -> Result<(), Failure> {
+        let mut totals = self.totals.lock();
+        totals.files += 1;
+        totals.bytes += size;
+        totals.present += u64::from(outcome == Outcome::Present);
+        drop(totals);
+        if !self.console.is_json() {
+            return Ok(());
+        }
+        self.console.object(&json!({"path": path, "trash": is_trash, "outcome": outcome, "size": size}))
+    }
+
+    /// Lists `subject` as not salvaged. Returns the failure instead if it would affect all remaining files too.
+    pub(super) fn lose(&self, subject: &str, failure: Failure) -> Result<(), Failure> {
+        self.lose_entry(subject, false, failure)
+    }
+
+    pub(super) fn lose_entry(&self, path: &str, is_trash: bool, failure: Failure) -> Result<(), Failure> {
+        let is_fatal = match failure.exit {
+            Exit::Interrupted | Exit::Unavailable => true,
+            Exit::Full => !matches!(failure.code, ErrorCode::Quota | ErrorCode::TooManyEntries),
+            Exit::Denied => failure.code != ErrorCode::LocalFile,
+            _ => false,
+        };
+        if is_fatal {
+            return Err(failure);
+        }
+        self.totals.lock().failed += 1;
+        let (code, reason) = (failure.code.to_string(), failure.message);
+        let item = json!({"path": path, "trash": is_trash, "outcome": Outcome::Failed, "code": code, "reason": reason});
+        let place = if is_trash { " (in the trash)" } else { "" };
+        self.console.item(&item, || format!("not salvaged: {}{place}: {reason}", self.console.name_out(path)))
+    }
+
+    pub(super) fn finish(&self) -> Result<(), Failure> {
+        let Totals { files, bytes, present, failed } = *self.totals.lock();
+        let totals = json!({"files": files, "bytes": bytes, "present": present, "failed": failed});
+        self.console.item(&json!({"totals": totals, "dry_run": self.is_dry_run}), || {
+            let verb = if self.is_dry_run { "would salvage" } else { "salvaged" };
+            let earlier = if present > 0 { format!(" ({present} already in the target)") } else { String::new() };
+            format!("{verb} {}, {}{earlier}", human::count(files, "file"), ByteCount::new(bytes))
+        })?;
+        if failed == 0 {
+            return Ok(());
+        }
+        Err(Failure::of(ErrorCode::Partial, format!("{} could not be salvaged", human::count(failed, "item")))
+            .hint("if you have more data directories or disks, run the command again with all of them"))
+    }
+}

@@ -1,0 +1,104 @@
+//! Recreates the trash in a running installation: each item is uploaded to a staging directory, moved to its original
+//! path and deleted.
+//!
+//! Invariant (P6): only the uploaded item is deleted. The move fails if the path is taken, and the item is then deleted
+//! from the staging directory instead. That directory's metadata records the progress, for a run after a crash.
+
+use std::collections::BTreeMap;
+
+use cli::output::failure::{Exit, Failure};
+use client::names::{DeleteOptions, Entry};
+use common::path::RemotePath;
+use common::units::ByteCount;
+
+use super::copy::Copier;
+use super::installation::Installation;
+use super::tree::{TrashItem, Tree};
+
+/// Metadata of a staging directory: the [`identify`] value of the completely uploaded item, and the number of its
+/// original parents that the move creates.
+const UPLOADED: &str = "uploaded";
+const NEW_PARENTS: &str = "new-parents";
+
+pub(super) fn carry_over(tree: &mut Tree<'_>, target: &Installation, copier: Copier<'_>) -> Result<(), Failure> {
+    // The trash shows no digests, so the items of an earlier run are recognized by path and size.
+    let mut present: BTreeMap<(String, Option<u64>), u64> = BTreeMap::new();
+    for item in target.wait(target.client.trash(&RemotePath::root()).all())? {
+        *present.entry((item.path.to_string(), item.size.map(ByteCount::get))).or_default() += 1;
+    }
+    for item in tree.trash()? {
+        copier.report.check_interrupt()?;
+        let directory: RemotePath =
+            format!("/{}/.dbfs-salvage-{}", item.path.bucket().unwrap_or_default(), item.id).parse()?;
+        let staged = directory.join(item.path.name().unwrap_or_default())?;
+        let is_present = [&staged, &item.path].iter().any(|path| {
+            let count = present.get_mut(&(path.to_string(), item.size)).filter(|count| **count > 0);
+            count.map(|count| *count -= 1).is_some()
+        });
+        let staging = Staging { target, item: &item, directory, staged };
+        if let Err(failure) = staging.run(tree, copier, is_present) {
+            copier.report.lose_entry(item.path.as_str(), true, failure)?;
+        }
+    }
+    Ok(())
+}
+
+struct Staging<'a> {
+    target: &'a Installation,
+    item: &'a TrashItem,
+    directory: RemotePath,
+    /// The item's path in `directory`.
+    staged: RemotePath,
+}
+
+impl Staging<'_> {
+    fn run(&self, tree: &mut Tree<'_>, copier: Copier<'_>, is_present: bool) -> Result<(), Failure> {
+        let Self { target, item, directory, staged } = self;
+        let mut progress = target.stat(directory)?.map(|found| found.metadata).unwrap_or_default();
+        if progress.is_empty() && !is_present {
+            let place = |path: &RemotePath| path.as_str().replacen(item.path.as_str(), staged.as_str(), 1).parse();
+            copier.copy(&place, |visit| tree.walk_trash(item, visit))?;
+            if let Some(uploaded) = target.stat(staged)?.filter(|_| !copier.report.is_dry_run) {
+                let new_parents = self.parents().take_while(|parent| matches!(target.stat(parent), Ok(None))).count();
+                progress.insert(UPLOADED.to_owned(), identify(&uploaded));
+                progress.insert(NEW_PARENTS.to_owned(), new_parents.to_string());
+                target.wait(target.client.make_directory(directory, progress.clone()))?;
+            }
+        }
+        let Some(uploaded) = progress.get(UPLOADED).filter(|_| !copier.report.is_dry_run) else {
+            return Ok(());
+        };
+        ignore_refusal(target.wait(target.client.rename(staged, &item.path, false)))?;
+        common::fail::point("salvage.moved");
+        for path in [&item.path, staged] {
+            if let Some(found) = target.stat(path)?.filter(|found| identify(found) == *uploaded) {
+                let options = DeleteOptions { recursive: true, permanent: false, if_version: found.version() };
+                target.wait(target.client.delete(path, options))?;
+            }
+        }
+        let new_parents = progress.get(NEW_PARENTS).and_then(|count| count.parse().ok()).unwrap_or(0);
+        for path in self.parents().take(new_parents).chain([directory.clone()]) {
+            if target.stat(&path)?.is_some_and(|found| !found.is_file()) {
+                ignore_refusal(target.wait(target.client.delete(&path, DeleteOptions::default())))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn parents(&self) -> impl Iterator<Item = RemotePath> {
+        std::iter::successors(self.item.path.parent(), RemotePath::parent)
+    }
+}
+
+/// A value that a move preserves: the version of a file, or the creation time of a directory.
+fn identify(entry: &Entry) -> String {
+    entry.version().map_or_else(|| format!("created {}", entry.modified.as_millis()), |id| format!("version {id}"))
+}
+
+/// Ignores that a path is missing, taken or not empty.
+fn ignore_refusal<T>(result: Result<T, Failure>) -> Result<(), Failure> {
+    match result {
+        Err(failure) if !matches!(failure.exit, Exit::NotFound | Exit::Conflict | Exit::Usage) => Err(failure),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,93 @@
+//! Finds the files that no path leads to, because the names tables are missing, damaged or out of date.
+//!
+//! They go to `/lost+found`, under the path in their chunks' headers. They do not go to that path itself, because they
+//! may have been renamed, replaced or deleted after the upload.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cli::output::failure::Failure;
+use common::ids::{Digest, VersionId};
+use common::lifecycle::Version as State;
+use common::path::RemotePath;
+use consensus::copied::StateCopy;
+use service::row::{self, sql};
+
+use super::chunks::Replica;
+use super::content::Content;
+use super::sources::{Scratch, Sources};
+use super::tree::{Entry, Tree, Visit};
+
+pub(super) fn walk(tree: &mut Tree<'_>, sources: &Sources, scratch: &Scratch, visit: Visit<'_>) -> Result<(), Failure> {
+    let (names, report) = (tree.names, tree.report);
+    if names.is_intact && names.is_current {
+        return Ok(());
+    }
+    let mut paths = Paths::default();
+    let mut unknown: BTreeSet<VersionId> = tree.index.versions()?.into_iter().collect();
+    let (known, _) = names.readable_rows("SELECT version_id FROM versions ORDER BY version_id", ());
+    for id in known.into_iter().rev() {
+        for stored_as in tree.stored_as(id) {
+            unknown.remove(&stored_as);
+        }
+        if !names.is_intact && !tree.reached.contains(&id) {
+            tree.visit_file(id, paths.choose(id, &tree.index.replicas(id)?)?, false, visit)?;
+        }
+    }
+    let released: Vec<VersionId> = row::all(names.tables(), "SELECT version_id FROM outbox", []).unwrap_or_default();
+    for id in released.iter().chain(&tree.reached) {
+        unknown.remove(id);
+    }
+
+    let mut clusters = Vec::new();
+    for path in sources.states.iter().filter(|_| !unknown.is_empty()) {
+        let state = scratch.copy(path, StateCopy::open, &report.console)?;
+        clusters.extend(state.filter(|state| state.tables.table_exists(None, "manifest").unwrap_or(false)));
+    }
+    let has_names = names.is_intact && names.state.applied().is_some();
+    for id in unknown.into_iter().rev() {
+        let query = "SELECT state, size, digest FROM versions WHERE version = ?1";
+        let rows =
+            clusters.iter().filter_map(|copy| row::one::<(State, u64, Digest)>(&copy.tables, query, [sql(id)]).ok());
+        // The codes of states rise during a version's life, so the highest comes from the most recent member.
+        let sealed = rows.max_by_key(|(state, ..)| state.code());
+        // If neither the names nor a cluster know the version, its upload did not finish.
+        if sealed.map_or(has_names, |(state, ..)| !state.holds_chunks()) {
+            continue;
+        }
+        let replicas = tree.index.replicas(id)?;
+        let path = paths.choose(id, &replicas)?;
+        let content = match sealed {
+            Some((_, size, digest)) => Ok(Content { size, digest, inline: None, replicas }),
+            None => Content::from_records(replicas, &report.shutdown),
+        };
+        match content.map(Some) {
+            Ok(content) => {
+                visit(Entry { path, metadata: BTreeMap::new(), content, modified_millis: None, is_trash: false })?
+            }
+            Err(failure) => report.lose(path.as_str(), failure)?,
+        }
+    }
+    Ok(())
+}
+
+/// The paths that were assigned so far.
+#[derive(Default)]
+struct Paths(BTreeSet<String>);
+
+impl Paths {
+    fn choose(&mut self, id: VersionId, replicas: &[Replica]) -> Result<RemotePath, Failure> {
+        let hint = replicas.iter().map(|replica| &replica.record.path_hint).find(|hint| hint.starts_with('/'));
+        let hinted =
+            hint.into_iter().flat_map(|hint| [format!("/lost+found{hint}"), format!("/lost+found{hint}.~{id}~")]);
+        let free = hinted.filter_map(|text| text.parse().ok()).find(|path| self.is_free(path));
+        let path = free.map_or_else(|| format!("/lost+found/~{id}~").parse(), Ok)?;
+        self.0.insert(path.to_string());
+        Ok(path)
+    }
+
+    /// Whether no file is at, above or below `path`.
+    fn is_free(&self, path: &RemotePath) -> bool {
+        std::iter::successors(Some(path.clone()), RemotePath::parent).all(|above| !self.0.contains(above.as_str()))
+            && self.0.range(format!("{path}/")..format!("{path}0")).next().is_none()
+    }
+}

@@ -1,0 +1,104 @@
+//! Salvage into a running installation.
+
+use dbfs_tests::{Installation, Ran, Shape, until};
+use serde_json::{Value, json};
+
+use super::stopped::{Files, Stopped, files_in, lines, pre_release_files};
+use crate::upgrade::PASSWORD;
+
+const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 2 };
+
+fn salvage(target: &Installation, source: &Stopped, options: &[&str]) -> Ran {
+    target.run([&["salvage", source.path("data").to_str().unwrap(), "--to", "local:/"], options].concat())
+}
+
+/// Logs in as a user of a fixture, and runs a command.
+fn run_as(target: &Installation, user: &str, arguments: &[&str]) -> Ran {
+    let run = |arguments: &[&str]| {
+        let mut command = target.command();
+        command.env("XDG_CONFIG_HOME", target.scratch().join(user)).env("DBFS_PASSWORD", PASSWORD);
+        Ran::from(command.args(arguments).output().unwrap())
+    };
+    let (status, ca) = (target.status().unwrap(), target.data().join("ca/ca.pem"));
+    let address = status["names"]["leader_control"].as_str().unwrap();
+    let login = run(&["login", address, "--user", user, "--ca", ca.to_str().unwrap()]);
+    if login.code == 0 { run(arguments) } else { login }
+}
+
+fn fields(ran: Ran, names: &[&str]) -> Value {
+    let out = ran.ok().out;
+    let values = serde_json::Deserializer::from_str(&out).into_iter::<Value>().map(Result::unwrap);
+    values.map(|value| names.iter().map(|name| value[name].clone()).collect::<Value>()).collect()
+}
+
+fn download(target: &Installation) -> Files {
+    let copy = tempfile::tempdir().unwrap();
+    target.run(["download", "-r", "/admin", "/ann", &format!("{}/", copy.path().display())]).ok();
+    files_in(copy.path())
+}
+
+#[test]
+fn starting_on_pre_release_data_names_salvage() {
+    let stopped = Stopped::pre_release();
+    std::fs::write(stopped.path("new.yaml"), "supernode: {data_dir: data/supernode-3/data}").unwrap();
+    for command in [
+        "up --detach --data data",
+        "supernode --config data/supernode-1/config.yaml",
+        "supernode --config new.yaml",
+        "chunkserver --config data/alpha-1/config.yaml",
+    ] {
+        let ran = stopped.run(command);
+        assert!(ran.code == 2 && ran.err.contains("dbfs salvage"), "{command}: {}", ran.err);
+    }
+}
+
+#[test]
+fn pre_release_data_is_migrated_despite_a_crash() {
+    let (source, target) = (Stopped::pre_release(), Installation::start(SHAPE));
+    salvage(&target, &source, &["-n"]).ok();
+    assert_eq!(target.run(["list", "/admin"]).ok().out, "");
+    assert_eq!(fields(target.run(["user", "list", "--json"]), &["name"]), json!([["admin"]]));
+
+    let mut crashing = target.command();
+    crashing.env("DBFS_FAIL_POINTS", "salvage.moved=2").env("TMPDIR", target.scratch());
+    assert_eq!(crashing.args(["salvage", "--to", "/"]).arg(source.path("data")).output().unwrap().status.code(), None);
+    source.damage("large", [4_900_000; 2]);
+    assert_eq!(salvage(&target, &source, &[]).code, 9);
+    assert_eq!(target.run(["stat", "/admin/large"]).code, 3);
+    source.damage("large", [4_900_000; 2]);
+    salvage(&target, &source, &[]).ok();
+
+    let mut expected = pre_release_files();
+    assert_eq!(download(&target), expected);
+    assert_eq!(fields(target.run(["list", "/ann", "--json"]), &["path"]), json!([["/ann/report"]]));
+    assert_eq!(target.run(["stat", "/admin/after/packed", "--json"]).json()["metadata"], json!({"colour": "blue"}));
+    target.run(["stat", "/admin/hollow"]).ok();
+    let account = |user| fields(run_as(&target, user, &["user", "list", "--json"]), &["name", "role", "quota_bytes"]);
+    assert_eq!(account("ann"), json!([["ann", "user", 1 << 20]]));
+    assert_eq!(account("root")[3], json!(["root", "admin", null]));
+    assert_eq!(run_as(&target, "bob", &["whoami"]).code, 4);
+    assert_eq!(run_as(&target, "ann", &["salvage", source.path("data").to_str().unwrap(), "--to", "/"]).code, 4);
+
+    let trash = fields(target.run(["trash", "list", "/ann", "--json"]), &["path", "size"]);
+    assert_eq!(trash, json!([["/ann/old/sub", null], ["/ann/report", 300]]));
+    target.run(["trash", "restore", "/ann/old/sub"]).ok();
+    target.run(["trash", "empty", "--yes", "/ann"]).ok();
+    // The paths of both items are now taken, and their content must stay.
+    salvage(&target, &source, &[]).ok();
+    expected.extend([lines("ann/old/sub/deleted", "deleted", 200)]);
+    assert_eq!(download(&target), expected);
+}
+
+#[test]
+fn groups_and_grants_are_carried_over() {
+    let (source, target) = (Stopped::of("level-5.tar.gz"), Installation::start(SHAPE));
+    until("the supernodes to support sharing", || target.try_run(["bucket", "create", "ann"]));
+    assert_eq!(salvage(&target, &source, &[]).code, 6, "the bucket has another owner");
+    target.run(["bucket", "delete", "--yes", "ann"]).ok();
+    for _ in 0..2 {
+        assert!(salvage(&target, &source, &[]).ok().err.contains("access keys"));
+    }
+    assert_eq!(download(&target), source.salvage(0).0);
+    run_as(&target, "reader", &["stat", "/admin/kept/100"]).ok();
+    assert_eq!(run_as(&target, "reader", &["stat", "/admin/small/0"]).code, 3);
+}

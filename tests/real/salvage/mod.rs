@@ -1,0 +1,98 @@
+//! `dbfs salvage` reads every stored format, writes only verified files, and never changes its sources.
+
+mod damage;
+mod migration;
+mod stopped;
+
+use dbfs_tests::{Installation, Shape, until, write_generated};
+
+use crate::upgrade::{LENGTHS, MINIMAL, SMALL_BYTES, SMALL_FILES, released_fixtures};
+use stopped::{Files, Stopped, files_in, lines, pre_release_files};
+
+#[test]
+fn every_released_format_is_salvaged() {
+    for archive in released_fixtures() {
+        let name = archive.file_name().unwrap().to_str().unwrap();
+        let stopped = Stopped::of(name);
+        let digest = |length, seed| write_generated(&stopped.path("source"), length, seed);
+        let mut expected = Files::from(LENGTHS.map(|length| (format!("admin/kept/{length}"), digest(length, length))));
+        if name == "level-1.tar.gz" {
+            expected.insert("admin/kept/300000".to_owned(), digest(300_000, 300_000));
+        }
+        if !MINIMAL.contains(&name) {
+            expected
+                .extend((0..SMALL_FILES).map(|number| (format!("admin/small/{number}"), digest(SMALL_BYTES, number))));
+        }
+        assert_eq!(stopped.salvage(0).0, expected, "{name}");
+        stopped.remove(&["state-"]);
+        assert_eq!(stopped.salvage(0).0, expected, "{name}, from its logs alone");
+    }
+}
+
+#[test]
+fn second_run_completes_the_first_and_replaces_nothing() {
+    let stopped = Stopped::pre_release();
+    assert!(stopped.run("salvage -n data --to out").ok().out.starts_with("would salvage 4 files"));
+    assert!(!stopped.path("out").exists());
+    stopped.run("salvage data --to out").ok();
+    let mut expected = pre_release_files();
+    assert_eq!(files_in(&stopped.path("out")), expected);
+    assert!(stopped.path("out/admin/hollow").is_dir());
+
+    std::fs::remove_file(stopped.path("out/admin/large")).unwrap();
+    std::fs::write(stopped.path("out/admin/after/packed"), "mine\n".repeat(20)).unwrap();
+    let ran = stopped.run("salvage data --trash --to out");
+    assert!(ran.code == 9 && ran.out.contains("not salvaged: /admin/after/packed"), "{}", ran.out);
+    expected.extend([
+        lines("admin/after/packed", "mine", 100),
+        lines(".trash/1/ann/report", "draft", 300),
+        lines(".trash/2/ann/old/sub/deleted", "deleted", 200),
+    ]);
+    assert_eq!(files_in(&stopped.path("out")), expected);
+}
+
+#[test]
+fn bad_arguments_are_refused_before_anything_is_written() {
+    let (stopped, other) = (Stopped::pre_release(), Stopped::of("0.1.0.tar.gz"));
+    std::os::unix::fs::symlink("data/alpha-1", stopped.path("link")).unwrap();
+    std::os::unix::fs::symlink(other.path("data"), stopped.path("other")).unwrap();
+    for (arguments, code) in [
+        ("data missing --to out", 3),
+        ("data/ca --to out", 3),
+        ("data other --to out", 2),
+        ("data --to data/out", 2),
+        ("data --to out/../link/out", 2),
+        ("data --to other/admin.password", 2),
+        ("data --to local:/admin", 2),
+    ] {
+        let ran = stopped.run(&format!("salvage {arguments}"));
+        assert_eq!(ran.code, code, "{arguments}: {}", ran.err);
+        assert!(!stopped.path("out").exists(), "{arguments}");
+    }
+}
+
+#[test]
+fn killed_installation_is_salvaged_from_one_of_two_clusters() {
+    let settings = [("DBFS__SUPERNODE__LIMITS__CHUNK_BYTES", "1MiB")];
+    let mut installation = Installation::start_with(Shape { supernodes: 1, clusters: 2, nodes: 1 }, &settings);
+    let (data, source) = (installation.data(), installation.scratch().join("source"));
+    let (caller, scratch) = (installation.caller(), installation.scratch().to_owned());
+    let salvage = |cluster: &str| {
+        let (names, chunks) = (data.join("supernode-1"), data.join(cluster).join("data/chunks"));
+        caller.run(["salvage".into(), names, chunks, "--to".into(), scratch.join(cluster)])
+    };
+    assert_eq!(salvage("alpha-1").code, 6, "the installation still runs");
+    until("the bucket to be replicated", || {
+        installation.try_run(["bucket", "set", "admin", "--clusters", "2", "--cluster-ack", "sync"])
+    });
+    let expected = Files::from([2 << 20, (3 << 20) + 5, 20_000].map(|length| {
+        let digest = write_generated(&source, length, length);
+        installation.run(["upload", source.to_str().unwrap(), &format!("/admin/{length}")]).ok();
+        (format!("admin/{length}"), digest)
+    }));
+    installation.kill_all();
+    for node in ["alpha-1", "beta-1"] {
+        salvage(node).ok();
+        assert_eq!(files_in(&scratch.join(node)), expected, "{node}");
+    }
+}

@@ -1,0 +1,106 @@
+//! An unpacked fixture, and ways to damage and salvage it.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use dbfs_tests::{Ran, dbfs_binary, digest_of};
+use tempfile::TempDir;
+use walkdir::WalkDir;
+
+use crate::upgrade::{PRE_RELEASE, fixtures, unpack};
+
+/// Digests by relative path.
+pub(super) type Files = BTreeMap<String, String>;
+
+pub(super) fn files_in(directory: &Path) -> Files {
+    let files = WalkDir::new(directory).into_iter().flatten().filter(|entry| entry.file_type().is_file());
+    files
+        .map(|file| (file.path().strip_prefix(directory).unwrap().display().to_string(), digest_of(file.path())))
+        .collect()
+}
+
+/// The path and the digest of a file of `write_pre_release.sh`.
+pub(super) fn lines(path: &str, word: &str, bytes: usize) -> (String, String) {
+    let text = format!("{word}\n").repeat(bytes / word.len() + 1);
+    (path.to_owned(), blake3::hash(&text.as_bytes()[..bytes]).to_string())
+}
+
+pub(super) fn pre_release_files() -> Files {
+    Files::from([
+        lines("admin/empty", "empty", 0),
+        lines("admin/large", "large", 5_000_000),
+        lines("admin/after/packed", "packed", 100),
+        lines("ann/report", "report", 70_000),
+    ])
+}
+
+/// A working directory with the installation in `data`.
+pub(super) struct Stopped(TempDir);
+
+impl Stopped {
+    pub(super) fn of(fixture: &str) -> Self {
+        let stopped = Self(tempfile::tempdir().unwrap());
+        unpack(&fixtures().join(fixture), &stopped.path("data"));
+        stopped
+    }
+
+    pub(super) fn pre_release() -> Self {
+        Self::of(PRE_RELEASE)
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    /// Runs `dbfs`, and checks that no file or directory of the installation has changed.
+    pub(super) fn run(&self, arguments: &str) -> Ran {
+        let snapshot = || {
+            let entries = WalkDir::new(self.path("data")).sort_by_file_name().into_iter();
+            let times: Vec<_> = entries.map(|entry| entry.unwrap().metadata().unwrap().modified().unwrap()).collect();
+            (files_in(&self.path("data")), times)
+        };
+        let before = snapshot();
+        let mut command = Command::new(dbfs_binary());
+        command.env_clear().env("HOME", self.path("home")).current_dir(self.0.path()).args(arguments.split(' '));
+        let ran = Ran::from(command.output().unwrap());
+        assert!(snapshot() == before, "`dbfs {arguments}` changed the installation");
+        ran
+    }
+
+    /// Salvages to a new directory, and checks the exit code.
+    #[track_caller]
+    pub(super) fn salvage(&self, code: i32) -> (Files, Ran) {
+        let target = tempfile::tempdir().unwrap();
+        let ran = self.run(&format!("salvage data --to {}", target.path().display()));
+        assert_eq!(ran.code, code, "{}{}", ran.out, ran.err);
+        (files_in(target.path()), ran)
+    }
+
+    /// The files whose paths contain all of `parts`.
+    pub(super) fn find(&self, parts: &[&str]) -> Vec<PathBuf> {
+        let names =
+            files_in(&self.path("data")).into_keys().filter(|name| parts.iter().all(|part| name.contains(part)));
+        let found: Vec<PathBuf> = names.map(|name| self.path("data").join(name)).collect();
+        assert!(!found.is_empty(), "{parts:?}");
+        found
+    }
+
+    pub(super) fn remove(&self, parts: &[&str]) {
+        self.find(parts).iter().for_each(|path| std::fs::remove_file(path).unwrap());
+    }
+
+    /// Flips a bit in each copy of the file that consists of `word`, at these offsets from the payload's start.
+    pub(super) fn damage(&self, word: &str, offsets: [isize; 2]) {
+        let start = format!("{word}\n{word}\n");
+        let mut offsets = offsets.into_iter();
+        for segment in self.find(&["segment-"]) {
+            let mut bytes = std::fs::read(&segment).unwrap();
+            if let Some(sector) = bytes.chunks(512).position(|sector| sector.starts_with(start.as_bytes())) {
+                bytes[(sector * 512).strict_add_signed(offsets.next().unwrap())] ^= 1;
+                std::fs::write(segment, bytes).unwrap();
+            }
+        }
+        assert_eq!(offsets.next(), None);
+    }
+}
