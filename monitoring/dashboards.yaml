@@ -40,6 +40,17 @@
             '{{cluster}} p95': 'histogram_quantile(0.95, cluster_le:dbfs_request_seconds_bucket:rate5m{@})'
             '{{cluster}} p99': 'histogram_quantile(0.99, cluster_le:dbfs_request_seconds_bucket:rate5m{@})'
         - {title: Bytes by plane and direction, unit: Bps, queries: {'{{plane}} {{direction}}': 'sum by (plane, direction) (node:dbfs_bytes:rate5m{@})'}}
+    - row: Replication between clusters
+      panels:
+        - {title: Files behind or lost, unit: short, queries: {behind: 'sum(max by (namespace) (dbfs_replication_files_behind{@namespace}))', lost: 'sum(max by (namespace) (dbfs_replication_files_lost{@namespace}))'}}
+        - {title: Bytes behind, unit: bytes, queries: {bytes: 'sum(max by (namespace) (dbfs_replication_bytes_behind{@namespace}))'}}
+        - {title: Age of the oldest file behind, unit: s, queries: {lag: 'max(dbfs_replication_lag_seconds{@namespace})'}}
+        - {title: Bytes received, unit: Bps, queries: {'{{cluster}}': 'sum by (cluster) (rate(dbfs_replication_received_bytes_total{@}[5m]))'}}
+        - {title: Failed copies, unit: ops, queries: {'{{cluster}}': 'sum by (cluster) (rate(dbfs_replication_failures_total{@}[5m]))'}}
+    - row: Backups
+      panels:
+        - {title: Age of the latest backup, unit: s, queries: {age: 'max(dbfs_backup_age_seconds{@namespace})'}}
+        - {title: Failed backups, unit: ops, queries: {failures: 'sum(rate(dbfs_backup_failures_total{@namespace}[5m]))'}}
     - row: Cluster load used for placement
       panels:
         - {title: CPU, unit: percentunit, queries: {'{{cluster}}': 'dbfs_cluster_cpu_ratio{@}'}}

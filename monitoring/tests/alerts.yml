@@ -155,6 +155,18 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: 'c11', severity: 'warning'}
             exp_annotations: {summary: "Repair in c11 is making no progress", runbook_url: docs/operate/alerts.md#dbfsrepairstalled}
+  - name: DbfsReplicationLag
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_replication_lag_seconds{cluster="supernodes", node="s1"}', values: '0+60x20 0x2'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: DbfsReplicationLag}
+      - eval_time: 20m
+        alertname: DbfsReplicationLag
+        exp_alerts:
+          - exp_labels: {severity: 'warning'}
+            exp_annotations: {summary: "A file has waited 20m 0s for its copy in another cluster", runbook_url: docs/operate/alerts.md#dbfsreplicationlag}
+      - {eval_time: 22m, alertname: DbfsReplicationLag}
   - name: DbfsCorruptionFound
     interval: 1m
     input_series:
@@ -249,3 +261,27 @@ tests:
           - exp_labels: {cluster: 'supernodes', node: 's1', severity: 'warning'}
             exp_annotations: {summary: "s1 dropped audit records", runbook_url: docs/operate/alerts.md#dbfsauditrecordsdropped}
       - {eval_time: 70m, alertname: DbfsAuditRecordsDropped}
+  - name: DbfsBackupOverdue
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_backup_overdue{cluster="supernodes", node="s1"}', values: '0x3 1x70 0x10'}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: DbfsBackupOverdue}
+      - eval_time: 70m
+        alertname: DbfsBackupOverdue
+        exp_alerts:
+          - exp_labels: {cluster: 'supernodes', severity: 'warning'}
+            exp_annotations: {summary: "No metadata backup has succeeded for twice the interval", runbook_url: docs/operate/alerts.md#dbfsbackupoverdue}
+      - {eval_time: 80m, alertname: DbfsBackupOverdue}
+  - name: DbfsRecoveryUnconfirmed
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_recovery_unconfirmed_groups{cluster="supernodes", node="s1"}', values: '0x3 1x70 0x10'}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: DbfsRecoveryUnconfirmed}
+      - eval_time: 70m
+        alertname: DbfsRecoveryUnconfirmed
+        exp_alerts:
+          - exp_labels: {cluster: 'supernodes', severity: 'warning'}
+            exp_annotations: {summary: "A recovery or restore is waiting for confirmation", runbook_url: docs/operate/alerts.md#dbfsrecoveryunconfirmed}
+      - {eval_time: 80m, alertname: DbfsRecoveryUnconfirmed}

@@ -107,6 +107,9 @@ spec:
             # Kubernetes copies this label from the host to the pod since version 1.35. Empty: the host is its own zone.
             - name: DBFS__CHUNKSERVER__ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            # Replication prefers clusters at different sites. The label is optional.
+            - name: DBFS__CHUNKSERVER__SITE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['dbfs-site']"}}
           ports:
             - {name: control, containerPort: 7101}
             - {name: data, containerPort: 7102}

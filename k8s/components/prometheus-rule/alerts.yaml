@@ -101,6 +101,13 @@ spec:
           annotations:
             summary: "Repair in {{ $labels.cluster }} is making no progress"
             runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsrepairstalled"
+        - alert: DbfsReplicationLag
+          expr: max by (namespace) (dbfs_replication_lag_seconds) > 900
+          for: 1m
+          labels: {severity: warning}
+          annotations:
+            summary: "A file has waited {{ $value | humanizeDuration }} for its copy in another cluster"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsreplicationlag"
         - alert: DbfsCorruptionFound
           expr: increase(dbfs_damaged_copies_total[1h]) > 0
           labels: {severity: warning}
@@ -155,3 +162,17 @@ spec:
           annotations:
             summary: "{{ $labels.node }} dropped audit records"
             runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsauditrecordsdropped"
+        - alert: DbfsBackupOverdue
+          expr: max by (namespace, cluster) (dbfs_backup_overdue) > 0
+          for: 5m
+          labels: {severity: warning}
+          annotations:
+            summary: "No metadata backup has succeeded for twice the interval"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsbackupoverdue"
+        - alert: DbfsRecoveryUnconfirmed
+          expr: max by (namespace, cluster) (dbfs_recovery_unconfirmed_groups) > 0
+          for: 60m
+          labels: {severity: warning}
+          annotations:
+            summary: "A recovery or restore is waiting for confirmation"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsrecoveryunconfirmed"

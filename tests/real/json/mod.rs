@@ -79,7 +79,7 @@ impl Contract {
         let at = |name: &str| self.installation.scratch().join(name);
         std::fs::write(at("FILE"), b"12345").unwrap();
         let user = "{name: ann, password_file: ann.password, generate_password: true, quota: 1GiB, enabled: false}";
-        let buckets = "[{name: ann, copies: 3}, {name: lab, owner: ann, quota: 1GiB, audit_reads: true}]";
+        let buckets = "[{name: ann, copies: 3}, {name: lab, owner: ann, clusters: 2, quota: 1GiB, audit_reads: true}]";
         let sharing = "groups: [{name: lab, members: [bob]}]\ngrants: [{path: /lab, group: lab, rights: [read]}]";
         std::fs::write(at("USERS"), format!("users: [{user}]\nbuckets: {buckets}\n{sharing}\n")).unwrap();
         std::fs::create_dir(at("TREE")).unwrap();
@@ -239,6 +239,11 @@ impl Contract {
 
     fn start_and_stop(&mut self) {
         let data = self.installation.data().display().to_string();
+        let backups = format!("{data}/backups");
+        self.succeeds("backup create", &["backup", "create", &backups]);
+        self.succeeds("backup list", &["backup", "list"]);
+        self.succeeds("findings", &["backup", "report"]);
+        self.succeeds("backup confirm", &["backup", "confirm", "--yes"]);
         self.installation.process("beta-1").kill();
         let config = format!("{data}/beta-1/config.yaml");
         until("the node to count as stopped", || {
@@ -254,9 +259,11 @@ impl Contract {
         self.installation.adopt();
         self.succeeds("node drain", &["node", "drain", "--wait", "alpha-1"]);
         self.succeeds("node drain", &["node", "decommission", "--yes", "alpha-1"]);
-        for name in ["beta-1", "beta-2", "beta-3"] {
+        for name in ["beta-1", "beta-2", "beta-3", "beta-4"] {
             self.installation.process(name).kill();
         }
+        self.succeeds("node recover", &["node", "recover", "-n", "--config", &config]);
+        self.succeeds("backup restore", &["backup", "restore", &backups, "-n", "--force", "--config", &config]);
         // A cluster counts as lost once it has not reported for a while.
         until("the cluster to be retired", || {
             let ran = self.run(&["cluster", "retire", "--yes", "beta"]);
@@ -266,8 +273,15 @@ impl Contract {
             (ran.code == 0).then_some(())
         });
         self.succeeded.insert("cluster-retire".to_owned());
+        // With one cluster left, this file stays behind.
+        self.succeeds("upload", &["upload", "FILE", "/lab/f"]);
+        self.succeeds("replication status", &["replication", "status", "--files"]);
+        let refused = self.run(&["upload", "FILE", "/docs/f"]);
+        assert!(refused.code == 5 && refused.err.contains("E_NOT_ENOUGH_CLUSTERS"), "a sync upload: {}", refused.err);
         self.succeeds("down", &["down", "--data", &data]);
         self.installation.processes.clear();
+        crate::upgrade::unpack(&crate::upgrade::released_fixtures()[0], self.local("OLD").as_ref());
+        self.succeeds("salvage", &["salvage", "OLD", "--to", "SALVAGED"]);
         self.succeeds("down", &["down", "--purge", "--yes", "--data", &data]);
     }
 

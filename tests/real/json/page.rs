@@ -57,7 +57,8 @@ impl Page {
 
     #[track_caller]
     fn fields_of(&self, name: &str) -> Fields {
-        let section = self.0.get(name);
+        // A link has hyphens in place of the heading's spaces.
+        let section = self.0.get(name).or_else(|| self.0.get(&name.replace('-', " ")));
         let section = section.unwrap_or_else(|| panic!("docs/reference/json.md has no section {name}"));
         let mut fields = section.fields.clone();
         for included in &section.includes {

@@ -31,6 +31,14 @@ const FOR_OPERATORS: [&str; 4] = [
 ];
 const BY_HAND: &str = "docs/install/by-hand.md";
 
+/// A page that starts and deletes an installation with three clusters.
+const LOST_CLUSTER: &str = "docs/operate/lost-cluster.md";
+/// Pages that destroy and rebuild the groups of the manually created installation.
+const REBUILDS: [&str; 2] = ["docs/operate/recover-one-survivor.md", "docs/operate/backup.md"];
+
+/// A page that works on a fixture.
+const SALVAGE: &str = "docs/operate/salvage.md";
+
 /// The runbooks of all alerts.
 const ALERTS: &str = "docs/operate/alerts.md";
 
@@ -84,6 +92,17 @@ fn quick_start_examples_work() {
 }
 
 #[test]
+fn lost_cluster_examples_work() {
+    Reader::new(Shape { clusters: 3, ..Shape::FULL }.processes(), &[]).follow(LOST_CLUSTER);
+}
+
+#[test]
+fn salvage_examples_work() {
+    let fixtures = crate::upgrade::fixtures().display().to_string();
+    Reader::new(Shape::ONE_CLUSTER.processes(), &[("FIXTURES", fixtures)]).follow(SALVAGE);
+}
+
+#[test]
 fn what_the_pages_for_operators_say_works() {
     // The pages add a node and a supernode.
     let mut reader = Reader::new(Shape::ONE_CLUSTER.processes() + 2, &ports());
@@ -100,6 +119,13 @@ fn what_the_pages_of_alerts_say_works() {
     reader.follow(ALERTS);
 }
 
+#[test]
+fn recovery_and_backup_examples_work() {
+    let mut reader = Reader::new(Shape::ONE_CLUSTER.processes(), &ports());
+    reader.follow(BY_HAND);
+    REBUILDS.into_iter().for_each(|page| reader.follow(page));
+}
+
 /// Maps each port prefix used in the pages (such as `700` for ports 7000 to 7009) to the prefix of a free block of ten
 /// ports.
 fn ports() -> [(&'static str, String); 3] {
@@ -112,7 +138,8 @@ fn every_page_with_commands_is_run_or_says_why_not() {
     let known: BTreeSet<&str> = FOR_USERS
         .into_iter()
         .chain(FOR_OPERATORS)
-        .chain([QUICK_START, ALERTS, machines::PAGE])
+        .chain(REBUILDS)
+        .chain([QUICK_START, SALVAGE, LOST_CLUSTER, ALERTS, machines::PAGE])
         .chain(NOT_RUN.map(|(page, _)| page))
         .collect();
     let all = DIRECTORIES.into_iter().flat_map(pages_in).map(|page| page.replace("./", ""));

@@ -13,6 +13,9 @@ use dbfs_tests::{Installation, write_generated};
 use futures::stream::iter;
 use proto::audit::v1 as audit;
 use proto::audit::v1::audit_client::AuditClient;
+use proto::backup::v1 as backup;
+use proto::backup::v1::backups_client::BackupsClient;
+use proto::backup::v1::cluster_metadata_client::ClusterMetadataClient;
 use proto::bulk::blocks;
 use proto::bulk::dial::{Dialer, Target};
 use proto::bulk::error::Error;
@@ -30,6 +33,8 @@ use proto::raft::v1 as raft;
 use proto::raft::v1::raft_client::RaftClient;
 use proto::registry::v1 as registry;
 use proto::registry::v1::registry_client::RegistryClient;
+use proto::replication::v1 as replication;
+use proto::replication::v1::replication_client::ReplicationClient;
 use proto::server::v1::InspectRequest;
 use proto::server::v1::server_client::ServerClient;
 use proto::ticket::Principal;
@@ -197,6 +202,27 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "names.v1.Names/RetireCluster" => {
             ask!(NamesClient.retire_cluster(names::RetireClusterRequest { name: "alpha".to_owned() }))
         }
+        "replication.v1.Replication/SetClusterPolicy" => {
+            ask!(ReplicationClient.set_cluster_policy(replication::SetClusterPolicyRequest {
+                bucket: "owner".to_owned(),
+                clusters: Some(1),
+                ..Default::default()
+            }))
+        }
+        // The only cluster cannot be drained, so the request fails after the permission check.
+        "replication.v1.Replication/DrainCluster" => ask!(
+            ReplicationClient
+                .drain_cluster(replication::DrainClusterRequest { name: "alpha".to_owned(), ..Default::default() })
+        ),
+        "replication.v1.Replication/LimitReplication" => {
+            ask!(ReplicationClient.limit_replication(replication::LimitReplicationRequest::default()))
+        }
+        "replication.v1.Replication/GetReplication" => {
+            ask!(ReplicationClient.get_replication(replication::GetReplicationRequest {}))
+        }
+        "replication.v1.Replication/ListBacklog" => {
+            ask!(ReplicationClient.list_backlog(replication::ListBacklogRequest::default()))
+        }
         "trash.v1.Trash/List" => {
             ask!(TrashClient.list(trash::ListRequest { path: "/owner".to_owned(), ..trash::ListRequest::default() }))
         }
@@ -212,6 +238,23 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
             trash_id: None,
             trash_id_max: Some(0),
         })),
+        "backup.v1.Backups/ReadSnapshot" => ask!(
+            BackupsClient
+                .read_snapshot(backup::ReadSnapshotRequest { group: "alpha".to_owned(), ..Default::default() })
+        ),
+        "backup.v1.Backups/RecordBackup" => ask!(BackupsClient.record_backup(backup::RecordBackupRequest::default())),
+        "backup.v1.Backups/ListBackups" => ask!(BackupsClient.list_backups(backup::ListBackupsRequest::default())),
+        "backup.v1.Backups/ListAffected" => ask!(BackupsClient.list_affected(backup::ListAffectedRequest::default())),
+        "backup.v1.Backups/Reconcile" => ask!(
+            BackupsClient.reconcile(backup::ReconcileRequest { cluster: "alpha".to_owned(), ..Default::default() })
+        ),
+        "backup.v1.Backups/ConfirmRecovery" => {
+            ask!(BackupsClient.confirm_recovery(backup::ConfirmRecoveryRequest::default()))
+        }
+        "backup.v1.ClusterMetadata/Ask" => ask!(
+            ClusterMetadataClient
+                .ask(backup::ClusterRequest { cluster_id: world.cluster.clone(), ..Default::default() })
+        ),
         "audit.v1.Audit/Append" => ask!(AuditClient.append(audit::AppendRequest::default())),
         // An unknown generation is refused after the permission check.
         "registry.v1.Registry/Heartbeat" => ask!(RegistryClient.heartbeat(registry::HeartbeatRequest {
@@ -234,6 +277,10 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
                 ..registry::BeginMovesRequest::default()
             }))
         }
+        "registry.v1.Registry/PollCopies" => ask!(
+            RegistryClient
+                .poll_copies(registry::PollCopiesRequest { cluster_id: world.cluster.clone(), ..Default::default() })
+        ),
         "registry.v1.Registry/GetTicketRules" => {
             ask!(RegistryClient.get_ticket_rules(registry::TicketRulesRequest {
                 cluster: "alpha".to_owned(),
@@ -334,6 +381,7 @@ fn envelope(cluster: &Bytes, from_node: u64) -> Option<raft::Envelope> {
         cluster_id: cluster.clone(),
         to_node: 0,
         from_node,
+        timeline: 0,
     })
 }
 
