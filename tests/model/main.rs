@@ -40,7 +40,8 @@
 //! * Changes of replicas: lost disks, repair, placement, receipts for deleted copies, fencing of copy and adopt
 //!   orders by epoch. A chunk is written to all nodes of the model at once. `replicas.rs` is a separate model of
 //!   repair, return, drain and doom.
-//! * Several clusters, leases for small files, quotas, lost state and rebuild, and two clients that create the same
+//! * Several clusters: `locations.rs` is a separate model of copy, release, drain and retirement.
+//! * Leases for small files, quotas, lost state and rebuild, and two clients that create the same
 //!   path (the only race over the path is the update against the deletion).
 
 // Upload numbers in messages come from the counter of the names log. An upload number without a row is a bug in the
@@ -60,6 +61,7 @@ mod properties;
 mod repair;
 mod rules;
 
+mod locations;
 mod replicas;
 
 use std::collections::BTreeSet;

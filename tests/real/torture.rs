@@ -1,6 +1,6 @@
 //! Injects random faults under load, following a plan generated from a seed. Servers are killed, paused or stopped,
 //! sometimes all at once. Networks are cut or slowed. Disks fail, hang, fill up or corrupt data. Databases are damaged,
-//! and a node loses all its data.
+//! and a node loses all its data. A second plan kills and partitions whole clusters of a replicated bucket.
 //!
 //! `DBFS_TORTURE_SECONDS` sets the duration. `DBFS_SEED` repeats the fault plan of an earlier run, but not its timing
 //! relative to the load. The report summarizes the clients' results:
@@ -26,15 +26,16 @@ use dbfs_tests::{
 };
 
 use crate::faults::retire_dead_nodes;
+use crate::replication::{kill_cluster, wait_for_copies};
 use crate::restart::Ending;
 use crate::settings::SMALL_CHUNKS;
 use load::{Load, Tally};
-use plan::{BAD_NODE, BAD_SUPERNODE, Fault, SERVERS, Step, pick, plan};
+use plan::{BAD_NODE, BAD_SUPERNODE, Fault, SERVERS, Step, cluster_plan, pick, plan};
 
 /// The default run is short and always follows the same plan.
 const SECONDS: u64 = 60;
 const SEED: u64 = 1;
-const SHAPE: Shape = Shape { nodes: 4, ..Shape::ONE_CLUSTER };
+
 const CLIENTS: u64 = 3;
 /// The timeout for restoring redundancy, and for reclaiming deleted files.
 const PATIENCE: Duration = Duration::from_secs(180);
@@ -60,6 +61,22 @@ const FAST: [(&str, &str); 13] = [
     ("DBFS__CHUNKSERVER__TIMINGS__UPLOAD_SILENCE_MAX", "60s"),
 ];
 
+/// The kind of faults in a run.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Scope {
+    Servers,
+    Clusters,
+}
+
+impl Scope {
+    const fn shape(self) -> Shape {
+        match self {
+            Self::Servers => Shape { nodes: 4, ..Shape::ONE_CLUSTER },
+            Self::Clusters => Shape::FULL,
+        }
+    }
+}
+
 enum Network {
     Hosts(Hosts),
     Relay(Relay),
@@ -75,11 +92,11 @@ struct Torture {
 
 /// The body of the test, which is declared in `main.rs`.
 #[allow(clippy::disallowed_methods, reason = "a test watches real processes by the real clock")]
-pub(super) fn run() {
+pub(super) fn run(faults: Scope) {
     let isolation = match std::env::var_os("DBFS_TORTURE_RELAY") {
         Some(_) => Isolation::Unavailable,
         None => {
-            let isolation = isolate(Hosts::PROGRAMS, SHAPE.processes());
+            let isolation = isolate(Hosts::PROGRAMS, faults.shape().processes());
             if isolation == Isolation::Unavailable {
                 skip("dropping packets needs root and iproute2; the torture test uses a relay instead");
             }
@@ -91,9 +108,13 @@ pub(super) fn run() {
     }
     let number = |name: &str| std::env::var(name).ok().and_then(|value| value.parse().ok());
     let seed = dbfs_tests::seed(SEED);
-    let lasting = Duration::from_secs(number("DBFS_TORTURE_SECONDS").unwrap_or(SECONDS));
+    let lasting = Duration::from_secs(number("DBFS_TORTURE_SECONDS").unwrap_or(if faults == Scope::Servers {
+        SECONDS
+    } else {
+        SECONDS / 2
+    }));
 
-    let mut torture = Torture::start(isolation);
+    let mut torture = Torture::start(isolation, faults);
     let scratch = torture.installation.scratch().to_owned();
     let client = |number| Load::new(torture.installation.caller(), &scratch, number, seed.wrapping_add(number));
     let clients: Vec<Load> = (1..=CLIENTS).map(client).collect();
@@ -102,12 +123,20 @@ pub(super) fn run() {
         let threads: Vec<_> = clients.into_iter().map(|client| scope.spawn(|| client.run(&is_over))).collect();
         let ending = Ending(&is_over);
         let begun = torture.begun;
-        plan(seed).take_while(|_| begun.elapsed() < lasting).for_each(|step| torture.play(step));
+        let steps: Box<dyn Iterator<Item = Step>> =
+            if faults == Scope::Servers { Box::new(plan(seed)) } else { Box::new(cluster_plan(seed)) };
+        steps.take_while(|_| begun.elapsed() < lasting).for_each(|step| torture.play(step));
         drop(ending);
         threads.into_iter().map(|thread| thread.join().unwrap()).collect()
     });
-    let healed = torture.heal();
+    let healed = torture.heal(faults.shape());
     clients.iter_mut().for_each(Load::read_all);
+    if faults == Scope::Clusters {
+        wait_for_copies(&torture.installation);
+        kill_cluster(&mut torture.installation, "alpha");
+        clients.iter_mut().for_each(Load::read_all);
+        torture.installation.start_missing();
+    }
     let orphans = torture.orphans(&mut clients);
     let tallies: Vec<Tally> = clients.into_iter().map(|client| client.tally).collect();
     report(&tallies, healed, orphans.len());
@@ -137,11 +166,13 @@ fn report(tallies: &[Tally], healed: Duration, orphaned: usize) {
 
 impl Torture {
     #[allow(clippy::disallowed_methods, reason = "a test watches real processes by the real clock")]
-    fn start(isolation: Isolation) -> Self {
-        let mut installation = Installation::start_with(SHAPE, &[SMALL_CHUNKS, &FAST].concat());
+    fn start(isolation: Isolation, faults: Scope) -> Self {
+        let mut installation = Installation::start_with(faults.shape(), &[SMALL_CHUNKS, &FAST].concat());
         let disks = [BAD_NODE, BAD_SUPERNODE].map(|server| {
             let faults = DiskFaults::prepare(&installation.scratch().join("faults").join(server));
-            installation.process(server).environment.extend(faults.environment());
+            for process in installation.processes.iter_mut().filter(|process| process.name == server) {
+                process.environment.extend(faults.environment());
+            }
             faults
         });
         let network = match isolation {
@@ -149,6 +180,9 @@ impl Torture {
             _ => Network::Relay(Relay::between(&mut installation)),
         };
         installation.wait_until_whole();
+        if faults == Scope::Clusters {
+            installation.run(["bucket", "set", "admin", "--clusters", "2"]).ok();
+        }
         Self { installation, network, disks, begun: Instant::now() }
     }
 
@@ -192,9 +226,27 @@ impl Torture {
                 self.damage(server, directory, "", seed);
             }
             Fault::EmptyNode => self.empty(),
+            Fault::KillCluster(cluster) => {
+                kill_cluster(&mut self.installation, cluster);
+                pass(lasting);
+            }
+            Fault::Partition(one, other) => self.partition(one, other, lasting),
+            Fault::ClusterAck(mode) => drop(self.installation.run(["bucket", "set", "admin", "--cluster-ack", mode])),
         }
         self.installation.start_missing();
         pass(calm);
+    }
+
+    fn partition(&mut self, one: &str, other: &str, lasting: Duration) {
+        let [ones, others] = [one, other].map(|prefix| {
+            let names = self.installation.processes.iter().map(|process| process.name.clone());
+            names.filter(|name| name.starts_with(prefix)).collect::<Vec<_>>()
+        });
+        let pairs =
+            ones.iter().flat_map(|one| others.iter().map(move |other| (Some(one.as_str()), Some(other.as_str()))));
+        let links: Vec<_> = pairs.flat_map(|(one, other)| [(one, other), (other, one)]).collect();
+        assert!(!links.is_empty());
+        self.disturb(&links, Effect::Cut, lasting);
     }
 
     fn signal(&mut self, server: &str, name: &str) {
@@ -253,15 +305,17 @@ impl Torture {
 
     /// Waits until every chunk has its copies, and returns how long that took.
     #[allow(clippy::disallowed_methods, reason = "a test watches real processes by the real clock")]
-    fn heal(&mut self) -> Duration {
+    fn heal(&mut self, shape: Shape) -> Duration {
         let healing = Instant::now();
         self.installation.start_missing();
         within(PATIENCE, "every chunk to have its copies", || {
             // Restart servers that exited on a disk error, as a supervisor would.
             self.installation.start_missing();
-            let cluster = self.installation.status()?["clusters"][0].clone();
-            let live = cluster["nodes"].as_array()?.iter().filter(|node| node["state"] == "live").count();
-            (live == 4 && cluster["under_replicated_chunks"] == 0).then_some(())
+            let is_whole = |cluster: &serde_json::Value| {
+                let live = cluster["nodes"].as_array().into_iter().flatten().filter(|node| node["state"] == "live");
+                live.count() == shape.nodes as usize && cluster["under_replicated_chunks"] == 0
+            };
+            self.installation.status()?["clusters"].as_array()?.iter().all(is_whole).then_some(())
         });
         let healed = healing.elapsed();
         retire_dead_nodes(&self.installation);
@@ -288,13 +342,15 @@ impl Torture {
     /// Describes the leftovers after all files were deleted, one per line: files, uploads, chunks and non-empty disks.
     fn left(&self) -> Vec<String> {
         let Some(status) = self.installation.status() else { return vec!["orphaned: no status".to_owned()] };
-        let counts = ["/files", "/uploads_open", "/clusters/0/uploads_open", "/clusters/0/chunks"];
-        let counts = counts.into_iter().map(|name| (name, status.pointer(name).unwrap_or(&serde_json::Value::Null)));
+        let clusters = status["clusters"].as_array().unwrap();
+        let of_clusters =
+            clusters.iter().flat_map(|cluster| ["uploads_open", "chunks"].map(|name| (name, &cluster[name])));
+        let counts = ["files", "uploads_open"].map(|name| (name, &status[name])).into_iter().chain(of_clusters);
         let rows = counts.filter(|(_, count)| **count != 0).map(|(name, count)| format!("orphaned: {name} is {count}"));
         let is_empty = |disk: &serde_json::Value| {
             disk["copies"] == 0 && disk["used_bytes"].as_u64().is_some_and(|used| used <= OWN_FILES_BYTES_MAX)
         };
-        let nodes = status["clusters"][0]["nodes"].as_array().into_iter().flatten();
+        let nodes = clusters.iter().flat_map(|cluster| cluster["nodes"].as_array().into_iter().flatten());
         let disks = nodes.flat_map(|node| node["disks"].as_array().into_iter().flatten());
         rows.chain(disks.filter(|disk| !is_empty(disk)).map(|disk| format!("orphaned: on {disk}"))).collect()
     }

@@ -50,6 +50,11 @@ pub(super) enum Fault {
     DamageDatabase(Server, &'static str, u64),
     /// [`BAD_NODE`] loses all its data, and rejoins as a new node.
     EmptyNode,
+    KillCluster(&'static str),
+    /// Cuts all links between the servers whose names have these two prefixes.
+    Partition(&'static str, &'static str),
+    /// Changes the bucket's acknowledgement mode while uploads run.
+    ClusterAck(&'static str),
 }
 
 /// A fault, its duration, and the time until the next one.
@@ -123,6 +128,23 @@ impl fmt::Display for Fault {
             Fault::DamageChunks(_) => write!(f, "damage chunks of {BAD_NODE}"),
             Fault::DamageDatabase(server, _, _) => write!(f, "damage a database of {server}"),
             Fault::EmptyNode => write!(f, "empty {BAD_NODE}"),
+            Fault::KillCluster(cluster) => write!(f, "kill cluster {cluster}"),
+            Fault::Partition(one, other) => write!(f, "partition {one}* from {other}*"),
+            Fault::ClusterAck(mode) => write!(f, "switch to {mode}"),
         }
     }
+}
+
+/// An endless plan for two clusters. Every round has each kind of fault.
+pub(super) fn cluster_plan(seed: u64) -> impl Iterator<Item = Step> {
+    let random = Random::seeded(seed);
+    ["async", "sync"].into_iter().cycle().flat_map(move |mode| {
+        let cluster = || pick(&random, &["alpha", "beta"]);
+        let mut faults =
+            [Fault::KillCluster(cluster()), Fault::Partition("alpha", "beta"), Fault::Partition(cluster(), "super")];
+        faults.rotate_left(random.below(3) as usize);
+        let up_to = |millis| Duration::from_millis(random.below(millis));
+        let steps = faults.map(|fault| Step { fault, lasting: up_to(7_000), calm: up_to(4_000) });
+        [Step { fault: Fault::ClusterAck(mode), lasting: Duration::ZERO, calm: up_to(2_000) }].into_iter().chain(steps)
+    })
 }

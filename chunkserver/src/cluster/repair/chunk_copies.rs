@@ -113,13 +113,13 @@ fn damage_of(
     }))
 }
 
-/// Returns a chunk with its copies, or `None` if it is doomed or deleted.
+/// Returns a chunk with its copies, or `None` if it is doomed, deleted, or damaged and no longer needed.
 pub(crate) fn with_copies(
     tables: &Connection,
     topology: &ClusterTopology,
     attempt: AttemptId,
 ) -> rusqlite::Result<Option<(ChunkRow, Vec<Copy>)>> {
-    match chunk::find(tables, attempt)?.filter(|chunk| chunk.state.may_be_named()) {
+    match chunk::find(tables, attempt)?.filter(|chunk| chunk.state.may_be_named() && !chunk.is_obsolete_damage()) {
         Some(chunk) => Ok(Some((chunk, topology.copies(&replica::of(tables, attempt)?)))),
         None => Ok(None),
     }

@@ -1,0 +1,150 @@
+//! The administrator's requests about copies across clusters.
+use common::error::Kind;
+use common::ids::VersionId;
+use proto::error::{ErrorCode, RpcError};
+use proto::names::v1 as names;
+use proto::names_log::v1 as log;
+use proto::names_log::v1::change_replication::Change;
+use proto::names_log::v1::command::Body as Command;
+use proto::replication::v1 as wire;
+use rusqlite::Connection;
+
+use super::serve::Call;
+use super::session::LoginSession;
+use super::set_bucket::bucket_named;
+use super::show;
+use crate::context::Context;
+use crate::core::refusal::Refusal;
+use crate::names_group::unexpected;
+use crate::store::apply::validate_replication_change;
+use crate::store::read::replication::Overview;
+use crate::store::replication::backlog::{self, Need, Total};
+use crate::store::replication::condition;
+use crate::store::replication::reconcile::StoredFile;
+use crate::store::{bucket, schema};
+
+const PAGE_ENTRIES_MAX: u32 = 1000;
+
+pub(super) async fn set_policy(call: Call, request: wire::SetClusterPolicyRequest) -> Result<names::Bucket, RpcError> {
+    let wire::SetClusterPolicyRequest { bucket, clusters, sync, dry_run } = request;
+    let policy = log::SetClusterPolicy { bucket: bucket.clone(), clusters, sync };
+    let session = commit(&call, Change::Policy(policy), dry_run).await?;
+    bucket_named(&call, session, bucket).await
+}
+
+pub(super) async fn drain(
+    call: Call,
+    request: wire::DrainClusterRequest,
+) -> Result<names::ReplicationStatus, RpcError> {
+    let change = if request.cancel { Change::CancelDrain(request.name) } else { Change::Drain(request.name) };
+    commit(&call, change, request.dry_run).await?;
+    read_status(&call).await
+}
+
+pub(super) async fn limit(
+    call: Call,
+    request: wire::LimitReplicationRequest,
+) -> Result<names::ReplicationStatus, RpcError> {
+    // In the log, 0 means no limit. A requested limit of 0 must be refused as too low.
+    let rate = request.bytes_per_second_max.map_or(0, |rate| rate.max(1));
+    commit(&call, Change::BytesPerSecondMax(rate), false).await?;
+    read_status(&call).await
+}
+
+pub(super) async fn get(call: Call, _: wire::GetReplicationRequest) -> Result<names::ReplicationStatus, RpcError> {
+    authorize(&call).await?;
+    read_status(&call).await
+}
+
+pub(super) async fn list_backlog(
+    call: Call,
+    request: wire::ListBacklogRequest,
+) -> Result<wire::ListBacklogReply, RpcError> {
+    authorize(&call).await?;
+    let (after, now) = (VersionId::new(show::number(request.after)?), call.context.now());
+    let list = move |tables: &Connection| {
+        let (page, clusters) = (backlog::page(tables, after, PAGE_ENTRIES_MAX)?, condition::all(tables)?);
+        let next = page.last().filter(|_| page.len() == PAGE_ENTRIES_MAX as usize).map(|last| last.version.get());
+        let mut entries = Vec::new();
+        for task in page.into_iter().filter(|task| task.need != Need::Release) {
+            let Some(file) = StoredFile::find(tables, task.version)? else { continue };
+            let holders = clusters.iter().filter(|one| file.locations.iter().any(|held| held.cluster == one.number));
+            entries.push(wire::BacklogEntry {
+                version: task.version.get(),
+                bucket: bucket::by_id(tables, file.bucket)?.map(|bucket| bucket.name).unwrap_or_default(),
+                size: task.size_bytes,
+                age_millis: now.as_millis().saturating_sub(task.since.as_millis()),
+                clusters: holders.map(|one| one.name.clone()).collect(),
+            });
+        }
+        Ok(wire::ListBacklogReply { entries, next })
+    };
+    call.scan(list).await
+}
+
+async fn authorize(call: &Call) -> Result<LoginSession, RpcError> {
+    let session = LoginSession::of(call).await?;
+    session.require_admin(&call.context, "manage the replication between clusters").await?;
+    call.context.leading()?;
+    if call.context.group.level() < schema::SIXTH {
+        let refusal = Refusal::invalid(ErrorCode::FeatureLevel, "copies across clusters need feature level 6");
+        return Err(refusal.hint("upgrade all supernodes").into());
+    }
+    Ok(session)
+}
+
+/// Commits `change`, or only checks it.
+pub(super) async fn commit(call: &Call, change: Change, dry_run: bool) -> Result<LoginSession, RpcError> {
+    let (context, session) = (&call.context, authorize(call).await?);
+    let checked = change.clone();
+    let releases =
+        call.read(move |tables| Ok(validate_replication_change(tables, &checked)?.releases(tables)?)).await?;
+    // After a rebuild, the tables may list locations that no longer exist (P6).
+    if releases && context.backup_status().await?.is_some_and(|status| !status.unconfirmed.is_empty()) {
+        let message = "this change removes copies, but the result of a recovery is not confirmed yet";
+        return Err(RpcError::new(Kind::Conflict, ErrorCode::Clusters, message)
+            .hint("run `dbfs backup report` and `dbfs backup confirm`"));
+    }
+    if dry_run {
+        return Ok(session);
+    }
+    *context.copies.changed_at.lock() = context.clock.now();
+    let command = log::ChangeReplication { caller: Some(session.claim()), change: Some(change) };
+    session.propose(call, Command::ChangeReplication(command)).await?;
+    Ok(session)
+}
+
+async fn read_status(call: &Call) -> Result<names::ReplicationStatus, RpcError> {
+    let overview = call.read(|tables| Ok(Overview::read(tables)?)).await?;
+    Ok(status(&call.context, &overview.ok_or_else(unexpected)?))
+}
+
+pub(super) fn status(context: &Context, overview: &Overview) -> names::ReplicationStatus {
+    names::ReplicationStatus {
+        replicated_buckets: overview.replicated_buckets,
+        files_behind: overview.files(Need::Copy),
+        bytes_behind: overview.bytes_behind(),
+        oldest_age_millis: overview.lag_millis(context.now()),
+        files_lost: overview.files(Need::Lost),
+        files_surplus: overview.files(Need::Release),
+        scanning: overview.scanning,
+        bytes_per_second: context.copies.bytes_per_second(context.clock.now()),
+        bytes_per_second_max: overview.bytes_per_second_max,
+        routes: overview.with_need(Need::Copy).map(|total| route(context, overview, total)).collect(),
+        draining: overview.clusters.iter().filter(|one| one.draining).map(|one| one.name.clone()).collect(),
+        files_to_drain: overview.totals.iter().map(|total| total.draining).sum(),
+    }
+}
+
+fn route(context: &Context, overview: &Overview, total: &Total) -> names::ReplicationRoute {
+    let ends = [total.source, total.target].map(|number| overview.clusters.iter().find(|one| one.number == number));
+    let problem = match ends {
+        [None, _] => "the source cluster is retired".to_owned(),
+        [_, None] => "no further cluster exists".to_owned(),
+        [Some(one), _] | [_, Some(one)] if !one.reports => format!("cluster {} sends no heartbeats", one.name),
+        [_, Some(target)] if !target.accepts_copies() => format!("cluster {} accepts no new files", target.name),
+        [_, Some(target)] => context.copies.recent_error(target.id, context.clock.now()).unwrap_or_default(),
+    };
+    let [source, target] = ends.map(|end| end.map(|one| one.name.clone()).unwrap_or_default());
+    names::ReplicationRoute { source, target, files: total.files, bytes: total.bytes, problem }
+}

@@ -1,0 +1,80 @@
+//! Commits changes in the availability, load and damage of clusters, and drives the scans that plan copies between
+//! them.
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::ids::Epoch;
+use proto::error::RpcError;
+use proto::names_log::v1 as log;
+use proto::names_log::v1::command::Body as Command;
+use server::background::Step;
+
+use crate::cluster_reports::ReportView;
+use crate::context::Context;
+use crate::store::read::replication::Overview;
+use crate::store::replication::condition::Condition;
+use crate::store::replication::location;
+
+/// Versions per command. The limit is small, so that the command does not delay requests.
+const VERSIONS_PER_STEP: u32 = 500;
+/// A scan pauses while a cluster that counts as reporting has been silent for this long.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
+
+pub(super) async fn plan(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
+    let overview = context.read_local(|tables| Ok(Overview::read(tables)?)).await?;
+    context.copies.overview.lock().clone_from(&overview);
+    // A cluster that was last recorded as unavailable must not stay so until replication is used again.
+    let has_work = |it: &Overview| it.is_active() || it.clusters.iter().any(|cluster| cluster.weight == 0);
+    let Some(overview) = overview.filter(has_work) else {
+        return Ok(Step::Idle);
+    };
+    context.reports.enter(epoch);
+    let age_max = context.clock.now().since(*context.copies.changed_at.lock()).min(SILENCE_MAX);
+    let reports = context.reports.all(context.policy());
+    let (mut conditions, mut scans) = (Vec::new(), overview.scanning);
+    for known in &overview.clusters {
+        let report = reports.get(&known.id);
+        let seen = observe(&context, epoch, known, report).await?;
+        // A scan releases surplus locations, so it needs proof that the other clusters outlived the change (P6).
+        scans &= seen.damaged.is_empty() && (!seen.reports || report.is_some_and(|report| report.age < age_max));
+        let has_other_load = seen.weight.abs_diff(known.weight) > seen.weight.min(known.weight) / 2;
+        if seen.reports != known.reports || has_other_load || !seen.damaged.is_empty() {
+            conditions.push(seen);
+        }
+    }
+    if scans || !conditions.is_empty() {
+        let command = log::PlanCopies { conditions, scan_limit: if scans { VERSIONS_PER_STEP } else { 0 } };
+        context.propose_in(epoch, Command::PlanCopies(command)).await?;
+        context.copies.backlog_changed.notify_waiters();
+    }
+    Ok(if scans { Step::More } else { Step::Idle })
+}
+
+async fn observe(
+    context: &Context,
+    epoch: Epoch,
+    known: &Condition,
+    report: Option<&ReportView>,
+) -> Result<log::ClusterCondition, RpcError> {
+    let silent = log::ClusterCondition { cluster_id: known.id.bytes().to_vec().into(), ..Default::default() };
+    if context.reports.silence(epoch, known.id) > context.policy().silence_max {
+        return Ok(silent);
+    }
+    let Some(report) = report else {
+        // This leader is new, and the first report may still arrive.
+        return Ok(log::ClusterCondition { reports: known.reports, weight: known.weight, ..silent });
+    };
+    let weight = match report.refuses_because {
+        None => (report.strength * 100.0).ceil() as u32,
+        Some(_) if report.refuses_briefly => known.weight,
+        Some(_) => 0,
+    };
+    let reported = report.status.repair.as_ref().map(|repair| repair.damaged_versions.clone()).unwrap_or_default();
+    let (number, has_damage) = (known.number, !reported.is_empty());
+    let unrecorded = move |tables: &rusqlite::Connection| {
+        let found = reported.into_iter().filter_map(|id| location::newly_damaged(tables, number, id).transpose());
+        found.take(VERSIONS_PER_STEP as usize).map(|location| Ok(location?.stored_as.get())).collect()
+    };
+    let damaged = if has_damage { context.scan_local(unrecorded).await? } else { Vec::new() };
+    Ok(log::ClusterCondition { reports: true, weight, damaged, ..silent })
+}

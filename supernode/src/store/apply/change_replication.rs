@@ -1,0 +1,126 @@
+//! An administrator's changes to the copies across clusters: bucket policies, drains and the bandwidth limit.
+use common::error::Kind;
+use common::ids::BucketId;
+use proto::error::ErrorCode;
+use proto::names_log::v1 as log;
+use proto::names_log::v1::change_replication::Change;
+use rusqlite::Connection;
+use service::row::NUMBER_MAX;
+
+use super::{ApplyContext, ApplyError, caller};
+use crate::core::permission::{Action, check};
+use crate::core::refusal::Refusal;
+use crate::core::replication::ClusterPolicy;
+use crate::store::cluster::{self, ClusterNumber};
+use crate::store::replication::condition::{self, Condition};
+use crate::store::replication::{backlog, policy, scan};
+use crate::store::{bucket, counter};
+
+/// Below this rate, nodes would consider the transfers stalled.
+const BYTES_PER_SECOND_MIN: u64 = 1 << 20;
+
+/// A change that has passed its checks.
+pub(crate) enum Validated {
+    Unchanged,
+    Policy(BucketId, ClusterPolicy),
+    Drain(Condition),
+    Retire(ClusterNumber),
+    Limit(u64),
+}
+
+impl Validated {
+    /// Whether the change leads to the release of locations.
+    pub(crate) fn releases(&self, tables: &Connection) -> rusqlite::Result<bool> {
+        Ok(match self {
+            Self::Policy(bucket, to) => to.clusters < policy::of(tables, *bucket)?.clusters,
+            Self::Drain(to) => to.draining,
+            Self::Retire(_) => true,
+            Self::Unchanged | Self::Limit(_) => false,
+        })
+    }
+}
+
+pub(super) fn apply(at: ApplyContext<'_>, command: &log::ChangeReplication) -> Result<log::Done, ApplyError> {
+    check(caller(at, command.caller)?, Action::Administer("change the replication between clusters"))?;
+    let change = command.change.as_ref().ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "the command is empty"))?;
+    match validate(at.tables, change)? {
+        Validated::Unchanged => {}
+        Validated::Policy(bucket, to) => {
+            if policy::of(at.tables, bucket)?.clusters != to.clusters {
+                scan::restart(at.tables)?;
+            }
+            policy::set(at.tables, bucket, to)?;
+        }
+        Validated::Drain(to) => {
+            condition::set(at.tables, &to)?;
+            scan::restart(at.tables)?;
+        }
+        Validated::Retire(number) => cluster::retire(at.tables, number)?,
+        Validated::Limit(rate) => counter::COPY_RATE_MAX.set(at.tables, rate)?,
+    }
+    Ok(log::Done {})
+}
+
+/// Checks `change` without writing anything.
+pub(crate) fn validate(tables: &Connection, change: &Change) -> Result<Validated, ApplyError> {
+    let clusters = condition::all(tables)?;
+    let staying = clusters.iter().filter(|one| !one.draining).count();
+    let named = |name: &str| match clusters.iter().find(|one| one.name == name) {
+        Some(found) => Ok(found.clone()),
+        None if cluster::by_name(tables, name)?.is_some() => Err(Refusal::retired(name).into()),
+        None => Err(ApplyError::from(Refusal::no_cluster(name))),
+    };
+    match change {
+        Change::Policy(wanted) => validate_policy(tables, wanted, staying),
+        Change::Drain(name) if named(name)?.draining => Ok(Validated::Unchanged),
+        Change::Drain(name) => validate_drain(tables, named(name)?, staying.saturating_sub(1)),
+        Change::CancelDrain(name) if !named(name)?.draining => Ok(Validated::Unchanged),
+        Change::CancelDrain(name) => Ok(Validated::Drain(Condition { draining: false, ..named(name)? })),
+        Change::RetireDrained(name) if cluster::by_name(tables, name)?.is_some_and(|row| row.retired) => {
+            Ok(Validated::Unchanged)
+        }
+        Change::RetireDrained(name) => {
+            let found = named(name)?;
+            let has_files =
+                scan::is_running(tables)? || backlog::totals(tables)?.iter().any(|total| total.draining > 0);
+            if !found.draining || has_files {
+                return Err(Refusal::cluster_alive(name).into());
+            }
+            Ok(Validated::Retire(found.number))
+        }
+        Change::BytesPerSecondMax(rate @ (0 | BYTES_PER_SECOND_MIN..=NUMBER_MAX)) => Ok(Validated::Limit(*rate)),
+        Change::BytesPerSecondMax(_) => {
+            Err(Refusal::invalid(ErrorCode::Limit, "the limit must be at least 1 MiB and below 8 EiB per second")
+                .into())
+        }
+    }
+}
+
+fn validate_policy(
+    tables: &Connection,
+    wanted: &log::SetClusterPolicy,
+    staying: usize,
+) -> Result<Validated, ApplyError> {
+    let bucket = bucket::by_name(tables, &wanted.bucket)?.ok_or_else(|| Refusal::no_bucket(&wanted.bucket))?;
+    let current = policy::of(tables, bucket.id)?;
+    let (clusters, most) = (wanted.clusters.unwrap_or(current.clusters), staying.max(1));
+    if clusters != current.clusters && !(1..=most).contains(&(clusters as usize)) {
+        let message = format!("cannot keep files in {clusters} clusters: the number must be from 1 to {most}");
+        let hint = "`dbfs status` lists the clusters; draining clusters do not count";
+        return Err(Refusal::invalid(ErrorCode::Clusters, message).hint(hint).into());
+    }
+    Ok(Validated::Policy(bucket.id, ClusterPolicy { clusters, sync: wanted.sync.unwrap_or(current.sync) }))
+}
+
+fn validate_drain(tables: &Connection, cluster: Condition, remaining: usize) -> Result<Validated, ApplyError> {
+    let (why, hint) = match policy::widest(tables)? {
+        _ if remaining == 0 => ("no other cluster can take its files".to_owned(), "add a cluster first"),
+        Some((bucket, needed)) if remaining < needed as usize => (
+            format!("bucket {bucket} needs {needed} clusters, and only {remaining} would remain"),
+            "add a cluster first, or lower the number with `dbfs bucket set NAME --clusters N`",
+        ),
+        _ => return Ok(Validated::Drain(Condition { draining: true, ..cluster })),
+    };
+    let message = format!("cannot drain cluster {}: {why}", cluster.name);
+    Err(Refusal::new(Kind::Conflict, ErrorCode::NotEnoughClusters, message).hint(hint).into())
+}

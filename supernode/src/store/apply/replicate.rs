@@ -1,0 +1,97 @@
+//! The steps of a publication that concern copies in other clusters.
+//!
+//! Invariant (P1): in a `sync` bucket, an upload stays undecided until all clusters have it. Holding the publication,
+//! and not only the acknowledgement, means that a version in one cluster never replaces a version in two.
+use common::ids::{UploadId, VersionId};
+use proto::error::ErrorCode;
+use proto::names_log::v1 as log;
+use service::row::TableRow;
+
+use super::{ApplyContext, ApplyError};
+use crate::core::refusal::Refusal;
+use crate::store::replication::backlog::{self, Need, Task};
+use crate::store::replication::held::{self, HeldUpload};
+use crate::store::replication::location::{self, Location};
+use crate::store::replication::policy;
+use crate::store::replication::reconcile::{Reconciler, StoredFile};
+use crate::store::schema::SIXTH;
+use crate::store::session::UploadSession;
+
+/// A held upload is refused after this many failed copies.
+const FAILURES_MAX: u32 = 4;
+
+/// The result of a publication that was not refused.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Progress {
+    Published,
+    /// The session stays open, and its cluster asks again.
+    Held,
+}
+
+/// Whether the publication must wait for copies. If so, adds the upload to the backlog.
+/// Errors: the copies cannot be made.
+pub(super) fn hold(at: ApplyContext<'_>, session: &UploadSession, upload: HeldUpload) -> Result<bool, ApplyError> {
+    let policy = policy::of(at.tables, upload.bucket)?;
+    let earlier = held::find(at.tables, session.id)?;
+    // The bucket may have been deleted and created again.
+    let is_held = earlier.is_some_and(|row| row.bucket == upload.bucket && row.digest == upload.digest);
+    if earlier.is_some() && !is_held {
+        held::discard(at.tables, session.id)?;
+    }
+    if !policy.holds_uploads() {
+        return Ok(false);
+    }
+    if !is_held {
+        upload.insert(at.tables)?;
+        let original = Location { version: upload.id, cluster: session.cluster, stored_as: upload.id, damaged: false };
+        location::set(at.tables, original)?;
+    }
+    let reconciler = Reconciler::new(at.tables, at.now)?;
+    let why = match reconciler.reconcile(upload.id)? {
+        None | Some(Task { need: Need::Release, .. }) => return Ok(false),
+        Some(task) if !reconciler.accepts_copies(task.target) => "too few clusters accept files",
+        Some(task) if task.failures >= FAILURES_MAX => "the copy to another cluster failed repeatedly",
+        Some(_) => return Ok(true),
+    };
+    held::discard(at.tables, session.id)?;
+    Err(Refusal::not_enough_clusters(policy.clusters, why).into())
+}
+
+/// Records the copies that `version` has or needs, now that `upload` has stored it in a cluster.
+pub(super) fn published(at: ApplyContext<'_>, upload: UploadId, version: VersionId) -> Result<Progress, ApplyError> {
+    if at.level >= SIXTH {
+        held::publish(at.tables, upload, version)?;
+        Reconciler::new(at.tables, at.now)?.reconcile(version)?;
+    }
+    Ok(Progress::Published)
+}
+
+/// Publishes the upload of a copy, which adds a location and changes no path (P2). Returns false if no version waits
+/// for this upload.
+pub(super) fn finish_copy(
+    at: ApplyContext<'_>,
+    session: &UploadSession,
+    item: &log::PublishItem,
+) -> Result<bool, ApplyError> {
+    let task = if at.level >= SIXTH { backlog::by_upload(at.tables, session.cluster, session.id)? } else { None };
+    let file = task.map(|task| StoredFile::find(at.tables, task.version)).transpose()?.flatten();
+    let Some((task, file)) = task.zip(file) else {
+        return Ok(false);
+    };
+    if file.size_bytes != item.size || file.digest.bytes() != item.digest.as_ref() {
+        return Err(Refusal::invalid(ErrorCode::Digest, "the copy differs from the file").into());
+    }
+    for earlier in file.locations {
+        if earlier.cluster == session.cluster {
+            location::release(at.tables, earlier)?;
+        } else {
+            // The first location has no row yet.
+            location::set(at.tables, earlier)?;
+        }
+    }
+    let (version, stored_as) = (task.version, session.id.version());
+    location::set(at.tables, Location { version, cluster: session.cluster, stored_as, damaged: false })?;
+    backlog::set(at.tables, Task { upload: None, failures: 0, ..task })?;
+    Reconciler::new(at.tables, at.now)?.reconcile(version)?;
+    Ok(true)
+}

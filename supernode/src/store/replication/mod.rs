@@ -1,0 +1,13 @@
+//! The tables for copies across clusters (`schema_replication.sql`).
+//!
+//! Invariant: unless a scan is in progress, every version whose locations differ from its policy is in the backlog. The
+//! command that publishes a version adds it there, so no crash can lose the need for a copy.
+//!
+//! Read `reconcile.rs` first.
+pub(crate) mod backlog;
+pub(crate) mod condition;
+pub(crate) mod held;
+pub(crate) mod location;
+pub(crate) mod policy;
+pub(crate) mod reconcile;
+pub(crate) mod scan;

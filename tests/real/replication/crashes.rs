@@ -1,0 +1,91 @@
+//! The supernode, the source and the target die at each step of a copy. The copy completes, and nothing is left behind.
+use common::fail::VARIABLE;
+use dbfs_tests::until;
+
+use super::{Sites, destroy_cluster, other_than, wait_for_copies};
+use crate::fail_points::RECLAIM_SOON;
+use crate::settings::CHUNK;
+
+/// The steps of a copy, each with whether the supernode or the target performs it.
+const STEPS: [(bool, &str); 8] = [
+    (true, "replication.leased"),
+    (false, "replication.located"),
+    (false, "replica.stored:before"),
+    (false, "replication.stored"),
+    (false, "upload.sealed:before"),
+    (false, "upload.sealed:after"),
+    (true, "session.published:before"),
+    (true, "session.published:after"),
+];
+
+#[test]
+fn copy_survives_the_death_of_the_acting_party_at_every_step() {
+    crash_at_every_step(false);
+}
+
+#[test]
+fn copy_survives_the_death_of_all_parties_at_every_step() {
+    crash_at_every_step(true);
+}
+
+fn crash_at_every_step(kills_all: bool) {
+    let mut sites = Sites::start(2, 1, RECLAIM_SOON);
+    let supernode = sites.installation.processes[0].name.clone();
+    let mut targets = Vec::new();
+    for step in 0..STEPS.len() {
+        sites.run(&format!("bucket create step-{step}")).ok();
+        targets.push(other_than(sites.upload(&format!("/step-{step}/file"), CHUNK + 1)["cluster"].as_str().unwrap()));
+    }
+    for (step, (is_supernode, point)) in STEPS.into_iter().enumerate() {
+        let armed = if is_supernode { supernode.clone() } else { format!("{}-1", targets[step]) };
+        sites.installation.restart(&armed, &[(VARIABLE, point)]);
+        let (ran, restarts) =
+            sites.installation.run_supervised(&["bucket", "set", &format!("step-{step}"), "--clusters", "2"]);
+        ran.ok();
+        until(point, || {
+            let process = sites.installation.process(&armed);
+            process.reap();
+            restarts > 0 || !process.is_running()
+        });
+        if kills_all {
+            sites.installation.kill_all();
+        }
+        sites.installation.start_missing();
+        wait_for_copies(&sites.installation);
+        assert_eq!(sites.clusters_of(&format!("/step-{step}/file")).len(), 2, "{point}");
+    }
+    until("two chunks per file and cluster, and no open upload", || {
+        let status = sites.installation.status().unwrap_or_default();
+        let is_clean =
+            (0..2).all(|at| status["clusters"][at]["chunks"] == 2 * STEPS.len()) && status["uploads_open"] == 0;
+        if is_clean { Ok(()) } else { Err(status.to_string()) }
+    });
+    destroy_cluster(&mut sites.installation, other_than(targets[0]));
+    sites.check_files();
+}
+
+#[test]
+fn sync_upload_survives_the_death_of_each_party_during_its_copy() {
+    let mut sites = Sites::start(2, 1, &[("DBFS__SUPERNODE__PLACEMENT__CLUSTER_SILENCE_MAX", "1m")]);
+    sites.run("bucket set admin --clusters 2 --cluster-ack sync").ok();
+    sites.run("replication limit 2MiB").ok();
+    for party in ["supernode", "source", "target"] {
+        let received = |sites: &Sites| {
+            ["alpha-1", "beta-1"].map(|node| sites.installation.metric(node, "dbfs_replication_received_bytes_total"))
+        };
+        let (before, path, digest) = (received(&sites), format!("/admin/{party}"), sites.generate(CHUNK + 1));
+        let upload = sites.installation.command().arg("upload").arg(sites.source()).arg(&path).spawn().unwrap();
+        let now = until("the copy to begin", || Some(received(&sites)).filter(|now| *now != before));
+        let target = if now[0] > before[0] { "alpha" } else { "beta" };
+        let victim = match party {
+            "supernode" => sites.installation.processes[0].name.clone(),
+            "source" => format!("{}-1", other_than(target)),
+            _ => format!("{target}-1"),
+        };
+        sites.installation.restart(&victim, &[]);
+        sites.installation.supervise(upload, party).0.ok();
+        assert_eq!(sites.clusters_of(&path).len(), 2);
+        sites.files.insert(path, digest);
+    }
+    sites.check_files();
+}

@@ -1,0 +1,104 @@
+//! Copies across clusters, with real processes.
+mod crashes;
+mod disasters;
+mod upkeep;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use dbfs_tests::{Installation, Ran, Role, Shape, digest_of, until, write_generated};
+use serde_json::Value;
+
+use crate::settings::{CHUNK, Overrides, SMALL_CHUNKS, SMALL_SEGMENTS};
+
+/// Lengths that cover the ways in which a chunk is copied: not at all, pipelined, streamed, and as one of several.
+const LENGTHS: [u64; 4] = [0, 70_000, (1 << 20) + 1, 2 * CHUNK + 5];
+
+/// An installation with one supernode, so that no file is stored inline.
+struct Sites {
+    installation: Installation,
+    /// The digest of each acknowledged file, by path.
+    files: BTreeMap<String, String>,
+    seed: u64,
+}
+
+impl Sites {
+    fn start(clusters: u32, nodes: u32, overrides: Overrides) -> Self {
+        let shape = Shape { supernodes: 1, clusters, nodes };
+        let installation = Installation::start_with(shape, &[SMALL_CHUNKS, SMALL_SEGMENTS, overrides].concat());
+        Self { installation, files: BTreeMap::new(), seed: 0 }
+    }
+
+    fn run(&self, line: &str) -> Ran {
+        self.installation.run(line.split(' '))
+    }
+
+    fn source(&self) -> PathBuf {
+        self.installation.scratch().join("source")
+    }
+
+    /// Writes new content to the source file, and returns its digest.
+    fn generate(&mut self, length: u64) -> String {
+        self.seed += 1;
+        write_generated(&self.source(), length, self.seed)
+    }
+
+    /// Returns the receipt.
+    fn upload(&mut self, path: &str, length: u64) -> Value {
+        let digest = self.generate(length);
+        let ran = self.installation.run(["upload", "--json", self.source().to_str().unwrap(), path]).ok();
+        self.files.insert(path.to_owned(), digest);
+        serde_json::from_str(ran.out.lines().next().unwrap()).unwrap()
+    }
+
+    /// Uploads a file of each length, and returns the cluster that received the last.
+    fn upload_each_length(&mut self) -> String {
+        let [.., last] = LENGTHS.map(|length| self.upload(&format!("/admin/{length}"), length));
+        last["cluster"].as_str().unwrap().to_owned()
+    }
+
+    /// Returns the exit code. A successful download must have the acknowledged content.
+    fn download(&self, path: &str) -> i32 {
+        let back = tempfile::tempdir_in(self.installation.scratch()).unwrap();
+        let ran = self.installation.run(["download", path, back.path().join("file").to_str().unwrap()]);
+        assert!(ran.code != 0 || digest_of(&back.path().join("file")) == self.files[path], "{path}");
+        eprint!("{}", ran.err);
+        ran.code
+    }
+
+    fn check_files(&self) {
+        self.files.keys().for_each(|path| assert_eq!(self.download(path), 0, "{path}"));
+    }
+
+    fn clusters_of(&self, path: &str) -> Vec<String> {
+        serde_json::from_value(self.run(&format!("stat --json {path}")).ok().json()["clusters"].clone()).unwrap()
+    }
+
+    fn stored_chunks(&self, cluster: &str) -> Option<u64> {
+        self.installation.status()?["clusters"].as_array()?.iter().find(|it| it["name"] == cluster)?["chunks"].as_u64()
+    }
+}
+
+pub(crate) fn wait_for_copies(installation: &Installation) {
+    until("all copies across clusters", || {
+        let status =
+            installation.try_run(["replication", "status", "--json"]).map(|ran| ran.json()).unwrap_or_default();
+        if status["files_behind"] == 0 && status["scanning"] == false { Ok(()) } else { Err(status.to_string()) }
+    });
+}
+
+pub(crate) fn kill_cluster(installation: &mut Installation, cluster: &str) {
+    installation.processes.iter_mut().filter(|process| process.cluster == cluster).for_each(|process| process.kill());
+}
+
+/// Kills the cluster and deletes its disks.
+fn destroy_cluster(installation: &mut Installation, cluster: &str) {
+    kill_cluster(installation, cluster);
+    for process in installation.processes.iter().filter(|it| it.role == Role::Chunkserver && it.cluster == cluster) {
+        std::fs::remove_dir_all(installation.data().join(&process.name).join("data")).unwrap();
+    }
+}
+
+fn other_than(cluster: &str) -> &'static str {
+    if cluster == "alpha" { "beta" } else { "alpha" }
+}

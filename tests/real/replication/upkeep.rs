@@ -1,0 +1,79 @@
+//! Repair from another cluster, drains, and reclaiming space.
+use dbfs_tests::{Ran, until};
+
+use super::{LENGTHS, Sites, destroy_cluster, kill_cluster, other_than, wait_for_copies};
+use crate::fail_points::RECLAIM_SOON;
+use crate::repair::damage;
+use crate::settings::{CHUNK, SCRUB_SOON};
+
+#[test]
+fn file_that_is_damaged_in_both_clusters_is_read_and_repaired() {
+    let mut sites = Sites::start(2, 2, SCRUB_SOON);
+    sites.run("bucket set admin --clusters 2 --cluster-ack sync").ok();
+    sites.upload("/admin/file", 2 * CHUNK);
+    let content = std::fs::read(sites.source()).unwrap();
+    // The damage is in different frames of the same chunk.
+    for (cluster, at) in [("alpha", CHUNK as usize + (128 << 10)), ("beta", CHUNK as usize + (2500 << 10))] {
+        kill_cluster(&mut sites.installation, cluster);
+        for node in 1..=2 {
+            damage(&sites.installation, &format!("{cluster}-{node}"), &content[at..at + 4096]);
+        }
+    }
+    sites.installation.start_missing();
+    until("a download", || sites.download("/admin/file") == 0);
+    // The damaged chunks stay until the undo window ends, but no longer count as a problem.
+    until("new chunks in both clusters", || {
+        let status = sites.installation.status().unwrap_or_default();
+        let is_repaired = |at: usize| {
+            status["clusters"][at]["chunks"].as_u64() >= Some(4)
+                && status["clusters"][at]["under_replicated_chunks"] == 0
+        };
+        if is_repaired(0) && is_repaired(1) { Ok(()) } else { Err(status.to_string()) }
+    });
+    wait_for_copies(&sites.installation);
+    destroy_cluster(&mut sites.installation, "alpha");
+    sites.check_files();
+}
+
+#[test]
+fn space_is_freed_in_a_cluster_that_was_offline() {
+    let mut sites = Sites::start(2, 1, RECLAIM_SOON);
+    sites.run("bucket set admin --clusters 2").ok();
+    sites.upload_each_length();
+    wait_for_copies(&sites.installation);
+    until("five chunks in beta", || sites.stored_chunks("beta") == Some(5));
+    kill_cluster(&mut sites.installation, "beta");
+    until("beta to be silent", || {
+        sites.installation.status().is_some_and(|it| it["clusters"][1]["accepts_files"] == false)
+    });
+    sites.upload(&format!("/admin/{}", LENGTHS[3]), 1000);
+    sites.run("delete --yes /admin/70000").ok();
+    sites.files.remove("/admin/70000");
+    until("two chunks in alpha", || sites.stored_chunks("alpha") == Some(2));
+    sites.installation.start_missing();
+    wait_for_copies(&sites.installation);
+    until("two chunks in beta", || sites.stored_chunks("beta") == Some(2));
+
+    // The supernodes have not noticed the disaster yet, and must not release the surviving copies.
+    destroy_cluster(&mut sites.installation, "alpha");
+    sites.run("bucket set admin --clusters 1").ok();
+    wait_for_copies(&sites.installation);
+    sites.files.keys().for_each(|path| assert_eq!(sites.clusters_of(path), ["beta"]));
+    sites.check_files();
+}
+
+#[test]
+fn drain_moves_files_and_trash_to_the_other_cluster() {
+    let mut sites = Sites::start(2, 1, &[]);
+    let drained = sites.upload_each_length();
+    let trashed = format!("/admin/{}", LENGTHS[3]);
+    sites.run(&format!("delete --yes {trashed}")).ok();
+    sites.run("replication limit 8MiB").ok();
+    assert!(matches!(sites.run(&format!("cluster retire {drained} --yes")), Ran { code: 6, .. }));
+    sites.run(&format!("cluster drain {drained} --wait")).ok();
+    assert_eq!(sites.upload("/admin/new", 1000)["cluster"], other_than(&drained));
+    sites.run(&format!("cluster retire {drained} --yes")).ok();
+    destroy_cluster(&mut sites.installation, &drained);
+    sites.run(&format!("trash restore {trashed}")).ok();
+    sites.check_files();
+}
