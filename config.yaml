@@ -74,6 +74,14 @@ supernode:
     signing_key_period: 7d
     # How often expired trash and idle sessions are cleaned up.
     tidy_period: 5s
+  # Scheduled backups of all metadata. The leader writes them, so configure all supernodes alike.
+  backup:
+    # A directory on another disk than data_dir. Backups contain secrets. Empty: no scheduled backups.
+    directory: ""
+    # Time between backups. A backup is overdue after twice this time.
+    interval: 6h
+    # Number of scheduled backups that the directory keeps.
+    keep: 8
   # Choice of the cluster for new files.
   placement:
     # A cluster gets no new files once its disk usage exceeds this percentage.

@@ -9,6 +9,7 @@ mod cache;
 mod grants;
 mod latency;
 mod records;
+mod replication;
 mod scale;
 mod servers;
 mod stalls;
@@ -35,7 +36,8 @@ mod shared_cache;
 
 use std::process::ExitCode;
 
-const MEASUREMENTS: [(&str, fn()); 12] = [
+const MEASUREMENTS: [(&str, fn()); 13] = [
+    ("cluster-copies", replication::measure_copies_and_failover),
     ("repair-time", servers::how_long_lost_redundancy_takes_to_return),
     ("small-record-repair", servers::how_fast_small_records_are_copied),
     ("idle", servers::what_idle_servers_cost),

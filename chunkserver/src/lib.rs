@@ -31,6 +31,6 @@ mod run;
 #[cfg(all(feature = "measurements", not(test)))]
 pub use cluster::store::measurement::measure_inventory;
 pub use config::Config;
-pub use run::{RestoredNode, restore, run};
+pub use run::{RestoredNode, open_stopped, restore, run};
 pub use server::seams::Seams;
 pub use service::process::Error;

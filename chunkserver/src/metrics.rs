@@ -29,6 +29,10 @@ server::metrics! {
         publish_seconds: Histogram = "dbfs_publish_seconds",
         /// Versions in one publication.
         publish_batch: Histogram = "dbfs_publish_batch_versions",
+        /// Bytes that this node has read, as leader, to copy files from other clusters.
+        replication_bytes: IntCounter = "dbfs_replication_received_bytes_total",
+        /// Failed attempts to copy a file from another cluster.
+        replication_failures: IntCounter = "dbfs_replication_failures_total",
         /// Uploads abandoned.
         abandoned: IntCounter = "dbfs_uploads_abandoned_total",
         /// Chunks processed by reclamation, by step.

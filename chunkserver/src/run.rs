@@ -14,6 +14,7 @@ use common::tls::{Identity, Role};
 use consensus::{Group, Settings};
 use futures::future::BoxFuture;
 use proto::CONTROL_MESSAGE_BYTES_MAX;
+use proto::backup::v1::cluster_metadata_server::ClusterMetadataServer;
 use proto::files::v1::files_server::FilesServer;
 use proto::nodes::v1::nodes_server::NodesServer;
 use proto::server::v1::server_server::ServerServer;
@@ -26,6 +27,7 @@ use service::process::{Error, Process, bind, member_record};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use crate::cluster::api::cluster_metadata::MetadataService;
 use crate::cluster::api::{FilesService, NodesService};
 use crate::cluster::background::lead;
 use crate::cluster::{Cluster, ClusterMachine, Parts, Supernodes};
@@ -36,7 +38,7 @@ use crate::metric_sources;
 use crate::metrics::Metrics;
 use crate::node::{NamesView, NodeContext};
 use disks::Node;
-pub use restore::{RestoredNode, restore};
+pub use restore::{RestoredNode, open_stopped, restore};
 
 /// Limit on one command of the Raft log, in bytes. It is large enough for the command that seals the largest version.
 const COMMAND_BYTES_MAX: usize = CONTROL_MESSAGE_BYTES_MAX / 2;
@@ -167,10 +169,11 @@ fn routes(cluster: &Arc<Cluster>) -> Routes {
     let nodes = NodesServer::new(NodesService(Arc::clone(cluster)))
         .max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(CONTROL_MESSAGE_BYTES_MAX);
+    let metadata = ClusterMetadataServer::new(MetadataService(Arc::clone(cluster)));
     let inspect = InspectService {
         group: cluster.group.clone(),
         dispatcher: cluster.dispatcher.clone(),
         lane: cluster.requests.clone(),
     };
-    Routes::new().with(files).with(ServerServer::new(inspect)).with_internal(nodes)
+    Routes::new().with(files).with(ServerServer::new(inspect)).with_internal(nodes).with_internal(metadata)
 }

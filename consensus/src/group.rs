@@ -21,13 +21,13 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use crate::background::maintenance::Maintenance;
 use crate::background::presence::Presence;
-use crate::background::{leadership, levels, publish, ticks, voters};
+use crate::background::{fencing, leadership, levels, publish, ticks, voters};
 use crate::engine::LogId;
 use crate::error::Error;
 use crate::figures::GroupFigures;
 use crate::log::LogStore;
 use crate::machine::{FeatureLevel, Machine, SpaceUse};
-use crate::member::data_dir::DataDir;
+use crate::member::data_dir::{DataDir, refusal};
 use crate::member::order_execution;
 use crate::member::own_key::OwnKey;
 use crate::member::peer_requests::MemberRequests;
@@ -42,11 +42,23 @@ use crate::propose::read_index::{self, ReadIndexBatcher};
 use crate::settings::Settings;
 use crate::state::StateMachine;
 use crate::status::{GroupStatus, Member, Reachability};
+use crate::timeline::Timeline;
 use crate::transport::{MESSAGE_BYTES_MAX, MessageFilter, RaftService};
 
 /// A handle to this process's member of a group. Cloning it is cheap.
 pub struct Group<M: Machine> {
     inner: Arc<Inner<M>>,
+}
+
+/// A consistent copy of a group's database.
+#[derive(Debug)]
+pub struct ExportedState {
+    /// The copy. It has no name, so closing it frees its space.
+    pub file: std::fs::File,
+    /// Its length in bytes.
+    pub length: u64,
+    /// Its BLAKE3 digest.
+    pub digest: Digest,
 }
 
 struct Inner<M: Machine> {
@@ -242,6 +254,22 @@ impl<M: Machine> Group<M> {
     /// Whether nothing has changed for [`Timings::idle_after`](crate::Timings::idle_after).
     pub fn is_idle(&self) -> bool {
         self.inner.proposer.member_view.is_idle()
+    }
+
+    /// The timeline of this member. It does not change while the process runs.
+    pub fn timeline(&self) -> Timeline {
+        self.inner.proposer.member_view.identity.timeline
+    }
+
+    /// Copies the database for a backup. The copy has every command that was acknowledged before this call.
+    ///
+    /// # Errors
+    /// As [`Group::read`]. [`Error::Directory`] if the copy cannot be written.
+    pub async fn export(&self) -> Result<ExportedState, Error> {
+        self.barrier().await?;
+        let exported = self.inner.state.export().await;
+        let (file, length, digest) = exported.map_err(|error| refusal(&self.inner.settings.directory, error))?;
+        Ok(ExportedState { file, length, digest })
     }
 
     /// The group's current feature level.
@@ -501,6 +529,7 @@ fn spawn_loops(
     spawn(loops, voters::run(proposer.clone()));
     spawn(loops, levels::run(proposer.clone(), settings.record.level));
     spawn(loops, presence.run());
+    spawn(loops, fencing::run(settings.clone(), Arc::clone(&proposer.member_view), Arc::clone(&started.peers)));
     spawn(loops, maintenance.run());
     // Not stopped with the other loops: it runs until Raft has stopped, so that it can publish the final status.
     tokio::spawn(publish);

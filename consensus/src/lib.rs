@@ -16,9 +16,11 @@ mod vfs;
 pub mod machine;
 pub mod settings;
 pub mod status;
+mod timeline;
 
 mod figures;
 
+pub mod copied;
 pub mod derived;
 pub mod error;
 pub mod group;
@@ -49,13 +51,16 @@ mod membership;
 
 mod background;
 
+pub mod rebuild;
+
 pub use error::Error;
 pub use figures::GroupFigures;
-pub use group::Group;
-pub use machine::{CommandContext, FeatureLevel, Machine, SpaceUse};
+pub use group::{ExportedState, Group};
+pub use machine::{CommandContext, FeatureLevel, Machine, RebuildContext, SpaceUse};
 pub use member::restore::{Restored, restore_member};
 pub use membership::order_validation::MemberOrder;
 pub use proto::names::v1::VotePolicy;
 pub use settings::{Limits, Settings, Timings};
 pub use state::level_of_tables;
 pub use status::{Condition, GroupStatus, Member, MemberRecord, Reachability, Role};
+pub use timeline::Timeline;

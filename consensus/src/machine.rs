@@ -3,6 +3,8 @@
 use common::ids::{Epoch, LogIndex};
 use common::time::ClusterTime;
 
+use crate::timeline::Timeline;
+
 /// A tier's tables, and how a command changes them.
 ///
 /// Every member applies the same commands in the same order and must end with the same tables. So [`Machine::apply`]
@@ -57,6 +59,16 @@ pub trait Machine: Send + 'static {
     /// The database is broken; the member fails.
     fn migrate(&self, tx: &rusqlite::Transaction<'_>, to: FeatureLevel) -> rusqlite::Result<()> {
         let _ = (tx, to);
+        Ok(())
+    }
+
+    /// Prepares tables that may have been rolled back for a new timeline: raises every counter whose values are known
+    /// outside the group. The tables are at [`Machine::level`].
+    ///
+    /// # Errors
+    /// The database is broken; the member's directory stays unchanged.
+    fn start_timeline(&self, tx: &rusqlite::Transaction<'_>, at: &RebuildContext) -> rusqlite::Result<()> {
+        let _ = (tx, at);
         Ok(())
     }
 
@@ -132,4 +144,15 @@ pub struct CommandContext {
     pub level: FeatureLevel,
     /// The cluster time of the entry. It never goes back from one command to the next.
     pub now: ClusterTime,
+}
+
+/// The context in which a group is rebuilt.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RebuildContext {
+    /// The new timeline.
+    pub timeline: Timeline,
+    /// The cluster time at which it begins.
+    pub now: ClusterTime,
+    /// Whether the tables come from a backup, and not from a surviving member.
+    pub from_backup: bool,
 }

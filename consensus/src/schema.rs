@@ -11,6 +11,8 @@
 //! | `log.db` | the Raft log: SQLite, WAL, `synchronous=FULL` |
 //! | `state.current` | the number N of the state machine file in use (decimal) |
 //! | `state-N.db` | the state machine: SQLite, WAL, `synchronous=NORMAL` (commits lost in a crash are replayed) |
+//! | `rebuild.*/` | the files of a new timeline, until they are in place (`member/data_dir.rs`) |
+//! | `superseded-N/` | the files that timeline N replaced; never read or removed |
 //! | `incoming-*`, `outgoing-*` | snapshots in transfer, incoming ones named after their digest; removed at start |
 //!
 //! A log entry is one tag byte, then its content: nothing ([`TAG_BLANK`]), an [`Entry`] ([`TAG_ENTRY`]) or a

@@ -8,7 +8,9 @@ use clap::{CommandFactory, FromArgMatches, Parser};
 use cli::options::Options;
 use cli::output::failure::{Exit, Failure};
 
-use crate::{bench, cert, completion, debug, demo, doctor, help, k8s, local, man, monitoring, node, role};
+use crate::{
+    backup, bench, cert, completion, debug, demo, doctor, help, k8s, local, man, monitoring, node, role, salvage,
+};
 
 /// A replicated, self-healing distributed file system in one binary.
 #[derive(Clone, Debug, Parser)]
@@ -43,12 +45,14 @@ pub(crate) enum Command {
     #[command(flatten)]
     Client(cli::Command),
     Node(node::Args),
+    Backup(backup::Args),
     Up(local::up::Args),
     Down(local::down::Args),
     Demo(demo::Args),
     Bench(bench::Args),
     Doctor(doctor::Args),
     Debug(debug::Args),
+    Salvage(salvage::Args),
     /// Runs a supernode in the foreground
     Supernode(role::Args),
     /// Runs a chunkserver in the foreground
@@ -85,7 +89,7 @@ impl Command {
     pub(crate) const fn grace(&self) -> Option<Duration> {
         match self {
             Command::Client(command) => Some(cli::grace(command)),
-            Command::Bench(_) => Some(cli::TRANSFER_GRACE),
+            Command::Bench(_) | Command::Salvage(_) => Some(cli::TRANSFER_GRACE),
             Command::Up(_) | Command::Demo(_) | Command::Supernode(_) | Command::Chunkserver(_) => None,
             _ => Some(Duration::ZERO),
         }

@@ -19,6 +19,7 @@ mod cert;
 mod completion;
 mod k8s;
 
+mod backup;
 mod bench;
 mod debug;
 mod demo;
@@ -26,6 +27,8 @@ mod doctor;
 mod local;
 mod man;
 mod node;
+mod salvage;
+mod stopped;
 
 #[cfg(test)]
 mod compatibility;
@@ -162,7 +165,9 @@ async fn run(context: &Context, line: CommandLine) -> Result<(), Failure> {
         Command::Bench(args) => run_interruptible(context, grace, bench::run(context, args)).await,
         Command::Doctor(args) => run_interruptible(context, grace, doctor::run(context, args)).await,
         Command::Debug(args) => run_interruptible(context, grace, debug::run(context, args)).await,
+        Command::Salvage(args) => run_interruptible(context, grace, Box::pin(salvage::run(context, args))).await,
         Command::Node(args) => node::run(context, args).await,
+        Command::Backup(args) => run_interruptible(context, grace, Box::pin(backup::run(context, args))).await,
         Command::Cert(args) => cert::run(context, args).await,
         Command::Monitoring(args) => monitoring::run(context, args),
         Command::K8s(args) => k8s::run(context, args),

@@ -25,6 +25,7 @@ use tokio::sync::watch;
 
 use crate::config::{self, Config};
 use crate::rejoin::{self, Directories};
+use crate::salvage::pre_release;
 use crate::{logs, signals};
 
 /// Creating this file in a node's `data_dir` makes the node reload its list of disks. The node then deletes the file.
@@ -176,7 +177,8 @@ fn prepare(
 ) -> Result<(Config, probes::Owner), Failure> {
     // Only the server's own user may read its files (P9): secrets, password hashes, file contents.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
-    let mut config = config::load(&args.config, &context.environment, &args.set)?;
+    let loaded = config::load(&args.config, &context.environment, &args.set);
+    let mut config = loaded.or_else(|failure| pre_release::check_config(&args.config).and(Err(failure)))?;
     let owner = owner(&config);
     let exporter = logs::exporter(context, &owner)?;
     logs::start(context, &config.log.filter, exporter).map_err(|error| {
@@ -200,6 +202,7 @@ fn prepare(
 
 /// Validates the role's configuration and identity, and checks that other users cannot read its keys.
 pub(crate) fn check(valid: Result<(), impl Error + 'static>, identity: &Path, data: &Path) -> Result<(), Failure> {
+    pre_release::check_data_dir(data)?;
     valid.map_err(|error| Failure::of(ErrorCode::Config, chain(&error)))?;
     Identity::load(identity).map_err(|error| match error {
         common::tls::Error::Exposed(exposed) => exposed.into(),

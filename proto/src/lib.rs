@@ -69,9 +69,19 @@ pub mod access {
     generated!(pub, "access");
 }
 
+/// Copies of files across clusters.
+pub mod replication {
+    generated!(pub, "replication");
+}
+
 /// Audit records, and their delivery between supernodes.
 pub mod audit {
     generated!(pub, "audit");
+}
+
+/// Backups and recovery: administrator -> supernode -> cluster.
+pub mod backup {
+    generated!(pub, "backup");
 }
 
 /// Client -> cluster.

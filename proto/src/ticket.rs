@@ -200,6 +200,7 @@ mod tests {
                 version: 3,
                 cluster_id: vec![1; 16].into(),
                 stored_as: None,
+                others: Vec::new(),
             })),
         }
     }

@@ -1,7 +1,7 @@
 //! The parts that Raft-backed servers add to the `server` crate.
 //!
 //! **Owns**: the lifecycle of a process around its group member, the errors that callers get from a group, Raft
-//! metrics, uploads that are not committed yet, fail points around commands, and the mapping of table rows.
+//! metrics, uploads that are not committed yet, fail points around commands, backups, and the mapping of table rows.
 //!
 //! **Never knows**: a request, a command or a table of the supernodes or of a cluster.
 //!
@@ -15,6 +15,9 @@ pub mod raft_metrics;
 
 pub mod open_uploads;
 pub mod transition;
+
+pub mod backup;
+pub mod recovery;
 
 pub mod counter;
 pub mod row;

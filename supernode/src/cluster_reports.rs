@@ -69,6 +69,8 @@ struct Report {
     epoch: Epoch,
     level: FeatureLevel,
     received: Instant,
+    /// When the cluster last said that it accepts files, or else when this epoch began.
+    accepted: Instant,
     status: Arc<ClusterStatus>,
     registered: Arc<Cluster>,
     /// The size of the files assigned between the last two reports. It is kept because the cluster's own count lags
@@ -87,6 +89,10 @@ pub(crate) struct ReportView {
     pub(crate) level: FeatureLevel,
     /// Why the cluster receives no new files; `None` if it does.
     pub(crate) refuses_because: Option<String>,
+    /// See [`Candidate::strength`].
+    pub(crate) strength: f64,
+    /// The cluster has only just begun to refuse files, as it does for a moment after an election.
+    pub(crate) refuses_briefly: bool,
 }
 
 impl ClusterReports {
@@ -109,7 +115,9 @@ impl ClusterReports {
         let id = registered.id;
         let mut current = self.current(ours);
         current.check_epoch(id, epoch, received)?;
+        let accepted_before = current.reports.get(&id).map_or(current.since, |last| last.accepted);
         let report = Report {
+            accepted: if status.accepts_files { received } else { accepted_before },
             epoch,
             level,
             received,
@@ -182,6 +190,8 @@ impl ClusterReports {
             let use_own = !own.is_empty() && now.since(report.received) <= policy.silence_max;
             let shown = ReportView {
                 level: report.level,
+                refuses_briefly: !report.status.accepts_files && now.since(report.accepted) <= policy.silence_max,
+                strength: report.candidate(*id, now).strength(),
                 status: Arc::clone(&report.status),
                 age: now.since(report.received),
                 refuses_because: reason.map(|reason| if use_own { own.to_owned() } else { reason }),

@@ -37,9 +37,29 @@ common::settings! {
         /// How many supernodes vote: 1, 3 or 5.
         pub voters: u32 = 3,
         pub admin: Admin = Admin::default(),
+        pub backup: Backup = Backup::default(),
         pub timings: Timings = Timings::default(),
         pub placement: Placement = Placement::default(),
         pub limits: Limits = Limits::default(),
+    }
+}
+
+common::settings! {
+    /// Scheduled backups of all metadata, which the leader writes.
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct Backup {
+        /// Empty: no scheduled backups.
+        pub directory: PathBuf = PathBuf::new(),
+        pub interval: Span = Span::seconds(6 * 3600),
+        /// How many scheduled backups the directory keeps.
+        pub keep: u32 = 8,
+    }
+}
+
+impl Backup {
+    pub(crate) fn is_scheduled(&self) -> bool {
+        !self.directory.as_os_str().is_empty()
     }
 }
 
@@ -152,7 +172,19 @@ impl Config {
     pub fn validate(&self) -> Result<(), Invalid> {
         self.check_place()?;
         self.check_timings()?;
+        self.check_backup()?;
         self.check_limits()
+    }
+
+    fn check_backup(&self) -> Result<(), Invalid> {
+        let Backup { directory, interval, keep } = &self.backup;
+        SECTION.require(
+            !directory.starts_with(&self.data_dir),
+            "backup.directory",
+            "name a directory outside data_dir",
+        )?;
+        SECTION.require(*interval >= Span::seconds(1), "backup.interval", "write at least 1s")?;
+        SECTION.require(*keep > 0, "backup.keep", "keep at least 1")
     }
 
     fn check_place(&self) -> Result<(), Invalid> {

@@ -17,9 +17,11 @@ use server::dispatch::Dispatcher;
 
 use crate::active_users::ActiveUsers;
 use crate::audit_queue::AuditQueue;
+use crate::backup_state::BackupState;
 use crate::cluster_orders::ClusterOrders;
 use crate::cluster_reports::ClusterReports;
 use crate::config::Config;
+use crate::copy_progress::CopyProgress;
 use crate::core::placement::Policy;
 use crate::group_conflicts::GroupConflicts;
 use crate::keyring::Keyring;
@@ -47,6 +49,7 @@ pub(crate) struct Context {
     /// The last report of every cluster.
     pub(crate) reports: ClusterReports,
     pub(crate) cluster_orders: ClusterOrders,
+    pub(crate) copies: CopyProgress,
     pub(crate) conflicts: GroupConflicts,
     /// Upload sessions that have no row yet.
     pub(crate) sessions: OpenSessions,
@@ -54,6 +57,7 @@ pub(crate) struct Context {
     pub(crate) passwords: Passwords,
     pub(crate) logins: LoginLimits,
     pub(crate) audit: AuditQueue,
+    pub(crate) backups: BackupState,
     /// Calls the other supernodes.
     pub(crate) peers: GroupClient,
     pub(crate) dispatcher: Dispatcher,

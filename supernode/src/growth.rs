@@ -25,7 +25,7 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         Command::Publish(log::Publish { items, .. }) if items.is_empty() => SpaceUse::Frees,
         // A move adds a few rows and then frees the rows that hold the content.
         Command::Publish(_) | Command::BeginMoves(_) => SpaceUse::Concludes,
-        Command::AppendAudit(_) => SpaceUse::Concludes,
+        Command::AppendAudit(_) | Command::PlanCopies(_) | Command::LeaseCopies(_) => SpaceUse::Concludes,
         Command::ChangeAccess(command) => command.change.as_ref().map_or(SpaceUse::Adds, of_access_change),
         Command::AbortUpload(_)
         | Command::AbandonedUploads(_)
@@ -34,6 +34,7 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         // It changes only a counter.
         | Command::ReserveUploads(_)
         | Command::Forget(_)
+        | Command::Recovery(_)
         | Command::TrimAudit(_)
         | Command::Delete(_)
         | Command::ExpireTrash(_)
@@ -48,6 +49,7 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         | Command::SetQuota(_)
         | Command::Logout(_)
         | Command::SetBucket(_)
+        | Command::ChangeReplication(_)
         | Command::RegisterCluster(_)
         | Command::RotateSigningKey(_) => SpaceUse::Frees,
     }

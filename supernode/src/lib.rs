@@ -20,9 +20,12 @@ mod background;
 
 mod active_users;
 mod audit_queue;
+mod backup_state;
+mod backups;
 mod cluster_orders;
 mod cluster_reports;
 mod context;
+mod copy_progress;
 mod group_conflicts;
 mod growth;
 mod keyring;
@@ -42,6 +45,7 @@ mod run;
 mod fuzz;
 
 pub use config::Config;
-pub use run::run;
+pub use run::{open_stopped, run};
 pub use server::seams::Seams;
 pub use service::process::Error;
+pub use store::names_machine;

@@ -6,8 +6,9 @@ use prometheus::Registry;
 use server::metrics::{MetricTable, PrometheusError, register_queue};
 
 use crate::context::Context;
-use crate::metrics::{CensusMetrics, ClusterMetrics};
+use crate::metrics::{BackupMetrics, CensusMetrics, ClusterMetrics, ReplicationMetrics};
 use crate::store::read::totals::Census;
+use crate::store::replication::backlog::Need;
 
 /// Registers the scrape-time metrics.
 pub(crate) fn register(registry: &Registry, context: &Arc<Context>) -> Result<(), PrometheusError> {
@@ -24,7 +25,11 @@ pub(crate) fn register(registry: &Registry, context: &Arc<Context>) -> Result<()
         register_queue(registry, name, move || lane.usage())?;
     }
     let shared = Arc::clone(context);
+    BackupMetrics::read_with(registry, &[], move |metrics| show_backups(metrics, &shared))?;
+    let shared = Arc::clone(context);
     ClusterMetrics::read_with(registry, &[], move |metrics| show_clusters(metrics, &shared))?;
+    let shared = Arc::clone(context);
+    ReplicationMetrics::read_with(registry, &[], move |metrics| show_replication(metrics, &shared))?;
     let shared = Arc::clone(context);
     CensusMetrics::read_with(registry, &[], move |metrics| {
         let census = shared.census.lock();
@@ -71,5 +76,22 @@ fn show_census(metrics: &CensusMetrics, census: &Census) {
         if let Some(quota) = user.quota_bytes {
             metrics.quota.set([&user.name], quota as f64);
         }
+    }
+}
+
+fn show_replication(metrics: &ReplicationMetrics, context: &Context) {
+    if let Some(overview) = context.copies.overview.lock().as_ref().filter(|_| context.group.epoch().is_some()) {
+        metrics.files_behind.set([], overview.files(Need::Copy) as f64);
+        metrics.bytes_behind.set([], overview.bytes_behind() as f64);
+        metrics.lag.set([], overview.lag_millis(context.now()).unwrap_or(0) as f64 / 1000.0);
+        metrics.files_lost.set([], overview.files(Need::Lost) as f64);
+    }
+}
+
+fn show_backups(metrics: &BackupMetrics, context: &Context) {
+    if let Some(status) = context.backups.last_status.lock().as_ref().filter(|_| context.group.epoch().is_some()) {
+        metrics.age.set([], status.age_millis.unwrap_or(context.now().as_millis()) as f64 / 1000.0);
+        metrics.overdue.set([], f64::from(u8::from(status.overdue)));
+        metrics.unconfirmed.set([], status.unconfirmed.len() as f64);
     }
 }

@@ -5,7 +5,13 @@ use server::metrics::{LoopMetrics, ReadGauge, RequestMetrics, Section, section};
 
 /// The metric tables of this crate.
 pub fn sections() -> Vec<Section> {
-    vec![section::<Metrics>(), section::<ClusterMetrics>(), section::<CensusMetrics>()]
+    vec![
+        section::<Metrics>(),
+        section::<ClusterMetrics>(),
+        section::<BackupMetrics>(),
+        section::<CensusMetrics>(),
+        section::<ReplicationMetrics>(),
+    ]
 }
 
 server::metrics! {
@@ -24,6 +30,8 @@ server::metrics! {
         audit_dropped: IntCounter = "dbfs_audit_records_dropped_total",
         /// Versions that this process released from the trash as leader.
         versions_released: IntCounter = "dbfs_versions_released_total",
+        /// Scheduled backups that failed.
+        backup_failures: IntCounter = "dbfs_backup_failures_total",
         /// 1 while searches use the search index, 0 while it is being built.
         search_index_ready: IntGauge = "dbfs_search_index_ready",
     }
@@ -82,5 +90,31 @@ server::metrics! {
         used: ReadGauge = "dbfs_user_used_bytes" ["user"],
         /// The quota of a user who has one. Only the 20 largest users are shown.
         quota: ReadGauge = "dbfs_user_quota_bytes" ["user"],
+    }
+}
+
+server::metrics! {
+    /// Copies across clusters, as the leader of the supernodes counts them
+    pub(crate) struct ReplicationMetrics {
+        /// Files that need a copy in another cluster, including the trash.
+        files_behind: ReadGauge = "dbfs_replication_files_behind",
+        /// Logical bytes of the files that need a copy in another cluster.
+        bytes_behind: ReadGauge = "dbfs_replication_bytes_behind",
+        /// How long the oldest file has needed a copy in another cluster.
+        lag: ReadGauge = "dbfs_replication_lag_seconds",
+        /// Files that only retired clusters stored.
+        files_lost: ReadGauge = "dbfs_replication_files_lost",
+    }
+}
+
+server::metrics! {
+    /// Backups, on the leader of the supernodes
+    pub(crate) struct BackupMetrics {
+        /// Time since the latest backup, or since the installation was founded.
+        age: ReadGauge = "dbfs_backup_age_seconds",
+        /// 1 if backups are scheduled and none has succeeded for twice the interval, otherwise 0.
+        overdue: ReadGauge = "dbfs_backup_overdue",
+        /// Groups that keep data until an administrator confirms a recovery or restore.
+        unconfirmed: ReadGauge = "dbfs_recovery_unconfirmed_groups",
     }
 }

@@ -95,6 +95,8 @@ impl OpenSession {
             copies: self.terms.copies,
             charged_to: self.terms.charged_to.map(UserId::get),
             delegated: self.terms.delegated,
+            clusters: self.terms.policy.clusters,
+            sync: self.terms.policy.sync,
             made: true,
             ..log::UploadState::default()
         }

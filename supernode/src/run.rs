@@ -5,14 +5,17 @@ use std::time::Duration;
 
 use common::shutdown::Shutdown;
 use common::tls::{ALPN_CONTROL, Identity, Reloadable, Role};
+use consensus::rebuild::StoppedMember;
 use consensus::{Group, Settings};
 use futures::future::BoxFuture;
 use proto::CONTROL_MESSAGE_BYTES_MAX;
 use proto::access::v1::access_server::AccessServer;
 use proto::audit::v1::audit_server::AuditServer;
+use proto::backup::v1::backups_server::BackupsServer;
 use proto::control::GroupClient;
 use proto::names::v1::names_server::NamesServer;
 use proto::registry::v1::registry_server::RegistryServer;
+use proto::replication::v1::replication_server::ReplicationServer;
 use proto::server::v1::server_server::ServerServer;
 use proto::trash::v1::trash_server::TrashServer;
 use server::admission::Admission;
@@ -24,13 +27,16 @@ use service::inspect::InspectService;
 use service::process::{Error, Process, bind, member_record};
 
 use crate::active_users::ActiveUsers;
-use crate::api::{AccessService, AuditService, NamesService, RegistryService, TrashService};
+use crate::api::BackupsService;
+use crate::api::{AccessService, AuditService, NamesService, RegistryService, ReplicationService, TrashService};
 use crate::audit_queue::AuditQueue;
 use crate::background;
+use crate::backup_state::BackupState;
 use crate::cluster_orders::ClusterOrders;
 use crate::cluster_reports::ClusterReports;
 use crate::config::Config;
 use crate::context::Context;
+use crate::copy_progress::CopyProgress;
 use crate::group_conflicts::GroupConflicts;
 use crate::keyring::Keyring;
 use crate::login_limits::LoginLimits;
@@ -93,6 +99,13 @@ async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
     process.run_until_shutdown(Ok(())).await
 }
 
+/// Opens a stopped supernode, in order to rebuild its group.
+/// Errors: the supernode is running, or its identity or data directory is unusable.
+pub fn open_stopped(config: &Config, seams: &Seams) -> Result<StoppedMember, Error> {
+    let settings = settings(config, seams, Identity::load(&config.identity_dir)?, &config.listen)?;
+    StoppedMember::open::<NamesMachine>(settings).map_err(Error::Group)
+}
+
 fn settings(config: &Config, seams: &Seams, identity: Identity, bound: &str) -> Result<Settings, Error> {
     let control = config.announced(bound)?;
     Ok(Settings {
@@ -138,6 +151,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         ),
         logins: LoginLimits::new(clock.clone()),
         audit: AuditQueue::default(),
+        backups: BackupState::default(),
         peers: GroupClient::new(seams.network.clone(), group.client_tls(), clock.clone(), seams.random.clone()),
         dispatcher: Dispatcher {
             clock: clock.clone(),
@@ -157,6 +171,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         waits: Admission::new(limits.upload_waits_max, 0, wait_max, clock.clone()),
         scans: Admission::halved(SCANS_MAX, limits.requests_in_flight_max, SCAN_WAIT_MAX, clock.clone()),
         trash_due: Arc::default(),
+        copies: CopyProgress::default(),
         clock: clock.clone(),
         random: seams.random.clone(),
         metrics,
@@ -176,6 +191,9 @@ fn routes(context: &Arc<Context>) -> Routes {
     let trash = TrashServer::new(TrashService(Arc::clone(context)))
         .max_decoding_message_size(CLIENT_REQUEST_BYTES_MAX)
         .max_encoding_message_size(CONTROL_MESSAGE_BYTES_MAX);
+    let replication = ReplicationServer::new(ReplicationService(Arc::clone(context)))
+        .max_decoding_message_size(CLIENT_REQUEST_BYTES_MAX)
+        .max_encoding_message_size(CONTROL_MESSAGE_BYTES_MAX);
     let access = AccessServer::new(AccessService(Arc::clone(context)))
         .max_decoding_message_size(CLIENT_REQUEST_BYTES_MAX)
         .max_encoding_message_size(CONTROL_MESSAGE_BYTES_MAX);
@@ -188,7 +206,9 @@ fn routes(context: &Arc<Context>) -> Routes {
     Routes::new()
         .with(names)
         .with(trash)
+        .with(BackupsServer::new(BackupsService(Arc::clone(context))))
         .with(access)
+        .with(replication)
         .with(ServerServer::new(inspect))
         .with_internal(registry)
         .with_internal(audit)

@@ -31,12 +31,15 @@ mod pages;
 mod paused_upload;
 mod placement;
 mod quota;
+mod rebuild;
 mod repair;
+mod replication;
 mod reset;
 mod restart;
 mod revocation;
 mod rights;
 mod rolling_upgrade;
+mod salvage;
 mod second_group;
 mod settings;
 mod shared_cache;
@@ -52,5 +55,10 @@ mod upgrade;
 /// Tests start in alphabetical order. This one takes the longest, so its name makes it start first.
 #[test]
 fn a_plan_of_random_faults_loses_nothing() {
-    torture::run();
+    torture::run(torture::Scope::Servers);
+}
+
+#[test]
+fn a_plan_of_whole_cluster_faults_loses_nothing() {
+    torture::run(torture::Scope::Clusters);
 }

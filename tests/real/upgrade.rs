@@ -5,31 +5,48 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use dbfs_tests::{Installation, Ran, Shape, dbfs_binary, digest_of, until, write_generated};
+use dbfs_tests::{Installation, Ran, Shape, dbfs_binary, digest_of, signal, until, write_generated};
 
+use crate::replication::wait_for_copies;
 use crate::restart::move_to_own_ports;
 use crate::sharing::actor::Actor;
 use crate::sharing::upgraded::{check_private_access, check_sharing};
 
 /// The fixtures need full redundancy, because only then are small files stored inline and later moved to a cluster.
-const SHAPE: Shape = Shape::ONE_CLUSTER;
+const SHAPE: Shape = Shape::FULL;
 /// The placeholder for the directory of the installation in an archive.
 const PLACE: &str = "/installation-of-the-fixture";
 /// The lengths of the test files: one empty file, and one file for each record layout (`docs/internals/formats.md`).
-const LENGTHS: [u64; 3] = [0, 100, 70_000];
+pub(crate) const LENGTHS: [u64; 3] = [0, 100, 70_000];
 
 /// With this limit, the oldest of the [`SMALL_FILES`] move to the cluster, and the others stay inline.
 const INLINE_LIMIT: (&str, &str) = ("DBFS__SUPERNODE__LIMITS__INLINE_TOTAL_BYTES_MAX", "10000");
-const SMALL_FILES: u64 = 10;
-const SMALL_BYTES: u64 = 980;
+pub(crate) const SMALL_FILES: u64 = 10;
+pub(crate) const SMALL_BYTES: u64 = 980;
 /// The fixtures that have only the files of [`LENGTHS`].
-const MINIMAL: [&str; 2] = ["level-1.tar.gz", "0.1.0.tar.gz"];
+pub(crate) const MINIMAL: [&str; 2] = ["level-1.tar.gz", "0.1.0.tar.gz"];
 /// A file in the fixtures from feature level 5 on. It holds an access key of a user who reads through a group.
 const KEY_FILE: &str = "key.env";
-const PASSWORD: &str = "password of the fixture";
+pub(crate) const PASSWORD: &str = "password of the fixture";
 
-fn fixtures() -> PathBuf {
+/// The fixture that only `dbfs salvage` reads.
+pub(crate) const PRE_RELEASE: &str = "3a557ae.tar.gz";
+
+pub(crate) fn fixtures() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("tests/fixtures")
+}
+
+pub(crate) fn released_fixtures() -> Vec<PathBuf> {
+    let all = std::fs::read_dir(fixtures()).unwrap().map(|entry| entry.unwrap().path());
+    all.filter(|archive| !archive.ends_with(PRE_RELEASE)).collect()
+}
+
+/// Unpacks a fixture into the new directory `data`.
+pub(crate) fn unpack(archive: &Path, data: &Path) {
+    let place = data.to_str().unwrap();
+    std::fs::create_dir(data).unwrap();
+    tar(&["-C", place, "-xzf", archive.to_str().unwrap()]);
+    replace(data, PLACE, place);
 }
 
 fn tar(arguments: &[&str]) {
@@ -69,7 +86,7 @@ fn write_the_data_of_this_release() {
     for number in 0..SMALL_FILES {
         upload(&format!("/admin/small/{number}"), SMALL_BYTES, number);
     }
-    let is_in_cluster = |path: &str| caller.run(["stat", "--json", path]).out.contains("\"alpha\"");
+    let is_in_cluster = |path: &str| caller.run(["stat", "--json", path]).json()["clusters"][0].is_string();
     until("the oldest small file to move", || is_in_cluster("/admin/small/0"));
     assert!(!is_in_cluster(&format!("/admin/small/{}", SMALL_FILES - 1)));
     let password = installation.scratch().join("password");
@@ -86,6 +103,10 @@ fn write_the_data_of_this_release() {
         caller.run(["grant", "add", "/admin/kept", "--group", "readers", "--rights", "read"]).ok();
         std::fs::write(data.join(KEY_FILE), caller.run(["key", "create", "--user", "reader"]).out).unwrap();
     }
+    // Earlier releases keep each file in one cluster.
+    if caller.run(["bucket", "set", "admin", "--clusters", "2"]).code == 0 {
+        wait_for_copies(&installation);
+    }
     let place = data.to_str().unwrap();
     installation.run(["down", "--data", place]).ok();
     until("all processes to end", || installation.processes.iter().all(|process| !process.is_running()).then_some(()));
@@ -95,7 +116,7 @@ fn write_the_data_of_this_release() {
 
 #[test]
 fn data_of_every_release_is_read() {
-    let archives: Vec<PathBuf> = std::fs::read_dir(fixtures()).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let archives = released_fixtures();
     assert!(!archives.is_empty());
     // Read the fixtures in parallel, because this test starts last and the machine would otherwise be idle. Each thread
     // still respects the process limit.
@@ -110,9 +131,7 @@ fn read_fixture(archive: &Path) {
     let mut installation = Installation::nothing_yet(&[]);
     let data = installation.data();
     let place = data.to_str().unwrap();
-    std::fs::create_dir(&data).unwrap();
-    tar(&["-C", place, "-xzf", archive.to_str().unwrap()]);
-    replace(&data, PLACE, place);
+    unpack(archive, &data);
     move_to_own_ports(&data);
     installation.run(["up", "--detach", "--data", place]).ok();
     installation.adopt();
@@ -145,7 +164,15 @@ fn read_fixture(archive: &Path) {
     }
     installation.run(["upload", source.to_str().unwrap(), "/admin/new"]).ok();
     until("the supernodes to learn that the cluster is at the latest feature level", || {
-        let reported = installation.metric(&installation.leader_of("names"), "dbfs_cluster_feature_level");
+        let reported =
+            installation.metric_with(&installation.leader_of("names"), "dbfs_cluster_feature_level", "alpha");
         reported > 1.0 && reported == installation.metric("alpha-1", "dbfs_raft_feature_level_known")
     });
+    if data.join("beta-1").exists() {
+        let entry = installation.run(["stat", "--json", "/admin/kept/70000"]).ok().json();
+        let original = installation.processes.iter().filter(|process| entry["clusters"][0] == process.cluster);
+        original.for_each(|process| signal(process.pid.unwrap(), "KILL"));
+        check("/admin/kept/70000", 70_000, 70_000);
+        check("/admin/small/0", SMALL_BYTES, 0);
+    }
 }

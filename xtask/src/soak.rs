@@ -21,12 +21,7 @@ struct Run {
 }
 
 const RUNS: [Run; 8] = [
-    Run {
-        name: "torture",
-        arguments: "--test real a_plan_of_random_faults -- --nocapture",
-        environment: &[],
-        repeats: false,
-    },
+    Run { name: "torture", arguments: "--test real a_plan_of_ -- --nocapture", environment: &[], repeats: false },
     Run { name: "fuzz", arguments: "--lib --bins fuzz::", environment: &[("DBFS_FUZZ_SECONDS", "10")], repeats: true },
     Run { name: "properties", arguments: "--lib", environment: &[], repeats: true },
     Run {

@@ -11,9 +11,9 @@
 
 use common::ids::{ClusterId, Epoch};
 use prost::bytes::Bytes;
-use proto::cluster_log::v1::{BindNamesGroup, command::Command as C};
+use proto::cluster_log::v1::{BindNamesGroup, FollowNames, command::Command as C};
 use proto::error::RpcError;
-use proto::registry::v1::{Affiliation, TicketRulesRequest};
+use proto::registry::v1::{Affiliation, HeartbeatReply, TicketRulesRequest};
 use rusqlite::Connection;
 
 use super::handle::Cluster;
@@ -22,12 +22,28 @@ use super::store::{names_group, schema};
 impl Cluster {
     /// The affiliation according to the locally applied state.
     pub(crate) async fn affiliation(&self) -> Result<Affiliation, RpcError> {
-        if let Some(group) = self.names_group().await? {
-            return Ok(Affiliation { names_group_id: group.bytes().to_vec().into(), has_stored_files: false });
+        let (group, overview) = (self.names_group().await?, self.overview.view().await?);
+        Ok(Affiliation {
+            names_group_id: group.map(|group| group.bytes().to_vec().into()).unwrap_or_default(),
+            has_stored_files: group.is_none() && (overview.chunks > 0 || overview.releases_recorded > 0),
+            names_timeline: overview.names_timeline.max(self.names.timeline()),
+            cluster_timeline: self.group.timeline().get(),
+        })
+    }
+
+    /// Commits a new timeline of the names group, and closes the gap that a rebuild leaves in the sequence of releases.
+    pub(super) async fn follow_names(&self, epoch: Epoch, reply: &HeartbeatReply) -> Result<(), RpcError> {
+        let HeartbeatReply { names_timeline, reclaim_paused, releases_forgotten, .. } = *reply;
+        if names_timeline.max(self.group.timeline().get()) == 0 || self.group.level() < schema::FOURTH {
+            return Ok(());
         }
-        let overview = self.overview.current().await?;
-        let has_stored_files = overview.chunks > 0 || overview.releases_recorded > 0;
-        Ok(Affiliation { names_group_id: Bytes::new(), has_stored_files })
+        let known = self.overview.current().await?;
+        if names_timeline > known.names_timeline || releases_forgotten > known.releases_recorded {
+            let command = FollowNames { names_timeline, reclaim_paused, releases_forgotten };
+            self.commit(epoch, C::FollowNames(command)).await?;
+            tracing::warn!(names_timeline, "realigned the cluster with the supernodes after a rebuild");
+        }
+        Ok(())
     }
 
     pub(crate) async fn ticket_rules_request(&self) -> Result<TicketRulesRequest, RpcError> {

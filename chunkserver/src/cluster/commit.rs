@@ -70,6 +70,9 @@ fn transitions(command: &C) -> Vec<&'static str> {
         | C::DrainDisk(_)
         | C::RotateKeys(_)
         | C::BindNamesGroup(_)
+        | C::FollowNames(_)
+        | C::AdoptReplicas(_)
+        | C::ConfirmRecovery(_)
         | C::ForgetUploads(_)
         | C::ReserveNumbers(_)
         | C::HoldReclaim(_) => Vec::new(),

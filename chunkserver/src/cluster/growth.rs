@@ -33,6 +33,9 @@ pub(super) fn space_use(command: &Command) -> SpaceUse {
         | C::MoveNodes(_)
         | C::DrainDisk(_)
         | C::BindNamesGroup(_)
+        | C::FollowNames(_)
+        | C::AdoptReplicas(_)
+        | C::ConfirmRecovery(_)
         | C::RotateKeys(_) => SpaceUse::Frees,
     }
 }

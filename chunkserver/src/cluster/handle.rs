@@ -14,6 +14,7 @@ use rusqlite::Connection;
 use server::admission::Admission;
 use server::background::PeriodicLoop;
 use server::dispatch::{Dispatcher, QuorumCheck};
+use service::backup::exports::Exports;
 use service::group_error::group_error;
 
 use super::api::manifest_cache::ManifestCache;
@@ -65,6 +66,7 @@ pub(crate) struct Cluster {
     /// Caches the id of the names group once it is committed (`affiliation.rs`).
     pub(super) bound_to: OnceLock<ClusterId>,
     pub(crate) outcomes: OutcomeWaiters,
+    pub(crate) exports: Exports,
     pub(crate) manifests: ManifestCache,
     pub(crate) dispatcher: Dispatcher,
     /// Bounds concurrent client calls (P10).
@@ -90,6 +92,7 @@ impl Cluster {
             overview: QueryCache::new(parts.group.clone(), parts.clock.clone(), Overview::read),
             bound_to: OnceLock::new(),
             outcomes: OutcomeWaiters::default(),
+            exports: Exports::default(),
             manifests: ManifestCache::new(limits.manifest_cache_bytes_max),
             requests: lane(limits.requests_in_flight_max),
             lookups: Admission::shared(

@@ -45,6 +45,8 @@ pub(crate) struct Leadership {
     pub(crate) reclaimable: Arc<Notify>,
     /// Whether the supernodes' last reply said that they have small files to move to this cluster.
     pub(crate) moves_wait: AtomicBool,
+    /// Whether the supernodes' last reply said that files are copied between clusters.
+    pub(crate) replicates: AtomicBool,
     /// Guards the number of the last attempt of each user.
     attempts: Mutex<BTreeMap<UserId, u64>>,
     /// Guards the last report of each node.
@@ -145,6 +147,7 @@ impl Leadership {
             unpublished: Unpublished::default(),
             reclaimable: Arc::default(),
             moves_wait: AtomicBool::new(false),
+            replicates: AtomicBool::new(false),
             attempts: Mutex::default(),
             nodes: Mutex::default(),
             rivals: Mutex::default(),

@@ -22,6 +22,8 @@ use tonic::transport::Channel;
 /// Retries are short, because the callers are loops that try again with newer state.
 const PATIENCE: Patience = Patience::of(Duration::from_secs(5));
 const ONE_ATTEMPT: Patience = Patience::of(Duration::ZERO);
+/// Includes the second for which the supernode waits for new copies.
+const POLL_TIMEOUT: Duration = Duration::from_secs(4);
 /// Timeout of one batch of publications.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -118,6 +120,20 @@ impl Supernodes {
             async move { registry(member).begin_moves(request).await }
         };
         Ok(self.client.ask(CallSpec::leader("begin moves", &self.group), || PATIENCE, send).await?)
+    }
+
+    /// Returns the files that this cluster should be copying from other clusters.
+    /// Errors: as [`Supernodes::heartbeat`].
+    pub(crate) async fn poll_copies(
+        &self,
+        request: &wire::PollCopiesRequest,
+    ) -> Result<wire::PollCopiesReply, RpcError> {
+        let send = |member: MemberChannel| {
+            let request = member.request(request.clone());
+            async move { registry(member).poll_copies(request).await }
+        };
+        let call = CallSpec::leader("poll copies", &self.group).within(POLL_TIMEOUT);
+        Ok(self.client.ask(call, || PATIENCE, send).await?)
     }
 
     /// Requests the publication of sealed versions. Returns the outcomes.

@@ -8,6 +8,7 @@
 //! | [`ticket_rules`] | `registry_period` | - | the node's view of the names layer |
 //! | [`copies`] | - | the leader has copies to make | on the disks: new replicas |
 //! | [`small_files`] | - (0.5 s) | on the leader: the supernodes hold too many small files | creates uploads |
+//! | [`replication`] | - (long poll) | on the leader: files in other clusters need a copy here | creates uploads |
 //! | [`scrub`] | `scrub_period` | - | marks damaged records |
 //! | [`inventory`] | `inventory_period` | `inventory_delay` after the start or a new leader | drops replicas |
 //!
@@ -23,6 +24,7 @@ pub(crate) mod inventory;
 pub(crate) mod leader_orders;
 pub(crate) mod load;
 mod network_load;
+pub(crate) mod replication;
 pub(crate) mod scrub;
 pub(crate) mod small_files;
 pub(crate) mod ticket_rules;

@@ -101,6 +101,9 @@ impl SmallFileMover {
             Some(Outcome::Refused(refused)) if refused.code == ErrorCode::Digest => {
                 Err(RpcError::new(Kind::Corrupt, refused.code, refused.message))
             }
+            Some(Outcome::Refused(refused)) if refused.code == ErrorCode::NotEnoughClusters => {
+                Err(failed(ErrorCode::NotEnoughClusters, refused.message))
+            }
             _ => Ok(()),
         }
     }

@@ -23,7 +23,7 @@ async fn ask(cluster: &Cluster) -> Result<Step, RpcError> {
     let asked = cluster.clock.now();
     let request = cluster.ticket_rules_request().await?;
     let rules = cluster.supernodes.ticket_rules(&request).await?;
-    let step = if rules.more { Step::More } else { Step::Idle };
+    let step = if rules.more || rules.names_timeline > cluster.names.timeline() { Step::More } else { Step::Idle };
     cluster.names.learn(asked, rules);
     Ok(step)
 }

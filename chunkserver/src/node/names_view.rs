@@ -33,6 +33,7 @@ pub struct NamesView {
 struct View {
     /// The id of the names group that answered; empty if it is unknown.
     group: Vec<u8>,
+    timeline: u64,
     time: ClusterTime,
     as_of: Instant,
     /// Until when the node may rely on the view.
@@ -64,6 +65,13 @@ impl NamesView {
                 return;
             }
         }
+        if rules.names_timeline != view.timeline {
+            // After a rebuild of the names group, the known time and revocations are void, as above.
+            if rules.names_timeline > view.timeline {
+                *view = View { group: view.group.clone(), timeline: rules.names_timeline, ..View::default() };
+            }
+            return;
+        }
         view.time = time.max(view.time);
         view.as_of = self.clock.now();
         view.keys = keys.collect();
@@ -71,6 +79,11 @@ impl NamesView {
         if !rules.more {
             view.good_until = view.good_until.max(asked + RULES_LIFETIME);
         }
+    }
+
+    /// The latest timeline on which a supernode has answered.
+    pub(crate) fn timeline(&self) -> u64 {
+        self.view.read().timeline
     }
 
     /// Whether a supernode has answered within [`RULES_LIFETIME`].

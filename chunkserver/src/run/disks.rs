@@ -17,7 +17,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 
 use crate::cluster::{Cluster, ClusterMachine};
-use crate::control::{LeaderLink, copies, heartbeat, inventory, leader_orders, load, scrub, small_files};
+use crate::control::{LeaderLink, copies, heartbeat, inventory, leader_orders, load, replication, scrub, small_files};
 use crate::credentials::Credentials;
 use crate::data_plane::server::{DataPlane, Parts, counters::DataPlaneCounters, serve};
 use crate::metric_sources::NodeSources;
@@ -53,6 +53,9 @@ impl Node {
         register_connections(&self.seams.metrics, "data", plane.slots())?;
         plane.register_queues(&self.seams.metrics)?;
 
+        let tls = self.credentials.data_client.clone();
+        let copying = replication::run(Arc::clone(&self.cluster), self.seams.network.clone(), tls, self.data.clone());
+        process.run("the copies from other clusters", copying);
         let Self { cluster, disks, seams, data, .. } = self;
         process.run("the changes of the disks", follow(store.clone(), disks, cluster.clock.clone()));
         let link = LeaderLink::new(Arc::clone(&cluster), seams.network, cluster.group.client_tls());

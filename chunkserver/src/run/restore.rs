@@ -5,6 +5,7 @@
 
 use chunkstore::disk_identity::{Identity as DiskOwner, owner_at};
 use common::tls::Identity;
+use consensus::rebuild::StoppedMember;
 use consensus::{Restored, restore_member};
 use futures::future::BoxFuture;
 use server::config::Invalid;
@@ -12,6 +13,7 @@ use server::seams::Seams;
 use service::process::Error;
 
 use super::settings;
+use crate::cluster::ClusterMachine;
 use crate::config::{Config, SECTION};
 
 /// A node that can be started again.
@@ -37,6 +39,8 @@ pub fn restore<'a>(config: &'a Config, seams: &'a Seams, dry_run: bool) -> BoxFu
 async fn restore_node(config: &Config, seams: &Seams, dry_run: bool) -> Result<RestoredNode, Error> {
     config.validate()?;
     let (owner, empty) = owner_of_disks(config).await?;
+    let reason = "all directories are empty, so there is nothing to restore; just start the node";
+    let owner = owner.ok_or_else(|| SECTION.invalid("store.directories", reason.to_owned()))?;
     let identity = Identity::load(&config.identity_dir)?;
     let bound = (config.listen.control.clone(), config.listen.data.clone());
     let settings = settings(config, seams, identity, bound)?;
@@ -45,8 +49,23 @@ async fn restore_node(config: &Config, seams: &Seams, dry_run: bool) -> Result<R
     Ok(RestoredNode { owner, member, empty })
 }
 
+/// Opens a stopped node, in order to rebuild its group. Errors: as [`restore`].
+pub fn open_stopped<'a>(config: &'a Config, seams: &'a Seams) -> BoxFuture<'a, Result<StoppedMember, Error>> {
+    Box::pin(async move {
+        let bound = (config.listen.control.clone(), config.listen.data.clone());
+        let settings = settings(config, seams, Identity::load(&config.identity_dir)?, bound)?;
+        let member = StoppedMember::open::<ClusterMachine>(settings).map_err(Error::Group)?;
+        let mut existing = config.clone();
+        existing.store.directories.retain(|directory| directory.path.exists());
+        match owner_of_disks(&existing).await? {
+            (Some(owner), _) => member.with_disks_of(owner.cluster, owner.node).map_err(Error::Group),
+            (None, _) => Ok(member),
+        }
+    })
+}
+
 /// Returns the node that owns the disks, and the directories that have no owner.
-async fn owner_of_disks(config: &Config) -> Result<(DiskOwner, Vec<String>), Invalid> {
+async fn owner_of_disks(config: &Config) -> Result<(Option<DiskOwner>, Vec<String>), Invalid> {
     let refuse = |reason: String| SECTION.invalid("store.directories", reason);
     let mut found: Option<(DiskOwner, String)> = None;
     let mut empty = Vec::new();
@@ -68,8 +87,5 @@ async fn owner_of_disks(config: &Config) -> Result<(DiskOwner, Vec<String>), Inv
             (Some(_), Some(_)) => {}
         }
     }
-    let (owner, _) = found.ok_or_else(|| {
-        refuse("all directories are empty, so there is nothing to restore; just start the node".to_owned())
-    })?;
-    Ok((owner, empty))
+    Ok((found.map(|(owner, _)| owner), empty))
 }

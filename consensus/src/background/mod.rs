@@ -6,11 +6,13 @@
 //! | `voters` | 500 ms | the leader | adds, promotes, replaces and removes members |
 //! | `levels` | 1 s | the leader | raises the feature level once all members know a higher one |
 //! | `presence` | 1 s | every member | announces this member's record; learns the addresses of others |
+//! | `fencing` | 2 s | every member | stops this member if the group was rebuilt without it |
 //! | `maintenance` | 1 s | every member | fsyncs the state, purges the log, scrubs pages, measures disk space |
 //! | `ticks` | half of `timings.election_min` | followers | stops Raft's timer while the leader is in contact |
 //! | `ticks` | `timings.heartbeat` | the leader | sends heartbeats |
 //! | `publish` | on each change, and every 500 ms | every member | the status that watchers receive |
 
+pub(crate) mod fencing;
 pub(crate) mod leadership;
 pub(crate) mod levels;
 pub(crate) mod maintenance;

@@ -156,7 +156,7 @@ impl Presence {
         let asked = addresses.iter().map(|address| async move {
             let said = self.peers.seed().describe(address).await.ok()?;
             let own = &self.peers.identity;
-            let is_ours = said.reply.cluster_id.as_ref() == own.cluster.bytes();
+            let is_ours = own.is_peer(&said.reply);
             // Skip this process itself: one of the addresses may be an alias of its own.
             (is_ours && said.reply.node != own.node.get()).then_some((address, said))
         });

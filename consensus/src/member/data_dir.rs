@@ -5,7 +5,7 @@ use std::fs::{File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use common::disk::{create_directories, sync_directory, write_durably};
+use common::disk::{create_directories, rename_durably, sync_directory, write_durably};
 use common::net::Greeting;
 
 use crate::error::Error;
@@ -18,6 +18,12 @@ const IDENTITY: &str = "identity";
 const MARK: &str = "failed";
 /// The file name prefixes of the log and the state machine.
 const STORES: [&str; 4] = ["log.db", "state", "incoming-", "outgoing-"];
+
+/// The subdirectory with the files of a rebuild: while they are written, once they are committed, and once the old
+/// files are out of their way.
+const STAGING: &str = "rebuild.partial";
+const COMMITTED: &str = "rebuild.committed";
+const INSTALLING: &str = "rebuild.installing";
 
 /// A locked directory. Unlocked when dropped.
 pub(crate) struct DataDir {
@@ -38,7 +44,13 @@ impl DataDir {
             .open(path.join(LOCK))
             .map_err(|error| refuse(format!("cannot be locked: {error}")))?;
         match file.try_lock() {
-            Ok(()) => Ok(Self { path: path.to_owned(), _lock: file }),
+            Ok(()) => {
+                let directory = Self { path: path.to_owned(), _lock: file };
+                directory
+                    .finish_rebuild()
+                    .map_err(|error| refuse(format!("its rebuild cannot be completed: {error}")))?;
+                Ok(directory)
+            }
             Err(TryLockError::WouldBlock) => Err(refuse("another process is using it".to_owned())),
             Err(TryLockError::Error(error)) => Err(refuse(format!("cannot be locked: {error}"))),
         }
@@ -123,6 +135,61 @@ impl DataDir {
         self.clear_mark()
     }
 
+    /// Moves the log and the state machine, if any, to a subdirectory named after the `timeline` that replaces them.
+    pub(crate) fn set_stores_aside(&self, timeline: u64) -> io::Result<()> {
+        let aside = self.path.join(format!("superseded-{timeline}"));
+        for entry in std::fs::read_dir(&self.path)? {
+            let name = entry?.file_name();
+            if STORES.iter().any(|store| name.to_string_lossy().starts_with(store)) {
+                create_directories(&aside, 0o700)?;
+                rename_durably(&self.path.join(&name), &aside.join(&name))?;
+            }
+        }
+        if let Ok(identity) = std::fs::read(self.path.join(IDENTITY))
+            && aside.exists()
+        {
+            write_durably(&aside.join(IDENTITY), &identity, 0o600)?;
+        }
+        sync_directory(&self.path)
+    }
+
+    /// The directory in which a rebuild writes the new log and state machine.
+    pub(crate) fn staging_path(&self) -> PathBuf {
+        self.path.join(STAGING)
+    }
+
+    /// Replaces the member's files with the staged ones. After a crash, the next [`DataDir::lock`] finds either the
+    /// old files or the new ones.
+    pub(crate) fn commit_rebuild(&self, identity: &Identity) -> io::Result<()> {
+        write_durably(&self.staging_path().join(IDENTITY), &schema::seal(identity), 0o600)?;
+        common::fail::point("rebuild.staged");
+        rename_durably(&self.staging_path(), &self.path.join(COMMITTED))?;
+        common::fail::point("rebuild.committed");
+        self.finish_rebuild()
+    }
+
+    /// Completes a committed rebuild, and discards an uncommitted one.
+    pub(crate) fn finish_rebuild(&self) -> io::Result<()> {
+        let [staging, committed, installing] = [STAGING, COMMITTED, INSTALLING].map(|name| self.path.join(name));
+        if staging.exists() {
+            std::fs::remove_dir_all(staging)?;
+        }
+        if committed.exists() {
+            self.set_stores_aside(read_identity(&committed)?.timeline)?;
+            rename_durably(&committed, &installing)?;
+        }
+        if installing.exists() {
+            for entry in std::fs::read_dir(&installing)? {
+                let entry = entry?;
+                rename_durably(&entry.path(), &self.path.join(entry.file_name()))?;
+                common::fail::point("rebuild.installing");
+            }
+            std::fs::remove_dir(installing)?;
+            sync_directory(&self.path)?;
+        }
+        Ok(())
+    }
+
     /// Returns the name of an unexpected file, if any. Ignores files that a crash can leave behind before the first
     /// identity is written.
     fn first_file(&self) -> Result<Option<String>, Error> {
@@ -136,6 +203,15 @@ impl DataDir {
         }
         Ok(None)
     }
+}
+
+fn read_identity(path: &Path) -> io::Result<Identity> {
+    schema::open("its identity", &std::fs::read(path.join(IDENTITY))?)
+}
+
+/// Changes the identity in the directory at `path`, which this process has locked.
+pub(crate) fn update_identity(path: &Path, change: impl FnOnce(Identity) -> Identity) -> io::Result<()> {
+    write_durably(&path.join(IDENTITY), &schema::seal(&change(read_identity(path)?)), 0o600)
 }
 
 /// The greeting that a process with this directory sends on connections while it is starting.

@@ -108,8 +108,7 @@ async fn ask_all(
     let asked = addresses.iter().map(|address| async move {
         let asking = peers.seed().describe_as(address, claim);
         let said = settings.clock.timeout(ASK_MAX, asking).await?.ok()?;
-        let is_ours = said.reply.cluster_id.as_ref() == claim.identity.cluster.bytes();
-        is_ours.then(|| ((*address).clone(), said))
+        claim.identity.is_peer(&said.reply).then(|| ((*address).clone(), said))
     });
     join_all(asked).await.into_iter().flatten().collect()
 }

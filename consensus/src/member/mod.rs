@@ -2,6 +2,7 @@
 //! disk space, and how it answers requests of its peers.
 
 pub(crate) mod data_dir;
+pub(crate) mod fence;
 pub(crate) mod founding;
 pub(crate) mod integrity;
 pub(crate) mod own_key;

@@ -78,6 +78,7 @@ pub async fn restore_member(
             stage: Stage::Member.into(),
             cluster: Bytes::copy_from_slice(cluster.bytes()),
             node: node.get(),
+            timeline: described.timeline,
             ..Identity::default()
         })?;
     }
@@ -106,7 +107,7 @@ async fn ask_group(settings: &Settings, cluster: ClusterId) -> Result<pb::Descri
             false => addresses.into_iter().map(String::as_str).collect::<Vec<_>>().join(", "),
         };
         Error::retry(format!(
-            "no other member knows a leader ({asked}); start a majority of the group first. If the other members are permanently lost, the group's database is lost too: this member cannot rebuild it alone"
+            "no other member knows a leader ({asked}); start a majority of the group first. If the majority is permanently lost, this member cannot rebuild it alone: use `dbfs node recover` or `dbfs backup restore`"
         ))
     })
 }

@@ -35,6 +35,7 @@ use crate::log::LogStore;
 use crate::machine::Machine;
 use crate::member::data_dir::{DataDir, refusal};
 use crate::member::duplicate_identity;
+use crate::member::fence;
 use crate::member::founding::{find_group, others};
 use crate::member::health::Health;
 use crate::member::integrity;
@@ -45,6 +46,7 @@ use crate::schema::{self, IDENTITY_FORMAT, Identity, LOG_FORMAT, Owner, Stage};
 use crate::settings::Settings;
 use crate::state::StateMachine;
 use crate::status::MemberRecord;
+use crate::timeline::Timeline;
 use crate::transport::{
     self, AnnouncedTransfer, Elections, EntryCheck, KnownFormats, MemberKeys, MessageFilter, PeerNetwork, Peers,
     PlausibleProgress, Probation, RefusalLog, Seed, record_out,
@@ -119,7 +121,10 @@ fn identify(settings: &Settings) -> BoxFuture<'_, Result<Identified, Error>> {
                 identity
             }
             Stage::Member => match find_loss(&directory, &identity) {
-                Ok(None) => identity,
+                Ok(None) => match fence::check_startup(settings, &seed, &directory, &identity).await? {
+                    Some(fenced) => join_again(settings, &seed, &directory, fenced, &record, fence::REASON).await?,
+                    None => identity,
+                },
                 Ok(Some(damage)) => join_again(settings, &seed, &directory, identity, &record, &damage).await?,
                 Err(error) => return Err(refusal(directory.path(), error)),
             },
@@ -134,6 +139,9 @@ fn identify(settings: &Settings) -> BoxFuture<'_, Result<Identified, Error>> {
 
 /// Describes the data that the member has lost, if any.
 fn find_loss(directory: &DataDir, identity: &Identity) -> io::Result<Option<String>> {
+    if identity.superseded {
+        return Ok(Some(fence::REASON.to_owned()));
+    }
     if identity.nonce.is_empty() {
         // Any data in the directory may be outdated or belong to another member.
         return Ok(Some("its data directory was lost".to_owned()));
@@ -166,9 +174,13 @@ async fn join_again(
     );
     let nonce = JoinNonce::new(settings.random.bytes());
     let identity = Identity { nonce: Bytes::copy_from_slice(nonce.bytes()), ..identity };
-    let identity = join(settings, seed, &identity, record).await?;
+    let joined = join(settings, seed, &identity, record).await?;
+    if identity.superseded {
+        // They may hold the only copy of changes that the new timeline lacks.
+        directory.set_stores_aside(joined.timeline).map_err(|error| refusal(directory.path(), error))?;
+    }
     directory.remove_stores().map_err(|error| refusal(directory.path(), error))?;
-    Ok(identity)
+    Ok(Identity { superseded: false, ..joined })
 }
 
 /// Creates the identity for an empty directory: a founder's or a joiner's.
@@ -242,6 +254,10 @@ async fn request_join(
         }
     };
     let found = seed.describe(address).await.map_err(failed)?.reply;
+    let timeline = found.timeline;
+    if timeline < identity.timeline {
+        return Err(Error::retry("this member is on an earlier timeline"));
+    }
     let leader = found.leader.ok_or_else(|| Error::retry("there is no leader"))?;
     // If the process that answered is the leader, keep using the same address, because its recorded address may be
     // outdated.
@@ -253,6 +269,7 @@ async fn request_join(
     let envelope = seed.envelope().map(|envelope| pb::Envelope {
         cluster_id: identity.cluster.clone(),
         from_node: identity.node,
+        timeline,
         ..envelope
     });
     let mut request =
@@ -262,7 +279,14 @@ async fn request_join(
     let cluster = ClusterId::try_from(reply.cluster_id.as_ref()).map_err(Error::fatal)?;
     tracing::info!(%cluster, node = reply.node, "this process joined the group");
     let stage = Stage::Joined.into();
-    Ok(Identity { stage, cluster: reply.cluster_id, node: reply.node, elects_after: reply.applied, ..identity.clone() })
+    Ok(Identity {
+        stage,
+        cluster: reply.cluster_id,
+        node: reply.node,
+        elects_after: reply.applied,
+        timeline,
+        ..identity.clone()
+    })
 }
 
 /// Starts Raft on the open stores. Boxed, so that openraft is compiled once, in this crate, and not again in every
@@ -277,18 +301,19 @@ fn run(
 ) -> BoxFuture<'_, Result<Started, Error>> {
     Box::pin(async move {
         let Identified { directory, identity, own_key, seed } = identified;
-        let cluster = cluster_of(&directory, &identity)?;
+        let (cluster, timeline) = (cluster_of(&directory, &identity)?, Timeline::new(identity.timeline));
         let timekeeper =
             Arc::new(Timekeeper::new(settings.clock.clone(), state.shared.position.subscribe(), settings.timings.tick));
         let member = transport::Identity {
             label: settings.label.clone(),
             cluster,
             node: NodeId::new(identity.node),
+            timeline,
             incarnation: settings.random.bytes(),
         };
         let keys = MemberKeys::new(state.shared.members.subscribe(), state.shared.position.subscribe());
         let peers = Arc::new(Peers::new(seed, member, keys, state.shared.members.subscribe()));
-        let progress = Arc::new(PlausibleProgress { log: log.clone(), timekeeper: Arc::clone(&timekeeper) });
+        let progress = Arc::new(PlausibleProgress { log: log.clone(), timeline, timekeeper: Arc::clone(&timekeeper) });
         if identity.stage() == Stage::Member {
             let members = state.shared.members.borrow().clone();
             let known: Vec<String> = members.iter().map(|member| member.record.control.clone()).collect();
@@ -333,8 +358,7 @@ fn run(
             raft.initialize(alone).await.map_err(Error::fatal)?;
             common::fail::point("raft.founded:after");
         }
-        let mut member = identity.clone();
-        member.stage = Stage::Member.into();
+        let member = Identity { stage: Stage::Member.into(), ..identity.clone() };
         if member != identity {
             directory.save(&member)?;
         }

@@ -296,7 +296,7 @@ fn finish(outcome: io::Result<()>, verb: &str, done: Done, shared: &Shared) {
 }
 
 /// Fails if this build does not know the feature level `level`.
-fn check_level<M: Machine>(machine: &M, level: u32) -> io::Result<()> {
+pub(super) fn check_level<M: Machine>(machine: &M, level: u32) -> io::Result<()> {
     let known = machine.level().get();
     if level <= known {
         return Ok(());
@@ -317,6 +317,19 @@ fn check_snapshot(path: &Path, cluster: ClusterId, meta: &SnapshotMeta) -> io::R
         return Err(schema::invalid("the snapshot's position does not match its metadata"));
     }
     Ok(())
+}
+
+/// Applies `entries` to the tables of a stopped member.
+pub(super) fn apply_offline<M: Machine>(
+    machine: &mut M,
+    tx: &Transaction<'_>,
+    position: &mut Position,
+    membership: &mut schema::Membership,
+    entries: Vec<Entry>,
+) -> io::Result<()> {
+    let changes = Changes::default();
+    let mut batch = Batch { machine, tx, position, membership, changes, membership_changed: false, entries: 0 };
+    entries.into_iter().try_for_each(|entry| batch.entry(entry, false).map(drop))
 }
 
 /// An open transaction.
@@ -411,7 +424,7 @@ impl<M: Machine> Batch<'_, M> {
                     return Ok(Answer::Joined(Err(JoinRefusal::Other(reason))));
                 }
                 self.changes.members = true;
-                let joined = tables::join(self.tx, at.index, join).map_err(failure)?;
+                let joined = tables::join(self.tx, at.index, self.position.timeline, join).map_err(failure)?;
                 return Ok(Answer::Joined(joined.map(NodeId::new)));
             }
             Kind::Announce(announce) => {

@@ -15,6 +15,7 @@ mod applier;
 mod files;
 mod job;
 mod member_row;
+mod new_timeline;
 mod outgoing;
 mod query_lane;
 mod reader_gate;
@@ -33,7 +34,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use common::ids::ClusterId;
+use common::ids::{ClusterId, Digest};
 use common::time::Clock;
 use futures::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
@@ -53,6 +54,7 @@ use crate::state::applier::Applier;
 pub(crate) use crate::state::files::{Files, remove_if_there, with_suffix};
 use crate::state::job::Job;
 pub(crate) use crate::state::member_row::{MemberRow, all_know};
+pub(crate) use crate::state::new_timeline::{StagedState, stored_members};
 pub(crate) use crate::state::outgoing::{Outgoing, Transfers};
 pub(crate) use crate::state::readers::{AnyQuery, AnyResult, QueryKind, Readers};
 pub(crate) use crate::state::shared::{Applied, Shared};
@@ -156,6 +158,13 @@ impl StateMachine {
         let pinned = pinned.await?;
         self.shared.make_durable().await?;
         Ok(pinned.map(|(meta, pinned)| Outgoing::new(meta, pinned)))
+    }
+
+    /// Copies the current state to an unlinked file. Also returns the file's length and digest.
+    pub(crate) async fn export(&self) -> io::Result<(std::fs::File, u64, Digest)> {
+        let pinned = self.pin().await?.ok_or_else(|| failure("nothing was applied yet"))?;
+        let copy = pinned.copy().await?;
+        Ok((std::fs::File::open(copy.file.path())?, copy.length, copy.digest))
     }
 
     async fn run<T>(&self, make: impl FnOnce(oneshot::Sender<io::Result<T>>) -> Job) -> io::Result<T> {

@@ -20,7 +20,7 @@ use crate::state::member_row::MemberRow;
 /// node with an emptied disk joins as a new member. The limit keeps one certificate from filling the whole group.
 const MEMBERS_PER_KEY_MAX: usize = 8;
 /// The `active` column of a member that was retired.
-const RETIRED: i64 = 3;
+pub(super) const RETIRED: i64 = 3;
 /// The maximum number of forgotten members whose keys are kept.
 const FORGOTTEN_MAX: u32 = 1000;
 
@@ -44,7 +44,7 @@ pub(crate) fn load(connection: &Connection) -> io::Result<Option<(Position, sche
     }
     if found < known {
         return Err(schema::invalid(format!(
-            "the state machine has the pre-release format {found}, but this build needs {known}: start with an empty directory"
+            "the state machine has the pre-release format {found}, but this build needs {known}: start with an empty directory, and migrate the data with `dbfs salvage`"
         )));
     }
     Ok(Some((position, schema::open("the state machine's membership", &membership)?)))
@@ -139,7 +139,12 @@ fn count_members(
 
 /// Adds the joiner as a member and returns its id. Returns the existing id if the joiner's nonce is known, or if the
 /// joiner is a member that is rejoining with an empty log. `Ok(Err(..))` is the reason for a refusal.
-pub(crate) fn join(tx: &Transaction<'_>, index: u64, join: Join) -> rusqlite::Result<Result<u64, JoinRefusal>> {
+pub(crate) fn join(
+    tx: &Transaction<'_>,
+    index: u64,
+    timeline: u64,
+    join: Join,
+) -> rusqlite::Result<Result<u64, JoinRefusal>> {
     let record = join.record.unwrap_or_default().encode_to_vec();
     let nonce = join.nonce.to_vec();
     let known: Option<(i64, Vec<u8>, i64)> = tx
@@ -162,7 +167,8 @@ pub(crate) fn join(tx: &Transaction<'_>, index: u64, join: Join) -> rusqlite::Re
         )?;
         return Ok(Ok(node.cast_unsigned()));
     }
-    if join.node != 0 {
+    // A rebuilt group has no row for a member that joined in the lost part of its history.
+    if join.node != 0 && join.node >= timeline {
         return Ok(Err(JoinRefusal::Other(format!("the group has forgotten node {}", join.node))));
     }
     let (_, revoked) = count_members(tx, "vote_policy", VotePolicy::Revoked.into(), &join.public_key)?;
@@ -180,6 +186,7 @@ pub(crate) fn join(tx: &Transaction<'_>, index: u64, join: Join) -> rusqlite::Re
             "{MEMBERS_PER_KEY_MAX} members have its key already: issue an identity for each node"
         ))));
     }
+    let index = if join.node == 0 { index } else { join.node };
     let added = tx.execute(
         "INSERT OR IGNORE INTO consensus_members (node, nonce, active, record) VALUES (?1, ?2, 1, ?3)",
         params![index.cast_signed(), nonce, record],
@@ -286,11 +293,11 @@ mod tests {
             members_max: 9,
             node: 0,
         };
-        assert_eq!(join(&tx, 3, joiner(&nonce)).unwrap(), Ok(3));
-        assert_eq!(join(&tx, 4, joiner(&nonce)).unwrap(), Ok(3));
+        assert_eq!(join(&tx, 3, 0, joiner(&nonce)).unwrap(), Ok(3));
+        assert_eq!(join(&tx, 4, 0, joiner(&nonce)).unwrap(), Ok(3));
         tx.execute("UPDATE consensus_members SET record = x'ff'", []).unwrap();
-        assert!(join(&tx, 5, joiner(&nonce)).is_err());
-        assert!(join(&tx, 5, joiner(&[8; 16])).is_err());
+        assert!(join(&tx, 5, 0, joiner(&nonce)).is_err());
+        assert!(join(&tx, 5, 0, joiner(&[8; 16])).is_err());
         retire(&tx, 9).unwrap();
         let own = schema::Announce { node: 3, record: record.clone(), nonce, public_key: public_key.clone() };
         assert!(announce(&tx, own).is_err());
@@ -309,18 +316,18 @@ mod tests {
         };
         for (node, policy) in [(3, VotePolicy::Retired), (4, VotePolicy::Revoked)] {
             let key = node as u8;
-            assert_eq!(join(&tx, node, joiner(key, key)).unwrap(), Ok(node));
+            assert_eq!(join(&tx, node, 0, joiner(key, key)).unwrap(), Ok(node));
             set_vote_policy(&tx, node, policy.into()).unwrap();
             assert_eq!(members(&tx).unwrap().last().unwrap().vote_policy, policy);
             retire(&tx, node).unwrap();
-            let again = join(&tx, 9, joiner(key, key)).unwrap();
+            let again = join(&tx, 9, 0, joiner(key, key)).unwrap();
             assert_eq!(again, Err(JoinRefusal::Retired(NodeId::new(node))), "the same member");
         }
-        assert_eq!(join(&tx, 5, joiner(3, 5)).unwrap(), Ok(5));
-        let refused = join(&tx, 6, joiner(4, 6)).unwrap();
+        assert_eq!(join(&tx, 5, 0, joiner(3, 5)).unwrap(), Ok(5));
+        let refused = join(&tx, 6, 0, joiner(4, 6)).unwrap();
         assert!(matches!(refused, Err(JoinRefusal::Other(reason)) if reason.contains("revoked its key")));
         assert!(
-            join(&tx, 5, joiner(7, 7)).unwrap().is_err(),
+            join(&tx, 5, 0, joiner(7, 7)).unwrap().is_err(),
             "no honest leader adds a member under an id that is taken"
         );
     }

@@ -185,7 +185,7 @@ impl Peers {
     pub(crate) async fn describe(&self, node: u64) -> Option<pb::DescribeReply> {
         let request = pb::DescribeRequest { envelope: self.seed.envelope(), ..pb::DescribeRequest::default() };
         let said = self.client(node).ok()?.describe(request).await.ok()?.into_inner();
-        (said.node == node).then_some(said)
+        (said.node == node && said.timeline == self.identity.timeline.get()).then_some(said)
     }
 
     /// Calls member `node` over the connection that all calls share.

@@ -10,6 +10,7 @@ use std::time::Duration;
 use crate::cluster_time::Timekeeper;
 use crate::engine::{LogId, Vote};
 use crate::log::LogStore;
+use crate::timeline::Timeline;
 
 /// How many terms the group may be ahead of a member that has a live leader. The limit grows by 1 for each second
 /// without a message from a leader.
@@ -28,6 +29,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) struct PlausibleProgress {
     pub(crate) log: LogStore,
+    /// The log of a rebuilt group begins at the number of its timeline.
+    pub(crate) timeline: Timeline,
     pub(crate) timekeeper: Arc<Timekeeper>,
 }
 
@@ -59,7 +62,7 @@ impl PlausibleProgress {
     }
 
     fn last_index(&self) -> u64 {
-        self.log.last().map_or(0, |last| last.index())
+        self.log.last().map_or(self.timeline.get(), |last| last.index())
     }
 
     /// The maximum number of entries that the group can have appended since this member last applied one. The clock

@@ -258,6 +258,7 @@ impl RaftRpc for RaftService {
             cluster_id: self.gate.peers.identity.cluster.bytes().to_vec().into(),
             node: self.gate.peers.identity.node.get(),
             incarnation: self.gate.peers.identity.incarnation.to_vec().into(),
+            timeline: self.gate.peers.identity.timeline.get(),
             leader: leader.as_ref().map(wire::member_out),
             members: members.iter().map(shown).collect(),
             stored: stored.as_ref().map(engine::log_id_out),
@@ -276,6 +277,7 @@ impl RaftRpc for RaftService {
         if !asked.is_empty() && asked.as_ref() != self.gate.peers.identity.cluster.bytes() {
             return Err(Status::failed_precondition("this is another group"));
         }
+        self.gate.peers.identity.check_timeline(envelope)?;
         let nonce =
             JoinNonce::try_from(request.nonce.as_ref()).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let record = own_record(&caller, request.member)?;

@@ -13,6 +13,7 @@ use crate::machine::FeatureLevel;
 use crate::member::space::Space;
 use crate::schema::{public_keys, public_keys_out};
 use crate::status::{Member, MemberRecord};
+use crate::timeline::Timeline;
 
 /// The identity of a member in its messages.
 #[derive(Clone, Debug)]
@@ -20,6 +21,7 @@ pub(crate) struct Identity {
     pub(crate) label: String,
     pub(crate) cluster: ClusterId,
     pub(crate) node: NodeId,
+    pub(crate) timeline: Timeline,
     /// Identifies this process: random, chosen when it starts.
     pub(crate) incarnation: [u8; 16],
 }
@@ -33,7 +35,21 @@ impl Identity {
             cluster_id: self.cluster.bytes().to_vec().into(),
             to_node: node,
             from_node: self.node.get(),
+            timeline: self.timeline.get(),
         })
+    }
+
+    /// Refuses a sender whose log belongs to another history of the group.
+    pub(crate) fn check_timeline(&self, envelope: &pb::Envelope) -> Result<(), Status> {
+        match envelope.timeline == self.timeline.get() {
+            true => Ok(()),
+            false => Err(Status::failed_precondition("the group was rebuilt, and the sender is on another timeline")),
+        }
+    }
+
+    /// Whether `reply` comes from this member's group and timeline.
+    pub(crate) fn is_peer(&self, reply: &pb::DescribeReply) -> bool {
+        reply.cluster_id.as_ref() == self.cluster.bytes() && reply.timeline == self.timeline.get()
     }
 
     /// Checks that a message is meant for this member.
@@ -45,6 +61,7 @@ impl Identity {
                 self.cluster
             )));
         }
+        self.check_timeline(envelope)?;
         if envelope.to_node != 0 && envelope.to_node != self.node.get() {
             return Err(Status::failed_precondition(format!(
                 "this is node {}, not node {}",

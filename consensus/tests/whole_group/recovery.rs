@@ -545,6 +545,7 @@ fn envelope_to(node: &Node) -> pb::Envelope {
         cluster_id: status.cluster_id.bytes().to_vec().into(),
         to_node: status.node_id.get(),
         from_node: status.node_id.get(),
+        timeline: 0,
     }
 }
 

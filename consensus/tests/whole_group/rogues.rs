@@ -31,6 +31,7 @@ fn envelope(to: &Node, from: u64) -> Option<pb::Envelope> {
         cluster_id: status.cluster_id.bytes().to_vec().into(),
         to_node: status.node_id.get(),
         from_node: from,
+        timeline: 0,
     })
 }
 
@@ -102,6 +103,7 @@ async fn announce(to: &Node, identity: &Identity, from: u64) -> Result<(), Statu
         cluster_id: status.cluster_id.bytes().to_vec().into(),
         to_node: 0,
         from_node: from,
+        timeline: 0,
     };
     let request = pb::AnnounceRequest {
         envelope: Some(envelope),

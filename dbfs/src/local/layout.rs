@@ -6,6 +6,7 @@
 //! DIR/ca/                 the CA
 //! DIR/admin.password      0600
 //! DIR/NAME/config.yaml    one configuration per process, DIR/NAME/identity/, DIR/NAME/data/
+//! DIR/backups/            scheduled backups
 //! DIR/logs/NAME.log
 //! DIR/running.json        the running processes: ids with start times (process.rs)
 //! DIR/start-missing       asks the supervising `dbfs up` to start the missing processes

@@ -123,6 +123,7 @@ fn supernode(home: &InstallationDir, plan: &Plan, process: &Process) -> Config {
     own.voters = plan.size().supernodes;
     own.admin.user = ADMIN.to_owned();
     own.admin.password_file = home.password_file();
+    own.backup.directory = home.path().join("backups");
     config
 }
 

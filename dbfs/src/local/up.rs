@@ -24,6 +24,7 @@ use super::restarts::{RESTARTS_WINDOW, Restarts};
 use super::running_up::{already_running, start_missing};
 use super::{down, ports, provision};
 use crate::config::Config;
+use crate::salvage::pre_release;
 
 const WATCH_PERIOD: Duration = Duration::from_millis(300);
 
@@ -75,6 +76,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
     // Before creating any file, check the options, the directory, and the location of the profile (which is written
     // last).
+    pre_release::check_installation(home.path())?;
     let existing = home.plan()?;
     let size = size(&args, existing.as_ref())?;
     provision::check_directory(&home)?;

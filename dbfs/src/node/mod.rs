@@ -3,6 +3,7 @@
 mod disk;
 mod disk_list;
 mod join;
+mod recover;
 mod reset;
 
 use std::time::Duration;
@@ -25,6 +26,7 @@ enum Verb {
     Join(join::Args),
     Disk(disk::Args),
     Reset(reset::Args),
+    Recover(recover::Args),
 }
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
@@ -32,6 +34,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         Verb::Ordinary(verb) => cli::run(context, cli::Command::Node(verb)).await,
         Verb::Join(args) => run_interruptible(context, Some(Duration::ZERO), join::run(context, args)).await,
         Verb::Disk(args) => run_interruptible(context, Some(Duration::ZERO), disk::run(context, args)).await,
+        Verb::Recover(args) => run_interruptible(context, Some(Duration::ZERO), recover::run(context, args)).await,
         Verb::Reset(args) => run_interruptible(context, Some(Duration::ZERO), reset::run(context, args)).await,
     }
 }

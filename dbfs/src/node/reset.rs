@@ -1,15 +1,13 @@
 //! `dbfs node reset`: lets a stopped node rejoin with its chunks after its `data_dir` was lost.
 
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use chunkserver::RestoredNode;
 use cli::context::Context;
-use cli::output::failure::{Exit, Failure};
-use consensus::Error as GroupError;
-use proto::error::ErrorCode;
+use cli::output::failure::Failure;
 use serde_json::json;
 
+use crate::stopped::{check_owner, explain};
 use crate::{config, role};
 
 /// Lets a stopped node that lost its data_dir rejoin with the chunks on its disks.
@@ -49,26 +47,6 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let restored = chunkserver::restore(&own, &role::seams(context), args.dry_run).await;
     let restored = restored.map_err(|error| explain(&error))?;
     report(context, &restored, &own.cluster, args.dry_run)
-}
-
-/// Fails if another user owns the disk, because the node could not read the files that this command writes.
-fn check_owner(disk: &Path) -> Result<(), Failure> {
-    let (own, owner) = (rustix::process::geteuid().as_raw(), disk.metadata().map(|found| found.uid()));
-    if owner.is_ok_and(|owner| owner != own) {
-        let message =
-            format!("another user owns {}, and could not read the files that this command writes", disk.display());
-        return Err(Failure::new(Exit::Denied, ErrorCode::LocalFile, message).hint("run it as the user of the node"));
-    }
-    Ok(())
-}
-
-fn explain(error: &chunkserver::Error) -> Failure {
-    match error {
-        chunkserver::Error::Config(invalid) => Failure::of(ErrorCode::Config, invalid.to_string()),
-        chunkserver::Error::Group(GroupError::Retry { reason }) => Failure::of(ErrorCode::NoLeader, reason.clone()),
-        chunkserver::Error::Group(GroupError::Settings { reason }) => Failure::of(ErrorCode::Config, reason.clone()),
-        error => role::explain("node", error.kind(), error),
-    }
 }
 
 fn report(context: &Context, restored: &RestoredNode, cluster: &str, dry_run: bool) -> Result<(), Failure> {

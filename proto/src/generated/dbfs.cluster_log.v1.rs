@@ -4,7 +4,7 @@
 pub struct Command {
     #[prost(
         oneof = "command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 45"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 45, 70, 71, 72"
     )]
     pub command: ::core::option::Option<command::Command>,
 }
@@ -61,6 +61,12 @@ pub mod command {
         /// Feature level 3.
         #[prost(message, tag = "45")]
         BindNamesGroup(super::BindNamesGroup),
+        #[prost(message, tag = "70")]
+        FollowNames(super::FollowNames),
+        #[prost(message, tag = "71")]
+        AdoptReplicas(super::AdoptReplicas),
+        #[prost(message, tag = "72")]
+        ConfirmRecovery(super::ConfirmRecovery),
     }
 }
 /// Reserves a block of upload numbers, so that the leader can assign them without a commit per upload.
@@ -560,6 +566,30 @@ pub struct ReclaimedReply {
     #[prost(uint32, tag = "5")]
     pub versions_gone: u32,
 }
+/// Realigns the cluster with the supernodes after either group was rebuilt. Feature level 4.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FollowNames {
+    /// As in the supernodes' HeartbeatReply.
+    #[prost(uint64, tag = "1")]
+    pub names_timeline: u64,
+    #[prost(bool, tag = "2")]
+    pub reclaim_paused: bool,
+    #[prost(uint64, tag = "3")]
+    pub releases_forgotten: u64,
+}
+/// Records replicas that were written on an earlier timeline. Feature level 4.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdoptReplicas {
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub disk_id: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub replicas: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+/// Resumes reclamation after a rebuild. Feature level 4.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConfirmRecovery {}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum NodeMove {

@@ -95,6 +95,9 @@ pub struct CreateUserRequest {
     /// As in User.
     #[prost(uint64, optional, tag = "4")]
     pub quota_bytes: ::core::option::Option<u64>,
+    /// Instead of `password`: the hash that another installation has stored, as a PHC string.
+    #[prost(string, tag = "80")]
+    pub password_hash: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListUsersRequest {}
@@ -164,6 +167,9 @@ pub struct Bucket {
     /// The caller uses the bucket through a grant or an access key, so all quota and usage fields are withheld.
     #[prost(bool, tag = "9")]
     pub usage_hidden: bool,
+    /// Absent below feature level 6.
+    #[prost(message, optional, tag = "10")]
+    pub cluster_policy: ::core::option::Option<ClusterPolicy>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListBucketsRequest {}
@@ -249,6 +255,9 @@ pub struct UploadSession {
     pub chunk_bytes: u64,
     #[prost(message, optional, tag = "6")]
     pub status: ::core::option::Option<UploadStatus>,
+    /// The bucket's policy at the time of this reply. Absent if the bucket keeps its files in one cluster.
+    #[prost(message, optional, tag = "7")]
+    pub cluster_policy: ::core::option::Option<ClusterPolicy>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UploadStatus {
@@ -264,6 +273,9 @@ pub struct UploadStatus {
     pub refused_code: ::prost::alloc::string::String,
     #[prost(string, tag = "5")]
     pub refused_message: ::prost::alloc::string::String,
+    /// The upload is sealed, and its publication waits for copies in other clusters.
+    #[prost(bool, tag = "6")]
+    pub replicating: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetUploadRequest {
@@ -625,6 +637,12 @@ pub struct StatusReply {
     /// Only for administrators, from feature level 5.
     #[prost(message, optional, tag = "8")]
     pub access: ::core::option::Option<AccessStatus>,
+    /// Only for administrators, from feature level 6.
+    #[prost(message, optional, tag = "9")]
+    pub replication: ::core::option::Option<ReplicationStatus>,
+    /// Only for administrators, from feature level 6.
+    #[prost(message, optional, tag = "70")]
+    pub backup: ::core::option::Option<super::super::backup::v1::BackupStatus>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AccessStatus {
@@ -919,6 +937,9 @@ pub struct ClusterStatus {
     /// Chunks whose copies span fewer zones or hosts than the cluster's nodes allow. Absent if they are not counted yet.
     #[prost(uint64, optional, tag = "40")]
     pub misplaced_chunks: ::core::option::Option<u64>,
+    /// The cluster keeps data until an administrator confirms a rebuild.
+    #[prost(bool, tag = "70")]
+    pub recovery_unconfirmed: bool,
 }
 /// How evenly the disks of a cluster are filled.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1058,6 +1079,70 @@ pub struct RepairStep {
     /// No copy can be read, or no node can hold another.
     #[prost(bool, tag = "5")]
     pub blocked: bool,
+}
+/// How a bucket's files are spread over clusters.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterPolicy {
+    /// The number of clusters that store each file.
+    #[prost(uint32, tag = "1")]
+    pub clusters: u32,
+    /// An upload is published only when all of these clusters have it.
+    #[prost(bool, tag = "2")]
+    pub sync: bool,
+}
+/// The state of copies across clusters. File counts include the trash and uploads that wait for their copies.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReplicationStatus {
+    /// Buckets that keep their files in more than one cluster.
+    #[prost(uint64, tag = "1")]
+    pub replicated_buckets: u64,
+    /// Files that need a copy in another cluster.
+    #[prost(uint64, tag = "2")]
+    pub files_behind: u64,
+    #[prost(uint64, tag = "3")]
+    pub bytes_behind: u64,
+    /// How long the oldest of these files has waited.
+    #[prost(uint64, optional, tag = "4")]
+    pub oldest_age_millis: ::core::option::Option<u64>,
+    /// Files that only retired clusters stored. They do not count as behind.
+    #[prost(uint64, tag = "5")]
+    pub files_lost: u64,
+    /// Files whose surplus copy is kept until the clusters with the other copies report again.
+    #[prost(uint64, tag = "6")]
+    pub files_surplus: u64,
+    /// Existing files are being checked after a change, so the counts may still grow.
+    #[prost(bool, tag = "7")]
+    pub scanning: bool,
+    /// The recent rate of all clusters together.
+    #[prost(uint64, tag = "8")]
+    pub bytes_per_second: u64,
+    /// The limit for each receiving cluster. Absent: no limit.
+    #[prost(uint64, optional, tag = "9")]
+    pub bytes_per_second_max: ::core::option::Option<u64>,
+    /// The files behind, by the clusters between which they are copied.
+    #[prost(message, repeated, tag = "10")]
+    pub routes: ::prost::alloc::vec::Vec<ReplicationRoute>,
+    /// The names of the draining clusters.
+    #[prost(string, repeated, tag = "11")]
+    pub draining: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Files that are still in a draining cluster. The drain is complete if this is 0 and `scanning` is false.
+    #[prost(uint64, tag = "12")]
+    pub files_to_drain: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReplicationRoute {
+    #[prost(string, tag = "1")]
+    pub source: ::prost::alloc::string::String,
+    /// Empty if no further cluster exists.
+    #[prost(string, tag = "2")]
+    pub target: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub files: u64,
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
+    /// Why copies are not being made, or the error of a recent copy. Empty if there is no problem.
+    #[prost(string, tag = "5")]
+    pub problem: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

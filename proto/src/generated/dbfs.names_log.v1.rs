@@ -13,7 +13,7 @@ pub struct Command {
     pub source: ::core::option::Option<super::super::audit::v1::Source>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -88,6 +88,15 @@ pub mod command {
         AppendAudit(super::AppendAudit),
         #[prost(message, tag = "62")]
         TrimAudit(super::TrimAudit),
+        #[prost(message, tag = "70")]
+        Recovery(super::Recovery),
+        /// Since feature level 6.
+        #[prost(message, tag = "63")]
+        ChangeReplication(super::ChangeReplication),
+        #[prost(message, tag = "64")]
+        PlanCopies(super::PlanCopies),
+        #[prost(message, tag = "65")]
+        LeaseCopies(super::LeaseCopies),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -381,6 +390,11 @@ pub struct UploadState {
     /// The caller writes through a grant or an access key.
     #[prost(bool, tag = "13")]
     pub delegated: bool,
+    /// The bucket's cluster policy; see dbfs.names.v1.ClusterPolicy.
+    #[prost(uint32, tag = "14")]
+    pub clusters: u32,
+    #[prost(bool, tag = "15")]
+    pub sync: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AbortUpload {
@@ -820,4 +834,104 @@ pub struct AppendAudit {
 pub struct TrimAudit {
     #[prost(uint64, tag = "1")]
     pub bytes_max: u64,
+}
+/// An administrator's change to the copies across clusters.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeReplication {
+    #[prost(message, optional, tag = "1")]
+    pub caller: ::core::option::Option<Caller>,
+    #[prost(oneof = "change_replication::Change", tags = "2, 3, 4, 5, 6")]
+    pub change: ::core::option::Option<change_replication::Change>,
+}
+/// Nested message and enum types in `ChangeReplication`.
+pub mod change_replication {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Change {
+        #[prost(message, tag = "2")]
+        Policy(super::SetClusterPolicy),
+        /// This case and the next two hold a cluster's name.
+        #[prost(string, tag = "3")]
+        Drain(::prost::alloc::string::String),
+        #[prost(string, tag = "4")]
+        CancelDrain(::prost::alloc::string::String),
+        /// Retires a running cluster. Refused unless it is drained.
+        #[prost(string, tag = "5")]
+        RetireDrained(::prost::alloc::string::String),
+        /// 0: no limit.
+        #[prost(uint64, tag = "6")]
+        BytesPerSecondMax(u64),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetClusterPolicy {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    /// Absent: unchanged.
+    #[prost(uint32, optional, tag = "2")]
+    pub clusters: ::core::option::Option<u32>,
+    #[prost(bool, optional, tag = "3")]
+    pub sync: ::core::option::Option<bool>,
+}
+/// Records the leader's observations of clusters, and updates the backlog of copies.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PlanCopies {
+    #[prost(message, repeated, tag = "1")]
+    pub conditions: ::prost::alloc::vec::Vec<ClusterCondition>,
+    /// How many versions to check if a scan is in progress.
+    #[prost(uint32, tag = "2")]
+    pub scan_limit: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterCondition {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    /// Whether it sends heartbeats.
+    #[prost(bool, tag = "2")]
+    pub reports: bool,
+    /// Its relative share of new copies; 0 if it accepts none.
+    #[prost(uint32, tag = "3")]
+    pub weight: u32,
+    /// Files with an unreadable chunk, by the ids under which the cluster stores them.
+    #[prost(uint64, repeated, tag = "4")]
+    pub damaged: ::prost::alloc::vec::Vec<u64>,
+}
+/// Aborts a cluster's failed copies, and opens uploads for its next ones.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaseCopies {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    /// The uploads that are still in progress.
+    #[prost(uint64, repeated, tag = "2")]
+    pub running: ::prost::alloc::vec::Vec<u64>,
+}
+/// Backups, and the steps after the rebuild of a group. Feature level 6.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Recovery {
+    /// The cluster that the step concerns, if any.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    #[prost(oneof = "recovery::Step", tags = "2, 3, 4, 5, 6, 7")]
+    pub step: ::core::option::Option<recovery::Step>,
+}
+/// Nested message and enum types in `Recovery`.
+pub mod recovery {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Step {
+        #[prost(message, tag = "2")]
+        RecordBackup(super::super::super::backup::v1::BackupRecord),
+        /// The backup was deleted.
+        #[prost(message, tag = "3")]
+        ForgetBackup(super::super::super::backup::v1::BackupRecord),
+        /// The cluster was rebuilt.
+        #[prost(uint64, tag = "4")]
+        ClusterTimeline(u64),
+        /// Releases those of the cluster's versions that nothing refers to.
+        #[prost(message, tag = "5")]
+        ReleaseUnreferenced(super::super::super::backup::v1::Versions),
+        /// Marks the cluster's copies with these ids as damaged.
+        #[prost(message, tag = "6")]
+        CopyAgain(super::super::super::backup::v1::Versions),
+        #[prost(message, tag = "7")]
+        Confirm(super::Done),
+    }
 }

@@ -17,6 +17,9 @@ pub struct Envelope {
     /// The sender; 0 for a process that was never a member.
     #[prost(uint64, tag = "5")]
     pub from_node: u64,
+    /// 0 until the group is rebuilt (`consensus/src/timeline.rs`).
+    #[prost(uint64, tag = "70")]
+    pub timeline: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogId {
@@ -247,6 +250,9 @@ pub struct DescribeReply {
     /// The last entry of the member's log. A member that has just started does not vote for a candidate with an older log.
     #[prost(message, optional, tag = "12")]
     pub last_log: ::core::option::Option<LogId>,
+    /// 0 until the group is rebuilt (`consensus/src/timeline.rs`).
+    #[prost(uint64, tag = "70")]
+    pub timeline: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Member {

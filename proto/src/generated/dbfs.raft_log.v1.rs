@@ -23,6 +23,12 @@ pub struct Identity {
     /// an empty log, and an earlier Raft configuration may name it as the only voter.
     #[prost(uint64, tag = "7")]
     pub elects_after: u64,
+    /// 0 until the group is rebuilt (`consensus/src/timeline.rs`).
+    #[prost(uint64, tag = "70")]
+    pub timeline: u64,
+    /// The log and the state machine are from an earlier timeline. The member keeps them aside when it rejoins.
+    #[prost(bool, tag = "71")]
+    pub superseded: bool,
 }
 /// The member that owns a `log.db`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -71,6 +77,9 @@ pub struct Position {
     /// The feature level in force.
     #[prost(uint32, tag = "7")]
     pub level: u32,
+    /// 0 until the group is rebuilt (`consensus/src/timeline.rs`).
+    #[prost(uint64, tag = "70")]
+    pub timeline: u64,
 }
 /// The leadership in force.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

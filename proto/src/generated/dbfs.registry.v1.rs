@@ -10,6 +10,12 @@ pub struct Affiliation {
     /// registered it.
     #[prost(bool, tag = "2")]
     pub has_stored_files: bool,
+    /// The latest timeline of the names group that the caller knows. Supernodes on an earlier one refuse the request.
+    #[prost(uint64, tag = "70")]
+    pub names_timeline: u64,
+    /// The cluster's own timeline. The request is refused if the supernodes know a later one.
+    #[prost(uint64, tag = "71")]
+    pub cluster_timeline: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HeartbeatRequest {
@@ -144,6 +150,17 @@ pub struct HeartbeatReply {
     /// Empty from builds that do not report it.
     #[prost(bytes = "bytes", tag = "45")]
     pub names_group_id: ::prost::bytes::Bytes,
+    /// Files are copied between clusters: call PollCopies.
+    #[prost(bool, tag = "11")]
+    pub replicates: bool,
+    #[prost(uint64, tag = "70")]
+    pub names_timeline: u64,
+    /// The supernodes were restored from a backup, and no administrator has confirmed the result.
+    #[prost(bool, tag = "71")]
+    pub reclaim_paused: bool,
+    /// Releases up to this sequence number are never sent again.
+    #[prost(uint64, tag = "72")]
+    pub releases_forgotten: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BeginMovesRequest {
@@ -227,6 +244,8 @@ pub struct TicketRules {
     /// Empty from builds that do not report it.
     #[prost(bytes = "bytes", tag = "45")]
     pub names_group_id: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "70")]
+    pub names_timeline: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PublishItem {
@@ -280,6 +299,60 @@ pub struct PublishReply {
     /// One per item, in order.
     #[prost(message, repeated, tag = "1")]
     pub outcomes: ::prost::alloc::vec::Vec<PublishOutcome>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PollCopiesRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub epoch: u64,
+    /// The uploads of the copies in progress. The cluster's other copies have failed, and are aborted.
+    #[prost(uint64, repeated, tag = "3")]
+    pub running: ::prost::alloc::vec::Vec<u64>,
+    /// Bytes received since the previous call.
+    #[prost(uint64, tag = "4")]
+    pub received_bytes: u64,
+    /// The latest failure since the previous call; may be empty.
+    #[prost(string, tag = "5")]
+    pub error: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "45")]
+    pub affiliation: ::core::option::Option<Affiliation>,
+}
+/// An open upload that the caller fills with a version's chunks, and seals.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterCopy {
+    #[prost(uint64, tag = "1")]
+    pub upload_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    #[prost(uint64, tag = "3")]
+    pub size: u64,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub digest: ::prost::bytes::Bytes,
+    /// The replication factor of its chunks.
+    #[prost(uint32, tag = "5")]
+    pub copies: u32,
+    /// The ids of the clusters to read from, best first.
+    #[prost(bytes = "bytes", repeated, tag = "6")]
+    pub sources: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// A read ticket for the version at these clusters.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub ticket: ::prost::bytes::Bytes,
+    /// A client waits for this copy.
+    #[prost(bool, tag = "8")]
+    pub urgent: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PollCopiesReply {
+    /// All current copies, with fresh tickets. The caller stops any other.
+    #[prost(message, repeated, tag = "1")]
+    pub copies: ::prost::alloc::vec::Vec<ClusterCopy>,
+    /// The addresses of their sources.
+    #[prost(message, repeated, tag = "2")]
+    pub clusters: ::prost::alloc::vec::Vec<super::super::names::v1::ClusterLocation>,
+    /// Absent: no limit.
+    #[prost(uint64, optional, tag = "3")]
+    pub bytes_per_second_max: ::core::option::Option<u64>,
 }
 /// Generated client implementations.
 pub mod registry_client {
@@ -442,6 +515,31 @@ pub mod registry_client {
                 .insert(GrpcMethod::new("dbfs.registry.v1.Registry", "BeginMoves"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the files that the caller should be copying from other clusters. Waits up to a second for new work.
+        pub async fn poll_copies(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PollCopiesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PollCopiesReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/dbfs.registry.v1.Registry/PollCopies",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("dbfs.registry.v1.Registry", "PollCopies"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Returns the data that a chunkserver needs to verify tickets and grants locally. Every chunkserver calls this about
         /// once per second. Any supernode answers.
         pub async fn get_ticket_rules(
@@ -496,6 +594,11 @@ pub mod registry_server {
             &self,
             request: tonic::Request<super::BeginMovesRequest>,
         ) -> std::result::Result<tonic::Response<super::BeginMovesReply>, tonic::Status>;
+        /// Returns the files that the caller should be copying from other clusters. Waits up to a second for new work.
+        async fn poll_copies(
+            &self,
+            request: tonic::Request<super::PollCopiesRequest>,
+        ) -> std::result::Result<tonic::Response<super::PollCopiesReply>, tonic::Status>;
         /// Returns the data that a chunkserver needs to verify tickets and grants locally. Every chunkserver calls this about
         /// once per second. Any supernode answers.
         async fn get_ticket_rules(
@@ -697,6 +800,51 @@ pub mod registry_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = BeginMovesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/dbfs.registry.v1.Registry/PollCopies" => {
+                    #[allow(non_camel_case_types)]
+                    struct PollCopiesSvc<T: Registry>(pub Arc<T>);
+                    impl<
+                        T: Registry,
+                    > tonic::server::UnaryService<super::PollCopiesRequest>
+                    for PollCopiesSvc<T> {
+                        type Response = super::PollCopiesReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PollCopiesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Registry>::poll_copies(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PollCopiesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -10,7 +10,7 @@ pub struct Signed {
     #[prost(bytes = "bytes", tag = "3")]
     pub signature: ::prost::bytes::Bytes,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Body {
     /// Milliseconds of the names group's time.
     #[prost(uint64, tag = "1")]
@@ -30,7 +30,7 @@ pub struct Body {
 }
 /// Nested message and enum types in `Body`.
 pub mod body {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Purpose {
         #[prost(message, tag = "4")]
         Session(super::Session),
@@ -72,17 +72,27 @@ pub struct Upload {
     #[prost(uint64, optional, tag = "7")]
     pub charged_to: ::core::option::Option<u64>,
 }
-/// Reading one version at one cluster.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+/// Reading one version at the clusters that store it.
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Read {
     #[prost(uint64, tag = "1")]
     pub version: u64,
     #[prost(bytes = "bytes", tag = "2")]
     pub cluster_id: ::prost::bytes::Bytes,
-    /// The version id under which the cluster stores the file. Set only if the file was moved there from the supernodes.
+    /// The version id under which the cluster stores the file. Set only if the file was moved or copied there.
     #[prost(uint64, optional, tag = "3")]
     pub stored_as: ::core::option::Option<u64>,
     /// BLAKE3 of the path that was resolved. Only supernodes check it, when they renew the ticket.
     #[prost(bytes = "bytes", tag = "4")]
     pub path_digest: ::prost::bytes::Bytes,
+    /// Further clusters at which the ticket is valid.
+    #[prost(message, repeated, tag = "5")]
+    pub others: ::prost::alloc::vec::Vec<Location>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Location {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub stored_as: u64,
 }

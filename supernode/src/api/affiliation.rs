@@ -5,15 +5,23 @@
 
 use common::error::Kind;
 use common::ids::ClusterId;
+use common::time::WallTime;
+use consensus::Timeline;
 use proto::error::{ErrorCode, RpcError};
+use proto::names_log::v1::recovery::Step;
 use proto::registry::v1::Affiliation;
 
 use crate::context::Context;
 use crate::store::cluster::{self, Cluster};
+use crate::store::{recovery, schema};
 
 /// Limits on the addresses of foreign supernodes that are taken from one heartbeat.
 const ADDRESSES_MAX: usize = 8;
 const ADDRESS_BYTES_MAX: usize = 300;
+
+/// How far a cluster's timeline may lie ahead of this machine's clock. Recording a false timeline would lock the
+/// cluster out.
+const TIMELINE_AHEAD_MILLIS_MAX: u64 = 600_000;
 
 const REJOIN: &str = "if the supernode lost its data, stop it, empty its data_dir and start it with the other \
                       supernodes in `join`, or restore its data";
@@ -26,16 +34,23 @@ pub(super) fn own_group(context: &Context) -> ClusterId {
 pub(super) async fn check_group(context: &Context, name: &str, said: Option<&Affiliation>) -> Result<(), RpcError> {
     match other_group(context, said) {
         Some(_) => refuse(context, name).await,
-        None => Ok(()),
+        None => check_names_timeline(context, said),
     }
 }
 
 /// Like [`check_group`], for calls that do not state the cluster's name. The conflict is not recorded here, but when
 /// the cluster sends a heartbeat.
 pub(super) fn require_group(context: &Context, said: Option<&Affiliation>) -> Result<(), RpcError> {
-    other_group(context, said).map_or(Ok(()), |group| {
-        Err(RpcError::new(Kind::Retry, ErrorCode::NamesGroup, format!("the cluster belongs to names group {group}")))
-    })
+    other_group(context, said).map_or_else(
+        || check_names_timeline(context, said),
+        |group| {
+            Err(RpcError::new(
+                Kind::Retry,
+                ErrorCode::NamesGroup,
+                format!("the cluster belongs to names group {group}"),
+            ))
+        },
+    )
 }
 
 /// Refuses the unregistered cluster `name` if it has already stored files, which means that it belongs to another
@@ -91,4 +106,48 @@ async fn refuse(context: &Context, name: &str) -> Result<(), RpcError> {
     let is_empty = context.read_local(|tables| Ok(cluster::all(tables)?.is_empty())).await?;
     context.conflicts.set_fence(is_empty.then(|| refusal.clone()));
     Err(refusal)
+}
+
+/// Refuses a cluster that follows a later timeline of this group.
+fn check_names_timeline(context: &Context, said: Option<&Affiliation>) -> Result<(), RpcError> {
+    if said.is_none_or(|said| said.names_timeline <= context.group.timeline().get()) {
+        return Ok(());
+    }
+    let message = "the supernodes were rebuilt without this one: stop it, empty its data_dir and let it join them";
+    context.conflicts.record(message);
+    Err(RpcError::new(Kind::Retry, ErrorCode::NamesGroup, message))
+}
+
+/// Refuses the former members of a rebuilt cluster. `position` is the caller's timeline, or an epoch, which is never
+/// below its timeline. Returns the recorded timeline.
+pub(super) async fn check_cluster_timeline(
+    context: &Context,
+    cluster: &Cluster,
+    position: u64,
+) -> Result<u64, RpcError> {
+    let number = cluster.number;
+    let known = context.read_lagging(move |tables| Ok(recovery::cluster_timeline(tables, number)?)).await?;
+    if position >= known {
+        return Ok(known);
+    }
+    let message = format!("nodes from before the rebuild of cluster {} are refused: restart them", cluster.name);
+    context.conflicts.record(&message);
+    Err(RpcError::new(Kind::Retry, ErrorCode::ClusterEpoch, message))
+}
+
+/// Checks the timeline in a member's heartbeat, and commits it if it is new.
+pub(super) async fn follow_cluster(
+    context: &Context,
+    cluster: &Cluster,
+    said: Option<&Affiliation>,
+) -> Result<(), RpcError> {
+    let timeline = said.map_or(0, |said| said.cluster_timeline);
+    let latest = WallTime::from_millis(context.clock.wall().as_millis() + TIMELINE_AHEAD_MILLIS_MAX);
+    if timeline > check_cluster_timeline(context, cluster, timeline).await?
+        && timeline <= Timeline::starting_at(latest).get()
+        && context.group.level() >= schema::SIXTH
+    {
+        context.commit_recovery(Some(cluster.id), Step::ClusterTimeline(timeline)).await?;
+    }
+    Ok(())
 }

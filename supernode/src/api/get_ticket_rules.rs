@@ -32,11 +32,16 @@ pub(super) async fn handle(call: Call, request: wire::TicketRulesRequest) -> Res
         })
         .await?;
     match registered {
-        Some(registered) => affiliation::check_cluster(context, &registered, &request.cluster_id)?,
+        Some(registered) => {
+            affiliation::check_cluster(context, &registered, &request.cluster_id)?;
+            let timeline = request.affiliation.as_ref().map_or(0, |said| said.cluster_timeline);
+            affiliation::check_cluster_timeline(context, &registered, timeline).await?;
+        }
         None => affiliation::check_unregistered(context, &request.cluster, request.affiliation.as_ref()).await?,
     }
     let keys = seeds.iter().filter_map(|seed| SigningKey::from_seed(seed.id, seed.secret.0.as_slice()));
     Ok(wire::TicketRules {
+        names_timeline: context.group.timeline().get(),
         names_time_millis: context.now().as_millis(),
         keys: keys
             .map(|key| key.verifying_key())

@@ -22,6 +22,7 @@ use crate::core::refusal::Refusal;
 use crate::names_group::unexpected;
 use crate::store::apply::ApplyError;
 use crate::store::cluster::{self, Cluster};
+use crate::store::read::replication::Overview;
 use crate::store::session;
 
 /// Maximum number of releases in one reply.
@@ -31,7 +32,7 @@ const UPLOADS_MAX: usize = 1000;
 
 pub(super) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Result<wire::HeartbeatReply, RpcError> {
     let context = &call.context;
-    let status = request.status.unwrap_or_default();
+    let mut status = request.status.unwrap_or_default();
     call.require_cluster(&status.name)?;
     affiliation::check_group(context, &status.name, request.affiliation.as_ref()).await?;
     let ours = context.leading()?;
@@ -50,7 +51,15 @@ pub(super) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
     affiliation::record_foreign(context, &request.foreign_supernodes);
     let level = FeatureLevel::new(request.feature_level).max(FeatureLevel::FIRST);
     let recorded = registered.releases_recorded;
+    let replication = context.read_local(|tables| Ok(Overview::read(tables)?)).await?;
+    if replication.iter().flat_map(|it| &it.clusters).any(|cluster| cluster.id == id && cluster.draining) {
+        (status.accepts_files, status.refuses_because) = (false, "it is draining".to_owned());
+    }
     context.reports.record_report(ours, epoch, level, status, registered)?;
+    let replicates = replication.is_some_and(|it| it.is_active());
+    if replicates {
+        context.copies.plan_due.notify_one();
+    }
     if request.releases_recorded > recorded {
         let command =
             log::ReleasesRecorded { cluster_id: id.bytes().to_vec().into(), sequence: request.releases_recorded };
@@ -67,7 +76,7 @@ pub(super) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
         }
     };
     let order = context.cluster_orders.next(id, request.last_order.unwrap_or_default());
-    Ok(wire::HeartbeatReply { order, ..reply(&call, id, abandoned).await? })
+    Ok(wire::HeartbeatReply { order, replicates, ..reply(&call, id, abandoned).await? })
 }
 
 /// Registers the cluster, or commits changes to its registration. Returns its row.
@@ -86,6 +95,7 @@ async fn register(
     }
     if let Some(known) = &known {
         call.require_member(ours, known)?;
+        affiliation::follow_cluster(context, known, said).await?;
         // Refuse a higher generation. Rebuilding a cluster is not supported yet, and accepting the generation would
         // lock out all lower generations.
         let reported = ClusterGeneration::new(status.generation);
@@ -152,6 +162,8 @@ async fn record_abandoned(call: &Call, id: ClusterId, upload_ids: Vec<u64>) -> R
 struct Unrecorded {
     releases: Vec<wire::Release>,
     aborted: Vec<u64>,
+    releases_forgotten: u64,
+    reclaim_paused: bool,
 }
 
 fn unrecorded(tables: &Connection, id: ClusterId) -> Result<Unrecorded, ApplyError> {
@@ -159,6 +171,8 @@ fn unrecorded(tables: &Connection, id: ClusterId) -> Result<Unrecorded, ApplyErr
     let releases = cluster::releases_waiting(tables, cluster.number, cluster.releases_recorded, RELEASES_MAX)?;
     let aborted = session::aborted_unrecorded(tables, cluster.number, UPLOADS_MAX as u32)?;
     Ok(Unrecorded {
+        releases_forgotten: cluster.releases_recorded,
+        reclaim_paused: service::recovery::is_reclaim_paused(tables)?,
         releases: releases
             .into_iter()
             .map(|(sequence, version)| wire::Release { sequence, version: version.get() })
@@ -174,6 +188,10 @@ async fn reply(call: &Call, id: ClusterId, abandoned: Vec<u64>) -> Result<wire::
         abandoned_recorded: abandoned,
         aborted_uploads: unrecorded.aborted,
         order: None,
+        names_timeline: call.context.group.timeline().get(),
+        releases_forgotten: unrecorded.releases_forgotten,
+        reclaim_paused: unrecorded.reclaim_paused,
+        replicates: false,
         names_group_id: affiliation::own_group(&call.context).bytes().to_vec().into(),
         moves_wait: call.context.has_moves_for(id).await?,
     })

@@ -9,6 +9,7 @@ use super::show;
 use crate::context::Context;
 use crate::core::page;
 use crate::core::refusal::Refusal;
+use crate::store::read::entry::add_clusters;
 use crate::store::read::list::{Listing, flat, recursive};
 use crate::store::read::walk::Budget;
 
@@ -30,7 +31,10 @@ pub(super) async fn handle(call: Call, request: wire::ListRequest) -> Result<wir
                 budget: Budget::from_now(rows_max, &clock),
                 directories: request.directories,
             };
-            if request.recursive { recursive(tables, caller, &asked) } else { flat(tables, caller, &asked) }
+            let mut page =
+                if request.recursive { recursive(tables, caller, &asked)? } else { flat(tables, caller, &asked)? };
+            add_clusters(tables, &mut page.entries)?;
+            Ok(page)
         })
         .await?;
     Ok(wire::ListReply { entries: page.entries.into_iter().map(show::entry).collect(), next_page_token: page.token })

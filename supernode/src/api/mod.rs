@@ -11,10 +11,14 @@ use proto::access::v1 as sharing;
 use proto::access::v1::access_server::Access;
 use proto::audit::v1 as audit;
 use proto::audit::v1::audit_server::Audit;
+use proto::backup::v1 as backup;
+use proto::backup::v1::backups_server::Backups;
 use proto::names::v1 as wire;
 use proto::names::v1::names_server::Names;
 use proto::registry::v1 as registry;
 use proto::registry::v1::registry_server::Registry;
+use proto::replication::v1 as copies;
+use proto::replication::v1::replication_server::Replication;
 use proto::trash::v1 as trash;
 use proto::trash::v1::trash_server::Trash;
 
@@ -68,7 +72,10 @@ mod empty_trash;
 mod list_trash;
 mod restore_trash;
 
+mod backups;
 mod order_node;
+mod recovery;
+mod replication;
 mod retire_cluster;
 mod set_repair;
 mod status;
@@ -76,6 +83,7 @@ mod status;
 mod begin_moves;
 mod get_ticket_rules;
 mod heartbeat;
+mod poll_copies;
 mod publish;
 
 use serve::serve;
@@ -93,6 +101,14 @@ pub(crate) struct RegistryService(pub(crate) Arc<Context>);
 /// Requests of clients about buckets, groups, grants, access keys and the audit log.
 #[derive(Clone, Debug)]
 pub(crate) struct AccessService(pub(crate) Arc<Context>);
+
+/// Requests of administrators about copies across clusters.
+#[derive(Clone, Debug)]
+pub(crate) struct ReplicationService(pub(crate) Arc<Context>);
+
+/// Requests of administrators about backups and rebuilt groups.
+#[derive(Clone, Debug)]
+pub(crate) struct BackupsService(pub(crate) Arc<Context>);
 
 /// Requests of the other supernodes.
 #[derive(Clone, Debug)]
@@ -171,6 +187,7 @@ calls! { Registry for RegistryService {
     heartbeat(registry::HeartbeatRequest) -> registry::HeartbeatReply = "Heartbeat" heartbeat in clusters;
     publish(registry::PublishRequest) -> registry::PublishReply = "Publish" publish in clusters;
     begin_moves(registry::BeginMovesRequest) -> registry::BeginMovesReply = "BeginMoves" begin_moves in clusters;
+    poll_copies(registry::PollCopiesRequest) -> registry::PollCopiesReply = "PollCopies" poll_copies in clusters;
     get_ticket_rules(registry::TicketRulesRequest) -> registry::TicketRules = "GetTicketRules" get_ticket_rules in clusters;
 } }
 
@@ -214,5 +231,37 @@ calls! {
 calls! {
     Audit for AuditService {
         append(audit::AppendRequest) -> audit::AppendReply = "AppendAudit" access::audit_log::append in clusters;
+    }
+}
+
+calls! {
+    Replication for ReplicationService {
+        set_cluster_policy(copies::SetClusterPolicyRequest) -> wire::Bucket
+            = "SetClusterPolicy" replication::set_policy in clients;
+        drain_cluster(copies::DrainClusterRequest) -> wire::ReplicationStatus
+            = "DrainCluster" replication::drain in clients;
+        limit_replication(copies::LimitReplicationRequest) -> wire::ReplicationStatus
+            = "LimitReplication" replication::limit in clients;
+        get_replication(copies::GetReplicationRequest) -> wire::ReplicationStatus
+            = "GetReplication" replication::get in clients;
+        list_backlog(copies::ListBacklogRequest) -> copies::ListBacklogReply
+            = "ListBacklog" replication::list_backlog in clients;
+    }
+}
+
+calls! {
+    Backups for BackupsService {
+        read_snapshot(backup::ReadSnapshotRequest) -> backup::SnapshotPiece
+            = "ReadSnapshot" backups::read in clients;
+        record_backup(backup::RecordBackupRequest) -> backup::RecordBackupReply
+            = "RecordBackup" backups::record in clients;
+        list_backups(backup::ListBackupsRequest) -> backup::ListBackupsReply
+            = "ListBackups" backups::list in clients;
+        list_affected(backup::ListAffectedRequest) -> backup::ListAffectedReply
+            = "ListAffected" recovery::list_affected in clients;
+        reconcile(backup::ReconcileRequest) -> backup::ReconcileReply
+            = "Reconcile" recovery::reconcile in clients;
+        confirm_recovery(backup::ConfirmRecoveryRequest) -> backup::ConfirmRecoveryReply
+            = "ConfirmRecovery" recovery::confirm in clients;
     }
 }

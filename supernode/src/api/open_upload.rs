@@ -221,6 +221,8 @@ async fn reply(
         ticket_expires_in_millis: lifetime.as_millis(),
         chunk_bytes,
         status: Some(status),
+        cluster_policy: (opened.clusters > 1)
+            .then_some(wire::ClusterPolicy { clusters: opened.clusters, sync: opened.sync }),
     })
 }
 

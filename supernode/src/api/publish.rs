@@ -55,9 +55,9 @@ pub(super) async fn handle(call: Call, request: wire::PublishRequest) -> Result<
         let (upload, published, code) = (outcome.upload_id, outcome.published, &outcome.refused_code);
         step.in_scope(|| tracing::debug!(upload, published, code, "decided whether to publish"));
     }
-    let decided =
-        all.outcomes.iter().filter(|outcome| !outcome.undecided).map(|outcome| UploadId::new(outcome.upload_id));
-    context.sessions.recorded(ours, decided);
+    let with_row = all.outcomes.iter().filter(|it| !it.undecided || it.refused_code == ErrorCode::Replicating);
+    context.sessions.recorded(ours, with_row.map(|outcome| UploadId::new(outcome.upload_id)));
+    context.copies.backlog_changed.notify_waiters();
     if decides {
         let published = all.outcomes.iter().any(|outcome| outcome.published);
         let refused = all.outcomes.iter().any(|outcome| !outcome.published && !outcome.undecided);

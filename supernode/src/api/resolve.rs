@@ -1,4 +1,4 @@
-//! Returns the cluster that holds a version, with a ticket for reading it, or the content of a small file.
+//! Returns the clusters that hold a version, with a ticket for reading it, or the content of a small file.
 
 use common::error::Kind;
 use common::ids::VersionId;
@@ -73,8 +73,8 @@ pub(super) fn reply(
         let detail = format!("version={}", found.version);
         call.trail.record(Record { path: found.entry.path.clone(), detail, ..Record::default() });
     }
-    let (cluster, stored_as) = match found.holder {
-        Holder::Cluster { cluster, stored_as } => (cluster, stored_as),
+    let sources = match found.holder {
+        Holder::Clusters(sources) => sources,
         // Every client can read an empty file, because the entry alone describes it.
         Holder::Names(content) if takes_content || content.is_empty() => {
             let entry = Some(show::entry(found.entry));
@@ -89,14 +89,12 @@ pub(super) fn reply(
     };
     let lifetime = context.ticket_lifetime(context.config.timings.read_ticket_lifetime, found.delegated);
     let purpose = Purpose::Read(ticket::v1::Read {
-        version: found.version.get(),
-        cluster_id: cluster.id.bytes().to_vec().into(),
-        stored_as: stored_as.map(VersionId::get),
         path_digest: path_digest(&found.entry.path).into(),
+        ..show::read_ticket(found.version.get(), &sources)
     });
     let ticket = context.keyring.sign(context.now(), lifetime.get(), session.principal, purpose)?;
     Ok(wire::ResolveReply {
-        clusters: vec![show::cluster(&cluster, &context.reports)],
+        clusters: sources.iter().map(|source| show::cluster(&source.cluster, &context.reports)).collect(),
         entry: Some(show::entry(found.entry)),
         ticket: ticket.into(),
         ticket_expires_in_millis: lifetime.as_millis(),

@@ -1,13 +1,16 @@
-//! Retires a cluster that is permanently lost.
+//! Retires a cluster that is permanently lost, or drained.
 
-use common::error::Kind;
-use proto::error::{ErrorCode, RpcError};
+use proto::error::RpcError;
 use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
+use proto::names_log::v1::change_replication::Change;
 use proto::names_log::v1::command::Body as Command;
 
+use super::replication;
 use super::serve::Call;
 use super::session::LoginSession;
+use crate::core::refusal::Refusal;
+use crate::store::schema;
 
 pub(super) async fn handle(
     call: Call,
@@ -18,13 +21,14 @@ pub(super) async fn handle(
     session.require_admin(context, "retire clusters").await?;
     let policy = context.policy();
     let mut reports = context.reports.all(policy).into_values();
-    if reports.any(|report| report.status.name == request.name && report.age <= policy.silence_max) {
-        let message = format!("cluster {} still reports", request.name);
-        return Err(RpcError::new(Kind::Conflict, ErrorCode::ClusterAlive, message)
-            .hint("only a lost cluster can be retired; stop all its nodes first"));
+    if !reports.any(|report| report.status.name == request.name && report.age <= policy.silence_max) {
+        let command = log::RetireCluster { caller: Some(session.claim()), name: request.name.clone() };
+        session.propose(&call, Command::RetireCluster(command)).await?;
+    } else if context.group.level() >= schema::SIXTH {
+        replication::commit(&call, Change::RetireDrained(request.name.clone()), false).await?;
+    } else {
+        return Err(Refusal::cluster_alive(&request.name).into());
     }
-    let command = log::RetireCluster { caller: Some(session.claim()), name: request.name.clone() };
-    session.propose(&call, Command::RetireCluster(command)).await?;
     tracing::warn!(cluster = request.name, "cluster retired");
     Ok(wire::RetireClusterReply {})
 }

@@ -12,6 +12,7 @@ use super::session::LoginSession;
 use super::show;
 use crate::core::page;
 use crate::core::refusal::Refusal;
+use crate::store::read::entry::add_clusters;
 use crate::store::read::list::Listing;
 use crate::store::read::search::{Filter, search};
 use crate::store::read::walk::Budget;
@@ -41,9 +42,11 @@ pub(super) async fn handle(call: Call, request: wire::SearchRequest) -> Result<w
                 size_max: request.size_max,
                 newer_wall_millis: request.newer_wall_millis,
             };
-            search(tables, session.caller(tables)?, &asked, &filter, |buckets, texts| {
+            let mut page = search(tables, session.caller(tables)?, &asked, &filter, |buckets, texts| {
                 index.ranges(tables, buckets, texts)
-            })
+            })?;
+            add_clusters(tables, &mut page.entries)?;
+            Ok(page)
         })
         .await?;
     Ok(wire::SearchReply { entries: page.entries.into_iter().map(show::entry).collect(), next_page_token: page.token })

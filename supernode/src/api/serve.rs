@@ -149,6 +149,7 @@ impl Call {
         let cluster = self.context.registered(ours, id).await?;
         self.require_cluster(&cluster.name)?;
         self.require_member(ours, &cluster)?;
+        super::affiliation::check_cluster_timeline(&self.context, &cluster, epoch.get()).await?;
         self.context.reports.check_epoch(ours, id, epoch)?;
         Ok(ours)
     }

@@ -7,6 +7,7 @@ use consensus::GroupStatus;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
+use proto::ticket::v1 as ticket;
 use rusqlite::Connection;
 use service::row::NUMBER_MAX;
 
@@ -14,11 +15,13 @@ use crate::cluster_reports::ClusterReports;
 use crate::core::key_id::AccessKeyId;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
+use crate::core::replication::ClusterPolicy;
 use crate::store;
 use crate::store::apply::ApplyError;
 use crate::store::bucket::Bucket;
 use crate::store::cluster::Cluster;
 use crate::store::read::entry::{Entry, Kind};
+use crate::store::read::replication::Source;
 use crate::store::read::uploads::Upload;
 use crate::store::user::User;
 
@@ -72,11 +75,13 @@ pub(super) fn own_user(own: &User, key: Option<AccessKeyId>) -> wire::User {
 pub(super) fn bucket(tables: &Connection, caller: Caller, bucket: &Bucket) -> Result<wire::Bucket, ApplyError> {
     let owner = store::user::by_id(tables, bucket.owner)?.ok_or_else(|| Refusal::no_bucket(&bucket.name))?;
     let details = store::bucket::details(tables, bucket.id)?;
+    let ClusterPolicy { clusters, sync } = store::replication::policy::of(tables, bucket.id)?;
     let mut shown = wire::Bucket {
         name: bucket.name.clone(),
         owner: owner.name,
         copies: bucket.copies,
         audit_reads: details.is_some_and(|details| details.audit_reads),
+        cluster_policy: store::schema::has_replication(tables)?.then_some(wire::ClusterPolicy { clusters, sync }),
         usage_hidden: !caller.controls(owner.id),
         ..wire::Bucket::default()
     };
@@ -106,7 +111,7 @@ pub(super) fn entry(entry: Entry) -> wire::Entry {
         shown.version = file.version.get();
         shown.size = file.size_bytes;
         shown.digest = file.digest.bytes().to_vec().into();
-        shown.clusters = file.cluster.into_iter().collect();
+        shown.clusters = file.cluster.into_iter().chain(file.other_clusters).collect();
     }
     shown
 }
@@ -119,6 +124,7 @@ pub(super) fn upload(upload: Upload) -> wire::UploadStatus {
         entry: upload.entry.map(entry),
         refused_code: session.refused_code,
         refused_message: session.refused_message,
+        replicating: upload.held,
     }
 }
 
@@ -163,4 +169,15 @@ pub(super) fn supernodes(status: &GroupStatus) -> Vec<wire::Endpoint> {
         leader: leader == Some(member.node_id),
     });
     endpoints.collect()
+}
+
+/// The content of a ticket that is valid at all `sources`.
+pub(super) fn read_ticket(version: u64, sources: &[Source]) -> ticket::Read {
+    let mut locations = sources.iter().map(|source| ticket::Location {
+        cluster_id: source.cluster.id.bytes().to_vec().into(),
+        stored_as: source.stored_as.get(),
+    });
+    let ticket::Location { cluster_id, stored_as } = locations.next().unwrap_or_default();
+    let stored_as = (stored_as != version).then_some(stored_as);
+    ticket::Read { version, cluster_id, stored_as, others: locations.collect(), ..ticket::Read::default() }
 }

@@ -7,13 +7,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use common::ids::{ClusterId, NodeId, UploadId, VersionId};
+use common::ids::{ClusterId, NodeId, VersionId};
 use consensus::VotePolicy;
 use proto::error::RpcError;
 use proto::names::v1 as wire;
 use rusqlite::Connection;
 use service::row::NUMBER_MAX;
 
+use super::replication;
 use super::serve::Call;
 use super::session::LoginSession;
 use crate::cluster_reports::ReportView;
@@ -21,10 +22,12 @@ use crate::context::Context;
 use crate::core::permission::{Action, check};
 use crate::store::apply::ApplyError;
 use crate::store::cluster::{self, Cluster};
+use crate::store::read::replication::Overview;
 use crate::store::read::totals::{AccessTotals, access_totals};
 use crate::store::read::totals::{Total, UPLOADS_COUNTED_MAX, installation};
 use crate::store::read::uploads::open_count;
-use crate::store::{bucket, moves, subtree_totals};
+use crate::store::replication::location;
+use crate::store::{bucket, subtree_totals};
 
 struct StatusRows {
     clusters: Vec<Cluster>,
@@ -36,6 +39,8 @@ struct StatusRows {
     buckets_with_one_copy: u64,
     /// Only for administrators.
     access: Option<AccessTotals>,
+    /// Only for administrators.
+    replication: Option<Overview>,
 }
 
 pub(super) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::StatusReply, RpcError> {
@@ -70,6 +75,7 @@ pub(super) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
     let lanes = [&context.clients, &context.lookups, &context.changes, &context.clusters, &context.scans];
     let requests_queued = if facts.uploads_open.is_some() { lanes.iter().map(|lane| lane.queued()).sum() } else { 0 };
     Ok(wire::StatusReply {
+        backup: if facts.uploads_open.is_some() { context.backup_status().await? } else { None },
         names: Some(group(context)),
         clusters,
         files: facts.total.files,
@@ -77,6 +83,7 @@ pub(super) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         uploads_open,
         buckets_with_one_copy: facts.buckets_with_one_copy,
         requests_queued,
+        replication: facts.replication.map(|overview| replication::status(context, &overview)),
         group_conflicts: context.conflicts.current(),
         access: facts.access.map(|AccessTotals { buckets, groups, grants, access_keys, audit_bytes }| {
             let audit_bytes_max = context.config.limits.audit_bytes_max.get();
@@ -85,8 +92,8 @@ pub(super) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
     })
 }
 
-/// Replaces the upload ids of moved inline files with their version ids. A cluster knows a moved file only by the id of
-/// the upload that moved it, and reports damage under that id.
+/// Replaces the upload ids of moved and copied files with their version ids. A cluster knows such a file only by the id
+/// of the upload that stored it there, and reports damage under that id.
 async fn name_moved_versions(
     context: &Context,
     mut clusters: Vec<wire::ClusterStatus>,
@@ -95,7 +102,7 @@ async fn name_moved_versions(
     for repair in repairs.filter(|repair| !repair.damaged_versions.is_empty()) {
         let reported = std::mem::take(&mut repair.damaged_versions);
         let name = move |tables: &Connection| {
-            let version = |number| Ok(moves::version_of(tables, UploadId::new(number))?.map_or(number, VersionId::get));
+            let version = |number| Ok(location::version_of(tables, VersionId::new(number))?.get());
             reported.into_iter().filter(|number| *number <= NUMBER_MAX).map(version).collect()
         };
         repair.damaged_versions = context.read_local(name).await?;
@@ -105,8 +112,8 @@ async fn name_moved_versions(
         let reported = std::mem::take(&mut report.copies);
         let name = move |tables: &Connection| {
             let named = |copy: wire::DamagedCopy| {
-                let moved = moves::version_of(tables, UploadId::new(copy.version))?;
-                Ok(wire::DamagedCopy { version: moved.map_or(copy.version, VersionId::get), ..copy })
+                let version = location::version_of(tables, VersionId::new(copy.version))?.get();
+                Ok(wire::DamagedCopy { version, ..copy })
             };
             reported.into_iter().filter(|copy| copy.version <= NUMBER_MAX).map(named).collect()
         };
@@ -125,6 +132,7 @@ fn read_status_rows(tables: &Connection, session: LoginSession) -> Result<Status
             uploads_open: Some(open_count(tables, UPLOADS_COUNTED_MAX)?),
             buckets_with_one_copy: bucket::count_with_one_copy(tables)?,
             access: access_totals(tables)?,
+            replication: Overview::read(tables)?,
         });
     }
     let (mut total, mut buckets_with_one_copy) = (Total::default(), 0);
@@ -136,7 +144,7 @@ fn read_status_rows(tables: &Connection, session: LoginSession) -> Result<Status
             buckets_with_one_copy += u64::from(own.copies == 1);
         }
     }
-    Ok(StatusRows { clusters, total, uploads_open: None, buckets_with_one_copy, access: None })
+    Ok(StatusRows { clusters, total, uploads_open: None, buckets_with_one_copy, access: None, replication: None })
 }
 
 fn show(cluster: &Cluster, reports: &mut BTreeMap<ClusterId, ReportView>, sees_all: bool) -> wire::ClusterStatus {

@@ -12,9 +12,11 @@ use crate::context::Context;
 
 mod admin_bootstrap;
 mod audit_log;
+mod backup;
 mod census;
 mod cluster_watch;
 mod persist_sessions;
+mod plan_copies;
 mod search_index;
 mod session_expiry;
 mod signing_keys;
@@ -37,6 +39,10 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     loops.start(every(tidy, "session_expiry"), |it| leading(it, session_expiry::expire));
     loops.start(every(tidy, "audit_commit").or_on_notify(&context.audit.pushed), audit_log::commit);
     loops.start(every(tidy, "audit_trim"), |it| leading(it, audit_log::trim));
+    let plan_copies = every(second, "plan_copies").or_on_notify(&context.copies.plan_due);
+    loops.start(plan_copies, |it| leading(it, plan_copies::plan));
+    loops.start(every(tidy, "backup"), |it| leading(it, backup::write_if_due));
+    loops.start(every(tidy, "backup_status"), |it| leading(it, backup::measure));
     let trash_expiry = every(tidy, "trash_expiry").or_on_notify(&context.trash_due);
     loops.start(trash_expiry, |it| leading(it, trash_expiry::expire));
     loops

@@ -9,6 +9,7 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use server::background::Step;
+use service::recovery::is_reclaim_paused;
 use service::transition::{after, before};
 
 use crate::context::Context;
@@ -19,7 +20,8 @@ const ROWS_PER_STEP: u32 = 500;
 
 pub(super) async fn expire(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
     let now = context.now();
-    let due = context.read_local(move |tables| Ok(trash::due(tables, now)?.is_some())).await?;
+    let due =
+        context.read_local(move |tables| Ok(trash::due(tables, now)?.is_some() && !is_reclaim_paused(tables)?)).await?;
     let mut more = due;
     let (mut files, mut bytes) = (0_u64, 0_u64);
     while more {

@@ -30,6 +30,7 @@ pub(crate) fn of_request(body: &Command) -> Bytes {
             command.expires_millis = 0;
         }
         Command::SetBucket(command) => forget_token(&mut command.caller),
+        Command::ChangeReplication(command) => forget_token(&mut command.caller),
         Command::RetireCluster(command) => forget_token(&mut command.caller),
         Command::MakeDirectory(command) => {
             forget_token(&mut command.caller);

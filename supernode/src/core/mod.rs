@@ -15,6 +15,7 @@ pub(crate) mod dedupe;
 pub(crate) mod fingerprint;
 pub(crate) mod placement;
 pub(crate) mod quota;
+pub(crate) mod replication;
 
 pub(crate) mod metadata;
 pub(crate) mod page;

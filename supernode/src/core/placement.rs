@@ -138,7 +138,8 @@ impl<Id> Candidate<Id> {
         u128::from(self.free_bytes) > reserved + wanted
     }
 
-    fn strength(&self) -> f64 {
+    /// From [`STRENGTH_MIN`] to 1.
+    pub(crate) fn strength(&self) -> f64 {
         let free = if self.capacity_bytes == 0 { 0.0 } else { self.free_bytes as f64 / self.capacity_bytes as f64 };
         let idle = |permille: u32| (1.0 - f64::from(permille.min(1000)) / 1000.0).max(IDLE_MIN);
         let strength = free.min(1.0) * idle(self.cpu_permille) * idle(self.memory_permille);

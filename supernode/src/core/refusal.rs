@@ -118,6 +118,21 @@ impl Refusal {
         Self::new(Kind::Full, ErrorCode::AccessLimit, message)
     }
 
+    pub(crate) fn not_enough_clusters(wanted: u32, why: &str) -> Self {
+        let message =
+            format!("the bucket requires {wanted} clusters to store a file before it is acknowledged, but {why}");
+        Self::new(Kind::Retry, ErrorCode::NotEnoughClusters, message).hint(
+            "see `dbfs status`; an administrator can allow uploads with `dbfs bucket set NAME --cluster-ack async`",
+        )
+    }
+
+    pub(crate) fn cluster_alive(name: &str) -> Self {
+        Self::new(Kind::Conflict, ErrorCode::ClusterAlive, format!("cluster {name} still reports, and is not drained"))
+            .hint(format!(
+                "move its files first: `dbfs cluster drain {name} --wait`; if it is lost, stop all its nodes"
+            ))
+    }
+
     pub(crate) fn no_bucket(name: &str) -> Self {
         Self::new(Kind::NotFound, ErrorCode::BucketNotFound, format!("there is no bucket '{name}'"))
     }

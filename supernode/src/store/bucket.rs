@@ -24,6 +24,10 @@ pub(crate) fn by_name(connection: &Connection, name: &str) -> rusqlite::Result<O
     row::first(connection, "SELECT * FROM buckets WHERE name = ?1", [name])
 }
 
+pub(crate) fn by_id(connection: &Connection, id: BucketId) -> rusqlite::Result<Option<Bucket>> {
+    row::first(connection, "SELECT * FROM buckets WHERE bucket_id = ?1", [sql(id)])
+}
+
 /// The buckets of `owner`, in order of name.
 pub(crate) fn of_owner(connection: &Connection, owner: UserId) -> rusqlite::Result<Vec<Bucket>> {
     row::all(connection, "SELECT * FROM buckets WHERE owner = ?1 ORDER BY name", [sql(owner)])

@@ -25,5 +25,16 @@ pub(crate) const SIGNING_KEY: Counter = Counter("signing_key");
 pub(crate) const REVOCATION: Counter = Counter("revocation");
 /// 1 once the tables of feature level 5 exist.
 pub(crate) const SHARING: Counter = Counter("sharing");
+/// 1 from the rebuild of any group until its confirmation. A recorded location may not exist, so none is surplus (P6).
+pub(crate) const LOCATIONS_IN_DOUBT: Counter = Counter("locations_in_doubt");
 /// Sequence numbers of audit records.
 pub(crate) const AUDIT: Counter = Counter("audit");
+
+/// 1 once the tables of feature level 6 exist.
+pub(crate) const REPLICATION: Counter = Counter("replication");
+/// The limit on the rate at which a cluster receives copies, in bytes per second; 0 means no limit.
+pub(crate) const COPY_RATE_MAX: Counter = Counter("copy_rate_max");
+/// Versions below this id have yet to be compared with their bucket's cluster policy.
+pub(crate) const VERSION_SCAN: Counter = Counter("version_scan");
+/// Like [`VERSION_SCAN`], for a scan of the backlog alone.
+pub(crate) const BACKLOG_SCAN: Counter = Counter("backlog_scan");

@@ -4,12 +4,13 @@ use consensus::FeatureLevel;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 
-use super::schema::{FIFTH, FOURTH, SECOND, THIRD};
+use super::schema::{FIFTH, FOURTH, SECOND, SIXTH, THIRD};
 
 /// The lowest level at which `command` may be proposed. The match has no wildcard, so that every new command must be
 /// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
 pub(super) fn level_of(command: &Command) -> FeatureLevel {
     match command {
+        Command::ChangeReplication(_) | Command::PlanCopies(_) | Command::LeaseCopies(_) => SIXTH,
         Command::ChangeAccess(_) | Command::AppendAudit(_) | Command::TrimAudit(_) => FIFTH,
         Command::OpenUpload(upload) | Command::PutFile(log::PutFile { upload: Some(upload), .. })
             if upload.source.is_some() =>
@@ -21,6 +22,7 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
         Command::RecordUploads(command) if command.openings.iter().any(has_source) => FIFTH,
         Command::RestoreTrash(command) if !command.part.is_empty() => FOURTH,
         Command::EmptyTrash(command) if command.parts => FOURTH,
+        Command::Recovery(_) => super::schema::SIXTH,
         Command::BeginMoves(_) => THIRD,
         Command::PutFile(_) | Command::SetRole(_) => SECOND,
         Command::CreateUser(_)

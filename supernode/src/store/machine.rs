@@ -1,6 +1,6 @@
 //! The state machine of the names group, driven by the replicated log.
 
-use consensus::{CommandContext, FeatureLevel, Machine, SpaceUse};
+use consensus::{CommandContext, FeatureLevel, Machine, RebuildContext, SpaceUse};
 use proto::names_log::v1 as log;
 use rusqlite::Transaction;
 
@@ -41,6 +41,10 @@ impl Machine for NamesMachine {
         schema::migrate(tx, to)
     }
 
+    fn start_timeline(&self, tx: &Transaction<'_>, at: &RebuildContext) -> rusqlite::Result<()> {
+        super::recovery::start_timeline(tx, at)
+    }
+
     fn apply(
         &mut self,
         tx: &Transaction<'_>,
@@ -50,4 +54,9 @@ impl Machine for NamesMachine {
         let at = ApplyContext { tables: tx, now: at.now, level: at.level, entries_max: u64::MAX };
         apply(at, command)
     }
+}
+
+/// The state machine of the names group, for replaying its log outside a supernode.
+pub fn names_machine() -> impl Machine {
+    NamesMachine
 }

@@ -15,10 +15,12 @@ use crate::core::fingerprint;
 
 /// Tables that may be scanned: those with one row per cluster, key or counter, and the ancestors of a directory. The
 /// inverted index `documents` is listed because its query plans say `SCAN` for every lookup.
-const SMALL: [&str; 7] = ["clusters", "signing_keys", "counters", "names_schema", "up", "position", "documents"];
+const SMALL: [&str; 8] =
+    ["clusters", "backlog_totals", "signing_keys", "counters", "names_schema", "up", "position", "documents"];
 /// Statements for status reports, metrics and limits. They read a bounded number of rows per user or group, which is
 /// acceptable because only administrators create those.
-const OF_ALL_USERS: [&str; 9] = [
+const OF_ALL_USERS: [&str; 10] = [
+    "SELECT count(*) FROM bucket_policies WHERE clusters > 1",
     "SELECT count(*) FROM user_groups",
     "SELECT count(*) FROM access_keys",
     "SELECT count(*), coalesce(sum(grants), 0) FROM bucket_details",

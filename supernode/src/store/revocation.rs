@@ -30,8 +30,10 @@ service::row! {
 pub(crate) fn end_all(tables: &Connection, user: UserId) -> rusqlite::Result<()> {
     let generation = row::one(
         tables,
-        "UPDATE users SET token_generation = token_generation + 1 WHERE user_id = ?1 RETURNING token_generation",
-        [sql(user)],
+        "UPDATE users SET token_generation = max(token_generation, ?2) + 1 WHERE user_id = ?1
+         RETURNING token_generation",
+        // Tokens of a lost history have generations below the timeline.
+        (sql(user), sql(service::recovery::TIMELINE.get(tables)?)),
     )?;
     row::execute(tables, "DELETE FROM revocations WHERE user_id = ?1", [sql(user)])?;
     // Kept forever, because the ticket lifetimes configured in the past are unknown.

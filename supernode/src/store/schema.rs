@@ -279,12 +279,20 @@ pub(crate) const FOURTH: FeatureLevel = FeatureLevel::new(4);
 /// From this feature level on, there are several buckets per user, groups, grants, access keys and an audit log.
 pub(crate) const FIFTH: FeatureLevel = FeatureLevel::new(5);
 
+/// From this feature level on, files can be stored in several clusters.
+pub(crate) const SIXTH: FeatureLevel = FeatureLevel::new(6);
+
 /// The highest feature level that this build knows.
-pub(crate) const LATEST: FeatureLevel = FIFTH;
+pub(crate) const LATEST: FeatureLevel = SIXTH;
 
 /// Whether the tables of [`FIFTH`] exist. Unlike `consensus::level_of_tables`, this also works inside a command.
 pub(crate) fn has_sharing(connection: &Connection) -> rusqlite::Result<bool> {
     Ok(super::counter::SHARING.get(connection)? > 0)
+}
+
+/// Whether the tables of [`SIXTH`] exist.
+pub(crate) fn has_replication(connection: &Connection) -> rusqlite::Result<bool> {
+    Ok(super::counter::REPLICATION.get(connection)? > 0)
 }
 
 /// Migrates the tables from the previous level to `to`.
@@ -294,6 +302,8 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
         THIRD => connection.execute_batch(MOVES),
         FOURTH => connection.execute_batch(RECREATED),
         FIFTH => connection.execute_batch(include_str!("schema_sharing.sql")),
+        SIXTH => connection
+            .execute_batch(concat!(include_str!("schema_replication.sql"), include_str!("schema_backups.sql"))),
         _ => Ok(()),
     }
 }

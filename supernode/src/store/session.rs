@@ -12,9 +12,11 @@ use rusqlite::Connection;
 use service::row::{self, Encoded, TableRow, amount, sql, unreadable};
 
 use super::cluster::ClusterNumber;
+use super::replication::held;
 use super::user::{self, Change, Opener};
 use crate::core::publication::Condition;
 use crate::core::refusal::Refusal;
+use crate::core::replication::ClusterPolicy;
 
 /// Longest stored message of a refusal, in bytes.
 const REFUSED_MESSAGE_BYTES_MAX: usize = 512;
@@ -73,10 +75,11 @@ pub(crate) struct UploadTerms {
     pub(crate) charged_to: Option<UserId>,
     /// Whether the upload depends on a grant or an access key.
     pub(crate) delegated: bool,
+    pub(crate) policy: ClusterPolicy,
 }
 
 impl UploadSession {
-    /// Whether this upload moves an inline file to a cluster instead of creating a version.
+    /// Whether this upload moves or copies an existing file to a cluster instead of creating a version.
     pub(crate) fn is_move(&self) -> bool {
         self.user == Principal::NOBODY.user
     }
@@ -108,6 +111,8 @@ impl UploadSession {
             copies: terms.copies,
             charged_to: terms.charged_to.map(UserId::get),
             delegated: terms.delegated,
+            clusters: terms.policy.clusters,
+            sync: terms.policy.sync,
             refused_code: self.refused_code.clone(),
             refused_message: self.refused_message.clone(),
             made,
@@ -208,6 +213,7 @@ pub(crate) fn end(
     now: ClusterTime,
 ) -> rusqlite::Result<()> {
     let ended = end.of(session, now)?;
+    held::discard(connection, session.id)?;
     row::execute(
         connection,
         "UPDATE uploads SET state = ?2, recorded = ?3, refused_code = ?4, refused_message = ?5, ended_millis = ?6,

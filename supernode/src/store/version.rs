@@ -9,8 +9,10 @@ use rusqlite::Connection;
 use service::row::{self, Encoded, amount, sql, unreadable};
 
 use super::cluster::ClusterNumber;
+use super::replication::{backlog, location};
+use super::schema::has_replication;
 use super::user::Change;
-use super::{bucket, cluster, content, moves, user};
+use super::{bucket, content, moves, user};
 use crate::core::metadata::entry_weight;
 
 service::row! {
@@ -72,15 +74,20 @@ pub(crate) fn set_cluster(connection: &Connection, id: VersionId, cluster: Clust
 }
 
 /// Releases a version from the trash and deletes its row. Inline content is deleted too; otherwise the release stays in
-/// the cluster's outbox until the cluster has recorded it. This cannot be undone (P6: the intent was committed earlier,
-/// and the version has waited in the trash). Returns the version's size in bytes.
+/// each cluster's outbox until the cluster has recorded it. This cannot be undone (P6: the intent was committed
+/// earlier, and the version has waited in the trash). Returns the version's size in bytes.
 pub(crate) fn release(connection: &Connection, id: VersionId) -> rusqlite::Result<u64> {
     let version = referenced(connection, id)?;
     version.state.next(VersionEvent::Release).map_err(unreadable)?;
     row::execute(connection, "DELETE FROM versions WHERE version_id = ?1", [sql(id)])?;
-    match version.cluster {
-        ClusterNumber::NONE => content::remove(connection, id)?,
-        cluster => cluster::add_release(connection, cluster, moves::stored_as(connection, id)?.unwrap_or(id))?,
+    if version.cluster == ClusterNumber::NONE {
+        content::remove(connection, id)?;
+    }
+    for found in location::of(connection, id, version.cluster)? {
+        location::release(connection, found)?;
+    }
+    if has_replication(connection)? {
+        backlog::remove(connection, id)?;
     }
     moves::remove(connection, id)?;
     let Change { used, entries, .. } = version.totals()?;

@@ -8,7 +8,7 @@ use proto::registry::v1 as registry;
 use super::support::{Client, Cluster, Installation, Outcome, ROOT_PASSWORD, Supernode, hello, small};
 
 fn bound_to(group: &[u8]) -> registry::Affiliation {
-    registry::Affiliation { names_group_id: group.to_vec().into(), has_stored_files: false }
+    registry::Affiliation { names_group_id: group.to_vec().into(), ..registry::Affiliation::default() }
 }
 
 async fn beat(cluster: &Cluster, affiliation: &registry::Affiliation) -> Outcome<registry::HeartbeatReply> {

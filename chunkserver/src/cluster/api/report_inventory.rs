@@ -26,6 +26,7 @@ use proto::cluster_log::v1::{self as log, command::Command as C};
 use proto::error::{ErrorCode, RpcError};
 use proto::nodes::v1 as wire;
 use rusqlite::Connection;
+use service::recovery;
 
 use super::heartbeat::check_process;
 use crate::cluster::Cluster;
@@ -45,7 +46,10 @@ pub(crate) const ITEMS_PER_REQUEST_MAX: usize = 10_000;
 /// Limit on the recorded replicas that the leader reads for the range of one request.
 const RECORDED_MAX: u32 = 20_000;
 
+#[derive(Default)]
 struct InventoryVerdict {
+    /// Unrecorded replicas from before a rebuild of the group.
+    adopted: Vec<ReplicaId>,
     dead: Vec<ReplicaId>,
     beyond: Vec<ReplicaId>,
     /// Number of replicas whose chunks are kept. From now on only a drop order can remove them.
@@ -170,6 +174,12 @@ pub(crate) async fn report_inventory(
     let is_young = age < cluster.config.timings.mark_undo_window.get();
     let certain_from = if is_young { epoch } else { Epoch::default() };
     let judged = cluster.read(move |connection| evaluate(connection, &items, &part, before, certain_from)).await?;
+    if !judged.adopted.is_empty() {
+        let replicas = id_list::encode(judged.adopted.into_iter().map(ReplicaId::to_bytes));
+        let command = log::AdoptReplicas { node_id: request.node_id, disk_id: request.disk_id, replicas };
+        cluster.commit(epoch, C::AdoptReplicas(command)).await?;
+        leadership.repairs.changed.notify_one();
+    }
     if !judged.beyond.is_empty() {
         hold_reclaim(&cluster, leadership.epoch, node, &judged.beyond).await?;
     }
@@ -218,7 +228,8 @@ fn evaluate(
     certain_from: Epoch,
 ) -> rusqlite::Result<InventoryVerdict> {
     let high_water = ClusterUploadSeq::new(counter::UPLOAD_NUMBER.get(connection)?);
-    let mut judged = InventoryVerdict { dead: Vec::new(), beyond: Vec::new(), settled: 0, missing: Vec::new() };
+    let mut judged = InventoryVerdict::default();
+    let (timeline, is_unconfirmed) = (recovery::TIMELINE.get(connection)?, recovery::is_unconfirmed(connection)?);
     let attempts: BTreeSet<AttemptId> = items.iter().map(|(replica, _)| replica.attempt()).collect();
     let chunks = chunk::versions_of(connection, &attempts)?;
     let recorded = part.recorded(connection)?;
@@ -243,12 +254,17 @@ fn evaluate(
         match orphans::evaluate(*item, has_chunk, known, high_water, abandoned_before) {
             // An unrecorded copy: its node was unavailable when the version was sealed.
             AttemptVerdict::Keep if has_chunk && recorded.as_ref().is_some_and(|recorded| recorded.lacks(replica)) => {
-                if is_surplus(replica.attempt())? {
+                let is_old = replica.generation().get().max(replica.attempt().epoch().get()) < timeline;
+                if !(is_old && is_unconfirmed) && is_surplus(replica.attempt())? {
                     judged.dead.push(*replica);
+                } else if is_old {
+                    judged.adopted.push(*replica);
                 }
             }
             AttemptVerdict::Keep => judged.settled += u64::from(has_chunk),
             AttemptVerdict::Dead if known.is_none() && replica.attempt().epoch() < certain_from => {}
+            // The lost history may have sealed it.
+            AttemptVerdict::Dead if is_unconfirmed && replica.attempt().epoch().get() < timeline => {}
             AttemptVerdict::Dead => judged.dead.push(*replica),
             AttemptVerdict::NeverPlanned => judged.beyond.push(*replica),
         }

@@ -51,6 +51,7 @@ pub(crate) async fn of(cluster: &Cluster, leadership: &Leadership) -> Result<wir
         cluster_id: cluster.cluster_id().bytes().to_vec().into(),
         name: cluster.config.cluster.clone(),
         generation: GENERATION,
+        recovery_unconfirmed: counted.recovery_unconfirmed,
         term: group.term,
         leader_node_id: Some(cluster.node_id().get()),
         nodes: nodes(cluster, &topology, &said, &findings),

@@ -37,11 +37,16 @@ impl Cluster {
     /// Errors: as [`Cluster::upload_ticket`].
     pub(super) fn read_ticket(&self, ticket: Body, version: u64) -> Result<(VersionId, Principal), RpcError> {
         let principal = ticket.principal();
+        let other_purpose = || wrong(&format!("version {version} at this cluster"));
         match ticket.purpose {
             Some(Purpose::Read(said))
                 if said.version == version && said.cluster_id.as_ref() == self.cluster_id().bytes() =>
             {
                 Ok((VersionId::new(said.stored_as.unwrap_or(version)), principal))
+            }
+            Some(Purpose::Read(said)) if said.version == version => {
+                let here = said.others.iter().find(|other| other.cluster_id.as_ref() == self.cluster_id().bytes());
+                here.map(|here| (VersionId::new(here.stored_as), principal)).ok_or_else(other_purpose)
             }
             // An upload ticket also allows reading the version that the upload makes.
             Some(Purpose::Upload(said))
@@ -50,7 +55,7 @@ impl Cluster {
             {
                 Ok((VersionId::new(version), principal))
             }
-            _ => Err(wrong(&format!("version {version} at this cluster"))),
+            _ => Err(other_purpose()),
         }
     }
 

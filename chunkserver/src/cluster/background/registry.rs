@@ -57,7 +57,9 @@ pub(super) async fn round((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)
         abandoned_uploads: abandoned.iter().map(|upload| upload.get()).collect(),
     };
     let reply = cluster.supernodes.heartbeat(&request).await?;
+    cluster.follow_names(leadership.epoch, &reply).await?;
     cluster.bind_names_group(leadership.epoch, reply.names_group_id).await?;
+    leadership.replicates.store(reply.replicates, Ordering::Relaxed);
     leadership.moves_wait.store(reply.moves_wait, Ordering::Relaxed);
     // Only the next expected release counts as new. If the cluster or the names layer has lost state, every reply
     // repeats the same releases, and none of them can be recorded.

@@ -44,6 +44,8 @@ const UNRECORDED_MAX: usize = 16;
 const GATHER: Duration = Duration::from_millis(20);
 /// How often the tables are scanned for versions that this leadership does not know.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
+/// The shortest wait before a version that needs copies in other clusters is sent again.
+const HELD_PERIOD: Duration = Duration::from_millis(25);
 /// The scan period while the group is idle.
 const IDLE_LOOK_PERIOD: Duration = Duration::from_secs(10);
 /// The generation of the cluster's state. It is constant, because the state is never rebuilt.
@@ -81,13 +83,20 @@ async fn ask_all(cluster: &Arc<Cluster>, leadership: &Leadership, answered: mpsc
                 tracing::debug!(%error, "cannot scan for unpublished versions");
             }
         }
+        let has_held = leadership.unpublished.resume_held(now);
         if requests.len() < REQUESTS_MAX
             && let Some(request) = next_batch(leadership, look)
         {
             requests.push(request.ask(cluster, leadership, &answered));
             continue;
         }
-        let period = if cluster.group.is_idle() { IDLE_LOOK_PERIOD } else { LOOK_PERIOD };
+        let period = if has_held {
+            HELD_PERIOD
+        } else if cluster.group.is_idle() {
+            IDLE_LOOK_PERIOD
+        } else {
+            LOOK_PERIOD
+        };
         let outcome = tokio::select! {
             Some(outcome) = requests.next() => outcome,
             _ = cluster.clock.timeout(period, leadership.unpublished.added.notified()) => continue,
@@ -137,6 +146,25 @@ struct PublishBatch {
 }
 
 impl PublishBatch {
+    /// Schedules the versions that wait for copies in other clusters, and returns the other outcomes. The wait grows
+    /// with a version's age, because each request is a commit of the names layer.
+    fn without_held(
+        &self,
+        cluster: &Cluster,
+        leadership: &Leadership,
+        mut outcomes: Vec<wire::PublishOutcome>,
+    ) -> Vec<wire::PublishOutcome> {
+        let is_held =
+            |outcome: &wire::PublishOutcome| outcome.undecided && outcome.refused_code == ErrorCode::Replicating;
+        for (sealed, _) in self.batch.iter().zip(&outcomes).filter(|(_, outcome)| is_held(outcome)) {
+            let age =
+                Duration::from_millis(cluster.clock.wall().as_millis().saturating_sub(sealed.modified.as_millis()));
+            leadership.unpublished.hold(*sealed, cluster.clock.now() + (age / 8).clamp(HELD_PERIOD, LOOK_PERIOD));
+        }
+        outcomes.retain(|outcome| !is_held(outcome));
+        outcomes
+    }
+
     async fn ask(
         self,
         cluster: &Arc<Cluster>,
@@ -149,6 +177,7 @@ impl PublishBatch {
         };
         match ask(cluster, leadership, &self.batch, &self.acknowledged).await {
             Ok(outcomes) => {
+                let outcomes = self.without_held(cluster, leadership, outcomes);
                 let (undecided, outcomes): (Vec<_>, Vec<_>) =
                     outcomes.into_iter().partition(|outcome| outcome.undecided);
                 if let Some(first) = undecided.first() {
@@ -165,7 +194,9 @@ impl PublishBatch {
                 for outcome in &outcomes {
                     cluster.outcomes.decided(outcome);
                 }
-                place.send(PublishResult { outcomes, acknowledged: self.acknowledged });
+                if !outcomes.is_empty() || !self.acknowledged.is_empty() {
+                    place.send(PublishResult { outcomes, acknowledged: self.acknowledged });
+                }
                 Ok(())
             }
             Err(error) => {

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::ids::{Digest, VersionId};
-use common::time::WallTime;
+use common::time::{Instant, WallTime};
 use parking_lot::Mutex;
 use proto::trace::TraceParent;
 use tokio::sync::Notify;
@@ -50,6 +50,8 @@ struct Lists {
     waiting: BTreeMap<VersionId, Sealed>,
     /// Sent to the names layer, or decided and not recorded yet.
     under_way: BTreeSet<VersionId>,
+    /// Versions in `under_way` that wait for copies in other clusters, by the time at which they are sent again.
+    held: BTreeMap<(Instant, VersionId), Sealed>,
     /// Recorded here, but possibly not yet reported to the names layer.
     recorded: BTreeSet<VersionId>,
 }
@@ -87,6 +89,27 @@ impl Unpublished {
     pub(crate) fn put_back(&self, taken: Vec<Sealed>) {
         self.settled(taken.iter().map(|sealed| sealed.version));
         taken.into_iter().for_each(|sealed| self.add(sealed));
+    }
+
+    /// Schedules a taken version to be sent again at `until`.
+    pub(crate) fn hold(&self, sealed: Sealed, until: Instant) {
+        let mut lists = self.lists.lock();
+        if lists.held.len() < KEPT_MAX {
+            lists.held.insert((until, sealed.version), sealed);
+        } else {
+            lists.under_way.remove(&sealed.version);
+        }
+    }
+
+    /// Puts back the held versions that are due. Returns whether any remain held.
+    pub(crate) fn resume_held(&self, now: Instant) -> bool {
+        let lists = &mut *self.lists.lock();
+        while let Some(due) = lists.held.first_entry().filter(|first| first.key().0 <= now) {
+            let sealed = due.remove();
+            lists.under_way.remove(&sealed.version);
+            lists.waiting.insert(sealed.version, sealed);
+        }
+        !lists.held.is_empty()
     }
 
     /// Adds versions whose outcome is recorded here.

@@ -44,6 +44,12 @@ service::row! {
 }
 
 impl ChunkRow {
+    /// Whether the chunk has no intact replica and belongs to no file, for example because its file was repaired from
+    /// another cluster. It needs neither repair nor an operator.
+    pub(crate) fn is_obsolete_damage(&self) -> bool {
+        self.state == Chunk::Marked && self.stored == 0
+    }
+
     pub(super) const fn is_short(&self) -> bool {
         self.stored < self.copies
     }
@@ -101,6 +107,14 @@ pub(crate) fn page(tables: &Connection, after: Option<AttemptId>, limit: u32) ->
 pub(crate) fn short(tables: &Connection, after: Option<AttemptId>, limit: u32) -> rusqlite::Result<Vec<AttemptId>> {
     let query = "SELECT attempt FROM chunks WHERE stored < copies AND attempt > ?1 ORDER BY attempt LIMIT ?2";
     row::all(tables, query, params![sql(after.unwrap_or(AttemptId::MIN)), limit])
+}
+
+/// Counts the chunks with too few stored replicas. Obsolete damage is excluded among the first 100 of them.
+pub(crate) fn count_short(tables: &Connection) -> rusqlite::Result<u64> {
+    let query = "SELECT * FROM chunks WHERE stored < copies AND attempt > ?1 ORDER BY attempt LIMIT ?2";
+    let count = counter::SHORT_CHUNKS.get(tables)?;
+    let first: Vec<ChunkRow> = row::all(tables, query, params![sql(AttemptId::MIN), if count == 0 { 0 } else { 100 }])?;
+    Ok(count.saturating_sub(first.iter().filter(|chunk| chunk.is_obsolete_damage()).count() as u64))
 }
 
 /// Returns the first chunks after `after` that have more stored replicas than their replication factor.

@@ -18,6 +18,8 @@ pub(crate) const DISK: Counter = Counter("disk");
 pub(crate) const KEY: Counter = Counter("key");
 /// The sequence number of the last recorded release.
 pub(crate) const RELEASES_RECORDED: Counter = Counter("releases_recorded");
+/// The latest timeline of the names group. Supernodes on earlier timelines are refused.
+pub(crate) const NAMES_TIMELINE: Counter = Counter("names_timeline");
 /// Uploads in state open.
 pub(crate) const UPLOADS_OPEN: Counter = Counter("uploads_open");
 /// Chunks that are live or marked.

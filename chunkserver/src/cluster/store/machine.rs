@@ -1,6 +1,6 @@
 //! Connects the state machine to the consensus crate.
 
-use consensus::{CommandContext, FeatureLevel, Machine, SpaceUse};
+use consensus::{CommandContext, FeatureLevel, Machine, RebuildContext, SpaceUse};
 use proto::cluster_log::v1 as log;
 use proto::cluster_log::v1::command::Command as C;
 use rusqlite::Transaction;
@@ -30,6 +30,7 @@ impl Machine for ClusterMachine {
         match command {
             C::SetRepair(order) if order.scrub_cancel => schema::SECOND,
             C::BindNamesGroup(_) => schema::THIRD,
+            C::FollowNames(_) | C::AdoptReplicas(_) | C::ConfirmRecovery(_) => schema::FOURTH,
             C::ReserveNumbers(_)
             | C::OpenUpload(_)
             | C::TouchUploads(_)
@@ -70,6 +71,10 @@ impl Machine for ClusterMachine {
 
     fn migrate(&self, tx: &Transaction<'_>, to: FeatureLevel) -> rusqlite::Result<()> {
         schema::migrate(tx, to)
+    }
+
+    fn start_timeline(&self, tx: &Transaction<'_>, at: &RebuildContext) -> rusqlite::Result<()> {
+        super::recovery::start_timeline(tx, at)
     }
 
     fn apply(

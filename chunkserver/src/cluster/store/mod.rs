@@ -21,6 +21,7 @@ pub(crate) mod manifest;
 pub(crate) mod names_group;
 pub(crate) mod node;
 pub(crate) mod overview;
+pub(crate) mod recovery;
 pub(crate) mod replica;
 pub(crate) mod replica_range;
 pub(crate) mod topology;

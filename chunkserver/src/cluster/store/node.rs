@@ -112,7 +112,9 @@ pub(crate) fn gone_with_disks(tables: &Connection) -> rusqlite::Result<Option<No
 pub(crate) fn is_reclaim_held(tables: &Connection, node: Option<NodeId>) -> rusqlite::Result<bool> {
     let query = "SELECT node_id FROM nodes WHERE unplanned = 2 AND state != 6 ORDER BY node_id";
     let reporting: Vec<NodeId> = row::all(tables, query, [])?;
-    Ok(reporting.len() > 1 || node.is_some_and(|node| reporting.contains(&node)))
+    Ok(service::recovery::is_reclaim_paused(tables)?
+        || reporting.len() > 1
+        || node.is_some_and(|node| reporting.contains(&node)))
 }
 
 /// Records that `node` stores chunks that this cluster never planned, unless an operator has already accepted them.

@@ -160,8 +160,11 @@ pub(crate) fn create(tables: &Connection) -> rusqlite::Result<()> {
 pub(crate) const SECOND: FeatureLevel = FeatureLevel::new(2);
 /// Adds the command `BindNamesGroup` and its table.
 pub(crate) const THIRD: FeatureLevel = FeatureLevel::new(3);
+/// Adds the commands that follow the rebuild of a group (`recovery.rs`).
+pub(crate) const FOURTH: FeatureLevel = FeatureLevel::new(4);
+
 /// The highest feature level that this build knows.
-pub(crate) const LATEST: FeatureLevel = THIRD;
+pub(crate) const LATEST: FeatureLevel = FOURTH;
 
 /// The migration statements for each feature level above the first, in order. A migration should add new tables and
 /// leave existing ones unchanged, because a new build works on the old tables until all members are upgraded.
@@ -170,6 +173,8 @@ const MIGRATIONS: [&str; LATEST.get() as usize - 1] = [
     "",
     // THIRD
     "CREATE TABLE names_group (group_id BLOB PRIMARY KEY) STRICT, WITHOUT ROWID;",
+    // FOURTH
+    "",
 ];
 
 /// Migrates the tables from the level below `to` to the level `to`.

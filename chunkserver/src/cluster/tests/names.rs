@@ -181,6 +181,7 @@ impl Names {
             version,
             cluster_id: cluster.bytes().to_vec().into(),
             stored_as: None,
+            others: Vec::new(),
         }))
     }
 }
@@ -192,6 +193,13 @@ impl Registry for Names {
         _: Request<wire::BeginMovesRequest>,
     ) -> Result<Response<wire::BeginMovesReply>, Status> {
         Ok(Response::new(wire::BeginMovesReply::default()))
+    }
+
+    async fn poll_copies(
+        &self,
+        _: Request<wire::PollCopiesRequest>,
+    ) -> Result<Response<wire::PollCopiesReply>, Status> {
+        Ok(Response::new(wire::PollCopiesReply::default()))
     }
 
     async fn heartbeat(
@@ -214,8 +222,7 @@ impl Registry for Names {
             abandoned_recorded: request.abandoned_uploads,
             aborted_uploads: state.aborted.iter().copied().collect(),
             order: state.order.clone(),
-            moves_wait: false,
-            names_group_id: prost::bytes::Bytes::new(),
+            ..wire::HeartbeatReply::default()
         }))
     }
 
@@ -231,9 +238,7 @@ impl Registry for Names {
             names_time_millis: NOW,
             keys: vec![wire::VerifyingKey { key_id: key.id().get(), key: key.public().to_vec().into() }],
             revocations: ended.copied().collect(),
-            more: false,
-            supernodes: Vec::new(),
-            names_group_id: prost::bytes::Bytes::new(),
+            ..wire::TicketRules::default()
         }))
     }
 

@@ -324,7 +324,10 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         }
         self.writer.1 = awaiting.end(frame.data_length, self.plane.clock().now());
         self.plane.counters().received_bytes.inc_by(frame.data_length as u64);
-        self.plane.copy_pace().record_block_of_user(self.plane.clock().now());
+        // Copies from other clusters must not throttle the copies in the opposite direction.
+        if self.writer.0 != Principal::NOBODY.user {
+            self.plane.copy_pace().record_block_of_user(self.plane.clock().now());
+        }
         let blocks =
             Blocks { first_block: head.first_block, checksums: head.checksums, data: buffer.freeze(frame.data_length) };
         put.blocks(blocks).await;

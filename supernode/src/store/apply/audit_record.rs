@@ -8,6 +8,7 @@ use common::lifecycle::Session;
 use proto::audit::v1::{Record, Source};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
+use proto::names_log::v1::change_replication::Change as ReplicationChange;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use proto::rights::Rights;
@@ -46,6 +47,7 @@ pub(super) fn describe(
             (it.caller, Record { path, ..of_change(change) })
         }
         Command::ChangeAccess(it) => (it.caller, it.change.as_ref().map(of_change).unwrap_or_default()),
+        Command::ChangeReplication(it) => (it.caller, it.change.as_ref().map(of_replication).unwrap_or_default()),
         Command::OpenUpload(it) => (it.caller, event("upload", &it.path, "", "")),
         Command::PutFile(log::PutFile { upload: Some(it), content, .. }) => {
             (it.caller, of_upload(&it.path, content.len() as u64))
@@ -71,11 +73,14 @@ pub(super) fn describe(
         | Command::ReserveUploads(_)
         | Command::RecordUploads(_)
         | Command::BeginMoves(_)
+        | Command::PlanCopies(_)
+        | Command::LeaseCopies(_)
         | Command::ExpireTrash(_)
         | Command::ReleasesRecorded(_)
         | Command::RegisterCluster(_)
         | Command::SettleRetired(_)
         | Command::RotateSigningKey(_)
+        | Command::Recovery(_)
         | Command::AppendAudit(_)
         | Command::TrimAudit(_) => return Ok(None),
     };
@@ -172,6 +177,24 @@ fn of_change(change: &Change) -> Record {
             event("key.create", &it.path, &format!("key:{}", key_id(it.key_id)), &detail)
         }
         Change::RevokeKey(id) => event("key.revoke", "", &format!("key:{}", key_id(*id)), ""),
+    }
+}
+
+fn of_replication(change: &ReplicationChange) -> Record {
+    let of_cluster = |action, name: &str, detail| event(action, "", &format!("cluster:{name}"), detail);
+    match change {
+        ReplicationChange::Policy(it) => {
+            let clusters = it.clusters.map(|count| format!("clusters={count}"));
+            let ack = it.sync.and_then(|sync| pair("cluster_ack", if sync { "sync" } else { "async" }));
+            of_bucket("bucket.set", &it.bucket, &words([clusters, ack]))
+        }
+        ReplicationChange::Drain(name) => of_cluster("cluster.drain", name, ""),
+        ReplicationChange::CancelDrain(name) => of_cluster("cluster.drain", name, "cancel"),
+        ReplicationChange::RetireDrained(name) => of_cluster("cluster.retire", name, "drained"),
+        ReplicationChange::BytesPerSecondMax(0) => event("replication.limit", "", "", "none"),
+        ReplicationChange::BytesPerSecondMax(rate) => {
+            event("replication.limit", "", "", &format!("bytes_per_second={rate}"))
+        }
     }
 }
 

@@ -6,12 +6,11 @@
 
 use std::time::Duration;
 
-use common::ids::{IdempotencyKey, VersionId};
+use common::ids::VersionId;
 use common::lifecycle::Session as State;
 use proto::names_log::v1 as log;
-use proto::ticket::Principal;
 
-use super::open_upload::{new_session, next_id};
+use super::open_upload::open_internal;
 use super::{ApplyContext, ApplyError, cluster};
 use crate::core::refusal::Refusal;
 use crate::store::cluster::Cluster;
@@ -73,12 +72,7 @@ fn end_if_late(at: ApplyContext<'_>, earlier: Unfinished, lease: Duration) -> ru
 }
 
 fn begin(at: ApplyContext<'_>, cluster: &Cluster, version: VersionId) -> rusqlite::Result<log::Move> {
-    let id = next_id(at)?;
-    // The session is never looked up by its key, so the key only has to be unique.
-    let key = IdempotencyKey::new(u128::from(id.get()).to_be_bytes());
-    let place = (cluster.number, cluster.generation);
-    let session = new_session(at, id, Principal::NOBODY.user, key, place, &log::OpenUpload::default());
-    session::insert(at.tables, &session)?;
+    let id = open_internal(at, cluster)?;
     moves::begin(at.tables, version, id)?;
     let copies = bucket::copies_of(at.tables, version)?.max(COPIES_MIN);
     Ok(log::Move { upload_id: id.get(), version: version.get(), copies })

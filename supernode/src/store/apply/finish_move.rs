@@ -8,12 +8,18 @@ use common::error::Kind;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 
+use super::replicate::{self, Progress};
 use super::{ApplyContext, ApplyError};
 use crate::core::refusal::Refusal;
+use crate::store::replication::held::HeldUpload;
 use crate::store::session::UploadSession;
 use crate::store::{content, moves, version};
 
-pub(super) fn apply(at: ApplyContext<'_>, session: &UploadSession, item: &log::PublishItem) -> Result<(), ApplyError> {
+pub(super) fn apply(
+    at: ApplyContext<'_>,
+    session: &UploadSession,
+    item: &log::PublishItem,
+) -> Result<Progress, ApplyError> {
     let moving = moves::version_of(at.tables, session.id)?;
     let row = moving.map(|id| version::by_id(at.tables, id)).transpose()?.flatten();
     let row =
@@ -21,7 +27,13 @@ pub(super) fn apply(at: ApplyContext<'_>, session: &UploadSession, item: &log::P
     if row.size_bytes != item.size || row.digest.bytes() != item.digest.as_ref() {
         return Err(Refusal::invalid(ErrorCode::Digest, "the cluster has sealed other bytes than the file has").into());
     }
+    let upload =
+        HeldUpload { id: session.id.version(), bucket: row.bucket, size_bytes: row.size_bytes, digest: row.digest };
+    if replicate::hold(at, session, upload)? {
+        return Ok(Progress::Held);
+    }
     version::set_cluster(at.tables, row.id, session.cluster)?;
     moves::finish(at.tables, row.id)?;
-    Ok(content::remove(at.tables, row.id)?)
+    content::remove(at.tables, row.id)?;
+    replicate::published(at, session.id, row.id)
 }

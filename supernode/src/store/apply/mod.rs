@@ -9,10 +9,13 @@
 //! | CreateUser, SetPassword, SetUserEnabled, Logout | `create_user` `set_password` `set_user_enabled` `logout` | |
 //! | SetQuota, SetBucket | `set_quota` `set_bucket` | |
 //! | ChangeAccess | `change_access` `buckets` `remove_user` `groups` `grants` `access_keys` | |
+//! | Recovery | `recovery` | |
 //! | AppendAudit, TrimAudit | `../audit` | |
 //! | OpenUpload | `open_upload` | -> session open |
 //! | PutFile | `put_file` | -> session.published, version.published, version.trashed |
 //! | BeginMoves | `begin_moves` | -> session open, session.aborted |
+//! | ChangeReplication, PlanCopies | `change_replication` `plan_copies` | |
+//! | LeaseCopies | `lease_copies` | -> session open, session.aborted |
 //! | CloseUploads, ReserveUploads, RecordUploads | `opening` | -> session open |
 //! | AbortUpload, AbandonedUploads | `abort_upload` `abandoned_uploads` | session.aborted |
 //! | ExpireSessions | `expire_sessions` | session.aborted |
@@ -44,6 +47,7 @@ mod audit_record;
 mod begin_moves;
 mod buckets;
 mod change_access;
+mod change_replication;
 mod create_user;
 mod delete;
 mod empty_trash;
@@ -53,17 +57,21 @@ mod finish_move;
 mod forget;
 mod grants;
 mod groups;
+mod lease_copies;
 mod logout;
 mod make_directory;
 mod numbers;
 mod open_upload;
 mod opening;
+mod plan_copies;
 mod publish;
 mod put_file;
+mod recovery;
 mod register_cluster;
 mod releases_recorded;
 mod remove_user;
 mod rename;
+mod replicate;
 mod requests;
 mod restore_trash;
 mod retire_cluster;
@@ -78,8 +86,10 @@ use context::reply;
 use fields::{account, authorized_path, caller, check_entries, check_more_entries, cluster, cluster_id, key, path};
 
 pub(crate) use buckets::is_releasing as bucket_is_releasing;
+pub(crate) use change_replication::validate as validate_replication_change;
 pub(crate) use context::{ApplyContext, ApplyError, decode_refusal};
 pub(crate) use forget::may_be_forgotten;
+pub(crate) use lease_copies::is_needed as needs_lease;
 pub(crate) use open_upload::precheck as precheck_upload;
 pub(crate) use requests::{kept_reply, keys_refused_before, replies_before};
 
@@ -134,6 +144,9 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::AbortUpload(command) => Reply::Upload(abort_upload::apply(at, &command)?),
         Command::PutFile(command) => Reply::Upload(put_file::apply(at, &command)?),
         Command::BeginMoves(command) => Reply::Moves(begin_moves::apply(at, &command)?),
+        Command::ChangeReplication(command) => Reply::Done(change_replication::apply(at, &command)?),
+        Command::PlanCopies(command) => Reply::Done(plan_copies::apply(at, &command)?),
+        Command::LeaseCopies(command) => Reply::Done(lease_copies::apply(at, &command)?),
         Command::Publish(command) => Reply::Outcomes(publish::apply(at, &command)?),
         Command::AbandonedUploads(command) => Reply::Recorded(abandoned_uploads::apply(at, command)?),
         Command::ExpireSessions(command) => Reply::Worked(expire_sessions::apply(at, &command)?),
@@ -150,6 +163,7 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::ReleasesRecorded(command) => Reply::Done(releases_recorded::apply(at, &command)?),
         Command::RegisterCluster(command) => Reply::Done(register_cluster::apply(at, command)?),
         Command::RetireCluster(command) => Reply::Done(retire_cluster::apply(at, &command)?),
+        Command::Recovery(command) => Reply::Done(recovery::apply(at, command)?),
         Command::SettleRetired(command) => Reply::Worked(retire_cluster::clear(at, &command)?),
         Command::ChangeAccess(command) => Reply::AccessChanged(change_access::apply(at, &command)?),
         Command::AppendAudit(command) => {

@@ -126,7 +126,11 @@ impl Largest {
             }
             Command::ReserveUploads(log::ReserveUploads { count: _, closed_up_to }) => self.see(None, &[*closed_up_to]),
             Command::ChangeAccess(command) => self.access(command),
-            Command::CloseUploads(log::CloseUploads {})
+            // `change_replication.rs` checks the limit, and `location.rs` the ids of damaged files.
+            Command::ChangeReplication(log::ChangeReplication { caller, change: _ }) => self.see(*caller, &[]),
+            Command::PlanCopies(log::PlanCopies { conditions: _, scan_limit: _ })
+            | Command::LeaseCopies(log::LeaseCopies { cluster_id: _, running: _ })
+            | Command::CloseUploads(log::CloseUploads {})
             | Command::AppendAudit(log::AppendAudit { records: _ })
             | Command::TrimAudit(log::TrimAudit { bytes_max: _ })
             | Command::ExpireSessions(log::ExpireSessions { idle_millis: _, limit: _, reserving_millis: _ })
@@ -144,6 +148,7 @@ impl Largest {
             | Command::Delete(_)
             | Command::RestoreTrash(_)
             | Command::EmptyTrash(_) => self.tree(body),
+            Command::Recovery(log::Recovery { cluster_id: _, step }) => self.see(None, super::recovery::numbers(step)),
             Command::ReleasesRecorded(log::ReleasesRecorded { cluster_id: _, sequence }) => {
                 self.see(None, &[*sequence])
             }

@@ -11,6 +11,7 @@ use common::time::ClusterTime;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::rights::Rights;
+use proto::ticket::Principal;
 use service::row::Encoded;
 
 use super::{ApplyContext, ApplyError, check_more_entries, cluster_id, key, path, requests};
@@ -20,10 +21,12 @@ use crate::core::permission::Caller;
 use crate::core::publication::{Condition, Publication, check_blind_condition, check_publication};
 use crate::core::quota::Quota;
 use crate::core::refusal::Refusal;
+use crate::core::replication::ClusterPolicy;
 use crate::store::access::{self, Permit};
 use crate::store::audit;
 use crate::store::cluster::{self, Cluster, ClusterNumber};
 use crate::store::counter;
+use crate::store::replication::{condition, policy};
 use crate::store::schema::FIFTH;
 use crate::store::session::{self, UploadSession, UploadTerms};
 use crate::store::user::User;
@@ -57,6 +60,16 @@ pub(super) fn next_id(at: ApplyContext<'_>) -> rusqlite::Result<UploadId> {
         counter::UPLOADS_CLOSED.raise(at.tables, id.get())?;
     }
     Ok(id)
+}
+
+/// Opens an upload without a user, which moves or copies an existing file to `cluster`.
+pub(super) fn open_internal(at: ApplyContext<'_>, cluster: &Cluster) -> rusqlite::Result<UploadId> {
+    let id = next_id(at)?;
+    // The session is never looked up by its key, so the key only has to be unique.
+    let key = IdempotencyKey::new(u128::from(id.get()).to_be_bytes());
+    let place = (cluster.number, cluster.generation);
+    let session = new_session(at, id, Principal::NOBODY.user, key, place, &log::OpenUpload::default());
+    session::insert(at.tables, &session).map(|()| id)
 }
 
 /// Builds the open session that `upload` requests, without a reservation. `cluster` is the cluster that receives the
@@ -96,8 +109,9 @@ pub(super) fn new_session(
     }
 }
 
-fn terms(permit: &Permit, quota: Quota) -> UploadTerms {
+fn terms(permit: &Permit, quota: Quota, policy: ClusterPolicy) -> UploadTerms {
     UploadTerms {
+        policy,
         size_max: quota.size_max(),
         copies: permit.bucket.copies,
         charged_to: Some(permit.bucket.owner),
@@ -174,7 +188,14 @@ fn check_opening(
     let quota = permit.quota(at.tables, &owner, 0)?;
     check_publication(&Publication { path: path.as_str(), target: target.target(), condition, size_bytes, quota })?;
     check_more_entries(at, owner.entries, target.missing())?;
-    Ok(terms(&permit, quota))
+    let policy = policy::of(at.tables, bucket.id)?;
+    if policy.holds_uploads() {
+        let available = condition::all(at.tables)?.iter().filter(|cluster| cluster.accepts_copies()).count();
+        if available < policy.clusters as usize {
+            return Err(Refusal::not_enough_clusters(policy.clusters, "too few clusters accept files").into());
+        }
+    }
+    Ok(terms(&permit, quota, policy))
 }
 
 fn condition(upload: &log::OpenUpload) -> Condition {
@@ -218,7 +239,8 @@ fn renewed_terms(at: ApplyContext<'_>, caller: Caller, session: &UploadSession) 
     let path = path(&session.path)?;
     let permit = access::authorize(at.tables, caller, &path, Rights::WRITE)?;
     let owner = user::by_id(at.tables, permit.bucket.owner)?.ok_or_else(|| Refusal::no_path(&path))?;
-    Ok(terms(&permit, permit.quota(at.tables, &owner, session.reserved_at(owner.id))?))
+    let quota = permit.quota(at.tables, &owner, session.reserved_at(owner.id))?;
+    Ok(terms(&permit, quota, policy::of(at.tables, permit.bucket.id)?))
 }
 
 /// The reply about a session that existed before the command.

@@ -17,16 +17,19 @@ use service::row::{NUMBER_MAX, TableRow};
 
 use super::audit_record;
 use super::opening::{self, Found};
+use super::replicate::{self, Progress};
 use super::{ApplyContext, ApplyError, check_more_entries, cluster, finish_move, path};
 use crate::core::limits::VERSION_BYTES_MAX;
 use crate::core::publication::{Publication, check_blind_condition, check_publication};
 use crate::core::refusal::Refusal;
 use crate::store::access;
 use crate::store::access_key;
+use crate::store::audit;
 use crate::store::bucket::Bucket;
 use crate::store::cluster::Cluster;
 use crate::store::counter;
 use crate::store::lost;
+use crate::store::replication::held::HeldUpload;
 use crate::store::schema::FIFTH;
 use crate::store::session::{self, End, UploadSession};
 use crate::store::trash::{self, Origin, TrashRetention};
@@ -136,7 +139,10 @@ fn decide(
         true => session::end(at.tables, session, end, at.now),
         false => session::insert_ended(at.tables, session, end, at.now),
     };
-    let outcome = publish_open(at, session, cluster, item, retention);
+    let outcome = match publish_open(at, session, cluster, item, retention) {
+        Ok(Progress::Held) => return keep_open(at, session, has_row, item),
+        outcome => outcome.map(drop),
+    };
     audit_record::publication(at, session, item, &outcome)?;
     match outcome {
         Ok(()) => {
@@ -152,6 +158,22 @@ fn decide(
     }
 }
 
+/// Leaves a held upload undecided. Its session needs a row, because the end of that row releases the copies.
+fn keep_open(
+    at: ApplyContext<'_>,
+    session: &UploadSession,
+    has_row: bool,
+    item: &log::PublishItem,
+) -> Result<log::PublishOutcome, ApplyError> {
+    if !has_row {
+        session::insert(at.tables, session)?;
+        let source = item.opening.as_ref().and_then(|opening| opening.upload.as_ref()?.source.clone());
+        audit::keep_source(at.tables, session.id, source)?;
+    }
+    let message = "the upload waits for its copies in other clusters";
+    Ok(undecided(session.id, &Refusal::new(Kind::Retry, ErrorCode::Replicating, message)))
+}
+
 /// The changes that an accepted publication will write.
 pub(super) struct Plan {
     pub(super) bucket: Bucket,
@@ -161,21 +183,28 @@ pub(super) struct Plan {
     digest: Digest,
 }
 
-/// Publishes the upload of an open session, or refuses it and writes nothing.
+/// Publishes the upload of an open session, holds it for copies, or refuses it.
 fn publish_open(
     at: ApplyContext<'_>,
     session: &UploadSession,
     cluster: &Cluster,
     item: &log::PublishItem,
     retention: TrashRetention,
-) -> Result<(), ApplyError> {
+) -> Result<Progress, ApplyError> {
     if session.generation != cluster.generation {
         return Err(Refusal::stale_generation(&cluster.name, cluster.generation, session.generation).into());
     }
     if session.is_move() {
-        return finish_move::apply(at, session, item);
+        let is_copy = replicate::finish_copy(at, session, item)?;
+        return if is_copy { Ok(Progress::Published) } else { finish_move::apply(at, session, item) };
     }
-    publish_version(at, session, item, &plan(at, session, item)?, retention)
+    let (id, plan) = (session.id.version(), plan(at, session, item)?);
+    let upload = HeldUpload { id, bucket: plan.bucket.id, size_bytes: item.size, digest: plan.digest };
+    if replicate::hold(at, session, upload)? {
+        return Ok(Progress::Held);
+    }
+    publish_version(at, session, item, &plan, retention)?;
+    replicate::published(at, session.id, id)
 }
 
 /// Decides whether `session` may publish the version that `item` describes. Writes nothing.

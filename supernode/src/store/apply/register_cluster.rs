@@ -15,6 +15,7 @@ use super::{ApplyContext, ApplyError, cluster_id};
 use crate::core::refusal::Refusal;
 use crate::store::cluster::{self, Cluster, ClusterNumber};
 use crate::store::counter;
+use crate::store::replication::scan;
 
 /// Maximum number of members whose addresses are stored.
 const MEMBERS_MAX: usize = 256;
@@ -44,6 +45,8 @@ pub(super) fn apply(at: ApplyContext<'_>, command: log::RegisterCluster) -> Resu
     if let Some(other) = cluster::by_name(at.tables, &command.name)? {
         return Err(name_taken(&other).into());
     }
+    // The cluster may have recorded releases of a lost history.
+    let releases = service::recovery::TIMELINE.get(at.tables)?;
     let row = Cluster {
         number: ClusterNumber::new(counter::CLUSTER.next(at.tables)?),
         id,
@@ -51,11 +54,12 @@ pub(super) fn apply(at: ApplyContext<'_>, command: log::RegisterCluster) -> Resu
         generation,
         site: command.site,
         members: Encoded(log::MemberList { keys: keys(&[], &members, at.now), members }),
-        releases_made: 0,
-        releases_recorded: 0,
+        releases_made: releases,
+        releases_recorded: releases,
         retired: false,
     };
     row.insert(at.tables)?;
+    scan::restart_backlog(at.tables)?;
     Ok(log::Done {})
 }
 

@@ -8,6 +8,7 @@ use proto::names_log::v1 as log;
 use super::{ApplyContext, ApplyError, caller};
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
+use crate::store::replication::scan;
 use crate::store::{cluster, session};
 
 /// Maximum number of rows that one command changes.
@@ -18,6 +19,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::RetireCluster) -> Resul
     let found = cluster::by_name(at.tables, &command.name)?;
     let found = found.ok_or_else(|| Refusal::no_cluster(&command.name))?;
     cluster::retire(at.tables, found.number)?;
+    scan::restart(at.tables)?;
     Ok(log::Done {})
 }
 

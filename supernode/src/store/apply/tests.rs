@@ -10,6 +10,7 @@ mod directories;
 mod model;
 mod moves;
 mod openings;
+mod replication;
 mod sharing;
 mod sharing_model;
 mod small_files;

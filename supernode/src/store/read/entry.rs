@@ -11,7 +11,7 @@ use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
 use crate::store::access;
 use crate::store::apply::ApplyError;
-use crate::store::schema::ROOT;
+use crate::store::schema::{ROOT, has_replication};
 use crate::store::tree::{self, PathLookup};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +43,8 @@ pub(crate) struct File {
     pub(crate) digest: Digest,
     /// Name of the cluster that holds it; `None` if it is stored inline.
     pub(crate) cluster: Option<String>,
+    /// Further clusters that hold it. [`add_clusters`] fills this field.
+    pub(crate) other_clusters: Vec<String>,
 }
 
 /// The columns that [`Entry::read_file`] reads, from `versions v`, `users u` and `clusters c`.
@@ -86,6 +88,7 @@ impl Entry {
             size_bytes: next(row, &mut at)?,
             digest: next(row, &mut at)?,
             cluster: next(row, &mut at)?,
+            other_clusters: Vec::new(),
         };
         Ok(Self {
             kind: Kind::File,
@@ -118,10 +121,26 @@ impl Entry {
 
 /// The entry of a file at `path` with this version, which may be published or in the trash.
 pub(crate) fn of_version(connection: &Connection, path: String, version: VersionId) -> rusqlite::Result<Option<Entry>> {
-    connection
+    let mut entry = connection
         .prepare_cached(&format!("SELECT {FILE_COLUMNS} FROM versions v {FILE_JOINS} WHERE v.version_id = ?1"))?
         .query_row([sql(version)], |row| Entry::read_file(path, row, 0))
-        .optional()
+        .optional()?;
+    add_clusters(connection, entry.as_mut_slice())?;
+    Ok(entry)
+}
+
+/// Completes the entries of files that are stored in several clusters.
+pub(crate) fn add_clusters(connection: &Connection, entries: &mut [Entry]) -> rusqlite::Result<()> {
+    let mut files =
+        entries.iter_mut().filter_map(|entry| entry.file.as_mut()).filter(|file| file.cluster.is_some()).peekable();
+    if files.peek().is_none() || !has_replication(connection)? {
+        return Ok(());
+    }
+    let query = "SELECT name FROM locations CROSS JOIN clusters USING (cluster) WHERE version_id = ?1 AND name != ?2";
+    for file in files {
+        file.other_clusters = row::all(connection, query, (sql(file.version), &file.cluster))?;
+    }
+    Ok(())
 }
 
 /// The entry at `path`.

@@ -6,6 +6,7 @@ pub(crate) mod entry;
 pub(crate) mod grants;
 pub(crate) mod list;
 pub(crate) mod ranges;
+pub(crate) mod replication;
 pub(crate) mod resolve;
 pub(crate) mod search;
 pub(crate) mod totals;

@@ -6,13 +6,15 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 
 use super::entry::{Entry, of_version};
+use super::replication::{Source, sources};
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::store::access::{self, Permit};
 use crate::store::apply::ApplyError;
-use crate::store::cluster::{self, Cluster, ClusterNumber};
+use crate::store::cluster::ClusterNumber;
+use crate::store::replication::location;
 use crate::store::tree::{self, PathLookup};
-use crate::store::{bucket, content, moves, trash, version};
+use crate::store::{bucket, content, trash, version};
 
 /// A version that the caller may read.
 #[derive(Clone, Debug)]
@@ -30,8 +32,8 @@ pub(crate) struct Resolved {
 /// Where the content of a version is stored.
 #[derive(Clone, Debug)]
 pub(crate) enum Holder {
-    /// In a cluster. If the content was moved there from inline storage, `stored_as` is its version id in the cluster.
-    Cluster { cluster: Cluster, stored_as: Option<VersionId> },
+    /// In these clusters, best first.
+    Clusters(Vec<Source>),
     /// Inline in the names group. Holds the content.
     Names(Vec<u8>),
 }
@@ -93,10 +95,7 @@ fn locate(
     let id = row.id;
     let holder = match row.cluster {
         ClusterNumber::NONE => Holder::Names(content::of(connection, id, row.size_bytes)?),
-        number => Holder::Cluster {
-            cluster: cluster::by_number(connection, number)?.ok_or_else(absent)?,
-            stored_as: moves::stored_as(connection, id)?,
-        },
+        first => Holder::Clusters(sources(connection, location::of(connection, id, first)?)?),
     };
     let entry = of_version(connection, path.as_str().to_owned(), id)?.ok_or_else(absent)?;
     let audited = bucket::details(connection, permit.bucket.id)?.is_some_and(|details| details.audit_reads);

@@ -9,6 +9,7 @@ use service::row::{self, sql};
 use super::entry::{Entry, of_version};
 use crate::core::refusal::Refusal;
 use crate::store::apply::{ApplyError, may_be_forgotten};
+use crate::store::replication::held;
 use crate::store::session::{self, UploadSession};
 use crate::store::user::Holder;
 
@@ -18,6 +19,8 @@ pub(crate) struct Upload {
     pub(crate) session: UploadSession,
     /// `None` if nothing was published, or the version has been released.
     pub(crate) entry: Option<Entry>,
+    /// Whether its publication waits for copies in other clusters.
+    pub(crate) held: bool,
 }
 
 /// The upload `id`, if `holder` opened it or is an administrator.
@@ -30,7 +33,7 @@ pub(crate) fn get(connection: &Connection, holder: impl Into<Holder>, id: Upload
         State::Published => of_version(connection, session.path.clone(), id.version())?,
         State::Open | State::Refused | State::Aborted => None,
     };
-    Ok(Upload { session, entry })
+    Ok(Upload { session, entry, held: held::find(connection, id)?.is_some() })
 }
 
 /// Returns the sessions that can be deleted once idempotency keys created before `refused_before` are refused. Checks

@@ -21,6 +21,7 @@
 //! | ForgetReplicas | `forget_replicas` | deletes rows of lost replicas; chunk.dropped, version.gone |
 //! | DrainDisk | `../disk` | |
 //! | BindNamesGroup | `../names_group` | |
+//! | FollowNames, AdoptReplicas, ConfirmRecovery | `../recovery` | -> replica stored |
 //! | RotateKeys, HoldReclaim, SetRepair | `rotate_keys` `../node` `../counter` | |
 
 use common::ids::NodeId;
@@ -29,7 +30,7 @@ use proto::cluster_log::v1::command::Command as C;
 use proto::cluster_log::v1::reply::Reply;
 use service::row::unreadable;
 
-use super::{counter, disk, names_group, node, upload};
+use super::{counter, disk, names_group, node, recovery, upload};
 
 mod context;
 
@@ -86,6 +87,9 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Command) -> rusqlite::R
         C::ForgetReplicas(it) => Reply::Reclaimed(forget_replicas::apply(at, it)?),
         C::SetRepair(it) => done(counter::set_repair(at.tables, it, at.now, at.level)?),
         C::BindNamesGroup(it) => done(names_group::bind(at.tables, it)?),
+        C::FollowNames(it) => done(recovery::follow_names(at.tables, it)?),
+        C::AdoptReplicas(it) => done(recovery::adopt_replicas(at.tables, it)?),
+        C::ConfirmRecovery(_) => done(service::recovery::confirm(at.tables)?),
         C::RotateKeys(it) => done(rotate_keys::apply(at, it)?),
     };
     Ok(log::Reply { reply: Some(reply) })

@@ -7,6 +7,7 @@ use proto::names_log::v1::command::Body as Command;
 use proto::rights::Rights;
 use rusqlite::Connection;
 
+use super::replication::World;
 use crate::store::apply::ApplyError;
 use crate::store::apply::fixture::{ALPHA, TestGroup};
 use crate::store::apply::requests;
@@ -14,15 +15,19 @@ use crate::store::cluster::ClusterNumber;
 use crate::store::counter;
 use crate::store::read::entry::stat;
 use crate::store::read::list::{Listing, recursive};
+use crate::store::read::replication::Overview;
 use crate::store::read::totals::installation;
 use crate::store::read::walk::Budget;
+use crate::store::replication::reconcile::StoredFile;
+use crate::store::replication::{backlog, policy};
 use crate::store::{
-    access_key, audit, bucket, cluster, content, grant, key, lost, moves, revocation, session, subtree_totals, trash,
-    user, version,
+    access_key, audit, backup, bucket, cluster, content, grant, key, lost, moves, recovery, revocation, session,
+    subtree_totals, trash, user, version,
 };
 
 /// Columns that identify rows. Changing their value makes a query find a different row or none, rather than fail.
-const NAMES_OF_ROWS: [&str; 18] = [
+const NAMES_OF_ROWS: [&str; 19] = [
+    "number",
     "group_id",
     "grantee",
     "position",
@@ -96,6 +101,17 @@ fn full() -> TestGroup {
     let upload = bench.opening("ada", "/ada/lost");
     bench.unrecorded(upload);
     bench.run(Command::CloseUploads(log::CloseUploads {})).unwrap();
+    let mut world = World::new(bench, 2);
+    world.set_policy(2, true);
+    world.report(1, true, Vec::new());
+    let held = world.upload(0, "/ada/held").unwrap();
+    world.publish(&held);
+    world.set_policy(2, false);
+    let bench = world.group;
+    bench
+        .tables
+        .execute_batch("INSERT INTO backups VALUES (1, x''); INSERT INTO cluster_timelines VALUES (1, 1)")
+        .unwrap();
     bench.tables.execute_batch("UPDATE users SET quota_bytes = 1000000; UPDATE uploads SET if_version = 1").unwrap();
     bench.tables.execute_batch("UPDATE bucket_details SET quota_bytes = 1000000").unwrap();
     bench
@@ -113,6 +129,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
     for one in user::all(tables, 100)? {
         for owned in bucket::of_owner(tables, one.id)? {
             bucket::details(tables, owned.id)?;
+            policy::of(tables, owned.id)?;
         }
         access_key::of_user(tables, one.id)?;
         grant::held_below(tables, one.id, "/", Rights::ALL, 10)?;
@@ -128,6 +145,13 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
         recursive(tables, one.without_key(), &listed)?;
     }
     key::all(tables)?;
+    backup::all(tables)?;
+    recovery::cluster_timeline(tables, ClusterNumber::new(1))?;
+    Overview::read(tables)?;
+    counter::BACKLOG_SCAN.get(tables)?;
+    for task in backlog::page(tables, VersionId::new(0), 100)? {
+        StoredFile::find(tables, task.version)?;
+    }
     audit::after(tables, 0, 100)?.try_for_each(|record| record.map(drop))?;
     revocation::after(tables, 0, 100)?;
     for one in cluster::all(tables)? {

@@ -36,7 +36,7 @@ fn finish(bench: &mut TestGroup, begun: &log::Move, content: &[u8]) -> String {
 fn find(bench: &TestGroup, path: &str) -> (VersionId, Option<u64>) {
     let found = resolve(&bench.tables, bench.as_caller("ada"), &path.parse().unwrap(), None).unwrap();
     match found.holder {
-        Holder::Cluster { stored_as, .. } => (found.version, Some(stored_as.unwrap().get())),
+        Holder::Clusters(sources) => (found.version, Some(sources[0].stored_as.get())),
         Holder::Names(_) => (found.version, None),
     }
 }

@@ -14,7 +14,7 @@ fn read(bench: &TestGroup, path: &str) -> Option<Vec<u8>> {
     let found = resolve(&bench.tables, bench.as_caller("ada"), &path.parse().unwrap(), None).ok()?;
     match found.holder {
         Holder::Names(content) => Some(content),
-        Holder::Cluster { .. } => None,
+        Holder::Clusters(_) => None,
     }
 }
 

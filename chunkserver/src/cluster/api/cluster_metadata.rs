@@ -1,0 +1,68 @@
+//! `ClusterMetadata`: the supernodes read the cluster's metadata, for a backup or after a rebuild.
+
+use std::sync::Arc;
+
+use common::error::Kind;
+use common::tls::Role;
+use proto::backup::v1::cluster_metadata_server::ClusterMetadata;
+use proto::backup::v1::cluster_request::Question;
+use proto::backup::v1::{ClusterReply, ClusterRequest};
+use proto::cluster_log::v1::{ConfirmRecovery, command::Command as C};
+use proto::error::{ErrorCode, RpcError};
+use server::admission::busy;
+use server::control::Peer;
+
+use crate::cluster::Cluster;
+use crate::cluster::store::recovery;
+
+const VERSIONS_MAX: u32 = 1000;
+
+#[derive(Clone, Debug)]
+pub(crate) struct MetadataService(pub Arc<Cluster>);
+
+server::calls! { ClusterMetadata for MetadataService(Cluster) {
+    ask(ClusterRequest) -> ClusterReply = |cluster, request| {
+        let is_supernode = Peer::of(&request).is_some_and(|peer| peer.has_role(&Role::Supernode));
+        let handler = |request| answer(Arc::clone(cluster), is_supernode, request);
+        cluster.dispatcher.serve(&cluster.requests, "ClusterMetadata", request, handler)
+    };
+}}
+
+async fn answer(cluster: Arc<Cluster>, is_supernode: bool, request: ClusterRequest) -> Result<ClusterReply, RpcError> {
+    if !is_supernode {
+        return Err(RpcError::new(Kind::Denied, ErrorCode::Certificate, "only supernodes may call this"));
+    }
+    let (leadership, overview) = (cluster.lead()?, cluster.overview.current().await?);
+    if request.cluster_id.as_ref() != cluster.cluster_id().bytes()
+        || request.names_timeline != overview.names_timeline
+        || request.cluster_timeline > cluster.group.timeline().get()
+    {
+        let message = format!("this node of cluster {} does not follow these supernodes", cluster.config.cluster);
+        return Err(RpcError::new(Kind::Retry, ErrorCode::NamesGroup, message));
+    }
+    let is_snapshot = matches!(request.question, Some(Question::Snapshot(_)));
+    if !is_snapshot && !leadership.is_all_compared(&*cluster.topology.view().await?) {
+        return Err(busy("the cluster is still comparing its disks with its metadata"));
+    }
+    let mut reply = ClusterReply::default();
+    match request.question {
+        Some(Question::Snapshot(asked)) => {
+            reply.piece = Some(cluster.exports.read(&cluster.group, &cluster.clock, &asked).await?);
+        }
+        Some(Question::VersionsAfter(after)) => {
+            reply.versions = cluster.read(move |tables| recovery::versions_after(tables, after, VERSIONS_MAX)).await?;
+        }
+        Some(Question::FindUnreadable(asked)) if asked.ids.len() <= VERSIONS_MAX as usize => {
+            reply.unreadable = cluster.read(move |tables| recovery::unreadable(tables, asked.ids)).await?;
+        }
+        Some(Question::Confirm(_)) if overview.recovery_unconfirmed => {
+            cluster.commit(leadership.epoch, C::ConfirmRecovery(ConfirmRecovery {})).await?;
+            leadership.reclaimable.notify_one();
+        }
+        Some(Question::Confirm(_)) => {}
+        Some(Question::FindUnreadable(_)) | None => {
+            return Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, "the question is unknown or too large"));
+        }
+    }
+    Ok(reply)
+}

@@ -1,0 +1,88 @@
+//! Realigns the tables with the disks and with the supernodes after one of the groups was rebuilt.
+
+use common::ids::{DiskId, NodeId, ReplicaId, VersionId};
+use common::lifecycle::{Replica, ReplicaEvent, Version};
+use consensus::RebuildContext;
+use proto::backup::v1::StoredVersion;
+use proto::cluster_log::v1 as log;
+use rusqlite::Connection;
+use service::recovery;
+use service::row::{self, NUMBER_MAX, amount, sql};
+
+use super::replica::{self, ReplicaRow, Role};
+use super::{chunk, counter, disk, version};
+use crate::id_list;
+
+pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqlite::Result<()> {
+    recovery::begin(tables, at, &[counter::UPLOAD_NUMBER, counter::GENERATION, counter::KEY])?;
+    // The first leader creates a key, so no grant or receipt of the lost history is valid.
+    row::execute(tables, "DELETE FROM keys", [])?;
+    // Copies in progress may have been completed, and their sources dropped. Inventories report those that are missing.
+    for attempt in replica::attempts_being_written(tables, u32::MAX)? {
+        for copy in replica::of(tables, attempt)?.iter().filter(|copy| copy.state == Replica::Writing) {
+            chunk::move_replica(tables, copy, ReplicaEvent::Store)?;
+        }
+    }
+    Ok(())
+}
+
+/// Records the supernodes' timeline, and skips the releases that they cannot send. The versions of those releases are
+/// released again when an administrator confirms the rebuild.
+pub(super) fn follow_names(tables: &Connection, command: &log::FollowNames) -> rusqlite::Result<()> {
+    let known = counter::NAMES_TIMELINE.get(tables)?;
+    if command.names_timeline < known || command.names_timeline.max(command.releases_forgotten) > NUMBER_MAX {
+        return Ok(());
+    }
+    if command.names_timeline > known && command.reclaim_paused {
+        recovery::pause_reclaim(tables)?;
+    }
+    counter::NAMES_TIMELINE.set(tables, command.names_timeline)?;
+    counter::RELEASES_RECORDED.raise(tables, command.releases_forgotten)
+}
+
+/// Records replicas that repair or rebalancing wrote in the lost history. They may be the only ones left.
+pub(super) fn adopt_replicas(tables: &Connection, command: &log::AdoptReplicas) -> rusqlite::Result<()> {
+    let (node, timeline) = (NodeId::new(command.node_id.min(NUMBER_MAX)), recovery::TIMELINE.get(tables)?);
+    let id = DiskId::try_from(command.disk_id.as_ref());
+    let Some(disk) = id.map_or(Ok(None), |id| disk::find_present(tables, node, id))? else {
+        return Ok(());
+    };
+    for copy in id_list::decode::<ReplicaId>(&command.replicas) {
+        let (attempt, generation) = (copy.attempt(), copy.generation());
+        if let Some(chunk) = chunk::find(tables, attempt)?.filter(|chunk| chunk.state.may_be_named())
+            && generation.get() < timeline
+            && replica::at_node(tables, node, copy)?.is_none()
+        {
+            let row = ReplicaRow { attempt, disk, generation, state: Replica::Stored, role: Role::Whole };
+            replica::insert_all(tables, &[row])?;
+            disk::count(tables, disk, 1, amount(chunk.length)?)?;
+            chunk::count_stored(tables, &chunk, 1)?;
+        }
+    }
+    Ok(())
+}
+
+/// The first `limit` sealed or published versions above `after`.
+pub(crate) fn versions_after(tables: &Connection, after: u64, limit: u32) -> rusqlite::Result<Vec<StoredVersion>> {
+    let query = "SELECT version, size, state FROM versions WHERE version > ?1 AND state <= 2 ORDER BY version LIMIT ?2";
+    let rows: Vec<(u64, u64, Version)> = row::all(tables, query, (sql(after), limit))?;
+    Ok(rows
+        .into_iter()
+        .map(|(id, size, state)| StoredVersion { id, size, published: state == Version::Published })
+        .collect())
+}
+
+/// Those of `versions` that have no manifest, or a chunk without an intact replica.
+pub(crate) fn unreadable(tables: &Connection, versions: Vec<u64>) -> rusqlite::Result<Vec<u64>> {
+    let query = "SELECT EXISTS (SELECT 1 FROM manifest m CROSS JOIN chunks c ON c.attempt = m.attempt
+                 WHERE m.version = ?1 AND c.stored = 0)";
+    let (mut found, has_short_chunks) = (Vec::new(), counter::SHORT_CHUNKS.get(tables)? > 0);
+    for id in versions {
+        if !version::holds_chunks(tables, VersionId::new(id))?
+            || (has_short_chunks && row::one(tables, query, [sql(id)])?)
+        {
+            found.push(id);
+        }
+    }
+    Ok(found)
+}

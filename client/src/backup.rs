@@ -1,0 +1,60 @@
+//! The state of backups, and the calls behind `dbfs backup`.
+
+use std::time::Duration;
+
+use proto::backup::v1 as wire;
+use serde::Serialize;
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::routing::{CallSpec, rpc};
+
+/// The supernodes' leader may first have to find the leader of a cluster.
+const CALL_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The state of backups and recoveries.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct BackupStatus {
+    /// Time since the latest backup; `None` if there is none.
+    pub age_millis: Option<u64>,
+    /// Time between scheduled backups; `None` without a schedule.
+    pub interval_millis: Option<u64>,
+    /// Whether no backup has succeeded for twice the interval.
+    pub overdue: bool,
+    /// The groups that keep data until an administrator confirms a recovery or restore.
+    pub unconfirmed: Vec<String>,
+}
+
+impl From<wire::BackupStatus> for BackupStatus {
+    fn from(wire: wire::BackupStatus) -> Self {
+        Self {
+            age_millis: wire.age_millis,
+            interval_millis: wire.interval_millis,
+            overdue: wire.overdue,
+            unconfirmed: wire.unconfirmed,
+        }
+    }
+}
+
+/// Declares one method per call of `backup.proto`. They take wire types, and are not part of the stable API.
+macro_rules! calls {
+    ($($call:ident($request:ident) -> $reply:ident;)+) => {
+        impl Client {$(
+            #[doc(hidden)]
+            pub async fn $call(&self, request: wire::$request) -> Result<wire::$reply, Error> {
+                let spec = CallSpec::leader("backup", self.0.supernodes()).within(CALL_TIMEOUT);
+                Box::pin(self.0.ask(spec, request, rpc!(backups.$call))).await
+            }
+        )+}
+    };
+}
+
+calls! {
+    read_snapshot(ReadSnapshotRequest) -> SnapshotPiece;
+    record_backup(RecordBackupRequest) -> RecordBackupReply;
+    list_backups(ListBackupsRequest) -> ListBackupsReply;
+    list_affected(ListAffectedRequest) -> ListAffectedReply;
+    reconcile(ReconcileRequest) -> ReconcileReply;
+    confirm_recovery(ConfirmRecoveryRequest) -> ConfirmRecoveryReply;
+}

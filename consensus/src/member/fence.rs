@@ -1,0 +1,76 @@
+//! Takes a member out of its timeline once the group was rebuilt without it.
+//!
+//! Invariant (P7): the fence is durable in the member's identity. A fenced member never votes or leads with its old log
+//! again, and joins only the later timeline. Only a process with a member's key can trigger the fence.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::future::join_all;
+use prost::bytes::Bytes;
+
+use crate::error::Error;
+use crate::member::data_dir::DataDir;
+use crate::schema::Identity;
+use crate::settings::Settings;
+use crate::state::{MemberRow, stored_members};
+use crate::timeline::Timeline;
+use crate::transport::{Described, Seed};
+
+pub(crate) const REASON: &str = "its group was rebuilt from another member or from a backup";
+
+/// How long the check may delay a start. `background/fencing.rs` finds members that answer later.
+const STARTUP_WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// The identity with which a member waits to join `timeline`. Without a nonce, older builds also rejoin first.
+pub(crate) fn fenced(identity: Identity, timeline: Timeline) -> Identity {
+    Identity { timeline: timeline.get(), superseded: true, nonce: Bytes::new(), ..identity }
+}
+
+/// Fences a starting member if its group has a later timeline, and returns its new identity in that case.
+pub(crate) async fn check_startup(
+    settings: &Settings,
+    seed: &Seed,
+    directory: &DataDir,
+    identity: &Identity,
+) -> Result<Option<Identity>, Error> {
+    // Unreadable tables are reported when the stores are opened.
+    let members = stored_members(directory.path()).unwrap_or_default();
+    let found = describe_all(settings, seed, addresses(settings, &members), STARTUP_WAIT_MAX).await;
+    let latest = latest_timeline(&found, &identity.cluster, &members);
+    if latest.get() <= identity.timeline {
+        return Ok(None);
+    }
+    let identity = fenced(identity.clone(), latest);
+    directory.save(&identity)?;
+    Ok(Some(identity))
+}
+
+/// The addresses at which other members may run.
+pub(crate) fn addresses(settings: &Settings, members: &[MemberRow]) -> BTreeSet<String> {
+    let all = members.iter().map(|member| &member.record.control).chain(&settings.join);
+    all.filter(|address| **address != settings.record.control).cloned().collect()
+}
+
+/// The replies that arrive within `wait_max`, each with its address.
+pub(crate) async fn describe_all(
+    settings: &Settings,
+    seed: &Seed,
+    addresses: BTreeSet<String>,
+    wait_max: Duration,
+) -> Vec<(String, Described)> {
+    let asked = addresses.into_iter().map(|address| async move {
+        let said = settings.clock.timeout(wait_max, seed.describe(&address)).await?.ok()?;
+        Some((address, said))
+    });
+    join_all(asked).await.into_iter().flatten().collect()
+}
+
+/// The latest timeline of `group` that one of `members` has reported.
+pub(crate) fn latest_timeline(found: &[(String, Described)], group: &[u8], members: &[MemberRow]) -> Timeline {
+    let is_member = |said: &&Described| {
+        said.reply.cluster_id == group && members.iter().any(|row| row.record.public_keys.contains(&said.public_key))
+    };
+    let trusted = found.iter().map(|(_, said)| said).filter(is_member);
+    trusted.map(|said| Timeline::new(said.reply.timeline)).max().unwrap_or_default()
+}

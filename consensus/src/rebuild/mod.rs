@@ -1,0 +1,217 @@
+//! Rebuilds a group that has lost its majority, from one stopped member or from a backup.
+//!
+//! Both sources yield a copy of the tables, which becomes the first state of a new [`Timeline`] with one voter. The
+//! other members then rejoin as they do after losing their log.
+//!
+//! Invariant: nothing is deleted, and the member's files stay unchanged until [`Rebuild::commit`].
+
+mod staging;
+
+use std::io;
+use std::time::Duration;
+
+use common::ids::{ClusterId, LogIndex, NodeId};
+use prost::bytes::Bytes;
+use proto::error::ErrorCode;
+
+use crate::error::Error;
+use crate::machine::Machine;
+use crate::member::data_dir::{DataDir, refusal};
+use crate::member::{fence, integrity};
+use crate::schema::{IDENTITY_FORMAT, Identity, Stage};
+use crate::settings::Settings;
+use crate::timeline::Timeline;
+use crate::transport::Seed;
+pub use staging::BackupFile;
+use staging::{Source, Staged};
+
+/// How long the other members have to show that they are running.
+const ANSWER_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// [`staging::stage`] for the tier's machine.
+type Stager = fn(&Settings, &DataDir, &Source) -> io::Result<Staged>;
+
+/// A member that is not running. Its directory stays locked.
+pub struct StoppedMember {
+    settings: Settings,
+    directory: DataDir,
+    /// The identity in the directory, if the member has joined a group.
+    identity: Option<Identity>,
+    /// The group and the id of the member, if they are known.
+    owner: Option<(ClusterId, NodeId)>,
+    stage: Stager,
+}
+
+impl StoppedMember {
+    /// Locks the member's directory.
+    ///
+    /// # Errors
+    /// [`Error::Directory`] if the member is running, or the directory belongs to another group.
+    pub fn open<M: Machine + Default>(settings: Settings) -> Result<Self, Error> {
+        let directory = DataDir::lock(&settings.directory)?;
+        let identity = directory.readable_identity(&settings.label)?.filter(|identity| identity.node != 0);
+        let owner = identity.as_ref().and_then(|identity| {
+            Some((ClusterId::try_from(identity.cluster.as_ref()).ok()?, NodeId::new(identity.node)))
+        });
+        Ok(Self { settings, directory, identity, owner, stage: staging::stage::<M> })
+    }
+
+    /// Takes the member's group and id from the tier's other disks, which may have outlived the directory.
+    ///
+    /// # Errors
+    /// [`Error::Directory`] if the directory belongs to another member.
+    pub fn with_disks_of(mut self, group: ClusterId, node: NodeId) -> Result<Self, Error> {
+        match *self.owner.get_or_insert((group, node)) == (group, node) {
+            true => Ok(self),
+            false => Err(self.refuse("it belongs to another member than the disks do: move it away")),
+        }
+    }
+
+    /// The member's configured name.
+    pub fn name(&self) -> &str {
+        &self.settings.record.name
+    }
+
+    /// Describes the loss if the member has no usable copy of its group's data.
+    ///
+    /// # Errors
+    /// The files cannot be checked.
+    pub fn find_loss(&self) -> Result<Option<String>, Error> {
+        if self.identity.as_ref().is_none_or(|identity| identity.stage() != Stage::Member) {
+            return Ok(Some("it holds no metadata".to_owned()));
+        }
+        integrity::find_damage(&self.directory).map_err(|error| self.refuse(error))
+    }
+
+    /// Checks that the member belongs to `group` or to none.
+    ///
+    /// # Errors
+    /// [`Error::Directory`] otherwise.
+    pub fn check_group(&self, group: ClusterId) -> Result<(), Error> {
+        match self.owner {
+            Some((own, _)) if own != group => Err(self.refuse(format!(
+                "the server belongs to group {own}, but the backup is of group {group}; if the server founded a \
+                 second group by mistake, move the directory away"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Writes the files of a new timeline beside the member's own, from `backup` or else from the member's data. Blocks
+    /// the thread while it copies.
+    ///
+    /// # Errors
+    /// [`Error::Order`] if another member is running. [`Error::Directory`] if the source is unusable.
+    pub async fn prepare(self, backup: Option<BackupFile>) -> Result<Rebuild, Error> {
+        let source = match backup {
+            Some(file) => {
+                self.check_group(file.group)?;
+                let known = self.identity.as_ref().map_or(0, |identity| identity.timeline);
+                Source::Backup { file, node: self.owner.map(|(_, node)| node), known: Timeline::new(known) }
+            }
+            None => match (self.find_loss()?, &self.identity) {
+                (None, Some(identity)) => Source::Survivor(identity.clone()),
+                (loss, _) => {
+                    let loss = loss.unwrap_or_default();
+                    return Err(self.refuse(format!("{loss}; use another member, or restore a backup")));
+                }
+            },
+        };
+        let staged = (self.stage)(&self.settings, &self.directory, &source).map_err(|error| self.refuse(error))?;
+        self.check_others_stopped(&staged).await?;
+        Ok(Rebuild { member: self, staged })
+    }
+
+    async fn check_others_stopped(&self, staged: &Staged) -> Result<(), Error> {
+        let settings = &self.settings;
+        let seed = Seed::new(settings, &settings.identity)?;
+        let mut addresses = fence::addresses(settings, &staged.members);
+        // A process whose directory was deleted holds no lock.
+        addresses.insert(settings.record.control.clone());
+        let found = fence::describe_all(settings, &seed, addresses, ANSWER_WAIT_MAX).await;
+        let running = found.into_iter().filter(|(_, said)| said.reply.cluster_id == staged.identity.cluster);
+        let running: Vec<String> = running.map(|(address, _)| address).collect();
+        if running.is_empty() {
+            return Ok(());
+        }
+        Err(Error::Order {
+            code: ErrorCode::ClusterAlive,
+            reason: format!("members of the group are running at {}", running.join(", ")),
+            hint: "if a majority still has its metadata, just start it; otherwise stop all members first",
+        })
+    }
+
+    /// Makes this member join the timeline of `rebuild` at its next start, under its old id if that is known.
+    ///
+    /// # Errors
+    /// The directory cannot be written.
+    pub fn follow(&self, rebuild: &Rebuild) -> Result<(), Error> {
+        let Some((group, node)) = self.owner else {
+            return Ok(());
+        };
+        let identity = Identity {
+            format: IDENTITY_FORMAT,
+            group: self.settings.label.clone(),
+            stage: Stage::Member.into(),
+            cluster: Bytes::copy_from_slice(group.bytes()),
+            node: node.get(),
+            ..Identity::default()
+        };
+        self.directory.save(&fence::fenced(identity, Timeline::new(rebuild.staged.identity.timeline)))
+    }
+
+    fn refuse(&self, reason: impl std::fmt::Display) -> Error {
+        refusal(self.directory.path(), reason)
+    }
+}
+
+impl Drop for StoppedMember {
+    fn drop(&mut self) {
+        // Discards staged files. If this fails, the next start does it.
+        let _ = self.directory.finish_rebuild();
+    }
+}
+
+/// A prepared rebuild. Dropping it changes nothing.
+pub struct Rebuild {
+    member: StoppedMember,
+    staged: Staged,
+}
+
+impl Rebuild {
+    /// The name of the only voter.
+    pub fn name(&self) -> &str {
+        self.member.name()
+    }
+
+    /// The term and the index of the last entry that is kept. The survivor with the highest pair loses the least.
+    pub const fn last_entry(&self) -> (u64, LogIndex) {
+        (self.staged.last.term, LogIndex::new(self.staged.last.index))
+    }
+
+    /// The names of the members that lose their place until they rejoin.
+    pub fn fenced(&self) -> Vec<String> {
+        let others = self.staged.members.iter().filter(|member| member.node != self.staged.identity.node);
+        others.map(|member| member.record.name.clone()).collect()
+    }
+
+    /// Puts the new files in place, and keeps the old ones in a subdirectory.
+    ///
+    /// # Errors
+    /// The directory cannot be written.
+    pub fn commit(self) -> Result<(), Error> {
+        self.member.directory.commit_rebuild(&self.staged.identity).map_err(|error| self.member.refuse(error))
+    }
+}
+
+impl std::fmt::Debug for StoppedMember {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "StoppedMember({})", self.name())
+    }
+}
+
+impl std::fmt::Debug for Rebuild {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Rebuild({})", self.name())
+    }
+}

@@ -1,0 +1,158 @@
+//! Writes the state machine and the log of a new timeline into a member's staging directory.
+
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use common::disk::{create_directories, sync_file};
+use common::ids::{ClusterId, JoinNonce, NodeId};
+use common::time::{ClusterTime, WallTime};
+use prost::bytes::Bytes;
+
+use crate::log::READ_BYTES_MAX;
+use crate::log::rows::{self, Rows};
+use crate::machine::{Machine, RebuildContext};
+use crate::member::data_dir::DataDir;
+use crate::member::integrity::find_damaged_page;
+use crate::member::own_key::OwnKey;
+use crate::schema::{IDENTITY_FORMAT, Identity, LOG_FORMAT, LogId, Owner, Record, Stage, Vote, invalid, meta_key};
+use crate::settings::Settings;
+use crate::sqlite::failure;
+use crate::state::{Files, MemberRow, StagedState, with_suffix};
+use crate::timeline::Timeline;
+
+/// Cluster time advances by the age of the source plus this margin, because elections and a survivor's lag put the
+/// lost history further ahead.
+const TIME_MARGIN: Duration = Duration::from_secs(600);
+
+/// The database of one group in a verified backup.
+#[derive(Clone, Debug)]
+pub struct BackupFile {
+    /// The file, as [`crate::Group::export`] produced it.
+    pub path: PathBuf,
+    /// The id of the group.
+    pub group: ClusterId,
+    /// When the backup began.
+    pub created: WallTime,
+}
+
+pub(super) enum Source {
+    Survivor(Identity),
+    /// `node` and `known` are the member's id and latest timeline, as far as its disks tell.
+    Backup {
+        file: BackupFile,
+        node: Option<NodeId>,
+        known: Timeline,
+    },
+}
+
+pub(super) struct Staged {
+    pub(super) identity: Identity,
+    /// The last entry and the members of the old timeline.
+    pub(super) last: LogId,
+    pub(super) members: Arc<[MemberRow]>,
+}
+
+pub(super) fn stage<M: Machine + Default>(
+    settings: &Settings,
+    directory: &DataDir,
+    source: &Source,
+) -> io::Result<Staged> {
+    let staging = directory.staging_path();
+    create_directories(&staging, 0o700)?;
+    let path = Files::open(&staging, true)?.current();
+    let written = copy_tables(directory, source, &path)?;
+    if let Some(damage) = find_damaged_page(&path)? {
+        return Err(invalid(format!("the database is damaged ({damage})")));
+    }
+    let mut state = StagedState::open(M::default(), &path)?;
+    let (group, node, known) = match source {
+        Source::Survivor(own) => {
+            replay_log(&mut state, directory, own)?;
+            (own.cluster.as_ref(), Some(own.node), own.timeline)
+        }
+        Source::Backup { file, node, known } => (file.group.bytes().as_slice(), node.map(NodeId::get), known.get()),
+    };
+    if state.position.cluster != group {
+        return Err(invalid("the database belongs to another group"));
+    }
+    let last = state.position.applied.ok_or_else(|| invalid("the member has not received any metadata yet"))?;
+    let wall = settings.clock.wall();
+    let timeline = Timeline::starting_at(wall);
+    let age = (Duration::from_millis(wall.as_millis()) + TIME_MARGIN).checked_sub(written);
+    let Some(age) = age.filter(|_| timeline.get() > last.index.max(known)) else {
+        return Err(invalid("the clock of this machine is behind the time of the metadata: correct the clock"));
+    };
+    let members = state.members()?;
+    let record = OwnKey::open(directory.path(), &settings.identity).map_err(invalid)?.sign(&settings.record);
+    let namesake = members.iter().find(|member| member.record.name == record.name).map(|member| member.node);
+    let identity = Identity {
+        format: IDENTITY_FORMAT,
+        group: settings.label.clone(),
+        stage: Stage::Member.into(),
+        cluster: state.position.cluster.clone(),
+        node: node.or(namesake).unwrap_or(timeline.get()),
+        nonce: Bytes::copy_from_slice(JoinNonce::new(settings.random.bytes()).bytes()),
+        timeline: timeline.get(),
+        ..Identity::default()
+    };
+    let first = LogId { term: timeline.first_term().max(last.term + 1), index: timeline.get() };
+    let now = ClusterTime::from_millis(state.position.cluster_time) + age;
+    let at = RebuildContext { timeline, now, from_backup: matches!(source, Source::Backup { .. }) };
+    state.start_timeline(&at, first, &identity, &Record::from(&record))?;
+    create_log(&staging, &identity, first)?;
+    Ok(Staged { identity, last, members })
+}
+
+/// Copies the source's database to `target`. Returns when it was last written, as the time since 1970.
+fn copy_tables(directory: &DataDir, source: &Source, target: &Path) -> io::Result<Duration> {
+    if let Source::Backup { file, .. } = source {
+        copy(&file.path, target)?;
+        return Ok(Duration::from_millis(file.created.as_millis()));
+    }
+    let own = Files::open(directory.path(), false)?.current();
+    copy(&own, target)?;
+    let (mut written, wal) = (own.metadata()?.modified()?, with_suffix(&own, "-wal"));
+    if wal.exists() && wal.metadata()?.len() > 0 {
+        copy(&wal, &with_suffix(target, "-wal"))?;
+        written = written.max(wal.metadata()?.modified()?);
+    }
+    Ok(written.duration_since(UNIX_EPOCH).unwrap_or_default())
+}
+
+/// Unlike [`std::fs::copy`], does not copy the permissions: a backup may be read-only.
+fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    let mut target = File::create_new(to)?;
+    io::copy(&mut File::open(from)?, &mut target)?;
+    sync_file(&target)
+}
+
+/// Applies the whole rest of the survivor's log. An entry may have been acknowledged although this member never learned
+/// that it was committed (P1).
+fn replay_log<M: Machine>(state: &mut StagedState<M>, directory: &DataDir, own: &Identity) -> io::Result<()> {
+    let (rows, opened, _connection) = Rows::open(&directory.log_path(), &owner(own), false)?;
+    let end = opened.last.map_or(0, |last| last.index() + 1);
+    loop {
+        let next = state.position.applied.map_or(0, |applied| applied.index + 1);
+        if next >= end {
+            return Ok(());
+        }
+        state.apply(rows.read(next..end, READ_BYTES_MAX)?.0)?;
+    }
+}
+
+/// Creates a log that is purged up to `first`, so that every other member receives a snapshot.
+fn create_log(staging: &Path, own: &Identity, first: LogId) -> io::Result<()> {
+    let (_, _, mut connection) = Rows::open(&staging.join("log.db"), &owner(own), true)?;
+    let tx = connection.transaction().map_err(failure)?;
+    rows::purge(&tx, &first)?;
+    rows::put_meta(&tx, meta_key::COMMITTED, &first)?;
+    rows::put_meta(&tx, meta_key::VOTE, &Vote { term: first.term, node: own.node, committed: false })?;
+    tx.commit().map_err(failure)
+}
+
+fn owner(own: &Identity) -> Owner {
+    Owner { format: LOG_FORMAT, cluster: own.cluster.clone(), node: own.node }
+}

@@ -1,0 +1,108 @@
+//! Turns a copy of a state machine into the first state of a new timeline, with one member.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use prost::Message;
+use proto::names::v1::VotePolicy;
+use rusqlite::config::DbConfig;
+use rusqlite::{Connection, params};
+
+use crate::engine::Entry;
+use crate::machine::{FeatureLevel, Machine, RebuildContext};
+use crate::schema::{self, Identity, LogId, Membership, Position, Record, Voters};
+use crate::sqlite::{self, Sync, failure};
+use crate::state::applier::{apply_offline, check_level};
+use crate::state::files::Files;
+use crate::state::member_row::MemberRow;
+use crate::state::tables;
+
+/// The members in the tables of the stopped member in `directory`.
+pub(crate) fn stored_members(directory: &Path) -> io::Result<Arc<[MemberRow]>> {
+    let connection = sqlite::open_reader(&Files::open(directory, false)?.current())?;
+    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true).map_err(failure)?;
+    tables::members(&connection)
+}
+
+/// A copy of a state machine that no member uses yet.
+pub(crate) struct StagedState<M> {
+    machine: M,
+    connection: Connection,
+    pub(crate) position: Position,
+    membership: Membership,
+}
+
+impl<M: Machine> StagedState<M> {
+    pub(crate) fn open(machine: M, path: &Path) -> io::Result<Self> {
+        let mut connection = sqlite::open_writer(path, Sync::Full)?;
+        let loaded = tables::load(&connection)?;
+        let (position, membership) = loaded.ok_or_else(|| schema::invalid("the state machine is empty"))?;
+        check_level(&machine, position.level)?;
+        connection.transaction().and_then(|tx| machine.check(&tx)).map_err(failure)?;
+        Ok(Self { machine, connection, position, membership })
+    }
+
+    pub(crate) fn members(&self) -> io::Result<Arc<[MemberRow]>> {
+        tables::members(&self.connection)
+    }
+
+    pub(crate) fn apply(&mut self, entries: Vec<Entry>) -> io::Result<()> {
+        let tx = self.connection.transaction().map_err(failure)?;
+        apply_offline(&mut self.machine, &tx, &mut self.position, &mut self.membership, entries)?;
+        tx.commit().map_err(failure)
+    }
+
+    /// Makes `own` the only voter, at the log position `first`. The file is durable afterwards.
+    pub(crate) fn start_timeline(
+        mut self,
+        at: &RebuildContext,
+        first: LogId,
+        own: &Identity,
+        record: &Record,
+    ) -> io::Result<()> {
+        let tx = self.connection.transaction().map_err(failure)?;
+        let level = self.machine.level().get();
+        for next in self.position.level + 1..=level {
+            self.machine.migrate(&tx, FeatureLevel::new(next)).map_err(failure)?;
+        }
+        self.machine.start_timeline(&tx, at).map_err(failure)?;
+        if !keep_only(&tx, at, own, &Record { level, ..record.clone() }).map_err(failure)? {
+            return Err(schema::invalid("this member was decommissioned: use another one"));
+        }
+        let (timeline, cluster_time) = (at.timeline.get(), at.now.as_millis());
+        let position =
+            Position { applied: Some(first), sequence: timeline, timeline, cluster_time, level, ..self.position };
+        let nodes = vec![own.node];
+        let membership = Membership { log_id: Some(first), configs: vec![Voters { nodes: nodes.clone() }], nodes };
+        tables::save_position(&tx, &position).map_err(failure)?;
+        tables::save_membership(&tx, &membership).map_err(failure)?;
+        tx.commit().map_err(failure)?;
+        sqlite::checkpoint(&self.connection).map(drop)
+    }
+}
+
+/// Makes `own` the only active member. The others can rejoin under their ids. Returns false if `own` is retired.
+fn keep_only(tx: &Connection, at: &RebuildContext, own: &Identity, record: &Record) -> rusqlite::Result<bool> {
+    for member in tables::members(tx).map_err(|error| rusqlite::Error::ToSqlConversionFailure(error.into()))?.iter() {
+        // A member that serves data is set aside (0), so that an administrator still sees it. Others are forgotten (2).
+        let active = if member.record.data.is_empty() { 2 } else { 0 };
+        tx.execute(
+            "UPDATE consensus_members SET active = ?2, aside_since = ?3 WHERE node = ?1",
+            [member.node.cast_signed(), active, at.now.as_millis().cast_signed()],
+        )?;
+    }
+    let changed = tx.execute(
+        "INSERT INTO consensus_members (node, nonce, active, record) VALUES (?1, ?2, 1, ?3)
+         ON CONFLICT (node) DO UPDATE SET nonce = ?2, active = 1, record = ?3, aside_since = 0, vote_policy = ?4
+         WHERE active != ?5",
+        params![
+            own.node.cast_signed(),
+            own.nonce.as_ref(),
+            record.encode_to_vec(),
+            VotePolicy::Automatic as i32,
+            tables::RETIRED
+        ],
+    )?;
+    Ok(changed == 1)
+}

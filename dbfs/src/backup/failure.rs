@@ -1,0 +1,14 @@
+//! Maps the errors of stored backups to exit codes and hints.
+
+use cli::output::failure::Failure;
+use proto::error::ErrorCode;
+use service::backup::stored::Error;
+
+pub(super) fn explain(error: Error) -> Failure {
+    match &error {
+        Error::Io { path, source } => Failure::local("cannot use", path, source),
+        Error::Damaged { .. } => Failure::of(ErrorCode::Corrupt, error.to_string())
+            .hint("use another backup; `dbfs backup list DIR` verifies them"),
+        Error::Format { .. } => Failure::usage(error.to_string()).hint("use the release that wrote the backup"),
+    }
+}

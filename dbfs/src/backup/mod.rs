@@ -1,0 +1,57 @@
+//! `dbfs backup`: writes, lists and restores backups of the metadata, and concludes a restore or a recovery.
+
+mod create;
+mod failure;
+mod list;
+mod report;
+mod restore;
+
+use std::path::PathBuf;
+
+use cli::context::Context;
+use cli::output::failure::Failure;
+
+/// Backs up and restores the metadata of all groups (admin).
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Clone, Debug, clap::Subcommand)]
+enum Verb {
+    /// Writes a backup of all metadata and inline files, without chunks. It contains secrets
+    Create {
+        /// The local directory in which the backup gets its own subdirectory
+        #[arg(value_name = "DIR")]
+        directory: PathBuf,
+        /// Print what would be done
+        #[arg(short = 'n', long)]
+        dry_run: bool,
+    },
+    /// Lists the backups that the supernodes have recorded, or lists and verifies those in DIR
+    List {
+        /// A local backup, or a directory of backups
+        #[arg(value_name = "DIR")]
+        directory: Option<PathBuf>,
+    },
+    Restore(restore::Args),
+    /// Lists the files whose content is lost after a restore or `dbfs node recover`
+    Report,
+    /// Accepts the result of a restore or `dbfs node recover`, and deletes the data that belongs to no file
+    Confirm {
+        /// Print what would be done
+        #[arg(short = 'n', long)]
+        dry_run: bool,
+    },
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    match args.verb {
+        Verb::Create { directory, dry_run } => create::run(context, &directory, dry_run).await,
+        Verb::List { directory } => list::run(context, directory).await,
+        Verb::Restore(args) => restore::run(context, args).await,
+        Verb::Report => report::show(context).await,
+        Verb::Confirm { dry_run } => report::confirm(context, dry_run).await,
+    }
+}

@@ -1,0 +1,160 @@
+//! `dbfs backup restore`: rebuilds stopped groups from a backup.
+//!
+//! Invariant: every group is verified and staged before the first one changes. A group's only voter is written last, so
+//! an interrupted restore leaves the group lost, and can be repeated.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use cli::context::Context;
+use cli::output::failure::Failure;
+use cli::output::human;
+use consensus::rebuild::{BackupFile, Rebuild, StoppedMember};
+use proto::error::ErrorCode;
+use serde_json::json;
+use service::backup::stored::{self, Backup};
+
+use super::failure::explain;
+use crate::local::layout::installation_dir;
+use crate::stopped::{Server, group_failure};
+
+/// Rebuilds the groups that have lost their metadata, around the existing chunk disks
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "\
+Stop all members of a lost group. Then run this on the machine of one member, as the user that runs the server. Without \
+--config, it restores the installation of `dbfs up`. Nothing is reclaimed until `dbfs backup confirm`.
+
+Example:
+  dbfs backup restore /mnt/backups --config /etc/dbfs/config.yaml")]
+pub(crate) struct Args {
+    /// A backup, or a directory of backups to take the latest from
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
+    /// The configuration of a stopped server (repeatable). The first one of each group receives the backup
+    #[arg(long, value_name = "FILE")]
+    config: Vec<PathBuf>,
+    /// The directory of an installation of `dbfs up`
+    #[arg(long, value_name = "DIR", conflicts_with = "config")]
+    data: Option<PathBuf>,
+    /// Restore only this group: `supernodes` or a cluster (repeatable)
+    #[arg(long, value_name = "NAME")]
+    group: Vec<String>,
+    /// Also roll back groups that still have metadata
+    #[arg(long)]
+    force: bool,
+    /// Override a configuration key (repeatable)
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
+    /// Print what would be done
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+}
+
+struct Planned {
+    group: String,
+    rebuild: Rebuild,
+    followers: Vec<StoppedMember>,
+}
+
+pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    let console = &context.console;
+    let latest = stored::find(&args.directory).map_err(explain)?.pop().ok_or_else(|| {
+        Failure::of(ErrorCode::NotFound, format!("{} holds no backup", args.directory.display()))
+            .hint("name a directory that `dbfs backup create` or the supernodes wrote to")
+    })?;
+    let backup = Backup::open(&latest).map_err(explain)?;
+    let plan = plan(context, &args, &backup).await?;
+    let names =
+        plan.iter().map(|one| format!("{} on {}", one.group, one.rebuild.name())).collect::<Vec<_>>().join(", ");
+    let groups: Vec<_> = plan.iter().map(|one| json!({ "group": one.group, "node": one.rebuild.name() })).collect();
+    console.warn(&format!("changes to these groups after {} will be lost", human::date(backup.created())));
+    if !args.dry_run {
+        context.confirm(format!("Restore {names} from {}?", latest.display())).await?;
+        for Planned { rebuild, followers, .. } in plan {
+            followers.iter().try_for_each(|member| member.follow(&rebuild)).map_err(group_failure)?;
+            rebuild.commit().map_err(group_failure)?;
+        }
+        console.message(
+            "Start the servers. `dbfs backup report` then lists the affected files. Nothing is reclaimed until \
+             `dbfs backup confirm`.",
+        );
+    }
+    let json = json!({ "path": latest.display().to_string(), "groups": groups, "dry_run": args.dry_run });
+    console.answer(&json, || format!("{} {names}", if args.dry_run { "would restore" } else { "restored" }))
+}
+
+async fn plan(context: &Context, args: &Args, backup: &Backup) -> Result<Vec<Planned>, Failure> {
+    let mut files: BTreeMap<&str, BackupFile> = BTreeMap::new();
+    for group in backup.manifest.groups.iter().filter(|group| args.group.is_empty() || args.group.contains(&group.name))
+    {
+        files.insert(&group.name, backup.verify(group).map_err(explain)?);
+    }
+    let (mut plan, mut skipped) = (Vec::new(), Vec::new());
+    for (group, servers) in servers(context, args)? {
+        let mut followers = match open_lost(context, &servers, args.force).await? {
+            Ok(members) => members,
+            Err(reason) => {
+                skipped.push(format!("{group}: {reason}"));
+                continue;
+            }
+        };
+        let file = files.remove(group.as_str()).ok_or_else(|| {
+            Failure::of(ErrorCode::ClusterNotFound, format!("the backup does not contain cluster {group}"))
+                .hint("use another backup, or select the other groups with --group")
+        })?;
+        followers.iter().try_for_each(|member| member.check_group(file.group)).map_err(group_failure)?;
+        let rebuild = followers.remove(0).prepare(Some(file)).await.map_err(group_failure)?;
+        plan.push(Planned { group, rebuild, followers });
+    }
+    if plan.is_empty() {
+        return Err(Failure::of(ErrorCode::Exists, format!("no group is lost ({})", skipped.join("; "))).hint(
+            "`dbfs node recover` rebuilds a group from a survivor; to roll back, stop the group and use --force",
+        ));
+    }
+    skipped.iter().for_each(|reason| context.console.message(&format!("Skipping {reason}.")));
+    Ok(plan)
+}
+
+/// Opens the members of one group. `Ok(Err(..))` says why the group is not lost.
+async fn open_lost(
+    context: &Context,
+    servers: &[Server],
+    force: bool,
+) -> Result<Result<Vec<StoppedMember>, String>, Failure> {
+    let mut members = Vec::new();
+    for server in servers {
+        let member = match server.open(context).await {
+            Err(failure) if !force && failure.code == ErrorCode::DataDirInUse => {
+                return Ok(Err("a member is running".to_owned()));
+            }
+            opened => opened?,
+        };
+        if !force && member.find_loss().map_err(group_failure)?.is_none() {
+            return Ok(Err(format!("{} still has its metadata", member.name())));
+        }
+        members.push(member);
+    }
+    Ok(Ok(members))
+}
+
+/// The selected servers, by group. No list is empty.
+fn servers(context: &Context, args: &Args) -> Result<BTreeMap<String, Vec<Server>>, Failure> {
+    let hint = "name the configuration of a server with --config, or an installation of `dbfs up` with --data";
+    let mut files = args.config.clone();
+    if files.is_empty() {
+        let home = installation_dir(context, args.data.clone())?;
+        let absent = || Failure::usage(format!("there is no installation in {}", home.path().display())).hint(hint);
+        files = home.plan()?.ok_or_else(absent)?.processes().iter().map(|one| home.config(&one.0.name)).collect();
+    }
+    let mut groups: BTreeMap<String, Vec<Server>> = BTreeMap::new();
+    for file in files {
+        for server in Server::load(context, &file, &args.set, &args.group)? {
+            groups.entry(server.group.clone()).or_default().push(server);
+        }
+    }
+    match args.group.iter().find(|group| !groups.contains_key(*group)) {
+        Some(group) => Err(Failure::usage(format!("no configuration belongs to {group}")).hint(hint)),
+        None if groups.is_empty() => Err(Failure::usage("no configuration names a data_dir").hint(hint)),
+        None => Ok(groups),
+    }
+}

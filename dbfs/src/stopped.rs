@@ -1,0 +1,85 @@
+//! Opens the data of a stopped server, for the commands that repair it on its own machine.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use cli::context::Context;
+use cli::output::failure::{Exit, Failure};
+use consensus::Error as GroupError;
+use consensus::rebuild::StoppedMember;
+use proto::error::ErrorCode;
+
+use crate::config::{self, Config};
+use crate::role;
+
+/// The configuration of one supernode or node.
+pub(crate) struct Server {
+    /// `supernodes`, or the name of its cluster.
+    pub(crate) group: String,
+    config: Config,
+}
+
+impl Server {
+    /// The servers in `file` that belong to one of `groups`, or to any group if `groups` is empty. One file can
+    /// configure both roles.
+    pub(crate) fn load(
+        context: &Context,
+        file: &Path,
+        set: &[String],
+        groups: &[String],
+    ) -> Result<Vec<Self>, Failure> {
+        let mut config = config::load(file, &context.environment, set)?;
+        config.name_host();
+        let roles = [
+            (proto::SUPERNODES, &config.supernode.data_dir),
+            (config.chunkserver.cluster.as_str(), &config.chunkserver.data_dir),
+        ];
+        let configured = roles.into_iter().filter(|(group, data)| !group.is_empty() && !data.as_os_str().is_empty());
+        let servers = configured.map(|(group, _)| Self { group: group.to_owned(), config: config.clone() });
+        Ok(servers.filter(|server| groups.is_empty() || groups.contains(&server.group)).collect())
+    }
+
+    /// Locks the server's data directory.
+    pub(crate) async fn open(&self, context: &Context) -> Result<StoppedMember, Failure> {
+        // Only the server's own user may read its files (P9).
+        rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
+        let seams = role::seams(context);
+        let opened = if self.group == proto::SUPERNODES {
+            let own = &self.config.supernode;
+            role::check(own.validate(), &own.identity_dir, &own.data_dir)?;
+            check_owner(&own.data_dir)?;
+            supernode::open_stopped(own, &seams)
+        } else {
+            let own = &self.config.chunkserver;
+            role::check(own.validate(), &own.identity_dir, &own.data_dir)?;
+            check_owner(&own.data_dir)?;
+            own.store.directories.iter().try_for_each(|disk| check_owner(&disk.path))?;
+            chunkserver::open_stopped(own, &seams).await
+        };
+        opened.map_err(|error| explain(&error))
+    }
+}
+
+pub(crate) fn group_failure(error: GroupError) -> Failure {
+    explain(&chunkserver::Error::Group(error))
+}
+
+/// Fails if another user owns the disk, because the node could not read the files that this command writes.
+pub(crate) fn check_owner(disk: &Path) -> Result<(), Failure> {
+    let (own, owner) = (rustix::process::geteuid().as_raw(), disk.metadata().map(|found| found.uid()));
+    if owner.is_ok_and(|owner| owner != own) {
+        let message =
+            format!("another user owns {}, and could not read the files that this command writes", disk.display());
+        return Err(Failure::new(Exit::Denied, ErrorCode::LocalFile, message).hint("run it as the user of the node"));
+    }
+    Ok(())
+}
+
+pub(crate) fn explain(error: &chunkserver::Error) -> Failure {
+    match error {
+        chunkserver::Error::Config(invalid) => Failure::of(ErrorCode::Config, invalid.to_string()),
+        chunkserver::Error::Group(GroupError::Retry { reason }) => Failure::of(ErrorCode::NoLeader, reason.clone()),
+        chunkserver::Error::Group(GroupError::Settings { reason }) => Failure::of(ErrorCode::Config, reason.clone()),
+        error => role::explain("node", error.kind(), error),
+    }
+}

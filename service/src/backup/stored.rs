@@ -1,0 +1,147 @@
+//! The format of a backup on disk.
+//!
+//! ```text
+//! DIR/backup-MILLIS/manifest.json   the format, the time, each group's id, length and digest, and a checksum
+//! DIR/backup-MILLIS/GROUP.db        the database of `supernodes` or of a cluster
+//! DIR/.dbfs-partial/                the backup being written or deleted
+//! DIR/.dbfs-lock                    locked by the writer
+//! ```
+
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use common::time::WallTime;
+use consensus::rebuild::BackupFile;
+use proto::backup::v1::BackupRecord;
+use serde::{Deserialize, Serialize};
+
+pub(super) const FORMAT: u32 = 1;
+pub(super) const MANIFEST: &str = "manifest.json";
+pub(super) const PREFIX: &str = "backup-";
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("cannot use {path}")]
+    Io { path: PathBuf, source: io::Error },
+    #[error("the backup is damaged: {path}: {reason}")]
+    Damaged { path: PathBuf, reason: String },
+    #[error("{path} has backup format {format}, but this build reads only format {FORMAT}")]
+    Format { path: PathBuf, format: u32 },
+}
+
+impl Error {
+    pub(super) fn at(path: &Path) -> impl Fn(io::Error) -> Self {
+        move |source| Self::Io { path: path.to_owned(), source }
+    }
+
+    pub(super) fn damaged(path: &Path, reason: impl ToString) -> Self {
+        Self::Damaged { path: path.to_owned(), reason: reason.to_string() }
+    }
+
+    /// Like [`Error::at`], for a file that every backup has.
+    fn reading(path: &Path) -> impl Fn(io::Error) -> Self {
+        move |error| match error.kind() {
+            io::ErrorKind::NotFound => Self::damaged(path, "it is missing"),
+            _ => Self::at(path)(error),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Manifest {
+    pub(super) format: u32,
+    pub created_wall_millis: u64,
+    /// Whether the supernodes made the backup. Retention deletes no others.
+    pub scheduled: bool,
+    /// The supernodes come first.
+    pub groups: Vec<GroupCopy>,
+    pub(super) blake3: String,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct GroupCopy {
+    pub name: String,
+    pub id: String,
+    pub bytes: u64,
+    pub blake3: String,
+}
+
+impl Manifest {
+    /// The digest of the manifest as compact JSON, with an empty `blake3`.
+    pub(super) fn digest(&self) -> String {
+        let text = serde_json::to_vec(&Self { blake3: String::new(), ..self.clone() });
+        blake3::hash(&text.expect("numbers and strings serialize")).to_string()
+    }
+}
+
+/// A backup with an intact manifest.
+#[derive(Clone, Debug)]
+pub struct Backup {
+    pub path: PathBuf,
+    pub manifest: Manifest,
+}
+
+impl Backup {
+    pub fn open(directory: &Path) -> Result<Self, Error> {
+        let path = directory.join(MANIFEST);
+        let text = std::fs::read(&path).map_err(Error::reading(&path))?;
+        let manifest: Manifest = serde_json::from_slice(&text).map_err(|error| Error::damaged(&path, error))?;
+        if manifest.format != FORMAT {
+            return Err(Error::Format { path, format: manifest.format });
+        }
+        if manifest.digest() != manifest.blake3 {
+            return Err(Error::damaged(&path, "it fails its checksum"));
+        }
+        Ok(Self { path: directory.to_owned(), manifest })
+    }
+
+    pub const fn created(&self) -> WallTime {
+        WallTime::from_millis(self.manifest.created_wall_millis)
+    }
+
+    /// The entry for the history, if the backup is stored on `host`.
+    pub fn record(&self, host: &str) -> BackupRecord {
+        BackupRecord {
+            created_wall_millis: self.manifest.created_wall_millis,
+            host: host.to_owned(),
+            path: self.path.display().to_string(),
+            bytes: self.manifest.groups.iter().map(|group| group.bytes).fold(0, u64::saturating_add),
+            scheduled: self.manifest.scheduled,
+        }
+    }
+
+    /// Reads the whole database of `group` and checks its digest.
+    pub fn verify(&self, group: &GroupCopy) -> Result<BackupFile, Error> {
+        let path = database_path(&self.path, &group.name)?;
+        let mut hasher = blake3::Hasher::new();
+        File::open(&path).and_then(|file| hasher.update_reader(file)).map_err(Error::reading(&path))?;
+        if hasher.finalize().to_string() != group.blake3 {
+            return Err(Error::damaged(&path, "it fails its checksum"));
+        }
+        let id = group.id.parse().map_err(|_| Error::damaged(&path, "its group id is invalid"))?;
+        Ok(BackupFile { path, group: id, created: self.created() })
+    }
+}
+
+pub(super) fn database_path(backup: &Path, group: &str) -> Result<PathBuf, Error> {
+    match group.contains('/') {
+        true => Err(Error::damaged(backup, format!("'{group}' is not the name of a group"))),
+        false => Ok(backup.join(format!("{group}.db"))),
+    }
+}
+
+/// The backups in `directory`, oldest first, or `directory` itself if it is a backup.
+pub fn find(directory: &Path) -> Result<Vec<PathBuf>, Error> {
+    let mut found = Vec::new();
+    for entry in std::fs::read_dir(directory).map_err(Error::at(directory))? {
+        let entry = entry.map_err(Error::at(directory))?;
+        let millis = entry.file_name().to_str().and_then(|name| name.strip_prefix(PREFIX)?.parse::<u64>().ok());
+        found.extend(millis.map(|millis| (millis, entry.path())));
+    }
+    if found.is_empty() && directory.join(MANIFEST).exists() {
+        return Ok(vec![directory.to_owned()]);
+    }
+    found.sort();
+    Ok(found.into_iter().map(|(_, path)| path).collect())
+}

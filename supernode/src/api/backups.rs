@@ -1,0 +1,51 @@
+//! Requests that make and list backups. A backup holds every secret, so only administrators may send them (P9).
+
+use proto::audit::v1::Record;
+use proto::backup::v1 as wire;
+use proto::error::{ErrorCode, RpcError};
+use proto::names_log::v1::recovery::Step;
+
+use super::serve::Call;
+use super::session::LoginSession;
+use crate::core::refusal::Refusal;
+use crate::names_group::group_error;
+use crate::store::{backup, schema};
+
+/// Limit on the host and the path of a record together.
+const PLACE_BYTES_MAX: usize = 8192;
+
+/// Checks that the caller is an administrator, and that this is the leader of a group that supports backups.
+pub(super) async fn admit(call: &Call) -> Result<(), RpcError> {
+    LoginSession::of(call).await?.require_admin(&call.context, "manage backups").await?;
+    let (needed, level) = (schema::SIXTH, call.context.group.level());
+    if level < needed { Err(group_error(consensus::Error::Level { needed, level })) } else { Ok(()) }
+}
+
+pub(super) async fn read(call: Call, request: wire::ReadSnapshotRequest) -> Result<wire::SnapshotPiece, RpcError> {
+    admit(&call).await?;
+    let piece = call.context.read_snapshot(request.clone()).await?;
+    if request.offset == 0 && piece.length > 0 {
+        call.trail.record(Record { target: format!("cluster:{}", request.group), ..Record::default() });
+    }
+    Ok(piece)
+}
+
+pub(super) async fn record(
+    call: Call,
+    request: wire::RecordBackupRequest,
+) -> Result<wire::RecordBackupReply, RpcError> {
+    admit(&call).await?;
+    let backup = request.backup.filter(|backup| backup.host.len() + backup.path.len() <= PLACE_BYTES_MAX);
+    let backup = backup.ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "the record is missing or too long"))?;
+    let detail = format!("{}:{}", backup.host, backup.path);
+    call.context.commit_recovery(None, Step::RecordBackup(wire::BackupRecord { scheduled: false, ..backup })).await?;
+    call.trail.record(Record { detail, ..Record::default() });
+    Ok(wire::RecordBackupReply {})
+}
+
+pub(super) async fn list(call: Call, _: wire::ListBackupsRequest) -> Result<wire::ListBackupsReply, RpcError> {
+    admit(&call).await?;
+    let backups = call.context.read(|tables| Ok(backup::all(tables)?)).await?;
+    let clusters = call.context.active_clusters().await?.into_iter().map(|cluster| cluster.name).collect();
+    Ok(wire::ListBackupsReply { backups, clusters })
+}

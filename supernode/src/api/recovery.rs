@@ -1,0 +1,114 @@
+//! Compares the namespace with the clusters after a rebuild, and takes the administrator's confirmation.
+//!
+//! Invariant (P6): the tables are read after the cluster has answered. A cluster is never ahead of them, so a
+//! concurrent upload never looks unreferenced, and a concurrent deletion never looks like a loss.
+
+use std::collections::BTreeSet;
+
+use common::ids::VersionId;
+use proto::audit::v1::Record;
+use proto::backup::v1::{self as wire, Versions, cluster_request::Question};
+use proto::error::RpcError;
+use proto::names_log::v1::{Done, recovery::Step};
+use rusqlite::Connection;
+
+use super::backups::admit;
+use super::serve::Call;
+use super::show;
+use crate::store::apply::ApplyError;
+use crate::store::cluster::ClusterNumber;
+use crate::store::{counter, recovery, session};
+
+pub(super) async fn list_affected(
+    call: Call,
+    request: wire::ListAffectedRequest,
+) -> Result<wire::ListAffectedReply, RpcError> {
+    admit(&call).await?;
+    let (context, directory) = (&call.context, show::number(request.directory_id)?);
+    let read_page = move |tables: &Connection| {
+        let files = recovery::files_after(tables, directory, &request.name)?;
+        let places: Result<Vec<_>, _> = files.iter().map(|file| recovery::places(tables, file.2)).collect();
+        Ok((files, places?.concat()))
+    };
+    let (files, places) = call.scan(read_page).await?;
+    let next =
+        files.last().map(|(id, name, _)| wire::ListAffectedRequest { directory_id: id.get(), name: name.clone() });
+    // Places in retired clusters stay in this set.
+    let mut lost: BTreeSet<_> = places.into_iter().collect();
+    for cluster in context.active_clusters().await? {
+        let ids = lost.iter().filter(|place| place.0 == cluster.number).map(|place| place.1.get()).collect();
+        let reply = context.ask_cluster(&cluster, Question::FindUnreadable(Versions { ids })).await?;
+        lost.retain(|(number, id)| *number != cluster.number || reply.unreadable.contains(&id.get()));
+    }
+    let find_paths = move |tables: &Connection| {
+        let mut paths = Vec::new();
+        for (directory, name, version) in files {
+            let places = recovery::places(tables, version)?;
+            if !places.is_empty() && places.iter().all(|place| lost.contains(place)) {
+                paths.extend(recovery::path_of(tables, directory, &name)?);
+            }
+        }
+        Ok(paths)
+    };
+    Ok(wire::ListAffectedReply { paths: call.scan(find_paths).await?, next })
+}
+
+pub(super) async fn reconcile(call: Call, request: wire::ReconcileRequest) -> Result<wire::ReconcileReply, RpcError> {
+    admit(&call).await?;
+    let context = &call.context;
+    let cluster = context.active_cluster(&request.cluster).await?;
+    let (number, mut next) = (cluster.number, request.clone());
+    let question = Question::VersionsAfter(show::number(request.version_after)?);
+    let stored = context.ask_cluster(&cluster, question).await?.versions;
+    next.version_after = stored.last().map_or(next.version_after, |last| last.id);
+    let surplus = call.scan(move |tables| unreferenced(tables, number, stored)).await?;
+    if request.apply {
+        if !surplus.is_empty() {
+            let ids = surplus.iter().map(|version| version.id).collect();
+            context.commit_recovery(Some(cluster.id), Step::ReleaseUnreferenced(Versions { ids })).await?;
+        }
+        let after = show::number(request.location_after)?;
+        let ids = call.scan(move |tables| Ok(recovery::locations_after(tables, number, after)?)).await?;
+        next.location_after = ids.last().copied().unwrap_or(after);
+        let ids = context.ask_cluster(&cluster, Question::FindUnreadable(Versions { ids })).await?.unreadable;
+        if !ids.is_empty() {
+            context.commit_recovery(Some(cluster.id), Step::CopyAgain(Versions { ids })).await?;
+        }
+    }
+    Ok(wire::ReconcileReply {
+        unreferenced_versions: surplus.len() as u64,
+        unreferenced_bytes: surplus.iter().map(|version| version.size).fold(0, u64::saturating_add),
+        next: (next != request).then_some(next),
+    })
+}
+
+fn unreferenced(
+    tables: &Connection,
+    cluster: ClusterNumber,
+    stored: Vec<wire::StoredVersion>,
+) -> Result<Vec<wire::StoredVersion>, ApplyError> {
+    let (closed, mut found) = (counter::UPLOADS_CLOSED.get(tables)?, Vec::new());
+    for version in stored {
+        let id = VersionId::new(version.id);
+        // A sealed version still gets its outcome if its session has a row, or may be in the leader's memory.
+        let is_decided = version.published || (version.id <= closed && session::by_id(tables, id.upload())?.is_none());
+        if is_decided && !recovery::is_referenced(tables, cluster, id)? {
+            found.push(version);
+        }
+    }
+    Ok(found)
+}
+
+pub(super) async fn confirm(
+    call: Call,
+    request: wire::ConfirmRecoveryRequest,
+) -> Result<wire::ConfirmRecoveryReply, RpcError> {
+    admit(&call).await?;
+    let context = &call.context;
+    for cluster in context.active_clusters().await? {
+        context.ask_cluster(&cluster, Question::Confirm(request)).await?;
+    }
+    context.commit_recovery(None, Step::Confirm(Done {})).await?;
+    call.trail.record(Record::default());
+    Ok(wire::ConfirmRecoveryReply {})
+}

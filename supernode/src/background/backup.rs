@@ -1,0 +1,63 @@
+//! Writes scheduled backups, and deletes the oldest ones after each success.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::error::{Kind, chain};
+use common::ids::Epoch;
+use proto::error::{ErrorCode, RpcError};
+use proto::names_log::v1::recovery::Step::{ForgetBackup, RecordBackup};
+use server::background::Step;
+use service::backup::stored;
+use service::backup::writer::{WriteError, Writer};
+
+use crate::context::Context;
+use crate::store::backup;
+
+/// The longest wait after a failure. Each attempt may copy gigabytes.
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(600);
+
+/// Refreshes the metrics. This is a loop of its own, so that a hung backup becomes overdue.
+pub(super) async fn measure(context: Arc<Context>, _: Epoch) -> Result<Step, RpcError> {
+    let status = context.backup_status().await?;
+    *context.backups.last_status.lock() = status;
+    Ok(Step::Idle)
+}
+
+pub(super) async fn write_if_due(context: Arc<Context>, _: Epoch) -> Result<Step, RpcError> {
+    let schedule = &context.config.backup;
+    if !schedule.is_scheduled() {
+        return Ok(Step::Done);
+    }
+    let latest = context.read_local(|tables| Ok(backup::LATEST_SCHEDULED.get(tables)?)).await?;
+    let is_due = context.now().as_millis().saturating_sub(latest) >= schedule.interval.as_millis();
+    // Until a rebuild is confirmed, the operator may want to restore another backup, so none is added or deleted.
+    if is_due
+        && context.backup_status().await?.is_some_and(|status| status.unconfirmed.is_empty())
+        && let Err(error) = write(&context).await
+    {
+        context.metrics.backup_failures.inc();
+        tracing::error!(%error, "the scheduled backup failed");
+        context.clock.sleep(schedule.interval.get().min(RETRY_PAUSE_MAX)).await;
+    }
+    Ok(Step::Idle)
+}
+
+async fn write(context: &Context) -> Result<(), RpcError> {
+    let (schedule, host) = (&context.config.backup, &context.config.host);
+    let local = |error: stored::Error| RpcError::new(Kind::Fatal, ErrorCode::LocalFile, chain(&error));
+    let clusters = context.active_clusters().await?.into_iter().map(|cluster| cluster.name).collect();
+    let writer =
+        Writer::open(&schedule.directory, context.clock.clone(), context.random.clone()).await.map_err(local)?;
+    let backup = match writer.write(clusters, true, |request| context.read_snapshot(request)).await {
+        Ok(backup) => backup,
+        Err(WriteError::Fetch(error)) => return Err(error),
+        Err(WriteError::Store(error)) => return Err(local(error)),
+    };
+    tracing::info!(path = %backup.path.display(), "wrote a backup");
+    context.commit_recovery(None, RecordBackup(backup.record(host))).await?;
+    for deleted in writer.prune(backup, schedule.keep as usize).await.map_err(local)? {
+        context.commit_recovery(None, ForgetBackup(deleted.record(host))).await?;
+    }
+    Ok(())
+}

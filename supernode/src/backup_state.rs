@@ -1,0 +1,19 @@
+//! The soft state of backups on one supernode.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use common::ids::ClusterId;
+use parking_lot::Mutex;
+use proto::backup::v1::BackupStatus;
+use proto::control::RemoteGroup;
+use service::backup::exports::Exports;
+
+#[derive(Default)]
+pub(crate) struct BackupState {
+    pub(crate) exports: Exports,
+    /// Guards the last known leader of each cluster.
+    pub(crate) clusters: Mutex<BTreeMap<ClusterId, Arc<RemoteGroup>>>,
+    /// Guards the status that the metrics show.
+    pub(crate) last_status: Mutex<Option<BackupStatus>>,
+}

@@ -1,0 +1,39 @@
+//! Records backups, and applies the steps that follow the rebuild of a group.
+
+use common::ids::VersionId;
+use proto::names_log::v1::{self as log, recovery::Step};
+
+use super::{ApplyContext, ApplyError, cluster};
+use crate::store::cluster::add_release;
+use crate::store::{backup, recovery};
+
+pub(super) fn apply(at: ApplyContext<'_>, command: log::Recovery) -> Result<log::Done, ApplyError> {
+    let number = || cluster(at, &command.cluster_id).map(|cluster| cluster.number);
+    match command.step {
+        Some(Step::RecordBackup(record)) => backup::record(at.tables, record, at.now)?,
+        Some(Step::ForgetBackup(record)) => backup::forget(at.tables, record)?,
+        Some(Step::ClusterTimeline(timeline)) => recovery::raise_cluster_timeline(at.tables, number()?, timeline)?,
+        Some(Step::ReleaseUnreferenced(versions)) => {
+            let cluster = number()?;
+            for id in versions.ids.into_iter().map(VersionId::new) {
+                // The second check (P6).
+                if !recovery::is_referenced(at.tables, cluster, id)? {
+                    add_release(at.tables, cluster, id)?;
+                }
+            }
+        }
+        Some(Step::CopyAgain(versions)) => recovery::copy_again(at.tables, number()?, &versions.ids)?,
+        Some(Step::Confirm(_)) => recovery::confirm(at.tables)?,
+        None => {}
+    }
+    Ok(log::Done {})
+}
+
+/// The numbers of `step` that reach SQLite.
+pub(super) fn numbers(step: &Option<Step>) -> &[u64] {
+    match step {
+        Some(Step::ClusterTimeline(timeline)) => std::slice::from_ref(timeline),
+        Some(Step::ReleaseUnreferenced(versions) | Step::CopyAgain(versions)) => &versions.ids,
+        Some(Step::RecordBackup(_) | Step::ForgetBackup(_) | Step::Confirm(_)) | None => &[],
+    }
+}

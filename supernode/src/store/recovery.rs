@@ -1,0 +1,126 @@
+//! Prepares rolled-back tables for a new timeline, and compares them with the contents of a cluster.
+
+use common::ids::{DirectoryId, VersionId};
+use common::lifecycle::Session;
+use consensus::RebuildContext;
+use rusqlite::Connection;
+use service::row::{self, sql};
+
+use super::cluster::{self, ClusterNumber};
+use super::counter::{AUDIT, BUCKET, LOCATIONS_IN_DOUBT, REVOCATION, SIGNING_KEY, TRASH, UPLOAD, UPLOADS_CLOSED, USER};
+use super::replication::{location, scan};
+use super::session::{self, End};
+use super::{lost, moves, schema, version};
+
+/// Rows that one page examines.
+const PAGE_ROWS: u32 = 500;
+
+pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqlite::Result<()> {
+    let first = at.timeline.get();
+    // The lost history may have decided any upload. A cluster that asks again gets a refusal.
+    for open in session::idle(tables, at.now, u32::MAX)? {
+        session::end(tables, &open, &End::Aborted { recorded: true }, at.now)?;
+    }
+    lost::close(tables, u64::MAX, at.now)?;
+    lost::add(tables, UPLOAD.get(tables)? + 1, first, at.now)?;
+    let ids = [UPLOAD, UPLOADS_CLOSED, USER, BUCKET, TRASH, SIGNING_KEY, REVOCATION, AUDIT];
+    service::recovery::begin(tables, at, &ids)?;
+    LOCATIONS_IN_DOUBT.set(tables, 1)?;
+    for known in cluster::all(tables)? {
+        // Acknowledgements that were lost are not sent again.
+        for upload in session::ended_unrecorded(tables, known.number, u32::MAX)? {
+            session::set_recorded(tables, upload)?;
+        }
+        // The cluster would skip releases with sequence numbers that it has seen.
+        let waiting = cluster::releases_waiting(tables, known.number, 0, u32::MAX)?;
+        cluster::releases_recorded(tables, known.number, first)?;
+        row::execute(
+            tables,
+            "UPDATE clusters SET releases_made = ?2 WHERE cluster = ?1",
+            (sql(known.number), sql(first)),
+        )?;
+        waiting.into_iter().try_for_each(|(_, version)| cluster::add_release(tables, known.number, version))?;
+    }
+    // The gap makes every member rebuild its search index.
+    row::execute(tables, "DELETE FROM name_changes WHERE sequence BETWEEN 0 AND ?1", [sql(first)])?;
+    row::execute(tables, "INSERT INTO name_changes (sequence, directory_id, name) VALUES (?1, 0, '')", [sql(first)])
+}
+
+pub(super) fn confirm(tables: &Connection) -> rusqlite::Result<()> {
+    LOCATIONS_IN_DOUBT.set(tables, 0)?;
+    scan::restart(tables)?;
+    service::recovery::confirm(tables)
+}
+
+/// The latest timeline that `cluster` has reported.
+pub(crate) fn cluster_timeline(tables: &Connection, cluster: ClusterNumber) -> rusqlite::Result<u64> {
+    if !schema::has_replication(tables)? {
+        return Ok(0);
+    }
+    Ok(row::first(tables, "SELECT timeline FROM cluster_timelines WHERE cluster = ?1", [sql(cluster)])?.unwrap_or(0))
+}
+
+pub(super) fn raise_cluster_timeline(
+    tables: &Connection,
+    cluster: ClusterNumber,
+    timeline: u64,
+) -> rusqlite::Result<()> {
+    LOCATIONS_IN_DOUBT.set(tables, 1)?;
+    let statement = "INSERT INTO cluster_timelines (cluster, timeline) VALUES (?1, ?2)
+                     ON CONFLICT (cluster) DO UPDATE SET timeline = max(timeline, excluded.timeline)";
+    row::execute(tables, statement, (sql(cluster), sql(timeline)))
+}
+
+/// The clusters that store `version`, each with the id that it has there. Empty for inline and released versions.
+pub(crate) fn places(tables: &Connection, version: VersionId) -> rusqlite::Result<Vec<(ClusterNumber, VersionId)>> {
+    let Some(row) = version::by_id(tables, version)?.filter(|row| row.cluster != ClusterNumber::NONE) else {
+        return Ok(Vec::new());
+    };
+    Ok(location::of(tables, version, row.cluster)?.into_iter().map(|place| (place.cluster, place.stored_as)).collect())
+}
+
+/// Whether a file, the trash or an open upload needs the data that `cluster` stores under `id`.
+pub(crate) fn is_referenced(tables: &Connection, cluster: ClusterNumber, id: VersionId) -> rusqlite::Result<bool> {
+    let query = "SELECT EXISTS (SELECT 1 FROM locations WHERE cluster = ?1 AND stored_as = ?2)";
+    let version = moves::version_of(tables, id.upload())?.unwrap_or(id);
+    Ok(places(tables, version)?.contains(&(cluster, id))
+        || row::one(tables, query, (sql(cluster), sql(id)))?
+        || session::by_id(tables, id.upload())?.is_some_and(|upload| upload.state == Session::Open))
+}
+
+/// One page of the ids under which `cluster` stores replicated files.
+pub(crate) fn locations_after(tables: &Connection, cluster: ClusterNumber, after: u64) -> rusqlite::Result<Vec<u64>> {
+    let query = "SELECT stored_as FROM locations WHERE cluster = ?1 AND stored_as > ?2 ORDER BY stored_as LIMIT ?3";
+    row::all(tables, query, (sql(cluster), sql(after), PAGE_ROWS))
+}
+
+/// Makes replication replace the copies `ids` of `cluster`.
+pub(super) fn copy_again(tables: &Connection, cluster: ClusterNumber, ids: &[u64]) -> rusqlite::Result<()> {
+    let statement = "UPDATE locations SET damaged = 1 WHERE cluster = ?1 AND stored_as = ?2";
+    ids.iter().try_for_each(|id| row::execute(tables, statement, (sql(cluster), sql(*id))))?;
+    scan::restart(tables)
+}
+
+/// One page of all files, after the file `name` in `directory`.
+pub(crate) fn files_after(
+    tables: &Connection,
+    directory: u64,
+    name: &str,
+) -> rusqlite::Result<Vec<(DirectoryId, String, VersionId)>> {
+    let query = "SELECT directory_id, name, version_id FROM files WHERE (directory_id, name) > (?1, ?2)
+                 ORDER BY directory_id, name LIMIT ?3";
+    row::all(tables, query, (sql(directory), name, PAGE_ROWS))
+}
+
+/// The path of `name` in `directory`; `None` if the directory is deleted.
+pub(crate) fn path_of(tables: &Connection, mut directory: DirectoryId, name: &str) -> rusqlite::Result<Option<String>> {
+    let mut path = format!("/{name}");
+    while directory.get() != schema::ROOT {
+        let query = "SELECT parent_id, name FROM directories WHERE directory_id = ?1";
+        let Some((parent, name)) = row::first::<(DirectoryId, String)>(tables, query, [sql(directory)])? else {
+            return Ok(None);
+        };
+        (directory, path) = (parent, format!("/{name}{path}"));
+    }
+    Ok(Some(path))
+}

@@ -1,0 +1,166 @@
+//! `dbfs backup`, and scheduled backups.
+
+use std::os::unix::fs::PermissionsExt;
+
+use dbfs_tests::{Ran, Shape};
+use serde_json::json;
+
+use super::*;
+
+const SMALLEST: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
+
+fn directory(installation: &Installation) -> String {
+    installation.data().join("backups").display().to_string()
+}
+
+fn create(installation: &Installation) -> PathBuf {
+    installation.run(["backup", "create", "--json", &directory(installation)]).ok().json()["path"]
+        .as_str()
+        .unwrap()
+        .into()
+}
+
+fn restore(installation: &Installation, flags: &[&str]) -> Ran {
+    let (directory, data) = (directory(installation), installation.data());
+    installation.run([&["backup", "restore", &directory, "--data", data.to_str().unwrap()], flags].concat())
+}
+
+/// Destroys the metadata of the servers whose names begin with `prefix`.
+fn destroy(installation: &mut Installation, prefix: &str) {
+    kill(installation, prefix);
+    for name in members(installation, prefix) {
+        std::fs::remove_dir_all(metadata_dir(installation, &name)).unwrap();
+    }
+}
+
+fn destroy_and_restore(installation: &mut Installation, prefix: &str) {
+    destroy(installation, prefix);
+    restore(installation, &["--yes"]).ok();
+    installation.start_missing();
+    until("the restored group to report", || installation.status()?["backup"]["unconfirmed"].get(0).cloned());
+}
+
+#[test]
+fn restoring_one_backup_twice_reuses_no_ids_and_reclaims_nothing_until_confirmed() {
+    let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &settings());
+    put(&installation, "inline", 100);
+    put(&installation, "kept", CHUNKED);
+    create(&installation);
+    let first = put(&installation, "first", CHUNKED);
+
+    destroy_and_restore(&mut installation, "supernode");
+    let second = put(&installation, "second", CHUNKED);
+    let expected = json!({ "affected": [], "unreferenced_versions": 1, "unreferenced_bytes": CHUNKED });
+    assert_eq!(report(&installation), expected);
+    purge(&installation, "kept");
+    // Without the pause, the replicas would be gone within 15 inventories, which take 5 s.
+    let inventories = || -> f64 {
+        let count = |name: &String| installation.metric_with(name, "dbfs_loop_steps_total", "inventory");
+        members(&installation, "alpha").iter().map(count).sum()
+    };
+    let before = inventories();
+    until("several inventories", || (inventories() > before + 15.0).then_some(()));
+    assert_eq!(replicas(&installation), 6.0);
+
+    destroy_and_restore(&mut installation, "");
+    installation.wait_until_whole();
+    assert!(first < second && second < put(&installation, "third", CHUNKED));
+    assert_eq!(report(&installation)["affected"], json!([]));
+    assert_eq!(replicas(&installation), 8.0);
+    confirm(&installation);
+    wait_for_replicas(&installation, 4);
+    ["inline", "kept", "third"].iter().for_each(|name| assert_intact(&installation, name));
+}
+
+#[test]
+fn a_restored_cluster_finds_chunks_that_have_moved_since_the_backup() {
+    let mut installation = Installation::with_one_supernode(Shape { nodes: 5, ..SMALLEST }, &settings());
+    put(&installation, "moved", CHUNKED);
+    let mut holders = members(&installation, "alpha");
+    holders.retain(|name| installation.metric(name, "dbfs_disk_chunks") > 0.0);
+    assert_eq!(holders.len(), 2);
+    put(&installation, "purged", CHUNKED);
+    create(&installation);
+    purge(&installation, "purged");
+    for name in &holders {
+        installation.run(["node", "drain", name]).ok();
+    }
+    until("the drains", || {
+        holders.iter().all(|name| installation.metric(name, "dbfs_disk_chunks") == 0.0).then_some(())
+    });
+
+    destroy_and_restore(&mut installation, "alpha");
+    assert_intact(&installation, "moved");
+    confirm(&installation);
+    installation.wait_until_whole();
+    // The cluster has forgotten a release, and must not wait for it.
+    purge(&installation, "moved");
+    wait_for_replicas(&installation, 0);
+}
+
+#[test]
+fn a_restored_cluster_gets_replicated_files_again() {
+    let mut installation = Installation::start_with(Shape { clusters: 2, ..SMALLEST }, &settings());
+    installation.run(["bucket", "set", "admin", "--clusters", "2", "--cluster-ack", "sync"]).ok();
+    put(&installation, "early", CHUNKED);
+    create(&installation);
+    put(&installation, "late", CHUNKED);
+    destroy_and_restore(&mut installation, "alpha");
+    assert_eq!(report(&installation), json!({ "affected": [], "unreferenced_versions": 0, "unreferenced_bytes": 0 }));
+    confirm(&installation);
+    installation.run(["replication", "status", "--wait"]).ok();
+    kill(&mut installation, "beta");
+    assert_intact(&installation, "early");
+    assert_intact(&installation, "late");
+}
+
+#[test]
+fn interrupted_and_damaged_backups_are_never_restored() {
+    let mut installation = Installation::start(SMALLEST);
+    let directory = directory(&installation);
+    let mut interrupted = installation.command();
+    interrupted.args(["backup", "create", &directory]).env("DBFS_FAIL_POINTS", "backup.copied").output().unwrap();
+    assert_eq!(restore(&installation, &["--yes"]).code, 3);
+    let backup = create(&installation);
+    assert_eq!(restore(&installation, &["--yes"]).code, 6);
+    assert_eq!(restore(&installation, &["--yes", "--force"]).code, 6);
+
+    destroy(&mut installation, "");
+    assert_eq!(entries(&backup, "").len(), 3);
+    for file in entries(&backup, "") {
+        assert_eq!(file.metadata().unwrap().permissions().mode() & 0o077, 0);
+        let intact = std::fs::read(&file).unwrap();
+        let mut flipped = intact.clone();
+        flipped[intact.len() - 10] ^= 1;
+        for damaged in [&flipped, &intact[..intact.len() / 2]] {
+            std::fs::write(&file, damaged).unwrap();
+            assert_eq!(installation.run(["backup", "list", &directory]).code, 8);
+            assert_eq!(restore(&installation, &["--yes"]).code, 8);
+        }
+        std::fs::write(&file, intact).unwrap();
+    }
+    assert_eq!(restore(&installation, &[]).code, 2);
+    restore(&installation, &["-n"]).ok();
+    assert_eq!(restore(&installation, &["--yes", "--json"]).ok().json()["groups"].as_array().unwrap().len(), 2);
+    assert_eq!(restore(&installation, &["--yes"]).code, 6);
+}
+
+#[test]
+fn the_schedule_keeps_the_latest_backups_and_reports_failures() {
+    let schedule = [("DBFS__SUPERNODE__BACKUP__INTERVAL", "1s"), ("DBFS__SUPERNODE__BACKUP__KEEP", "2")];
+    let mut installation = Installation::start_with(SMALLEST, &[RECLAIM_SOON, &schedule].concat());
+    let manual = create(&installation);
+    let stored = || entries(manual.parent().unwrap(), "backup-");
+    let later = until("a scheduled backup", || stored().into_iter().find(|path| *path > manual));
+    until("its deletion", || (!later.exists()).then_some(()));
+    assert!(manual.exists());
+    kill(&mut installation, "alpha");
+    until("a failure", || (installation.metric("supernode-1", "dbfs_backup_failures_total") > 0.0).then_some(()));
+    until("the alert", || (installation.metric("supernode-1", "dbfs_backup_overdue") == 1.0).then_some(()));
+    assert!(installation.run(["status"]).out.contains("overdue"));
+    assert_eq!(stored().len(), 3);
+    assert_eq!(
+        installation.run(["backup", "list"]).ok().out,
+        installation.run(["backup", "list", &directory(&installation)]).ok().out
+    );
+}

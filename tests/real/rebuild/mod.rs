@@ -1,0 +1,81 @@
+//! Groups that are rebuilt from one survivor or from a backup.
+
+mod backups;
+mod survivor;
+
+use std::path::{Path, PathBuf};
+
+use dbfs_tests::{Installation, digest_of, until, write_generated};
+use serde_json::Value;
+
+use crate::fail_points::RECLAIM_SOON;
+
+/// A file of this size has one chunk, with two replicas.
+const CHUNKED: u64 = 100_000;
+
+fn settings() -> Vec<(&'static str, &'static str)> {
+    [
+        RECLAIM_SOON,
+        &[
+            ("DBFS__CHUNKSERVER__TIMINGS__INVENTORY_PERIOD", "1s"),
+            ("DBFS__CHUNKSERVER__TIMINGS__INVENTORY_DELAY", "200ms"),
+        ],
+    ]
+    .concat()
+}
+
+/// Uploads `/admin/NAME` and returns its version.
+fn put(installation: &Installation, name: &str, bytes: u64) -> u64 {
+    let (source, path) = (installation.scratch().join(name), format!("/admin/{name}"));
+    write_generated(&source, bytes, name.bytes().map(u64::from).sum());
+    until("an upload", || installation.try_run(["upload", source.to_str().unwrap(), &path]));
+    installation.run(["stat", "--json", &path]).ok().json()["version"].as_u64().unwrap()
+}
+
+fn assert_intact(installation: &Installation, name: &str) {
+    let back = installation.scratch().join("back");
+    until("a download", || installation.try_run(["download", &format!("/admin/{name}"), back.to_str().unwrap()]));
+    assert_eq!(digest_of(&back), digest_of(&installation.scratch().join(name)), "{name}");
+    std::fs::remove_file(back).unwrap();
+}
+
+fn purge(installation: &Installation, name: &str) {
+    installation.run(["delete", "--permanent", "--yes", &format!("/admin/{name}")]).ok();
+}
+
+fn members(installation: &Installation, prefix: &str) -> Vec<String> {
+    installation.processes.iter().map(|process| process.name.clone()).filter(|name| name.starts_with(prefix)).collect()
+}
+
+fn replicas(installation: &Installation) -> f64 {
+    members(installation, "alpha").iter().map(|name| installation.metric(name, "dbfs_disk_chunks")).sum()
+}
+
+fn wait_for_replicas(installation: &Installation, count: u32) {
+    until(&format!("{count} replicas"), || {
+        let found = replicas(installation);
+        dbfs_tests::transient(if found == f64::from(count) { Ok(()) } else { Err(found) })
+    });
+}
+
+fn report(installation: &Installation) -> Value {
+    until("the report", || installation.try_run(["backup", "report", "--json"])).json()
+}
+
+fn confirm(installation: &Installation) {
+    installation.run(["backup", "confirm", "--yes"]).ok();
+    until("the confirmation", || installation.status()?["backup"]["unconfirmed"].as_array()?.is_empty().then_some(()));
+}
+
+fn metadata_dir(installation: &Installation, name: &str) -> PathBuf {
+    installation.data().join(name).join(if name.starts_with("supernode") { "data" } else { "data/group" })
+}
+
+fn entries(directory: &Path, prefix: &str) -> Vec<PathBuf> {
+    let all = std::fs::read_dir(directory).into_iter().flatten().map(Result::unwrap);
+    all.filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix)).map(|entry| entry.path()).collect()
+}
+
+fn kill(installation: &mut Installation, prefix: &str) {
+    members(installation, prefix).iter().for_each(|name| installation.process(name).kill());
+}

@@ -1,0 +1,119 @@
+//! `dbfs node recover` on a survivor that lags, while the former majority still has its data.
+
+use dbfs_tests::{Ran, Shape};
+use serde_json::json;
+
+use super::*;
+
+fn recover(installation: &Installation, name: &str, flags: &[&str], fail_point: &str) -> Ran {
+    let mut command = installation.command();
+    command.args(["node", "recover", "--config"]).arg(installation.data().join(name).join("config.yaml"));
+    command.args(flags).env("DBFS_FAIL_POINTS", fail_point).output().unwrap().into()
+}
+
+/// Waits until the members in the status at `pointer` have all log entries.
+fn wait_until_replicated(installation: &Installation, pointer: &str) {
+    until("all members to catch up", || {
+        installation
+            .status()?
+            .pointer(pointer)?
+            .as_array()?
+            .iter()
+            .all(|member| member["lag_entries"] == 0)
+            .then_some(())
+    });
+}
+
+/// Runs members 1 and 2 without the recovered member 3. They must be refused, stop when it returns, and then rejoin.
+fn check_fence(installation: &mut Installation, group: &str, refusal: &str) {
+    let [first, second, survivor] = [1, 2, 3].map(|number| format!("{group}-{number}"));
+    installation.process(&survivor).kill();
+    installation.restart(&first, &[]);
+    installation.restart(&second, &[]);
+    until("the former majority to be refused", || installation.run(["status"]).out.contains(refusal).then_some(()));
+    installation.restart(&survivor, &[]);
+    for name in [&first, &second] {
+        until("a former member to stop", || {
+            installation.process(name).reap();
+            (!installation.process(name).is_running()).then_some(())
+        });
+    }
+    installation.start_missing();
+    for name in [&first, &second] {
+        until("the old database to be kept", || entries(&metadata_dir(installation, name), "superseded-").pop());
+    }
+    installation.wait_until_whole();
+}
+
+#[test]
+fn a_lagging_supernode_reuses_no_ids_and_fences_the_former_majority() {
+    let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &settings());
+    put(&installation, "inline", 100);
+    put(&installation, "kept", CHUNKED);
+    put(&installation, "purged", CHUNKED);
+    wait_until_replicated(&installation, "/names/members");
+    assert!(recover(&installation, "supernode-3", &["--yes"], "").err.contains("E_DATA_DIR_IN_USE"));
+    kill(&mut installation, "supernode-3");
+    assert!(recover(&installation, "supernode-3", &["--yes"], "").err.contains("are running at"));
+    let lost_version = put(&installation, "late", CHUNKED);
+    purge(&installation, "purged");
+    wait_for_replicas(&installation, 4);
+    kill(&mut installation, "supernode");
+
+    let untouched = recover(&installation, "supernode-3", &["-n"], "").ok().out;
+    assert_eq!(recover(&installation, "supernode-3", &[], "").code, 2);
+    assert_eq!(recover(&installation, "supernode-3", &["--yes"], "rebuild.staged").code, -1);
+    assert_eq!(recover(&installation, "supernode-3", &["-n"], "").ok().out, untouched);
+    // The next command or start completes a committed rebuild.
+    assert_eq!(recover(&installation, "supernode-3", &["--yes"], "rebuild.committed").code, -1);
+    assert_ne!(recover(&installation, "supernode-3", &["-n"], "").ok().out, untouched);
+    assert_eq!(recover(&installation, "supernode-3", &["--yes"], "rebuild.installing=2").code, -1);
+    installation.restart("supernode-3", &[]);
+
+    assert!(put(&installation, "new", CHUNKED) > lost_version);
+    let expected = json!({ "affected": ["/admin/purged"], "unreferenced_versions": 1, "unreferenced_bytes": CHUNKED });
+    assert_eq!(report(&installation), expected);
+    // The cluster has recorded a release that the survivor never saw, and must not skip this one.
+    purge(&installation, "new");
+    wait_for_replicas(&installation, 4);
+
+    check_fence(&mut installation, "supernode", "rebuilt without this one");
+    assert_eq!(installation.run(["stat", "/admin/late"]).code, 3);
+    confirm(&installation);
+    wait_for_replicas(&installation, 2);
+    assert_intact(&installation, "inline");
+    assert_intact(&installation, "kept");
+}
+
+#[test]
+fn a_lagging_node_replays_its_log_and_keeps_unknown_chunks_until_confirmed() {
+    let mut installation = Installation::with_one_supernode(Shape::ONE_CLUSTER, &settings());
+    let directory = metadata_dir(&installation, "alpha-3");
+    kill(&mut installation, "alpha-3");
+    let old_tables: Vec<_> =
+        entries(&directory, "state").into_iter().map(|path| (std::fs::read(&path).unwrap(), path)).collect();
+    installation.start_missing();
+    put(&installation, "logged", CHUNKED);
+    until("a report that includes the upload", || (installation.status()?["clusters"][0]["chunks"] == 1).then_some(()));
+    wait_until_replicated(&installation, "/clusters/0/nodes");
+    kill(&mut installation, "alpha-3");
+    // As after a power cut, the upload is only in the survivor's log.
+    entries(&directory, "state").iter().for_each(|path| std::fs::remove_file(path).unwrap());
+    old_tables.iter().for_each(|(content, path)| std::fs::write(path, content).unwrap());
+    put(&installation, "late", CHUNKED);
+    kill(&mut installation, "alpha");
+
+    recover(&installation, "alpha-3", &["--yes"], "").ok();
+    installation.restart("alpha-3", &[]);
+    until("the survivor to report", || {
+        (installation.status()?["backup"]["unconfirmed"] == json!(["alpha"])).then_some(())
+    });
+    check_fence(&mut installation, "alpha", "from before the rebuild");
+    assert_eq!(report(&installation)["affected"], json!(["/admin/late"]));
+    put(&installation, "new", CHUNKED);
+    purge(&installation, "new");
+    wait_for_replicas(&installation, 4);
+    confirm(&installation);
+    wait_for_replicas(&installation, 2);
+    assert_intact(&installation, "logged");
+}
