@@ -48,6 +48,7 @@ pub(crate) struct Installation {
     bulk_tls: Arc<rustls::ClientConfig>,
     shutdown: Shutdown,
     _directory: tempfile::TempDir,
+    _reservation: dbfs_tests::Reservation<'static>,
 }
 
 pub(crate) struct Node {
@@ -118,6 +119,8 @@ impl Installation {
     }
 
     async fn start_on(store: StoreConfig, capacity_bytes: Option<ByteCount>, change: impl Fn(&mut Timings)) -> Self {
+        // With their frequent heartbeats, the nodes use as much CPU time as eight ordinary servers.
+        let reservation = dbfs_tests::reserve(8);
         if std::env::var("DBFS_LOG").is_ok() {
             let _ = common::telemetry::start("info");
         }
@@ -160,6 +163,7 @@ impl Installation {
         }
         let ca = authority.certificate_pem();
         let installation = Self {
+            _reservation: reservation,
             names,
             clock: Clock::real(),
             cuts: Cuts::default(),

@@ -1,5 +1,5 @@
 //! The administrator's requests about copies across clusters.
-use common::error::Kind;
+
 use common::ids::VersionId;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as names;
@@ -96,17 +96,8 @@ async fn authorize(call: &Call) -> Result<LoginSession, RpcError> {
 /// Commits `change`, or only checks it.
 pub(super) async fn commit(call: &Call, change: Change, dry_run: bool) -> Result<LoginSession, RpcError> {
     let (context, session) = (&call.context, authorize(call).await?);
-    let checked = change.clone();
-    let releases =
-        call.read(move |tables| Ok(validate_replication_change(tables, &checked)?.releases(tables)?)).await?;
-    // After a rebuild, the tables may list locations that no longer exist (P6).
-    if releases && context.backup_status().await?.is_some_and(|status| !status.unconfirmed.is_empty()) {
-        let message = "this change removes copies, but the result of a recovery is not confirmed yet";
-        return Err(RpcError::new(Kind::Conflict, ErrorCode::Clusters, message)
-            .hint("run `dbfs backup report` and `dbfs backup confirm`"));
-    }
     if dry_run {
-        return Ok(session);
+        return call.read(move |tables| validate_replication_change(tables, &change).map(|_| session)).await;
     }
     *context.copies.changed_at.lock() = context.clock.now();
     let command = log::ChangeReplication { caller: Some(session.claim()), change: Some(change) };

@@ -28,18 +28,6 @@ pub(crate) enum Validated {
     Limit(u64),
 }
 
-impl Validated {
-    /// Whether the change leads to the release of locations.
-    pub(crate) fn releases(&self, tables: &Connection) -> rusqlite::Result<bool> {
-        Ok(match self {
-            Self::Policy(bucket, to) => to.clusters < policy::of(tables, *bucket)?.clusters,
-            Self::Drain(to) => to.draining,
-            Self::Retire(_) => true,
-            Self::Unchanged | Self::Limit(_) => false,
-        })
-    }
-}
-
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::ChangeReplication) -> Result<log::Done, ApplyError> {
     check(caller(at, command.caller)?, Action::Administer("change the replication between clusters"))?;
     let change = command.change.as_ref().ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "the command is empty"))?;

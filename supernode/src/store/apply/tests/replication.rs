@@ -262,3 +262,18 @@ fn files_of_an_earlier_level_are_drained_before_the_cluster_can_retire() {
     assert_eq!(world.change(Change::RetireDrained("alpha".into())), "ok");
     assert_eq!(condition::all(&world.group.tables).unwrap().len(), 1);
 }
+
+#[test]
+fn surplus_location_is_kept_until_a_rebuild_is_confirmed() {
+    let mut world = World::new(TestGroup::new(), 2);
+    let upload = world.upload(0, "/ada/file").unwrap();
+    world.publish(&upload);
+    world.change(Change::Drain("alpha".into()));
+    crate::store::counter::LOCATIONS_IN_DOUBT.set(&world.group.tables, 1).unwrap();
+    world.settle(2);
+    assert_eq!(world.stored.len(), 2);
+    let step = Some(log::recovery::Step::Confirm(Default::default()));
+    world.group.run(Command::Recovery(log::Recovery { step, ..Default::default() })).unwrap();
+    world.settle(2);
+    assert_eq!(world.stored.len(), 1);
+}
