@@ -18,6 +18,7 @@ use crate::context::Context;
 use crate::core::refusal::Refusal;
 use crate::names_group::unexpected;
 use crate::store::cluster::{self, Cluster};
+use crate::store::counter::LOCATIONS_IN_DOUBT;
 use crate::store::{backup, recovery, schema};
 
 const PATIENCE: Patience = Patience::of(Duration::from_secs(5));
@@ -86,6 +87,10 @@ impl Context {
         let (clusters, reports) = (self.active_clusters().await?, self.reports.all(self.policy()));
         let waits = |one: &Cluster| reports.get(&one.id).is_some_and(|report| report.status.recovery_unconfirmed);
         unconfirmed.extend(clusters.into_iter().filter(waits).map(|cluster| cluster.name));
+        // A rebuilt cluster may have been retired before the confirmation.
+        if unconfirmed.is_empty() && self.read_local(|tables| Ok(LOCATIONS_IN_DOUBT.get(tables)?)).await? > 0 {
+            unconfirmed.push(proto::SUPERNODES.to_owned());
+        }
         let age = self.now().as_millis().saturating_sub(latest);
         let interval_millis = self.config.backup.is_scheduled().then(|| self.config.backup.interval.as_millis());
         let overdue = interval_millis.is_some_and(|interval| age / 2 > interval);

@@ -135,7 +135,7 @@ pub struct Versions {
     #[prost(uint64, repeated, tag = "1")]
     pub ids: ::prost::alloc::vec::Vec<u64>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredVersion {
     #[prost(uint64, tag = "1")]
     pub id: u64,
@@ -143,6 +143,8 @@ pub struct StoredVersion {
     pub size: u64,
     #[prost(bool, tag = "3")]
     pub published: bool,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub digest: ::prost::bytes::Bytes,
 }
 /// Has the field that answers the question.
 #[derive(Clone, PartialEq, ::prost::Message)]

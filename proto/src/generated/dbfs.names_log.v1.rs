@@ -905,17 +905,17 @@ pub struct LeaseCopies {
     pub running: ::prost::alloc::vec::Vec<u64>,
 }
 /// Backups, and the steps after the rebuild of a group. Feature level 6.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Recovery {
     /// The cluster that the step concerns, if any.
     #[prost(bytes = "bytes", tag = "1")]
     pub cluster_id: ::prost::bytes::Bytes,
-    #[prost(oneof = "recovery::Step", tags = "2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "recovery::Step", tags = "2, 3, 4, 5, 6, 7, 8")]
     pub step: ::core::option::Option<recovery::Step>,
 }
 /// Nested message and enum types in `Recovery`.
 pub mod recovery {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Step {
         #[prost(message, tag = "2")]
         RecordBackup(super::super::super::backup::v1::BackupRecord),
@@ -933,5 +933,13 @@ pub mod recovery {
         CopyAgain(super::super::super::backup::v1::Versions),
         #[prost(message, tag = "7")]
         Confirm(super::Done),
+        #[prost(message, tag = "8")]
+        AdoptCopies(super::AdoptCopies),
     }
+}
+/// Adds a cluster's unreferenced versions as locations of the files that have the same content.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AdoptCopies {
+    #[prost(message, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<super::super::backup::v1::StoredVersion>,
 }

@@ -9,7 +9,7 @@ use common::ids::VersionId;
 use proto::audit::v1::Record;
 use proto::backup::v1::{self as wire, Versions, cluster_request::Question};
 use proto::error::RpcError;
-use proto::names_log::v1::{Done, recovery::Step};
+use proto::names_log::v1::{AdoptCopies, Done, recovery::Step};
 use rusqlite::Connection;
 
 use super::backups::admit;
@@ -61,7 +61,12 @@ pub(super) async fn reconcile(call: Call, request: wire::ReconcileRequest) -> Re
     let question = Question::VersionsAfter(show::number(request.version_after)?);
     let stored = context.ask_cluster(&cluster, question).await?.versions;
     next.version_after = stored.last().map_or(next.version_after, |last| last.id);
-    let surplus = call.scan(move |tables| unreferenced(tables, number, stored)).await?;
+    let mut surplus = call.scan(move |tables| unreferenced(tables, number, stored)).await?;
+    // Adoption belongs to the examination, because the confirmation must check every location that exists by then.
+    if !request.apply && !surplus.is_empty() {
+        context.commit_recovery(Some(cluster.id), Step::AdoptCopies(AdoptCopies { versions: surplus.clone() })).await?;
+        surplus = call.scan(move |tables| unreferenced(tables, number, surplus)).await?;
+    }
     if request.apply {
         if !surplus.is_empty() {
             let ids = surplus.iter().map(|version| version.id).collect();

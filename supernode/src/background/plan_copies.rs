@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::Epoch;
+use consensus::FeatureLevel;
 use proto::error::RpcError;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
@@ -15,6 +16,8 @@ use crate::store::read::replication::Overview;
 use crate::store::replication::condition::Condition;
 use crate::store::replication::location;
 
+/// Clusters below this feature level may run a build that makes no copies.
+const COPYING_LEVEL: FeatureLevel = FeatureLevel::new(4);
 /// Versions per command. The limit is small, so that the command does not delay requests.
 const VERSIONS_PER_STEP: u32 = 500;
 /// A scan pauses while a cluster that counts as reporting has been silent for this long.
@@ -65,6 +68,7 @@ async fn observe(
         return Ok(log::ClusterCondition { reports: known.reports, weight: known.weight, ..silent });
     };
     let weight = match report.refuses_because {
+        _ if report.level < COPYING_LEVEL => 0,
         None => (report.strength * 100.0).ceil() as u32,
         Some(_) if report.refuses_briefly => known.weight,
         Some(_) => 0,

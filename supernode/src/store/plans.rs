@@ -36,6 +36,7 @@ const OF_ALL_USERS: [&str; 10] = [
 fn no_statement_looks_through_a_table_that_grows() {
     let tables = Connection::open_in_memory().unwrap();
     schema::create_latest(&tables).unwrap();
+    tables.execute_batch(super::recovery::DIGEST_INDEX).unwrap();
     tables.execute_batch(crate::search_index::TABLES).unwrap();
     let variants: [(&str, &[&str]); 1] = [("operator", &[">", ">="])];
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");

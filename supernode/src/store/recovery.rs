@@ -3,6 +3,7 @@
 use common::ids::{DirectoryId, VersionId};
 use common::lifecycle::Session;
 use consensus::RebuildContext;
+use proto::backup::v1::StoredVersion;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
@@ -14,6 +15,7 @@ use super::{lost, moves, schema, version};
 
 /// Rows that one page examines.
 const PAGE_ROWS: u32 = 500;
+pub(super) const DIGEST_INDEX: &str = "CREATE INDEX IF NOT EXISTS versions_by_digest ON versions (digest)";
 
 pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqlite::Result<()> {
     let first = at.timeline.get();
@@ -41,6 +43,8 @@ pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
         )?;
         waiting.into_iter().try_for_each(|(_, version)| cluster::add_release(tables, known.number, version))?;
     }
+    // Only `adopt_copy` needs this index, so publications do not pay for it after the confirmation.
+    tables.execute_batch(DIGEST_INDEX)?;
     // The gap makes every member rebuild its search index.
     row::execute(tables, "DELETE FROM name_changes WHERE sequence BETWEEN 0 AND ?1", [sql(first)])?;
     row::execute(tables, "INSERT INTO name_changes (sequence, directory_id, name) VALUES (?1, 0, '')", [sql(first)])
@@ -48,6 +52,7 @@ pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
 
 pub(super) fn confirm(tables: &Connection) -> rusqlite::Result<()> {
     LOCATIONS_IN_DOUBT.set(tables, 0)?;
+    tables.execute_batch("DROP INDEX IF EXISTS versions_by_digest")?;
     scan::restart(tables)?;
     service::recovery::confirm(tables)
 }
@@ -86,6 +91,30 @@ pub(crate) fn is_referenced(tables: &Connection, cluster: ClusterNumber, id: Ver
     Ok(places(tables, version)?.contains(&(cluster, id))
         || row::one(tables, query, (sql(cluster), sql(id)))?
         || session::by_id(tables, id.upload())?.is_some_and(|upload| upload.state == Session::Open))
+}
+
+/// Adds `stored` as a location of a file with the same content, if there is one. The lost history may have copied the
+/// file to `cluster` and released the location that these tables know (P6).
+pub(super) fn adopt_copy(tables: &Connection, cluster: ClusterNumber, stored: &StoredVersion) -> rusqlite::Result<()> {
+    if !stored.published || stored.id > row::NUMBER_MAX || !service::recovery::is_unconfirmed(tables)? {
+        return Ok(());
+    }
+    let stored_as = VersionId::new(stored.id);
+    let same_content = "SELECT * FROM versions v WHERE digest = ?1 AND version_id < ?2 AND cluster NOT IN (0, ?3)
+                        AND NOT EXISTS (SELECT 1 FROM locations l WHERE l.version_id = v.version_id AND l.cluster = ?3)
+                        ORDER BY version_id DESC LIMIT 1";
+    let found: Option<version::Version> =
+        row::first(tables, same_content, (stored.digest.as_ref(), sql(stored_as), sql(cluster)))?;
+    let release = "SELECT sequence FROM outbox WHERE cluster = ?1 AND version_id = ?2 LIMIT 1";
+    if let Some(file) = found
+        && !is_referenced(tables, cluster, stored_as)?
+        && row::first::<u64>(tables, release, (sql(cluster), sql(stored_as)))?.is_none()
+    {
+        let mut locations = location::of(tables, file.id, file.cluster)?;
+        locations.push(location::Location { version: file.id, cluster, stored_as, damaged: false });
+        locations.into_iter().try_for_each(|one| location::set(tables, one))?;
+    }
+    Ok(())
 }
 
 /// One page of the ids under which `cluster` stores replicated files.

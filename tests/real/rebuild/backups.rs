@@ -164,3 +164,19 @@ fn the_schedule_keeps_the_latest_backups_and_reports_failures() {
         installation.run(["backup", "list", &directory(&installation)]).ok().out
     );
 }
+
+#[test]
+fn restored_supernodes_find_a_file_that_was_drained_after_the_backup() {
+    let mut installation = Installation::start_with(Shape { clusters: 2, ..SMALLEST }, &settings());
+    put(&installation, "moved", CHUNKED);
+    create(&installation);
+    let entry = installation.run(["stat", "--json", "/admin/moved"]).ok().json();
+    let drained = entry["clusters"][0].as_str().unwrap();
+    installation.run(["cluster", "drain", drained, "--wait"]).ok();
+    until("the original to be dropped", || installation.metric(&format!("{drained}-1"), "dbfs_disk_chunks") == 0.0);
+    destroy_and_restore(&mut installation, "supernode");
+    assert_eq!(report(&installation), json!({ "affected": [], "unreferenced_versions": 0, "unreferenced_bytes": 0 }));
+    confirm(&installation);
+    installation.run(["replication", "status", "--wait"]).ok();
+    assert_intact(&installation, "moved");
+}

@@ -64,12 +64,14 @@ pub(super) fn adopt_replicas(tables: &Connection, command: &log::AdoptReplicas) 
 
 /// The first `limit` sealed or published versions above `after`.
 pub(crate) fn versions_after(tables: &Connection, after: u64, limit: u32) -> rusqlite::Result<Vec<StoredVersion>> {
-    let query = "SELECT version, size, state FROM versions WHERE version > ?1 AND state <= 2 ORDER BY version LIMIT ?2";
-    let rows: Vec<(u64, u64, Version)> = row::all(tables, query, (sql(after), limit))?;
-    Ok(rows
-        .into_iter()
-        .map(|(id, size, state)| StoredVersion { id, size, published: state == Version::Published })
-        .collect())
+    let query = "SELECT * FROM versions WHERE version > ?1 AND state <= 2 ORDER BY version LIMIT ?2";
+    let describe = |row: version::VersionRow| StoredVersion {
+        id: row.version.get(),
+        size: row.size,
+        published: row.state == Version::Published,
+        digest: row.digest.bytes().to_vec().into(),
+    };
+    Ok(row::all(tables, query, (sql(after), limit))?.into_iter().map(describe).collect())
 }
 
 /// Those of `versions` that have no manifest, or a chunk without an intact replica.

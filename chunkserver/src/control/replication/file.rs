@@ -36,17 +36,21 @@ struct FileCopy {
     order: watch::Receiver<ClusterCopy>,
     upload_id: u64,
     chunk_bytes: u64,
+    /// The bucket's replication factor, or the source's if that is higher, because the copy may replace the source
+    /// (P1).
+    copies: u32,
     /// Guards the replicas of the first chunk until they are used.
     first_chunk: Mutex<Option<Located>>,
 }
 
 /// Runs until the copy is published or fails, or the sender of `order` is dropped.
 pub(super) async fn copy(links: Arc<Links>, mut order: watch::Receiver<ClusterCopy>) -> Result<(), RpcError> {
-    let upload_id = order.borrow().upload_id;
+    let ClusterCopy { upload_id, copies, .. } = *order.borrow();
     let mut file = FileCopy {
         links,
         order: order.clone(),
         upload_id,
+        copies,
         chunk_bytes: CHUNK_BYTES_MAX,
         first_chunk: Mutex::default(),
     };
@@ -83,6 +87,7 @@ impl FileCopy {
             match self.links.manifest(&source, &order, 0).await {
                 Ok(mut page) => {
                     self.chunk_bytes = page.chunk_bytes;
+                    self.copies = page.chunks.iter().map(|chunk| chunk.copies_wanted).fold(self.copies, u32::max);
                     *self.first_chunk.get_mut() = page.chunks.pop().map(|chunk| (source, chunk));
                     return Ok(());
                 }
@@ -173,7 +178,7 @@ impl FileCopy {
             upload_id: self.upload_id,
             cluster_id: self.links.cluster.cluster_id().bytes().to_vec().into(),
             chunk_bytes: self.chunk_bytes,
-            copies: self.order.borrow().copies,
+            copies: self.copies,
             ..ticket::v1::Upload::default()
         };
         Body { purpose: Some(Purpose::Upload(upload)), ..Body::default() }

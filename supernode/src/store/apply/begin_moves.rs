@@ -15,8 +15,9 @@ use super::{ApplyContext, ApplyError, cluster};
 use crate::core::refusal::Refusal;
 use crate::store::cluster::Cluster;
 use crate::store::moves::{self, Unfinished};
+use crate::store::replication::policy;
 use crate::store::session::{self, End};
-use crate::store::{bucket, content, counter};
+use crate::store::{bucket, content, counter, version};
 
 /// Maximum number of moves that one command begins.
 const MOVES_PER_COMMAND_MAX: usize = 64;
@@ -40,6 +41,12 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::BeginMoves) -> Result<l
     for earlier in unfinished {
         if excess == 0 || begun.len() == MOVES_PER_COMMAND_MAX {
             return Ok(log::Moves { moves: begun });
+        }
+        // The move would be refused again, and must not block the files of other buckets.
+        if let Some(file) = version::by_id(at.tables, earlier.version)?
+            && !policy::is_attainable(at.tables, policy::of(at.tables, file.bucket)?)?
+        {
+            continue;
         }
         excess = excess.saturating_sub(earlier.size_bytes);
         if end_if_late(at, earlier, Duration::from_millis(command.lease_millis))? {

@@ -26,7 +26,7 @@ use crate::store::access::{self, Permit};
 use crate::store::audit;
 use crate::store::cluster::{self, Cluster, ClusterNumber};
 use crate::store::counter;
-use crate::store::replication::{condition, policy};
+use crate::store::replication::policy;
 use crate::store::schema::FIFTH;
 use crate::store::session::{self, UploadSession, UploadTerms};
 use crate::store::user::User;
@@ -189,11 +189,8 @@ fn check_opening(
     check_publication(&Publication { path: path.as_str(), target: target.target(), condition, size_bytes, quota })?;
     check_more_entries(at, owner.entries, target.missing())?;
     let policy = policy::of(at.tables, bucket.id)?;
-    if policy.holds_uploads() {
-        let available = condition::all(at.tables)?.iter().filter(|cluster| cluster.accepts_copies()).count();
-        if available < policy.clusters as usize {
-            return Err(Refusal::not_enough_clusters(policy.clusters, "too few clusters accept files").into());
-        }
+    if !policy::is_attainable(at.tables, policy)? {
+        return Err(Refusal::not_enough_clusters(policy.clusters, "too few clusters accept files").into());
     }
     Ok(terms(&permit, quota, policy))
 }

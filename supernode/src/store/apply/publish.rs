@@ -29,8 +29,9 @@ use crate::store::bucket::Bucket;
 use crate::store::cluster::Cluster;
 use crate::store::counter;
 use crate::store::lost;
+use crate::store::recovery;
 use crate::store::replication::held::HeldUpload;
-use crate::store::schema::FIFTH;
+use crate::store::schema::{FIFTH, SIXTH};
 use crate::store::session::{self, End, UploadSession};
 use crate::store::trash::{self, Origin, TrashRetention};
 use crate::store::tree::{self, PathLookup};
@@ -105,6 +106,10 @@ fn publish_item(
         }
         Found::Lost => return Ok(session_lost(item.upload_id)),
         Found::Nothing if version::by_id(at.tables, id.version())?.is_some() => {
+            return Ok(published(item.upload_id));
+        }
+        // A restored cluster asks again about a copy or a move.
+        Found::Nothing if at.level >= SIXTH && recovery::is_referenced(at.tables, cluster.number, id.version())? => {
             return Ok(published(item.upload_id));
         }
         // The upload's row was deleted. A request carries no `Opening` for an upload that once had a row.

@@ -22,6 +22,10 @@ pub(super) fn apply(at: ApplyContext<'_>, command: log::Recovery) -> Result<log:
                 }
             }
         }
+        Some(Step::AdoptCopies(copies)) => {
+            let cluster = number()?;
+            copies.versions.iter().try_for_each(|stored| recovery::adopt_copy(at.tables, cluster, stored))?;
+        }
         Some(Step::CopyAgain(versions)) => recovery::copy_again(at.tables, number()?, &versions.ids)?,
         Some(Step::Confirm(_)) => recovery::confirm(at.tables)?,
         None => {}
@@ -34,6 +38,7 @@ pub(super) fn numbers(step: &Option<Step>) -> &[u64] {
     match step {
         Some(Step::ClusterTimeline(timeline)) => std::slice::from_ref(timeline),
         Some(Step::ReleaseUnreferenced(versions) | Step::CopyAgain(versions)) => &versions.ids,
-        Some(Step::RecordBackup(_) | Step::ForgetBackup(_) | Step::Confirm(_)) | None => &[],
+        // `adopt_copy` checks its ids.
+        Some(Step::AdoptCopies(_) | Step::RecordBackup(_) | Step::ForgetBackup(_) | Step::Confirm(_)) | None => &[],
     }
 }

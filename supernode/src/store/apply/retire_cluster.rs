@@ -8,7 +8,7 @@ use proto::names_log::v1 as log;
 use super::{ApplyContext, ApplyError, caller};
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
-use crate::store::replication::scan;
+use crate::store::replication::{held, scan};
 use crate::store::{cluster, session};
 
 /// Maximum number of rows that one command changes.
@@ -20,6 +20,12 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::RetireCluster) -> Resul
     let found = found.ok_or_else(|| Refusal::no_cluster(&command.name))?;
     cluster::retire(at.tables, found.number)?;
     scan::restart(at.tables)?;
+    // Only its own cluster could publish a held upload.
+    for id in held::all(at.tables)? {
+        if let Some(open) = session::by_id(at.tables, id)?.filter(|open| open.cluster == found.number) {
+            session::end(at.tables, &open, &session::End::Aborted { recorded: true }, at.now)?;
+        }
+    }
     Ok(log::Done {})
 }
 

@@ -25,6 +25,12 @@ pub(crate) fn find(tables: &Connection, upload: UploadId) -> rusqlite::Result<Op
     row::first(tables, "SELECT * FROM held_uploads WHERE version_id = ?1", [sql(upload)])
 }
 
+/// Up to 10,000 held uploads. Works at every feature level.
+pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<UploadId>> {
+    let query = "SELECT version_id FROM held_uploads WHERE version_id > 0 ORDER BY version_id LIMIT 10000";
+    if has_replication(tables)? { row::all(tables, query, []) } else { Ok(Vec::new()) }
+}
+
 /// Transfers the locations of a held upload to the published `version`. The ids differ if an inline file has moved.
 pub(crate) fn publish(tables: &Connection, upload: UploadId, version: VersionId) -> rusqlite::Result<()> {
     take(tables, upload)?.into_iter().try_for_each(|found| location::set(tables, Location { version, ..found }))

@@ -3,6 +3,7 @@ use common::ids::BucketId;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
+use super::condition;
 use crate::core::replication::ClusterPolicy;
 use crate::store::schema::has_replication;
 
@@ -13,6 +14,13 @@ pub(crate) fn of(tables: &Connection, bucket: BucketId) -> rusqlite::Result<Clus
     }
     let found = row::first(tables, "SELECT clusters, sync FROM bucket_policies WHERE bucket_id = ?1", [sql(bucket)])?;
     Ok(found.map(|(clusters, sync)| ClusterPolicy { clusters, sync }).unwrap_or_default())
+}
+
+/// Whether enough clusters accept files to publish an upload under `policy`.
+pub(crate) fn is_attainable(tables: &Connection, policy: ClusterPolicy) -> rusqlite::Result<bool> {
+    Ok(!policy.holds_uploads()
+        || condition::all(tables)?.iter().filter(|cluster| cluster.accepts_copies()).count()
+            >= policy.clusters as usize)
 }
 
 pub(crate) fn set(tables: &Connection, bucket: BucketId, policy: ClusterPolicy) -> rusqlite::Result<()> {

@@ -277,3 +277,43 @@ fn surplus_location_is_kept_until_a_rebuild_is_confirmed() {
     world.settle(2);
     assert_eq!(world.stored.len(), 1);
 }
+
+#[test]
+fn retirement_aborts_a_held_upload_and_releases_its_copy() {
+    let mut world = World::new(TestGroup::new(), 2);
+    world.set_policy(2, true);
+    let upload = world.upload(0, "/ada/file").unwrap();
+    world.publish(&upload);
+    world.settle(2);
+    assert_eq!(world.stored.len(), 1);
+    let retire = log::RetireCluster { caller: Some(world.group.caller("root")), name: "alpha".into() };
+    world.group.run(Command::RetireCluster(retire)).unwrap();
+    world.check();
+    assert!(world.stored.is_empty());
+}
+
+#[test]
+fn copy_stays_published_after_its_session_is_forgotten() {
+    let mut world = World::new(TestGroup::new(), 2);
+    world.set_policy(2, false);
+    let upload = world.upload(0, "/ada/file").unwrap();
+    world.publish(&upload);
+    let copy = world.copy(1).remove(0);
+    world.publish(&copy);
+    world.group.tables.execute_batch("DELETE FROM uploads").unwrap();
+    assert_eq!(world.publish(&copy), "ok");
+}
+
+#[test]
+fn move_of_a_sync_bucket_is_not_retried_while_a_cluster_is_silent() {
+    let mut world = World::new(TestGroup::new(), 2);
+    world.set_policy(2, true);
+    world.group.put_small("ada", "/ada/small", b"small");
+    for (reports, moves) in [(true, 1), (false, 0), (true, 1)] {
+        world.report(1, reports, Vec::new());
+        let begin = log::BeginMoves { cluster_id: ALPHA.to_vec().into(), ..Default::default() };
+        assert!(
+            matches!(world.group.run(Command::BeginMoves(begin)), Ok(Reply::Moves(begun)) if begun.moves.len() == moves)
+        );
+    }
+}
