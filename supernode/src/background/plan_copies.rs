@@ -67,7 +67,10 @@ async fn observe(
         // This leader is new, and the first report may still arrive.
         return Ok(log::ClusterCondition { reports: known.reports, weight: known.weight, ..silent });
     };
+    let since_change = context.clock.now().since(*context.copies.changed_at.lock());
     let weight = match report.refuses_because {
+        // A new cluster raises its level a few seconds after it starts. Uploads wait for that instead of failing.
+        _ if report.level < COPYING_LEVEL && since_change <= context.policy().silence_max => known.weight,
         _ if report.level < COPYING_LEVEL => 0,
         None => (report.strength * 100.0).ceil() as u32,
         Some(_) if report.refuses_briefly => known.weight,
