@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use common::digest::ChunkHasher;
+use common::units::ByteCount;
 use futures::StreamExt;
 use tokio::io::AsyncWriteExt;
 use tokio_util::task::AbortOnDropHandle;
@@ -27,9 +28,10 @@ pub(super) async fn write_all(
     fetcher: &Fetcher,
     selection: &Selection,
     mut output: Output,
+    window: Option<ByteCount>,
 ) -> Result<ChunkDigests, Error> {
     let cannot_write = |error| Error::local("write", "the output", error);
-    let window = fetcher.version.router.settings.limits.download_window_bytes_max.get();
+    let window = window.unwrap_or(fetcher.version.router.settings.limits.download_window_bytes_max).get();
     let piece_bytes = PIECE_BYTES.min(window.max(1));
     let at_once = usize::try_from(window / piece_bytes).unwrap_or(1).max(1);
     let is_whole = selection.extent == Extent::whole(fetcher.version.size);

@@ -161,14 +161,14 @@ impl Job {
 
     async fn deliver(&self, sink: Sink) -> Result<Delivered, Error> {
         match sink.0 {
-            Target::Writer(output) => self.in_order(output).await,
+            Target::Writer(output, window) => self.in_order(output, window).await,
             Target::Discard => self.by_chunk(None, false).await.map(|(delivered, _)| delivered),
             Target::File(path) => {
                 let clock = &self.version().router.settings.seams.clock;
                 match output_kind::find(path, clock).await? {
                     OutputKind::File(path) => self.to_file(path).await,
                     OutputKind::Direct { output, path, disk } => {
-                        let outcome = self.in_order(output).await?;
+                        let outcome = self.in_order(output, None).await?;
                         if let Some(disk) = disk {
                             let sync = move || {
                                 durable::sync(&disk, &path).map_err(|error| Error::local("write", &path, error))
@@ -182,7 +182,7 @@ impl Job {
         }
     }
 
-    async fn in_order(&self, mut output: Output) -> Result<Delivered, Error> {
+    async fn in_order(&self, mut output: Output, window: Option<ByteCount>) -> Result<Delivered, Error> {
         if self.skip_damaged {
             let message = "damaged chunks can be skipped only when the target is a regular file";
             return Err(Error::Invalid(message.to_owned()));
@@ -191,7 +191,7 @@ impl Job {
             in_order::write(&mut output, &bytes).await?;
             return Ok(delivered);
         }
-        let digests = in_order::write_all(&self.fetcher, &self.selection, output).await?;
+        let digests = in_order::write_all(&self.fetcher, &self.selection, output, window).await?;
         Ok(Delivered { digest_verified: self.verify(&digests)?, ..Delivered::default() })
     }
 

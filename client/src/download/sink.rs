@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::pin::Pin;
 
+use common::units::ByteCount;
 use tokio::io::AsyncWrite;
 
 pub(super) type Output = Pin<Box<dyn AsyncWrite + Send>>;
@@ -12,7 +13,8 @@ pub struct Sink(pub(super) Target);
 
 pub(super) enum Target {
     File(PathBuf),
-    Writer(Output),
+    /// With a window that replaces the client's default.
+    Writer(Output, Option<ByteCount>),
     Discard,
 }
 
@@ -27,7 +29,12 @@ impl Sink {
     /// A writer, which receives the bytes in order. Each block is verified before it is written. At the end the writer
     /// is flushed but not shut down.
     pub fn writer(output: impl AsyncWrite + Send + 'static) -> Self {
-        Self(Target::Writer(Box::pin(output)))
+        Self(Target::Writer(Box::pin(output), None))
+    }
+
+    /// Like [`Sink::writer`], but `window` replaces [`crate::Limits::download_window_bytes_max`].
+    pub fn writer_with_window(output: impl AsyncWrite + Send + 'static, window: ByteCount) -> Self {
+        Self(Target::Writer(Box::pin(output), Some(window)))
     }
 
     /// No target: the bytes are verified and dropped, for checks and benchmarks.
@@ -40,7 +47,7 @@ impl std::fmt::Debug for Sink {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match &self.0 {
             Target::File(path) => write!(f, "Sink({})", path.display()),
-            Target::Writer(_) => f.write_str("Sink(writer)"),
+            Target::Writer(..) => f.write_str("Sink(writer)"),
             Target::Discard => f.write_str("Sink(discard)"),
         }
     }

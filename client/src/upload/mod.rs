@@ -10,6 +10,7 @@
 //! never be published.
 
 mod checkpoint;
+mod chunked;
 mod condition;
 mod details;
 mod failed_upload;
@@ -37,6 +38,7 @@ use proto::bulk::receipt::Receipt;
 use proto::error::ErrorCode;
 
 pub use checkpoint::{Checkpoint, ResumeState};
+pub use chunked::{ChunkBuffer, ChunkWriter, ChunkedOptions, ChunkedUpload, StoredChunk};
 pub use condition::Condition;
 pub use details::UploadDetails;
 pub(crate) use failed_upload::{abort, forget};

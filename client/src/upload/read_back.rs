@@ -81,7 +81,7 @@ async fn announce_chunks(
 }
 
 /// Reads the whole chunk into memory.
-async fn read(
+pub(super) async fn read(
     session: &OpenedUpload,
     reader: &CopyReader,
     stored: &Stored,

@@ -126,7 +126,7 @@ impl Sending {
     }
 
     /// Sends one chunk, with retries, until it is stored.
-    async fn send(&self, job: &ChunkJob) -> Result<Stored, Error> {
+    pub(super) async fn send(&self, job: &ChunkJob) -> Result<Stored, Error> {
         let settings = &self.session.router.settings;
         let mut backoff = CHUNK_RETRY.start();
         let mut busy_backoff = BusyBackoff::new();

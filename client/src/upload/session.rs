@@ -83,6 +83,8 @@ pub(super) struct Expected {
     pub(super) size: Option<u64>,
     /// The client can and will send the whole content again if the supernodes lose the session.
     pub(super) repeatable: bool,
+    /// The largest chunk size that the client can buffer.
+    pub(super) chunk_bytes_max: Option<u64>,
 }
 
 /// Opens the upload, or finds the one that was opened earlier with the same key.
@@ -101,6 +103,7 @@ pub(super) async fn open(
         condition: Some(options.condition.into()),
         metadata: options.metadata.clone().into_iter().collect(),
         repeatable: expected.repeatable,
+        chunk_bytes_max: expected.chunk_bytes_max,
     };
     let wire = send_open(router, &request).await?;
     let outcome = UploadOutcome::of(wire.status.clone().unwrap_or_default())?;

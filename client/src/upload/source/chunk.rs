@@ -50,7 +50,7 @@ pub(crate) struct BufferedChunk {
     state: watch::Receiver<Held>,
     /// The error that stopped the stream's reader within this chunk.
     failure: Failure,
-    _permit: OwnedSemaphorePermit,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 /// The frames of a stream's chunk that have been read so far.
@@ -66,7 +66,12 @@ pub(crate) type Failure = Arc<Mutex<Option<Error>>>;
 
 impl BufferedChunk {
     pub(crate) fn new(state: watch::Receiver<Held>, failure: Failure, permit: OwnedSemaphorePermit) -> Self {
-        Self { state, failure, _permit: permit }
+        Self { state, failure, _permit: Some(permit) }
+    }
+
+    /// A chunk that has been read completely, and whose memory the caller limits.
+    pub(crate) fn complete(frames: Vec<Bytes>, end: ChunkEnd) -> Self {
+        Self { state: watch::channel(Held { frames, end: Some(end) }).1, failure: Failure::default(), _permit: None }
     }
 }
 

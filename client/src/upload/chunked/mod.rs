@@ -1,0 +1,250 @@
+//! An upload whose caller supplies one chunk at a time, and so controls its memory.
+//!
+//! A resumable upload saves the receipts of its chunks at the supernodes. Another process can then continue it without
+//! the earlier bytes. An incomplete last chunk is stored too, and is later read back, extended and stored again.
+//!
+//! Invariant: the final chunk is never saved as progress. A continued upload has its full size as its offset only if
+//! it is published.
+
+mod saved;
+mod writer;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use common::error::Kind;
+use common::ids::UploadId;
+use common::path::RemotePath;
+use futures::future::BoxFuture;
+use proto::error::{ErrorCode, RpcError};
+
+pub use saved::ChunkedOptions;
+pub use writer::{ChunkBuffer, ChunkWriter, StoredChunk};
+
+use super::failed_upload::{self, FailedUpload};
+use super::plan_cache::PlanCache;
+use super::seal::{self, Sealed};
+use super::send::{Sending, StoredChunks};
+use super::session::{OpenedUpload, UploadOutcome};
+use super::{Checkpoint, UploadReceipt, plans, resend};
+use crate::client::Client;
+use crate::error::Error;
+use crate::progress::Progress;
+use saved::Header;
+
+/// The supernodes' limit on the saved chunks of one upload.
+const RESUMABLE_CHUNKS_MAX: u32 = 16_384;
+const PLANS_AHEAD_MAX: usize = 4;
+const OUTCOME_WAIT: Duration = Duration::from_secs(5);
+
+/// An upload that receives its content in order. If it is neither finished nor aborted, it expires.
+pub struct ChunkedUpload {
+    client: Client,
+    session: Arc<OpenedUpload>,
+    header: Header,
+    offset: u64,
+    chunks: StoredChunks,
+}
+
+impl Client {
+    /// Opens an upload.
+    ///
+    /// # Errors
+    /// The supernodes refuse the upload, or the file needs too many chunks.
+    pub fn open_chunked_upload<'a>(
+        &'a self,
+        path: &'a RemotePath,
+        options: ChunkedOptions,
+    ) -> BoxFuture<'a, Result<ChunkedUpload, Error>> {
+        Box::pin(async move {
+            let header = Header { key: self.upload_key().await?, path: path.to_string(), options };
+            let (session, _) = header.open(&self.0).await?;
+            let upload =
+                ChunkedUpload { client: self.clone(), session, header, offset: 0, chunks: StoredChunks::default() };
+            if let Err(error) = upload.begin().await {
+                self.abort_upload(upload.id()).await.ok();
+                return Err(error);
+            }
+            Ok(upload)
+        })
+    }
+
+    /// Continues a resumable upload, which the same user opened with the same access key, if any.
+    ///
+    /// # Errors
+    /// `NotFound` for an unknown upload. `NotResumable` if it has expired, or was aborted or refused.
+    pub fn continue_chunked_upload(&self, id: UploadId) -> BoxFuture<'_, Result<ChunkedUpload, Error>> {
+        Box::pin(async move {
+            let saved = self.load_upload_progress(id, u32::MAX).await?;
+            let header = Header::decode(&saved.header)?;
+            let (session, outcome) = header.open(&self.0).await?;
+            if session.upload != id {
+                // Each access key has its own idempotency keys, so the call opened another upload.
+                self.abort_upload(session.upload).await.ok();
+                return Err(refusal(
+                    Kind::NotFound,
+                    ErrorCode::UploadNotFound,
+                    "the upload belongs to other credentials",
+                ));
+            }
+            let mut upload =
+                ChunkedUpload { client: self.clone(), session, header, offset: 0, chunks: StoredChunks::default() };
+            if is_published(&upload.session, outcome).await? {
+                upload.offset = upload.size_max();
+            } else {
+                upload.offset = upload.load_chunks(upload.index_at(saved.offset)).await?;
+            }
+            Ok(upload)
+        })
+    }
+}
+
+impl ChunkedUpload {
+    /// The id under which a resumable upload can be continued.
+    pub fn id(&self) -> UploadId {
+        self.session.upload
+    }
+
+    /// The number of bytes that have been added.
+    pub fn offset(&self) -> u64 {
+        self.offset
+    }
+
+    /// The announced size or, without one, the largest possible size.
+    pub fn size_max(&self) -> u64 {
+        self.header.options.size.unwrap_or(self.capacity())
+    }
+
+    /// See [`ChunkedOptions::label`].
+    pub fn label(&self) -> &str {
+        &self.header.options.label
+    }
+
+    /// Returns a writer for the next `length` bytes, or for an unknown number.
+    pub fn writer(&self, length: Option<u64>) -> ChunkWriter {
+        let (first, end) = (self.index_at(self.offset), length.map(|length| self.offset.saturating_add(length)));
+        let sending = self.sending(end.or(self.header.options.size), (0..first).collect());
+        ChunkWriter { sending, index: first, incomplete: self.chunks.stored.get(&first).cloned() }
+    }
+
+    /// Adds a chunk. Chunks must be added in the order in which the writer returned them.
+    ///
+    /// # Errors
+    /// `E_UPLOAD_OFFSET` if another process has continued the upload meanwhile.
+    pub fn add(&mut self, StoredChunk(chunk): StoredChunk) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let index = chunk.receipt.statement.index;
+            let end = u64::from(index) * self.session.chunk_bytes + chunk.end.length;
+            if index != self.index_at(self.offset) || !(self.offset..=self.size_max()).contains(&end) {
+                return Err(Error::Invalid(format!("chunk {index} does not continue the upload")));
+            }
+            if self.header.options.resumable && end < self.size_max() {
+                let parts = vec![(index, saved::encode_chunk(&chunk))];
+                self.client.save_upload_progress(self.id(), self.offset, end, Bytes::new(), parts).await?;
+            }
+            self.chunks.stored.insert(index, chunk);
+            self.offset = end;
+            Ok(())
+        })
+    }
+
+    /// Publishes the file.
+    ///
+    /// # Errors
+    /// As [`Client::upload`]. A resumable upload is not aborted: continue it to learn its state.
+    pub fn finish(mut self) -> BoxFuture<'static, Result<UploadReceipt, Error>> {
+        Box::pin(async move {
+            let ChunkedOptions { resumable, size, .. } = self.header.options;
+            if resumable {
+                self.load_chunks(0).await?;
+            }
+            let content = self.chunks.content().filter(|content| content.size == size.unwrap_or(self.offset));
+            let content = content.ok_or_else(|| {
+                refusal(Kind::Conflict, ErrorCode::UploadOffset, "the upload is incomplete or has ended")
+            })?;
+            let (sending, session) = (self.sending(Some(content.size), (0..content.chunks).collect()), &self.session);
+            match resend::seal_until_done(&sending, &mut self.chunks, content, None).await {
+                Ok(publication) => {
+                    if resumable {
+                        // Another process may have sealed other content first.
+                        failed_upload::check_published(session, content).await?;
+                    }
+                    Ok(session.receipt(content, &self.chunks, publication))
+                }
+                Err(error) if resumable => Err(error),
+                Err(error) => {
+                    let (key, options) = (self.header.key, &self.header.upload_options());
+                    FailedUpload { session, key, options, source: None, sealed: Some(content) }
+                        .abort_or_recover(error)
+                        .await
+                }
+            }
+        })
+    }
+
+    async fn begin(&self) -> Result<(), Error> {
+        if self.size_max() > self.capacity() {
+            let message = format!("this kind of upload is limited to {} bytes", self.capacity());
+            return Err(refusal(Kind::Invalid, ErrorCode::TooLarge, &message));
+        }
+        plans::register(&self.session).await?;
+        if self.header.options.resumable {
+            self.client.save_upload_progress(self.id(), 0, 0, self.header.encode(), Vec::new()).await?;
+        }
+        Ok(())
+    }
+
+    /// Loads the saved chunks from index `first`, except those that are in memory. Returns the saved offset.
+    async fn load_chunks(&mut self, first: u32) -> Result<u64, Error> {
+        let progress = self.client.load_upload_progress(self.id(), first).await?;
+        for (index, part) in progress.parts {
+            self.chunks.stored.entry(index).or_insert(saved::decode_chunk(&part)?);
+        }
+        Ok(progress.offset)
+    }
+
+    fn capacity(&self) -> u64 {
+        let chunks = if self.header.options.resumable { RESUMABLE_CHUNKS_MAX } else { proto::CHUNKS_PER_VERSION_MAX };
+        u64::from(chunks) * self.session.chunk_bytes
+    }
+
+    fn index_at(&self, offset: u64) -> u32 {
+        (offset / self.session.chunk_bytes).min(proto::CHUNKS_PER_VERSION_MAX.into()) as u32
+    }
+
+    fn sending(&self, size: Option<u64>, stored: BTreeSet<u32>) -> Sending {
+        let plans =
+            plans::start(&self.session, PlanCache::new(self.session.chunk_bytes, size, PLANS_AHEAD_MAX, stored));
+        let session = Arc::clone(&self.session);
+        Sending { session, plans, progress: Progress::new(), checkpoint: Checkpoint::new(), known: Arc::default() }
+    }
+}
+
+/// Returns false if the upload is open, and then keeps it from expiring.
+async fn is_published(session: &Arc<OpenedUpload>, outcome: UploadOutcome) -> Result<bool, Error> {
+    let reason = match outcome {
+        UploadOutcome::Published(_) => return Ok(true),
+        UploadOutcome::Refused { message, .. } => message,
+        UploadOutcome::Aborted => "it was cancelled or has expired".to_owned(),
+        UploadOutcome::Open => match plans::register(session).await {
+            Err(error) if error.error_code() == ErrorCode::UploadEnded => {
+                match seal::ask_outcome(session, OUTCOME_WAIT).await? {
+                    Some(Sealed::Published(_)) => return Ok(true),
+                    Some(Sealed::Refused { message, .. }) => message,
+                    Some(Sealed::Abandoned | Sealed::Need(_)) => "it has expired".to_owned(),
+                    None => {
+                        return Err(refusal(Kind::Retry, ErrorCode::OutcomePending, "the upload is being published"));
+                    }
+                }
+            }
+            registered => return registered.map(|()| false),
+        },
+    };
+    Err(Error::NotResumable(reason))
+}
+
+fn refusal(kind: Kind, code: ErrorCode, message: &str) -> Error {
+    Error::Call { call: "upload", source: Box::new(RpcError::new(kind, code, message)) }
+}

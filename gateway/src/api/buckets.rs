@@ -1,0 +1,168 @@
+//! Creates, lists, changes and deletes buckets.
+//!
+//! Invariant: a change with an invalid field changes nothing, although it takes up to three commits.
+
+use axum::http::StatusCode;
+use client::access::{self, BucketDetails};
+use client::replication::{ClusterAck, PolicyChange};
+use common::units::ByteCount;
+use proto::COPIES_MAX;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::input::{nullable, parse_user};
+use super::page::Page;
+use crate::auth::Caller;
+use crate::extract::{Json, Path};
+use crate::problem::Problem;
+
+/// A top-level directory with an owner. A limit of null means unlimited.
+#[derive(Serialize, ToSchema)]
+pub(super) struct Bucket {
+    name: String,
+    owner: String,
+    /// The replication factor for new uploads.
+    copies: u32,
+    /// The number of clusters that store each file.
+    clusters: u32,
+    /// `sync` or `async`.
+    #[schema(value_type = String)]
+    cluster_ack: ClusterAck,
+    /// The owner's quota.
+    quota_bytes: Option<u64>,
+    /// The bytes in all buckets of the owner.
+    used_bytes: u64,
+    bucket_quota_bytes: Option<u64>,
+    /// The bytes in this bucket, including its trash.
+    bucket_used_bytes: u64,
+    /// Whether the caller uses the bucket through a grant or an access key. If so, quotas are null and usage is 0.
+    usage_hidden: bool,
+    /// Whether downloads are recorded in the audit log.
+    audit_reads: bool,
+    max_file_bytes: Option<u64>,
+    /// An empty list allows every name.
+    allowed_extensions: Vec<String>,
+}
+
+impl From<BucketDetails> for Bucket {
+    fn from(details: BucketDetails) -> Self {
+        Self {
+            name: details.bucket.name,
+            owner: details.bucket.owner,
+            copies: details.bucket.copies,
+            clusters: details.cluster_policy.clusters,
+            cluster_ack: details.cluster_policy.cluster_ack,
+            quota_bytes: details.bucket.quota.map(ByteCount::get),
+            used_bytes: details.bucket.used.get(),
+            bucket_quota_bytes: details.quota.map(ByteCount::get),
+            bucket_used_bytes: details.used.get(),
+            usage_hidden: details.usage_hidden,
+            audit_reads: details.audit_reads,
+            max_file_bytes: details.max_file_bytes,
+            allowed_extensions: details.allowed_extensions,
+        }
+    }
+}
+
+/// Lists the buckets in which the caller has a right.
+#[utoipa::path(get, path = "/api/v1/buckets", tag = "buckets",
+    responses((status = OK, description = "The buckets", body = Page<Bucket>)))]
+pub(super) async fn list_buckets(caller: Caller) -> Result<Json<Page<Bucket>>, Problem> {
+    Ok(Json(Page::new(caller.list_bucket_details().await?, None)))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewBucket {
+    #[schema(example = "photos")]
+    name: String,
+    /// Another owner than the caller (admin).
+    owner: Option<String>,
+    /// The owner's quota applies too.
+    bucket_quota_bytes: Option<u64>,
+}
+
+/// Creates a bucket.
+#[utoipa::path(post, path = "/api/v1/buckets", tag = "buckets", request_body = NewBucket,
+    responses((status = CREATED, description = "The new bucket", body = Bucket)))]
+pub(super) async fn create_bucket(
+    caller: Caller,
+    Json(new): Json<NewBucket>,
+) -> Result<(StatusCode, Json<Bucket>), Problem> {
+    let (owner, quota) = (parse_user(new.owner.as_deref())?, new.bucket_quota_bytes.map(ByteCount::new));
+    Ok((StatusCode::CREATED, Json(caller.create_bucket(&new.name, owner, quota).await?.into())))
+}
+
+/// Absent fields stay unchanged. Null removes a limit.
+#[derive(Default, PartialEq, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct BucketChange {
+    owner: Option<String>,
+    #[schema(minimum = 1)]
+    copies: Option<u32>,
+    #[schema(minimum = 1)]
+    clusters: Option<u32>,
+    #[schema(value_type = Option<String>, pattern = "^a?sync$")]
+    cluster_ack: Option<ClusterAck>,
+    #[serde(default, deserialize_with = "nullable")]
+    #[schema(value_type = Option<u64>)]
+    bucket_quota_bytes: Option<Option<u64>>,
+    #[schema(example = true)]
+    audit_reads: Option<bool>,
+    #[serde(default, deserialize_with = "nullable")]
+    #[schema(value_type = Option<u64>)]
+    max_file_bytes: Option<Option<u64>>,
+    /// For example `pdf` or `tar.gz`. An empty list allows every name.
+    allowed_extensions: Option<Vec<String>>,
+}
+
+/// Changes a bucket (admin).
+#[utoipa::path(patch, path = "/api/v1/buckets/{name}", tag = "buckets", request_body = BucketChange,
+    params(("name" = String, Path, example = "team")),
+    responses((status = OK, description = "The changed bucket", body = Bucket)))]
+pub(super) async fn change_bucket(
+    caller: Caller,
+    Path(name): Path<String>,
+    Json(request): Json<BucketChange>,
+) -> Result<Json<Bucket>, Problem> {
+    if request == BucketChange::default() {
+        return Err(Problem::invalid("the request has no field to change"));
+    }
+    if request.copies.is_some_and(|copies| !(1..=COPIES_MAX).contains(&copies)) {
+        return Err(Problem::invalid(format!("copies must be between 1 and {COPIES_MAX}")));
+    }
+    let mut policy = PolicyChange::default();
+    (policy.clusters, policy.cluster_ack) = (request.clusters, request.cluster_ack);
+    let mut change = access::BucketChange::default();
+    change.owner = parse_user(request.owner.as_deref())?.map(str::to_owned);
+    change.quota = request.bucket_quota_bytes.map(|quota| quota.map(ByteCount::new));
+    change.audit_reads = request.audit_reads;
+    change.max_file_bytes = request.max_file_bytes;
+    change.allowed_extensions = request.allowed_extensions;
+
+    let sets_policy = policy != PolicyChange::default();
+    if sets_policy {
+        // A dry run, so that only the first commit can be refused.
+        caller.set_cluster_policy(&name, policy, true).await?;
+    }
+    if change != access::BucketChange::default() {
+        caller.update_bucket(&name, change).await?;
+    }
+    if let Some(copies) = request.copies {
+        caller.set_bucket_copies(&name, copies).await?;
+    }
+    if sets_policy {
+        caller.set_cluster_policy(&name, policy, false).await?;
+    }
+    let changed = caller.list_bucket_details().await?.into_iter().find(|details| details.bucket.name == name);
+    Ok(Json(changed.ok_or_else(|| Problem::not_found(format!("the bucket {name} was deleted")))?.into()))
+}
+
+/// Deletes a bucket and its grants. The bucket and its trash must be empty.
+#[utoipa::path(delete, path = "/api/v1/buckets/{name}", tag = "buckets",
+    params(("name" = String, Path, example = "photos")),
+    responses((status = NO_CONTENT, description = "The bucket is deleted")))]
+pub(super) async fn delete_bucket(caller: Caller, Path(name): Path<String>) -> Result<StatusCode, Problem> {
+    caller.delete_bucket(&name).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,99 @@
+//! Access keys.
+
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use client::access::{self, Rights};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::input::{UserQuery, parse_path_or_root, parse_user};
+use super::millis;
+use super::page::Page;
+use super::rights::Right;
+use crate::auth::Caller;
+use crate::extract::{Json, Path, Query};
+use crate::problem::Problem;
+
+#[derive(Serialize, ToSchema)]
+pub(super) struct AccessKey {
+    access_key_id: String,
+    user: String,
+    /// The key works only at and below this path.
+    path: String,
+    /// These rights apply only where the user has them too.
+    rights: Vec<Right>,
+    created_millis: u64,
+    /// 0 if the key has expired, and null if it never expires.
+    expires_in_millis: Option<u64>,
+}
+
+impl From<access::AccessKey> for AccessKey {
+    fn from(key: access::AccessKey) -> Self {
+        Self {
+            access_key_id: key.id,
+            user: key.user,
+            path: key.path.to_string(),
+            rights: Right::split(key.rights),
+            created_millis: key.created.as_millis(),
+            expires_in_millis: key.expires_in.map(millis),
+        }
+    }
+}
+
+/// Lists the access keys of one user, including expired keys.
+#[utoipa::path(get, path = "/api/v1/keys", tag = "keys", params(UserQuery),
+    responses((status = OK, description = "The keys", body = Page<AccessKey>)))]
+pub(super) async fn list_keys(
+    caller: Caller,
+    Query(query): Query<UserQuery>,
+) -> Result<Json<Page<AccessKey>>, Problem> {
+    Ok(Json(Page::new(caller.list_keys(parse_user(query.user.as_deref())?).await?, None)))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewKey {
+    /// Default: `/`.
+    #[schema(example = "/team/docs")]
+    path: Option<String>,
+    /// Default: all except `manage`.
+    rights: Option<Vec<Right>>,
+    /// Another user than the caller (admin).
+    user: Option<String>,
+    /// By default, the key never expires.
+    expires_in_millis: Option<u64>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub(super) struct CreatedKey {
+    #[serde(flatten)]
+    key: AccessKey,
+    /// No other response contains the secret.
+    secret_access_key: String,
+}
+
+/// Creates an access key. An access key cannot create one.
+#[utoipa::path(post, path = "/api/v1/keys", tag = "keys", request_body = NewKey,
+    responses((status = CREATED, description = "The new key and its secret", body = CreatedKey)))]
+pub(super) async fn create_key(
+    caller: Caller,
+    Json(new): Json<NewKey>,
+) -> Result<(StatusCode, Json<CreatedKey>), Problem> {
+    let rights = new.rights.as_deref().map_or(Rights::ALL.without(Rights::MANAGE), Right::join);
+    let mut key = access::NewKey::new(parse_path_or_root(new.path.as_deref())?, rights);
+    key.user = parse_user(new.user.as_deref())?.map(str::to_owned);
+    key.lifetime = new.expires_in_millis.map(Duration::from_millis);
+    let created = caller.create_key(key).await?;
+    let secret_access_key = created.credentials.secret().to_owned();
+    Ok((StatusCode::CREATED, Json(CreatedKey { key: created.key.into(), secret_access_key })))
+}
+
+/// Revokes an access key and stops its transfers.
+#[utoipa::path(delete, path = "/api/v1/keys/{id}", tag = "keys",
+    params(("id" = String, Path, example = "DBFS0123456789ABCDEF")),
+    responses((status = NO_CONTENT, description = "The key is revoked")))]
+pub(super) async fn revoke_key(caller: Caller, Path(id): Path<String>) -> Result<StatusCode, Problem> {
+    caller.revoke_key(&id).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,67 @@
+//! The JSON routes of the REST API, one file per resource.
+//!
+//! Invariant: a handler decides no permission. It calls the supernodes as the caller, who therefore has the same rights
+//! as with the CLI. The documents are types of this module, so that a change in `client` cannot change the API. Their
+//! doc comments appear in `/openapi.json`.
+
+mod input;
+mod page;
+mod rights;
+
+mod audit;
+mod buckets;
+mod entries;
+mod grants;
+mod groups;
+mod keys;
+mod placement;
+mod shares;
+mod status;
+mod trash;
+mod users;
+
+use std::time::Duration;
+
+use serde::Serialize;
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::state::Gateway;
+
+pub(crate) fn routes() -> OpenApiRouter<Gateway> {
+    OpenApiRouter::new()
+        .routes(routes!(entries::list_directory))
+        .routes(routes!(entries::search_files))
+        .routes(routes!(entries::stat_entry))
+        .routes(routes!(entries::move_entry))
+        .routes(routes!(entries::create_directory))
+        .routes(routes!(placement::get_placement))
+        .routes(routes!(trash::list_trash, trash::empty_trash))
+        .routes(routes!(trash::restore_item))
+        .routes(routes!(buckets::list_buckets, buckets::create_bucket))
+        .routes(routes!(buckets::change_bucket, buckets::delete_bucket))
+        .routes(routes!(users::list_users, users::create_user))
+        .routes(routes!(users::change_user, users::delete_user))
+        .routes(routes!(users::revoke_logins))
+        .routes(routes!(groups::list_groups, groups::create_group))
+        .routes(routes!(groups::change_members, groups::delete_group))
+        .routes(routes!(grants::list_grants, grants::change_grant))
+        .routes(routes!(grants::explain_rights))
+        .routes(routes!(keys::list_keys, keys::create_key))
+        .routes(routes!(keys::revoke_key))
+        .routes(routes!(shares::list_shares, shares::create_share))
+        .routes(routes!(shares::revoke_share))
+        .routes(routes!(audit::read_audit))
+        .routes(routes!(status::get_status))
+}
+
+#[derive(Serialize, ToSchema)]
+struct Changed {
+    /// False if there was nothing to change.
+    changed: bool,
+}
+
+fn millis(span: Duration) -> u64 {
+    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,100 @@
+//! Lists, restores and permanently deletes the items in the trash.
+
+use client::names::TrashEntry;
+use common::ids::VersionId;
+use common::units::ByteCount;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::entries::Entry;
+use super::input::{PathQuery, SubtreeQuery, parse_path, parse_path_or_root};
+use super::millis;
+use super::page::Page;
+use crate::auth::Caller;
+use crate::extract::{Json, Query};
+use crate::problem::Problem;
+
+/// A deleted or replaced file, or a deleted directory with its content.
+#[derive(Serialize, ToSchema)]
+pub(super) struct TrashItem {
+    id: u64,
+    /// `file` or `directory`.
+    kind: &'static str,
+    /// The original path.
+    path: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    size: Option<u64>,
+    trashed_ago_millis: u64,
+    /// The time until permanent deletion.
+    due_in_millis: u64,
+    /// The path of the deleted directory that contains this entry. `id` then identifies that directory.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    inside: Option<String>,
+}
+
+impl From<TrashEntry> for TrashItem {
+    fn from(TrashEntry { item, inside, .. }: TrashEntry) -> Self {
+        Self {
+            id: item.id,
+            kind: item.kind,
+            path: item.path.to_string(),
+            version: item.version.map(VersionId::get),
+            size: item.size.map(ByteCount::get),
+            trashed_ago_millis: millis(item.trashed_ago),
+            due_in_millis: millis(item.due_in),
+            inside,
+        }
+    }
+}
+
+/// Lists the trash, newest first.
+#[utoipa::path(get, path = "/api/v1/trash", tag = "trash", params(SubtreeQuery),
+    responses((status = OK, description = "One page of items", body = Page<TrashItem>)))]
+pub(super) async fn list_trash(
+    caller: Caller,
+    Query(query): Query<SubtreeQuery>,
+) -> Result<Json<Page<TrashItem>>, Problem> {
+    let pages = caller.trash_entries(&parse_path_or_root(query.path.as_deref())?);
+    Page::fetch(pages, query.page_token).await.map(Json)
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Restore {
+    /// The id of the item in the trash.
+    #[schema(example = 1)]
+    id: u64,
+    /// Restores only the entry with this original path from inside the deleted directory.
+    part: Option<String>,
+    /// The full new path in the same bucket, without a trailing slash. Default: the original path.
+    to: Option<String>,
+}
+
+/// Restores an item. It never replaces a file.
+#[utoipa::path(post, path = "/api/v1/trash/restore", tag = "trash", request_body = Restore,
+    responses((status = OK, description = "The restored entry", body = Entry)))]
+pub(super) async fn restore_item(caller: Caller, Json(request): Json<Restore>) -> Result<Json<Entry>, Problem> {
+    let to = request.to.as_deref().map(str::parse).transpose()?;
+    let entry = match request.part {
+        Some(part) => caller.restore_part(request.id, &parse_path(&part)?, to.as_ref()).await?,
+        None => caller.restore(request.id, to.as_ref()).await?,
+    };
+    Ok(Json(entry.into()))
+}
+
+#[derive(Serialize, ToSchema)]
+pub(super) struct Emptied {
+    path: String,
+    /// The number of deleted items.
+    items: u64,
+}
+
+/// Permanently deletes the items at or below a path.
+#[utoipa::path(delete, path = "/api/v1/trash", tag = "trash", params(PathQuery),
+    responses((status = OK, description = "The items are deleted", body = Emptied)))]
+pub(super) async fn empty_trash(caller: Caller, Query(query): Query<PathQuery>) -> Result<Json<Emptied>, Problem> {
+    let path = parse_path(&query.path)?;
+    Ok(Json(Emptied { items: caller.empty_trash(&path).await?, path: path.to_string() }))
+}

@@ -1,0 +1,158 @@
+//! Creates, lists, changes and removes users. Requests that contain a password do not implement `Debug`.
+
+use axum::http::StatusCode;
+use client::names;
+use common::units::ByteCount;
+use proto::account::check_password;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::input::{nullable, parse_user};
+use super::page::Page;
+use crate::auth::Caller;
+use crate::extract::{Json, Path};
+use crate::problem::Problem;
+
+#[derive(Serialize, ToSchema)]
+pub(super) struct User {
+    id: u64,
+    name: String,
+    role: UserRole,
+    /// Whether the user may log in.
+    enabled: bool,
+    /// Null if unlimited.
+    quota_bytes: Option<u64>,
+    used_bytes: u64,
+    /// The number of files and directories, including the trash. Each KiB of metadata counts as one more.
+    entries: u64,
+    created_millis: u64,
+}
+
+#[derive(Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum UserRole {
+    User,
+    Admin,
+}
+
+impl From<names::User> for User {
+    fn from(user: names::User) -> Self {
+        Self {
+            id: user.id.get(),
+            name: user.name,
+            role: match user.role {
+                names::Role::User => UserRole::User,
+                names::Role::Admin => UserRole::Admin,
+            },
+            enabled: user.enabled,
+            quota_bytes: user.quota.map(ByteCount::get),
+            used_bytes: user.used.get(),
+            entries: user.entries,
+            created_millis: user.created.as_millis(),
+        }
+    }
+}
+
+impl From<UserRole> for names::Role {
+    fn from(role: UserRole) -> Self {
+        match role {
+            UserRole::User => Self::User,
+            UserRole::Admin => Self::Admin,
+        }
+    }
+}
+
+/// Lists all users (admin), or the caller.
+#[utoipa::path(get, path = "/api/v1/users", tag = "users",
+    responses((status = OK, description = "The users", body = Page<User>)))]
+pub(super) async fn list_users(caller: Caller) -> Result<Json<Page<User>>, Problem> {
+    Ok(Json(Page::new(caller.list_users().await?, None)))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewUser {
+    #[schema(example = "bob")]
+    name: String,
+    #[schema(format = Password, min_length = 8)]
+    password: String,
+    /// Default: `user`.
+    role: Option<UserRole>,
+    /// Default: unlimited.
+    quota_bytes: Option<u64>,
+}
+
+/// Creates a user and the bucket of the same name (admin).
+#[utoipa::path(post, path = "/api/v1/users", tag = "users", request_body = NewUser,
+    responses((status = CREATED, description = "The new user", body = User)))]
+pub(super) async fn create_user(caller: Caller, Json(new): Json<NewUser>) -> Result<(StatusCode, Json<User>), Problem> {
+    let user = names::NewUser {
+        name: new.name,
+        password: new.password,
+        role: new.role.unwrap_or(UserRole::User).into(),
+        quota: new.quota_bytes.map(ByteCount::new),
+    };
+    Ok((StatusCode::CREATED, Json(caller.create_user(user).await?.into())))
+}
+
+/// Absent fields stay unchanged.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct UserChange {
+    /// Null removes the quota.
+    #[serde(default, deserialize_with = "nullable")]
+    #[schema(value_type = Option<u64>, example = 1_000_000_000)]
+    quota_bytes: Option<Option<u64>>,
+    role: Option<UserRole>,
+    enabled: Option<bool>,
+    /// A new password revokes all logins of the user.
+    #[schema(format = Password, min_length = 8)]
+    password: Option<String>,
+}
+
+/// Changes a user (admin), or the caller's password.
+///
+/// The fields are applied in the order `quota_bytes`, `role`, `enabled`, `password`, until one is refused.
+#[utoipa::path(patch, path = "/api/v1/users/{name}", tag = "users", request_body = UserChange,
+    params(("name" = String, Path, example = "alice")),
+    responses((status = OK, description = "The changed user", body = User)))]
+pub(super) async fn change_user(
+    caller: Caller,
+    Path(name): Path<String>,
+    Json(change): Json<UserChange>,
+) -> Result<Json<User>, Problem> {
+    change.password.as_deref().map(check_password).transpose().map_err(Problem::invalid)?;
+    let mut changed = None;
+    if let Some(quota) = change.quota_bytes {
+        changed = Some(caller.set_quota(&name, quota.map(ByteCount::new)).await?);
+    }
+    if let Some(role) = change.role {
+        changed = Some(caller.set_role(&name, role.into()).await?);
+    }
+    if let Some(enabled) = change.enabled {
+        changed = Some(caller.set_user_enabled(&name, enabled).await?);
+    }
+    // The only field that needs no administrator comes last, so a denied request changes nothing.
+    if let Some(password) = change.password {
+        changed = Some(caller.set_password(Some(&name), &password).await?);
+    }
+    Ok(Json(changed.ok_or_else(|| Problem::invalid("the request has no field to change"))?.into()))
+}
+
+/// Removes a user who owns no bucket, with their grants and access keys (admin).
+#[utoipa::path(delete, path = "/api/v1/users/{name}", tag = "users",
+    params(("name" = String, Path, example = "bob")),
+    responses((status = NO_CONTENT, description = "The user is removed")))]
+pub(super) async fn delete_user(caller: Caller, Path(name): Path<String>) -> Result<StatusCode, Problem> {
+    caller.remove_user(&name).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Revokes all logins of the caller, or of any user (admin).
+#[utoipa::path(delete, path = "/api/v1/users/{name}/logins", tag = "users",
+    params(("name" = String, Path, example = "alice")),
+    responses((status = NO_CONTENT, description = "The logins are revoked")))]
+pub(super) async fn revoke_logins(caller: Caller, Path(name): Path<String>) -> Result<StatusCode, Problem> {
+    caller.logout(parse_user(Some(&name))?).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,108 @@
+//! Identifies the caller of a request.
+//!
+//! Invariant (P9): the supernodes validate the credentials of every request, and decide every permission.
+
+use std::time::Duration;
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::http::{StatusCode, header};
+use client::Client;
+use client::access::KeyCredentials;
+use client::names::User;
+use headers::authorization::{Basic, Bearer};
+use headers::{Authorization, Cookie, HeaderMapExt};
+use proto::error::ErrorCode;
+
+use crate::exchange::Exchange;
+use crate::memory::Reservation;
+use crate::problem::Problem;
+use crate::state::Gateway;
+
+pub(crate) const COOKIE: &str = "dbfs_session";
+/// A page of another origin cannot send this header, because the gateway approves no CORS preflight.
+pub(crate) const CSRF_HEADER: &str = "x-dbfs-csrf";
+/// How long a key's token is reused, so that not every request adds a login to the audit log.
+const KEY_TOKEN_AGE_MAX: Duration = Duration::from_secs(300);
+const CREDENTIAL_BYTES_MAX: usize = 1024;
+
+/// A client that acts as the request's user.
+#[derive(Clone)]
+pub(crate) struct Caller {
+    client: Client,
+    pub(crate) user: User,
+    pub(crate) exchange: Exchange,
+}
+
+impl std::ops::Deref for Caller {
+    type Target = Client;
+
+    fn deref(&self) -> &Client {
+        &self.client
+    }
+}
+
+impl FromRequestParts<Gateway> for Caller {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, _: &Gateway) -> Result<Self, Problem> {
+        let (exchange, headers) = (Exchange::of(&parts.extensions), &parts.headers);
+        if let Some(Authorization(key)) = headers.typed_get::<Authorization<Basic>>() {
+            return Box::pin(Self::with_key(exchange, key.username().trim(), key.password().trim())).await;
+        }
+        if let Some(Authorization(bearer)) = headers.typed_get::<Authorization<Bearer>>() {
+            return Self::with_token(exchange, bearer.token()).await;
+        }
+        let cookies = headers.typed_get::<Cookie>().filter(|_| !headers.contains_key(header::AUTHORIZATION));
+        let token = cookies.as_ref().and_then(|cookies| cookies.get(COOKIE)).ok_or_else(unauthenticated)?;
+        if !parts.method.is_safe() && !headers.contains_key(CSRF_HEADER) {
+            let detail = "a change with the session cookie needs the header X-DBFS-CSRF";
+            return Err(Problem::new(StatusCode::FORBIDDEN, ErrorCode::Csrf, detail));
+        }
+        Self::with_token(exchange, token).await
+    }
+}
+
+impl Caller {
+    pub(crate) async fn with_token(exchange: Exchange, token: &str) -> Result<Self, Problem> {
+        if token.len() > CREDENTIAL_BYTES_MAX || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(unauthenticated());
+        }
+        let client = exchange.client(Some(token.to_owned()));
+        let user = Box::pin(client.whoami()).await?;
+        Self { client, user, exchange }.admit()
+    }
+
+    async fn with_key(exchange: Exchange, id: &str, secret: &str) -> Result<Self, Problem> {
+        if id.len() + secret.len() > CREDENTIAL_BYTES_MAX {
+            return Err(unauthenticated());
+        }
+        let (tokens, now) = (&exchange.gateway.key_tokens, exchange.gateway.seams.clock.now());
+        let digest = blake3::hash(format!("{id}:{secret}").as_bytes());
+        if let Some((token, _)) = tokens.get(&digest).filter(|(_, issued)| now.since(*issued) < KEY_TOKEN_AGE_MAX) {
+            match Self::with_token(exchange.clone(), &token).await {
+                Err(problem) if problem.status == StatusCode::UNAUTHORIZED => drop(tokens.remove(&digest)),
+                outcome => return outcome,
+            }
+        }
+        let token = exchange.client(None).login_with_key(KeyCredentials::new(id, secret)).await?.token;
+        tokens.insert(digest, (token.clone(), now));
+        Self::with_token(exchange, &token).await
+    }
+
+    fn admit(self) -> Result<Self, Problem> {
+        if self.exchange.slot.admit_principal(self.user.id) {
+            return Ok(self);
+        }
+        Err(Problem::busy("the gateway has too many connections of this user"))
+    }
+
+    pub(crate) async fn reserve(&self, bytes: u64) -> Result<Reservation, Problem> {
+        self.exchange.gateway.memory.reserve(self.user.id, bytes).await
+    }
+}
+
+fn unauthenticated() -> Problem {
+    Problem::new(StatusCode::UNAUTHORIZED, ErrorCode::Unauthenticated, "the request has no valid credentials")
+        .hint("log in, or send an access key from `dbfs key create` as in `curl -u KEY_ID:SECRET`")
+}

@@ -1,0 +1,141 @@
+//! The `gateway` section of the configuration.
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+
+use axum::http::Uri;
+use common::address;
+use common::units::{ByteCount, Span};
+use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
+use server::config::{Invalid, Section};
+
+const SECTION: Section = Section("gateway");
+
+common::settings! {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct Config {
+        /// Display name, unique among the gateways. Empty: the machine's name and the port.
+        pub name: String = String::new(),
+        /// Directory with `ca.pem`, `node.pem` and `node.key`.
+        pub identity_dir: PathBuf = PathBuf::new(),
+        /// Addresses of supernodes.
+        pub supernodes: Vec<String> = Vec::new(),
+        /// Address to bind: `host:port`.
+        pub listen: String = "127.0.0.1:7080".to_owned(),
+        /// The URL that users open, and that share links contain. Empty: derived from `listen`.
+        pub public_url: String = String::new(),
+        /// Names accepted in the Host header, in addition to that of the URL, `localhost` and IP addresses.
+        pub allowed_hosts: Vec<String> = Vec::new(),
+        /// Addresses or networks of the proxies whose X-Forwarded-For header is trusted.
+        pub trusted_proxies: Vec<String> = Vec::new(),
+        pub tls: Tls = Tls::default(),
+        pub limits: Limits = Limits::default(),
+    }
+}
+
+common::settings! {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct Tls {
+        /// False: plain HTTP, which needs a loopback address or `allow_plain_http`.
+        pub enabled: bool = true,
+        /// Permits plain HTTP on any address, for example behind a proxy that terminates TLS.
+        pub allow_plain_http: bool = false,
+        /// A PEM certificate chain. Empty: the certificate in `identity_dir`.
+        pub certificate_file: PathBuf = PathBuf::new(),
+        /// The private key of `certificate_file`.
+        pub key_file: PathBuf = PathBuf::new(),
+    }
+}
+
+common::settings! {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct Limits {
+        /// Memory for the content of all transfers.
+        pub memory_bytes_max: ByteCount = ByteCount::mib(256),
+        /// Authenticated connections.
+        pub connections_max: u32 = 1024,
+        /// How long a client may stall a request or leave a connection idle.
+        pub stall_timeout: Span = Span::seconds(60),
+    }
+}
+
+impl Config {
+    /// Errors: a value is invalid. The error names the key.
+    pub fn validate(&self) -> Result<(), Invalid> {
+        let is_set = |path: &PathBuf| !path.as_os_str().is_empty();
+        SECTION.require(is_set(&self.identity_dir), "identity_dir", "name the directory of a gateway certificate")?;
+        SECTION.require(!self.supernodes.is_empty(), "supernodes", "name at least one supernode")?;
+        self.supernodes.iter().try_for_each(|one| SECTION.address("supernodes", address::check_reachable(one)))?;
+        SECTION.address("listen", address::parse(&self.listen))?;
+        SECTION.require(
+            self.public_url.is_empty() || is_origin(&self.public_url),
+            "public_url",
+            "write a URL without a path, such as https://files.example.org",
+        )?;
+        let is_name = |host: &String| host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
+        SECTION.require(self.allowed_hosts.iter().all(is_name), "allowed_hosts", "write host names without a port")?;
+        self.proxies()?;
+        let Tls { enabled, allow_plain_http, certificate_file, key_file } = &self.tls;
+        SECTION.require(
+            *enabled || *allow_plain_http || address::is_loopback(&self.listen),
+            "tls.enabled",
+            "plain HTTP exposes passwords; enable TLS, listen on a loopback address, or set tls.allow_plain_http",
+        )?;
+        let is_pair = is_set(certificate_file) == is_set(key_file);
+        SECTION.require(is_pair, "tls.key_file", "set both certificate_file and key_file, or neither")?;
+        let Limits { memory_bytes_max, connections_max, stall_timeout } = &self.limits;
+        let is_usable = (32 << 20..=1 << 40).contains(&memory_bytes_max.get());
+        SECTION.require(is_usable, "limits.memory_bytes_max", "must be between 32MiB and 1TiB")?;
+        SECTION.require(*connections_max >= 8, "limits.connections_max", "must be at least 8")?;
+        let is_usable = (1000..=3_600_000).contains(&stall_timeout.as_millis());
+        SECTION.require(is_usable, "limits.stall_timeout", "must be between 1s and 1h")
+    }
+
+    pub(crate) fn proxies(&self) -> Result<Vec<IpNet>, Invalid> {
+        let parse = |text: &String| text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from));
+        let networks: Option<_> = self.trusted_proxies.iter().map(parse).collect();
+        networks.ok_or_else(|| SECTION.invalid("trusted_proxies", "write IP addresses or networks, such as 10.0.0.0/8"))
+    }
+
+    /// The gateway's URL, without a trailing slash.
+    pub(crate) fn url(&self, machine: &str, bound_port: &str) -> String {
+        if !self.public_url.is_empty() {
+            return self.public_url.trim_end_matches('/').to_ascii_lowercase();
+        }
+        let host =
+            self.listen.rsplit_once(':').map(|(host, _)| host).filter(|host| !["0.0.0.0", "[::]"].contains(host));
+        format!("{}://{}:{bound_port}", if self.tls.enabled { "https" } else { "http" }, host.unwrap_or(machine))
+    }
+}
+
+fn is_origin(url: &str) -> bool {
+    let is_http = |uri: &Uri| matches!(uri.scheme_str(), Some("http" | "https"));
+    !url.contains(['@', '?', '#']) && url.parse::<Uri>().is_ok_and(|uri| is_http(&uri) && uri.path() == "/")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_http_needs_loopback_or_an_explicit_setting() {
+        let mut config = Config { identity_dir: "id".into(), supernodes: vec!["a:1".into()], ..Config::default() };
+        config.tls.enabled = false;
+        config.validate().unwrap();
+        config.listen = "0.0.0.0:80".into();
+        assert_eq!(config.validate().unwrap_err().key, "tls.enabled");
+        config.tls.allow_plain_http = true;
+        config.validate().unwrap();
+        assert_eq!(config.url("web", "80"), "http://web:80");
+    }
+
+    #[test]
+    fn public_url_is_an_origin() {
+        assert!(["https://a.example", "HTTP://A:80/", "http://[::1]:1"].into_iter().all(is_origin));
+        assert!(!["a.example", "ftp://a", "https://a/b", "https://u@a", "https://a?b"].into_iter().any(is_origin));
+    }
+}

@@ -1,0 +1,115 @@
+//! The context of one request and its response.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::http::{Extensions, HeaderMap};
+use client::Client;
+use ipnet::IpNet;
+use parking_lot::Mutex;
+use server::slots::ConnectionSlot;
+
+use crate::metrics::GaugeGuard;
+use crate::state::Gateway;
+
+/// Replaces the stall timeout while other transfers wait for memory.
+const CONTENDED_STALL_MAX: Duration = Duration::from_secs(10);
+
+#[derive(Clone)]
+pub(crate) struct Exchange {
+    pub(crate) gateway: Gateway,
+    pub(crate) slot: Arc<ConnectionSlot>,
+    /// The address of the HTTP client.
+    pub(crate) address: IpAddr,
+    /// The trace id of the request's latest client, under which all servers log its calls.
+    id: Arc<Mutex<Option<String>>>,
+    _active: Arc<GaugeGuard>,
+}
+
+impl Exchange {
+    pub(crate) fn new(gateway: &Gateway, slot: &Arc<ConnectionSlot>, headers: &HeaderMap) -> Self {
+        let peer = parse_address(slot.address()).unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+        Self {
+            gateway: Arc::clone(gateway),
+            slot: Arc::clone(slot),
+            address: client_address(peer, headers, &gateway.proxies),
+            id: Arc::default(),
+            _active: Arc::new(GaugeGuard::new(&gateway.metrics.requests_active, 1)),
+        }
+    }
+
+    pub(crate) fn of(extensions: &Extensions) -> Self {
+        extensions.get::<Self>().expect("the listener adds an exchange to every request").clone()
+    }
+
+    pub(crate) fn id(&self) -> String {
+        self.id.lock().get_or_insert_with(|| hex::encode(self.gateway.seams.random.bytes::<16>())).clone()
+    }
+
+    pub(crate) fn client(&self, token: Option<String>) -> Client {
+        let client = self.gateway.link.read().client(token, self.address);
+        *self.id.lock() = Some(client.trace_id());
+        client
+    }
+
+    /// Awaits `work`, which depends on the HTTP client, and adds the time to `waited`. Returns `None` if the client has
+    /// stalled for too long.
+    pub(crate) async fn wait_for_peer<T>(&self, waited: &mut Duration, work: impl Future<Output = T>) -> Option<T> {
+        let (gateway, mut work) = (&self.gateway, pin!(work));
+        loop {
+            let is_in_the_way = *waited >= CONTENDED_STALL_MAX && gateway.metrics.transfers_waiting.get() > 0;
+            if is_in_the_way || *waited >= gateway.config.limits.stall_timeout.get() {
+                return None;
+            }
+            let begun = gateway.seams.clock.now();
+            let done = gateway.seams.clock.timeout(Duration::from_secs(1), work.as_mut()).await;
+            *waited += gateway.seams.clock.now().since(begun);
+            if done.is_some() {
+                return done;
+            }
+        }
+    }
+}
+
+impl FromRequestParts<Gateway> for Exchange {
+    type Rejection = std::convert::Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &Gateway) -> Result<Self, Self::Rejection> {
+        Ok(Self::of(&parts.extensions))
+    }
+}
+
+fn parse_address(text: &str) -> Option<IpAddr> {
+    let address = text.parse().or_else(|_| text.parse::<SocketAddr>().map(|socket| socket.ip()));
+    address.ok().map(|address: IpAddr| address.to_canonical())
+}
+
+/// Follows X-Forwarded-For from its end to the first address that is not a trusted proxy.
+fn client_address(mut address: IpAddr, headers: &HeaderMap, proxies: &[IpNet]) -> IpAddr {
+    let mut hops = headers.get_all("x-forwarded-for").iter().flat_map(|value| value.as_bytes().split(|it| *it == b','));
+    while proxies.iter().any(|proxy| proxy.contains(&address))
+        && let Some(earlier) = hops.next_back().and_then(|hop| parse_address(str::from_utf8(hop).ok()?.trim()))
+    {
+        address = earlier;
+    }
+    address
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_trusted_proxies_can_name_the_client() {
+        let mut headers = HeaderMap::new();
+        headers.insert("x-forwarded-for", "192.0.2.1, 192.0.2.2,10.0.0.2".parse().unwrap());
+        let proxies = ["10.0.0.0/8".parse().unwrap()];
+        let client = |peer: &str| client_address(peer.parse().unwrap(), &headers, &proxies).to_string();
+        assert_eq!(client("10.0.0.1"), "192.0.2.2");
+        assert_eq!(client("192.0.2.9"), "192.0.2.9");
+    }
+}

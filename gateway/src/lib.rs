@@ -1,0 +1,37 @@
+//! The web gateway: a REST API and a console in front of the client library.
+//!
+//! **Owns**: HTTP, credentials in headers and cookies, the browser's security policies, and the memory of transfers.
+//!
+//! **Never knows**: permissions or any durable state. Every request runs with its caller's token, and the supernodes
+//! decide. Any gateway can therefore serve any request.
+//!
+//! Read `routes.rs` first, then `transfer/`.
+
+mod config;
+mod run;
+
+mod heartbeat;
+mod listener;
+mod tls;
+
+mod guard;
+mod openapi;
+mod routes;
+
+mod auth;
+mod exchange;
+mod extract;
+mod memory;
+pub mod metrics;
+mod problem;
+mod request_body;
+mod state;
+
+mod api;
+mod console;
+mod session;
+mod transfer;
+
+pub use config::{Config, Limits, Tls};
+pub use routes::openapi_document;
+pub use run::{Error, run};

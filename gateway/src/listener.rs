@@ -1,0 +1,92 @@
+//! Accepts connections and serves HTTP/1.1 on them.
+//!
+//! Invariant (P10): the number of connections and the buffer of each are bounded. Unauthenticated connections cannot
+//! evict authenticated ones.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use common::net::{Connection, Listen};
+use common::tls::Reloadable;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use server::slots::{ConnectionCounts, ConnectionLimits, ConnectionSlot, ConnectionSlots};
+use tokio_util::task::TaskTracker;
+use tower::ServiceExt;
+
+use crate::exchange::Exchange;
+use crate::routes;
+use crate::state::Gateway;
+
+const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
+/// The read buffer of a connection, which also limits the head of a request.
+const BUFFER_BYTES_MAX: usize = 64 << 10;
+/// How long the rest of a refused request is discarded. Closing at once would reset the connection, and a client that
+/// is still sending would never see the status.
+const LINGER_MAX: Duration = Duration::from_secs(20);
+/// How long running requests may continue after the shutdown signal.
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
+
+pub(crate) async fn serve(
+    gateway: &Gateway,
+    mut socket: Box<dyn Listen>,
+    tls: Option<Reloadable>,
+    counts: ConnectionCounts,
+) {
+    let limits = ConnectionLimits {
+        unauthenticated_max: 512,
+        principals_max: gateway.config.limits.connections_max as usize,
+        principal_share_percent: 75,
+        members_max: 1,
+        held_bytes_max: 64 << 20,
+    };
+    let slots = ConnectionSlots::new("web", limits, counts, gateway.seams.clock.clone());
+    let (router, tasks) = (routes::router(gateway), TaskTracker::new());
+    while let Some((mut stream, slot)) = slots.accept(socket.as_mut(), &gateway.seams.shutdown).await {
+        let (gateway, router, tls, slot) = (Arc::clone(gateway), router.clone(), tls.clone(), Arc::new(slot));
+        let weak = Arc::downgrade(&slot);
+        // Each request in progress holds a reference.
+        slot.busy_while(move || weak.strong_count() > 1);
+        tasks.spawn(async move {
+            if let Some(tls) = tls {
+                stream = slot.handshake(HANDSHAKE_TIME_MAX, slot.accept_tls(tls.current(), stream)).await?;
+            }
+            slot.end().guard(serve_connection(&gateway, router, stream, &slot)).await
+        });
+    }
+    drop(socket);
+    tasks.close();
+    gateway.seams.clock.timeout(SHUTDOWN_GRACE, tasks.wait()).await;
+    slots.close();
+}
+
+async fn serve_connection(gateway: &Gateway, router: Router, mut stream: Connection, slot: &Arc<ConnectionSlot>) {
+    let service = hyper::service::service_fn(|mut request: hyper::Request<Incoming>| {
+        let exchange = Exchange::new(gateway, slot, request.headers());
+        request.extensions_mut().insert(exchange);
+        router.clone().oneshot(request)
+    });
+    let mut connection = Box::pin(
+        http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(gateway.config.limits.stall_timeout.get())
+            .max_buf_size(BUFFER_BYTES_MAX)
+            .title_case_headers(true)
+            .serve_connection(TokioIo::new(&mut stream), service),
+    );
+    let seams = &gateway.seams;
+    match seams.shutdown.guard(connection.as_mut()).await {
+        Some(Err(error)) if !error.is_parse() => tracing::debug!(from = slot.address(), %error, "connection failed"),
+        Some(_) => {
+            drop(connection);
+            let mut nowhere = tokio::io::sink();
+            seams.shutdown.guard(seams.clock.timeout(LINGER_MAX, tokio::io::copy(&mut stream, &mut nowhere))).await;
+        }
+        None => {
+            connection.as_mut().graceful_shutdown();
+            let _ = connection.await;
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Gateway metrics.
+
+use prometheus::{IntCounter, IntCounterVec, IntGauge};
+use server::metrics::{Section, section};
+
+/// The metric tables of this crate.
+pub fn sections() -> Vec<Section> {
+    vec![section::<Metrics>()]
+}
+
+server::metrics! {
+    /// Gateways
+    pub(crate) struct Metrics {
+        /// HTTP requests answered, by route and status code.
+        requests: IntCounterVec = "dbfs_gateway_requests_total" ["route", "status"],
+        /// HTTP requests in progress, including downloads.
+        requests_active: IntGauge = "dbfs_gateway_requests_active",
+        /// Bytes of request bodies.
+        received_bytes: IntCounter = "dbfs_gateway_received_bytes_total",
+        /// Bytes of downloads.
+        sent_bytes: IntCounter = "dbfs_gateway_sent_bytes_total",
+        /// Memory that transfers have reserved.
+        memory_bytes: IntGauge = "dbfs_gateway_memory_reserved_bytes",
+        /// Transfers that wait for memory.
+        transfers_waiting: IntGauge = "dbfs_gateway_transfers_waiting",
+        /// 1 if the supernodes acknowledged the last heartbeat.
+        registered: IntGauge = "dbfs_gateway_registered",
+    }
+}
+
+/// Adds an amount to a gauge until it is dropped.
+pub(crate) struct GaugeGuard(IntGauge, i64);
+
+impl GaugeGuard {
+    pub(crate) fn new(gauge: &IntGauge, amount: i64) -> Self {
+        gauge.add(amount);
+        Self(gauge.clone(), amount)
+    }
+}
+
+impl Drop for GaugeGuard {
+    fn drop(&mut self) {
+        self.0.sub(self.1);
+    }
+}

@@ -1,0 +1,106 @@
+//! Reads a request body with limits on its size and on its sender's pauses.
+
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody};
+use axum::extract::{FromRequest, Request};
+use axum::http::{StatusCode, header};
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use proto::error::ErrorCode;
+
+use crate::exchange::Exchange;
+use crate::problem::Problem;
+use crate::state::Gateway;
+
+/// A sender counts as stalled until it has sent this many bytes, so that a trickle cannot hold memory.
+const PROGRESS_BYTES_MIN: u64 = 64 << 10;
+
+pub(crate) struct RequestBody {
+    /// The announced length.
+    pub(crate) length: Option<u64>,
+    body: Body,
+    exchange: Exchange,
+    unread: Bytes,
+    received: u64,
+    bytes_max: u64,
+    waited: Duration,
+}
+
+impl FromRequest<Gateway> for RequestBody {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, _: &Gateway) -> Result<Self, Problem> {
+        if request.headers().get(header::CONTENT_ENCODING).is_some_and(|encoding| encoding != "identity") {
+            let detail = "request bodies with a Content-Encoding are not supported";
+            return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, ErrorCode::MediaType, detail));
+        }
+        let (exchange, body) = (Exchange::of(request.extensions()), request.into_body());
+        let length = body.size_hint().exact();
+        Ok(Self {
+            length,
+            body,
+            exchange,
+            unread: Bytes::new(),
+            received: 0,
+            bytes_max: u64::MAX,
+            waited: Duration::ZERO,
+        })
+    }
+}
+
+impl RequestBody {
+    /// Fails at once if the announced length exceeds `bytes_max`. Otherwise reading fails at the limit.
+    pub(crate) fn limit(&mut self, bytes_max: u64) -> Result<(), Problem> {
+        self.bytes_max = self.bytes_max.min(bytes_max);
+        self.check_length(self.length.unwrap_or(0))
+    }
+
+    fn check_length(&self, length: u64) -> Result<(), Problem> {
+        if length > self.bytes_max {
+            return Err(Problem::too_large(format!("the request body is longer than {} bytes", self.bytes_max)));
+        }
+        Ok(())
+    }
+
+    /// Waits for more bytes. Returns false only at the end of a complete body.
+    pub(crate) async fn has_more(&mut self) -> Result<bool, Problem> {
+        while self.unread.is_empty() {
+            let Some(frame) = self.exchange.wait_for_peer(&mut self.waited, self.body.frame()).await else {
+                let detail = "the request body arrived too slowly";
+                return Err(Problem::new(StatusCode::REQUEST_TIMEOUT, ErrorCode::RequestTimeout, detail));
+            };
+            let cut =
+                |_| Problem::new(StatusCode::BAD_REQUEST, ErrorCode::BodyIncomplete, "the request body ended early");
+            let Some(frame) = frame.transpose().map_err(cut)? else {
+                return Ok(false);
+            };
+            self.unread = frame.into_data().unwrap_or_default();
+            let length = self.unread.len() as u64;
+            if self.received % PROGRESS_BYTES_MIN + length >= PROGRESS_BYTES_MIN {
+                self.waited = Duration::ZERO;
+            }
+            self.received += length;
+            self.exchange.gateway.metrics.received_bytes.inc_by(length);
+            self.check_length(self.received)?;
+        }
+        Ok(true)
+    }
+
+    /// Passes the next `wanted` bytes to `consume`, or fewer at the end of the body.
+    pub(crate) async fn read(&mut self, mut wanted: u64, mut consume: impl FnMut(&[u8])) -> Result<(), Problem> {
+        while wanted > 0 && self.has_more().await? {
+            let count = wanted.min(self.unread.len() as u64);
+            consume(&self.unread.split_to(count as usize));
+            wanted -= count;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn read_all(mut self, bytes_max: u64) -> Result<Vec<u8>, Problem> {
+        self.limit(bytes_max)?;
+        let mut all = Vec::with_capacity(self.length.unwrap_or(0) as usize);
+        self.read(u64::MAX, |bytes| all.extend_from_slice(bytes)).await?;
+        Ok(all)
+    }
+}

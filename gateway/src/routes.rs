@@ -1,0 +1,50 @@
+//! All routes of the gateway.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::middleware::from_fn_with_state;
+use axum::routing::get;
+use bytes::Bytes;
+use proto::error::ErrorCode;
+use utoipa_axum::router::OpenApiRouter;
+
+use crate::problem::Problem;
+use crate::state::Gateway;
+use crate::{api, console, guard, openapi, session, transfer};
+
+fn documented() -> OpenApiRouter<Gateway> {
+    session::routes().merge(transfer::routes()).merge(api::routes())
+}
+
+/// The OpenAPI document that a gateway serves at `/openapi.json`.
+pub fn openapi_document() -> serde_json::Value {
+    openapi::complete(&documented().into_openapi())
+}
+
+pub(crate) fn router(gateway: &Gateway) -> Router {
+    let document = ([(header::CONTENT_TYPE, "application/json")], Bytes::from(openapi_document().to_string()));
+    let wrong_method =
+        Problem::new(StatusCode::METHOD_NOT_ALLOWED, ErrorCode::Method, "the route does not support this method");
+    Router::from(documented())
+        .route("/openapi.json", get(document))
+        .route("/", get(console::index))
+        .route("/assets/{*name}", get(console::asset))
+        .fallback(Problem::not_found("there is no such route").hint("/openapi.json lists the routes"))
+        .method_not_allowed_fallback(wrong_method)
+        .layer(from_fn_with_state(Arc::clone(gateway), guard::handle))
+        // Load balancers probe with any Host header.
+        .route("/healthz", get("ok\n"))
+        .route("/readyz", get(readiness))
+        .with_state(Arc::clone(gateway))
+}
+
+async fn readiness(State(gateway): State<Gateway>) -> (StatusCode, &'static str) {
+    if gateway.seams.readiness.is_ready() {
+        (StatusCode::OK, "ok\n")
+    } else {
+        (StatusCode::SERVICE_UNAVAILABLE, "not ready\n")
+    }
+}

@@ -1,0 +1,119 @@
+//! Starts and stops a gateway.
+
+use std::sync::Arc;
+
+use client::gateway::GatewayLink;
+use common::error::Kind;
+use common::tls::{ALPN_CONTROL, Identity, Reloadable};
+use futures::future::BoxFuture;
+use parking_lot::{Mutex, RwLock};
+use quick_cache::sync::Cache;
+use server::metrics::{CertificateState, MetricTable, register_certificate, register_connections};
+use server::seams::Seams;
+use server::slots::ConnectionCounts;
+
+use crate::config::Config;
+use crate::memory::Budget;
+use crate::metrics::Metrics;
+use crate::state::{Gateway, Shared};
+use crate::tls::WebCertificate;
+use crate::{heartbeat, listener};
+
+const KEY_TOKENS_MAX: usize = 4096;
+
+type Cause = Box<dyn std::error::Error + Send + Sync>;
+
+/// Why a gateway could not start.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Config(#[from] server::config::Invalid),
+    #[error("cannot use the identity in identity_dir")]
+    Identity(#[source] Cause),
+    #[error("cannot use the certificate for HTTPS")]
+    Certificate(#[source] Cause),
+    #[error("cannot listen on {address}")]
+    Listen { address: String, source: std::io::Error },
+    #[error("cannot register metrics")]
+    Metrics(#[from] prometheus::Error),
+}
+
+impl Error {
+    pub fn kind(&self) -> Kind {
+        if matches!(self, Error::Listen { .. }) { Kind::Retry } else { Kind::Invalid }
+    }
+}
+
+/// Runs a gateway until `seams.shutdown` triggers.
+pub fn run(config: Config, seams: Seams) -> BoxFuture<'static, Result<(), Error>> {
+    Box::pin(run_process(config, seams))
+}
+
+async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
+    config.validate()?;
+    let identity = Identity::load(&config.identity_dir).map_err(|error| Error::Identity(error.into()))?;
+    let link = link(&config, &seams, &identity).map_err(Error::Identity)?;
+    let certificate = config.tls.enabled.then(|| WebCertificate::load(&config)).transpose();
+    let certificate = certificate.map_err(|error| Error::Certificate(error.into()))?;
+    let (metrics, counts) = (Metrics::create(&[])?, ConnectionCounts::default());
+    let expiry = Arc::new(Mutex::new(CertificateState { expires: identity.expires(), failures: 0 }));
+    metrics.register(&seams.metrics)?;
+    register_connections(&seams.metrics, "web", &counts)?;
+    register_certificate(&seams.metrics, Arc::clone(&expiry))?;
+
+    let bound = seams.network.bind(&config.listen).await;
+    let socket = bound.map_err(|source| Error::Listen { address: config.listen.clone(), source })?;
+    let (address, machine) = (socket.address(), sysinfo::System::host_name().unwrap_or_default());
+    let port = address.rsplit(':').next().unwrap_or_default();
+    let name = if config.name.is_empty() { format!("{machine}:{port}") } else { config.name.clone() };
+    let gateway = Arc::new(Shared {
+        url: config.url(&machine, port),
+        proxies: config.proxies()?,
+        link: RwLock::new(link),
+        memory: Budget::new(config.limits.memory_bytes_max.get(), seams.clock.clone(), &metrics),
+        key_tokens: Cache::new(KEY_TOKENS_MAX),
+        metrics,
+        config,
+        seams,
+    });
+    tracing::info!(name, address, url = gateway.url, "gateway started");
+    let tls = certificate.as_ref().map(WebCertificate::config);
+    let reloading = async {
+        if let Some(certificate) = certificate {
+            certificate.follow(&gateway.seams.clock, || expiry.lock().failures += 1).await;
+        }
+    };
+    let shutdown = &gateway.seams.shutdown;
+    tokio::join!(
+        listener::serve(&gateway, socket, tls, counts),
+        Box::pin(heartbeat::run(&gateway, name)),
+        shutdown.guard(reloading),
+        shutdown.guard(follow_identity(&gateway, &identity, &expiry)),
+    );
+    Ok(())
+}
+
+fn link(config: &Config, seams: &Seams, identity: &Identity) -> Result<GatewayLink, Cause> {
+    let certificate = common::tls::certificate_in(&config.identity_dir)?;
+    if !common::tls::peer_has_role(Some(&[certificate]), &common::tls::Role::Gateway) {
+        return Err("the certificate was not issued for a gateway".into());
+    }
+    let mut settings = client::Settings::new(config.supernodes.clone(), String::new());
+    let Seams { clock, random, network, .. } = seams.clone();
+    settings.seams = client::Seams { clock, random, network };
+    settings.agent = concat!("dbfs-gateway/", env!("CARGO_PKG_VERSION")).to_owned();
+    settings.limits.stream_chunks_held_max = 1;
+    Ok(GatewayLink::new(settings, Reloadable::new(identity.client_config(ALPN_CONTROL)?))?)
+}
+
+/// Gives later requests a new link when the identity changes. Running transfers keep the old link.
+async fn follow_identity(gateway: &Gateway, in_use: &Identity, state: &Mutex<CertificateState>) {
+    let Shared { config, seams, .. } = &**gateway;
+    let replace = |identity: Identity| async move {
+        *gateway.link.write() = link(config, seams, &identity)?;
+        state.lock().expires = identity.expires();
+        Ok(())
+    };
+    let failed = || state.lock().failures += 1;
+    common::reload::follow_identity(&config.identity_dir, in_use, &seams.reload, &seams.clock, replace, failed).await;
+}

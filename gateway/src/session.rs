@@ -1,0 +1,78 @@
+//! Logging in with a password. The cookie holds the supernodes' token, so every gateway accepts it.
+
+use axum::http::{HeaderMap, HeaderName, StatusCode, header};
+use axum::response::IntoResponse;
+use client::names::{Role, User};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::auth::{COOKIE, CSRF_HEADER, Caller};
+use crate::exchange::Exchange;
+use crate::extract::Json;
+use crate::problem::Problem;
+use crate::state::Gateway;
+
+pub(crate) fn routes() -> OpenApiRouter<Gateway> {
+    OpenApiRouter::new().routes(routes!(log_in, get_session, log_out))
+}
+
+#[derive(Deserialize, ToSchema)]
+struct Credentials {
+    user: String,
+    password: String,
+}
+
+#[derive(Serialize, ToSchema)]
+struct Session {
+    user: String,
+    /// `admin` or `user`.
+    role: &'static str,
+    /// A bearer token. Only a login without the header `X-DBFS-CSRF` returns it, so the console's scripts never see it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    token: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_in_millis: Option<u64>,
+}
+
+impl From<User> for Session {
+    fn from(user: User) -> Self {
+        let role = if user.role == Role::Admin { "admin" } else { "user" };
+        Self { user: user.name, role, token: None, expires_in_millis: None }
+    }
+}
+
+/// Logs in with a password, and sets the session cookie.
+#[utoipa::path(post, path = "/api/v1/session", tag = "session", security(()), request_body = Credentials,
+    responses((status = 200, description = "The new session", body = Session)))]
+async fn log_in(
+    exchange: Exchange,
+    headers: HeaderMap,
+    Json(given): Json<Credentials>,
+) -> Result<impl IntoResponse, Problem> {
+    let login = exchange.client(None).login(given.user.trim(), &given.password).await?;
+    let cookie = set_cookie(&exchange.gateway, &login.token, login.expires_in.as_secs());
+    let token = Some(login.token).filter(|_| !headers.contains_key(CSRF_HEADER));
+    let expires_in_millis = Some(login.expires_in.as_millis() as u64);
+    Ok((cookie, Json(Session { token, expires_in_millis, ..login.user.into() })))
+}
+
+/// Returns the caller's name and role.
+#[utoipa::path(get, path = "/api/v1/session", tag = "session",
+    responses((status = 200, description = "The caller", body = Session)))]
+async fn get_session(caller: Caller) -> Json<Session> {
+    Json(caller.user.into())
+}
+
+/// Ends the login and revokes its token.
+#[utoipa::path(delete, path = "/api/v1/session", tag = "session", responses((status = 204, description = "Logged out")))]
+async fn log_out(caller: Caller) -> Result<impl IntoResponse, Problem> {
+    caller.logout(None).await?;
+    Ok((StatusCode::NO_CONTENT, set_cookie(&caller.exchange.gateway, "", 0)))
+}
+
+fn set_cookie(gateway: &Gateway, token: &str, seconds: u64) -> [(HeaderName, String); 1] {
+    let secure = if gateway.config.tls.enabled || gateway.url.starts_with("https:") { "; Secure" } else { "" };
+    [(header::SET_COOKIE, format!("{COOKIE}={token}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}"))]
+}

@@ -1,0 +1,30 @@
+//! The state that all requests of a gateway share. None of it is durable.
+
+use std::sync::Arc;
+
+use client::gateway::GatewayLink;
+use common::time::Instant;
+use ipnet::IpNet;
+use parking_lot::RwLock;
+use quick_cache::sync::Cache;
+use server::seams::Seams;
+
+use crate::config::Config;
+use crate::memory::Budget;
+use crate::metrics::Metrics;
+
+pub(crate) type Gateway = Arc<Shared>;
+
+pub(crate) struct Shared {
+    pub(crate) config: Config,
+    pub(crate) seams: Seams,
+    /// The URL that users open, without a trailing slash.
+    pub(crate) url: String,
+    pub(crate) proxies: Vec<IpNet>,
+    /// Replaced when the gateway's certificate or the CA changes.
+    pub(crate) link: RwLock<GatewayLink>,
+    pub(crate) memory: Budget,
+    pub(crate) metrics: Metrics,
+    /// The tokens of access keys and their time of issue, by a digest of the key's id and secret.
+    pub(crate) key_tokens: Cache<blake3::Hash, (String, Instant)>,
+}

@@ -1,0 +1,106 @@
+//! Conditional and range requests (RFC 9110, sections 13 and 14).
+
+use std::ops::Range;
+use std::time::{Duration, SystemTime};
+
+use axum::http::{HeaderMap, StatusCode, header};
+use client::download::ByteRange;
+use client::names::Entry;
+use client::upload::Condition;
+use common::error::Kind;
+use common::ids::{Digest, VersionId};
+use common::path::RemotePath;
+use headers::{ETag, HeaderMapExt, IfMatch, IfModifiedSince, IfNoneMatch, IfRange, IfUnmodifiedSince};
+use proto::error::ErrorCode;
+
+use crate::auth::Caller;
+use crate::problem::Problem;
+
+/// The digest distinguishes files of different installations that were served at the same URL.
+pub(super) fn etag(version: VersionId, digest: Digest) -> ETag {
+    format!("\"{}-{:.16}\"", version.get(), digest.to_string()).parse().expect("digits and letters form a valid tag")
+}
+
+pub(super) struct Validators {
+    pub(super) tag: ETag,
+    pub(super) modified: SystemTime,
+}
+
+impl Validators {
+    /// `None` for a directory.
+    pub(super) fn of(entry: &Entry) -> Option<Self> {
+        let modified = SystemTime::UNIX_EPOCH + Duration::from_millis(entry.modified.as_millis());
+        Some(Self { tag: etag(entry.version()?, entry.digest()?), modified })
+    }
+
+    /// Checks If-Match or, in its absence, If-Unmodified-Since.
+    pub(super) fn require_match(&self, headers: &HeaderMap) -> Result<(), Problem> {
+        let passes = if headers.contains_key(header::IF_MATCH) {
+            headers.typed_get::<IfMatch>().is_some_and(|wanted| wanted.precondition_passes(&self.tag))
+        } else {
+            headers.typed_get::<IfUnmodifiedSince>().is_none_or(|since| since.precondition_passes(self.modified))
+        };
+        if passes { Ok(()) } else { Err(failed()) }
+    }
+
+    /// Whether the client already has this version.
+    pub(super) fn is_cached(&self, headers: &HeaderMap) -> bool {
+        match headers.typed_get::<IfNoneMatch>() {
+            Some(known) => !known.precondition_passes(&self.tag),
+            None => headers.typed_get::<IfModifiedSince>().is_some_and(|since| !since.is_modified(self.modified)),
+        }
+    }
+
+    /// The requested range, which is empty if it is unsatisfiable. `None` means the whole file: the Range header is
+    /// absent or malformed, names several ranges, or refers to another version.
+    pub(super) fn range(&self, headers: &HeaderMap, size: u64) -> Option<Range<u64>> {
+        // A date never matches, because two versions can have the same second (P3).
+        if headers.contains_key(header::IF_RANGE) && headers.typed_get::<IfRange>()?.is_modified(Some(&self.tag), None)
+        {
+            return None;
+        }
+        let text = headers.get(header::RANGE)?.to_str().ok()?.to_ascii_lowercase();
+        Some(match text.strip_prefix("bytes=")?.trim().parse().ok()? {
+            ByteRange::Between(first, last) => first..last.saturating_add(1).min(size),
+            ByteRange::From(first) => first..size,
+            ByteRange::Last(count) => size.saturating_sub(count)..size,
+        })
+    }
+}
+
+/// Translates the preconditions of a change into one that the supernodes check atomically.
+pub(super) async fn of_change(caller: &Caller, path: &RemotePath, headers: &HeaderMap) -> Result<Condition, Problem> {
+    let (must_match, excluded) = (headers.contains_key(header::IF_MATCH), headers.get(header::IF_NONE_MATCH));
+    match excluded {
+        None if !must_match && !headers.contains_key(header::IF_UNMODIFIED_SINCE) => return Ok(Condition::Any),
+        Some(tags) if !must_match && tags == "*" => return Ok(Condition::Absent),
+        _ => {}
+    }
+    let entry = match caller.stat(path).await {
+        Err(error) if error.kind() == Kind::NotFound => {
+            return if must_match { Err(failed()) } else { Ok(Condition::Absent) };
+        }
+        outcome => outcome?,
+    };
+    let (validators, version) = Validators::of(&entry).zip(entry.version()).ok_or_else(failed)?;
+    validators.require_match(headers)?;
+    if excluded.is_some() && validators.is_cached(headers) { Err(failed()) } else { Ok(Condition::Version(version)) }
+}
+
+/// Gives status 412 to a refusal that a precondition caused.
+pub(super) fn explain(problem: Problem) -> Problem {
+    match problem.code {
+        ErrorCode::Exists | ErrorCode::Absent | ErrorCode::Version => {
+            Problem { status: StatusCode::PRECONDITION_FAILED, ..problem }
+        }
+        _ => problem,
+    }
+}
+
+pub(super) fn failed() -> Problem {
+    Problem::new(
+        StatusCode::PRECONDITION_FAILED,
+        ErrorCode::Precondition,
+        "the file does not meet the request's precondition",
+    )
+}

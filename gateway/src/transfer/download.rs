@@ -1,0 +1,105 @@
+//! Answers GET and HEAD for one file.
+
+use std::ops::Range;
+
+use axum::body::Body;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use client::download::{ByteRange, DownloadOptions, Sink};
+use client::names::Entry;
+use common::units::ByteCount;
+use headers::{AcceptRanges, CacheControl, ContentLength, HeaderMapExt, LastModified};
+use proto::error::ErrorCode;
+
+use super::conditions::Validators;
+use super::media_type;
+use super::response_body::{self, BUFFERED_BYTES_MAX, Pipe};
+use crate::auth::Caller;
+use crate::memory::SMALL_BYTES_MAX;
+use crate::problem::Problem;
+
+/// How often a download starts again because the file was replaced after its lookup.
+const RESTARTS_MAX: u32 = 5;
+
+pub(super) async fn respond(
+    caller: &Caller,
+    mut entry: Entry,
+    request: &Parts,
+    is_attachment: bool,
+) -> Result<Response, Problem> {
+    for _ in 0..RESTARTS_MAX {
+        let outcome = respond_with_version(caller, &entry, request, is_attachment).await;
+        if !outcome.as_ref().is_err_and(|problem| problem.status == StatusCode::NOT_FOUND) {
+            return outcome;
+        }
+        let current = caller.stat(&entry.path).await?;
+        if current.version() == entry.version() {
+            return outcome;
+        }
+        entry = current;
+    }
+    Err(Problem::busy("the file is being replaced too often"))
+}
+
+async fn respond_with_version(
+    caller: &Caller,
+    entry: &Entry,
+    request: &Parts,
+    is_attachment: bool,
+) -> Result<Response, Problem> {
+    let validators = Validators::of(entry).ok_or_else(|| {
+        Problem::new(StatusCode::CONFLICT, ErrorCode::IsADirectory, format!("{} is a directory", entry.path))
+            .hint("list it with /api/v1/list, or download it with /api/v1/zip")
+    })?;
+    validators.require_match(&request.headers)?;
+    let mut headers = HeaderMap::new();
+    headers.typed_insert(validators.tag.clone());
+    headers.typed_insert(LastModified::from(validators.modified));
+    headers.typed_insert(CacheControl::new().with_private().with_no_cache());
+    headers.typed_insert(AcceptRanges::bytes());
+    let described = media_type::headers(entry, &request.headers, is_attachment);
+    if validators.is_cached(&request.headers) {
+        return Ok((StatusCode::NOT_MODIFIED, headers, described).into_response());
+    }
+    let size = entry.size().get();
+    let range = validators.range(&request.headers, size);
+    if range.as_ref().is_some_and(Range::is_empty) {
+        let detail = format!("the range is outside the file, which has {size} bytes");
+        let problem = Problem::new(StatusCode::RANGE_NOT_SATISFIABLE, ErrorCode::Range, detail);
+        return Ok(([(header::CONTENT_RANGE, format!("bytes */{size}"))], problem).into_response());
+    }
+    let length = range.as_ref().map_or(size, |range| range.end - range.start);
+    headers.typed_insert(ContentLength(length));
+    let status = if range.is_some() { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
+    let position =
+        range.as_ref().map(|it| [(header::CONTENT_RANGE, format!("bytes {}-{}/{size}", it.start, it.end - 1))]);
+    let body = if request.method == Method::HEAD {
+        Body::empty()
+    } else {
+        let (window, reader, entry) = (window_bytes(caller), caller.clone(), entry.clone());
+        let needed = if length <= SMALL_BYTES_MAX { length } else { length.min(window) + BUFFERED_BYTES_MAX };
+        let produce = |pipe| async move { read(&reader, &entry, range, window, pipe).await };
+        response_body::stream(&caller.exchange, caller.reserve(needed).await?, produce).await?
+    };
+    Ok((status, headers, described, position, body).into_response())
+}
+
+/// How far a download that starts now may read ahead.
+pub(super) fn window_bytes(caller: &Caller) -> u64 {
+    if caller.exchange.gateway.memory.is_plentiful() { 12 << 20 } else { 1 << 20 }
+}
+
+/// Writes the version of `entry`, or a range of it that is not empty.
+pub(super) async fn read(
+    caller: &Caller,
+    entry: &Entry,
+    range: Option<Range<u64>>,
+    window: u64,
+    to: Pipe,
+) -> Result<(), Problem> {
+    let range = range.map(|range| ByteRange::Between(range.start, range.end - 1));
+    let options = DownloadOptions { range, version: entry.version(), ..DownloadOptions::default() };
+    caller.download(&entry.path, Sink::writer_with_window(to, ByteCount::new(window)), options).await?;
+    Ok(())
+}

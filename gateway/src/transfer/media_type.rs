@@ -1,0 +1,56 @@
+//! Content types, and the headers that keep uploaded content from running in the console's origin.
+
+use std::collections::BTreeMap;
+
+use axum::http::{HeaderMap, HeaderName, header};
+use client::names::Entry;
+use mime_guess::{Mime, mime};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+const METADATA_KEY: &str = "content-type";
+const TYPE_BYTES_MAX: usize = 255;
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_');
+
+/// Ignores the types that HTTP clients send by default. Also ignores commas, because browsers read them as a list.
+fn parse(text: &str) -> Option<Mime> {
+    let is_plain = text.len() <= TYPE_BYTES_MAX && text.bytes().all(|byte| matches!(byte, b' '..=b'~') && byte != b',');
+    let defaults = ["application/octet-stream", "application/x-www-form-urlencoded"];
+    text.parse::<Mime>().ok().filter(|parsed| is_plain && !defaults.contains(&parsed.essence_str()))
+}
+
+/// The metadata that records the type that an uploader declared.
+pub(super) fn metadata(declared: Option<&str>) -> BTreeMap<String, String> {
+    declared.and_then(parse).map(|parsed| (METADATA_KEY.to_owned(), parsed.to_string())).into_iter().collect()
+}
+
+/// The declared type, or else the type that the extension implies.
+pub(super) fn of(entry: &Entry) -> Mime {
+    entry.metadata.get(METADATA_KEY).and_then(|text| parse(text)).unwrap_or_else(|| {
+        let guessed = mime_guess::from_path(entry.path.as_str()).first_or_octet_stream();
+        if guessed == mime::TEXT_PLAIN { mime::TEXT_PLAIN_UTF_8 } else { guessed }
+    })
+}
+
+pub(super) fn headers(entry: &Entry, request: &HeaderMap, is_attachment: bool) -> [(HeaderName, String); 3] {
+    // The console's policy allows scripts and styles of its own origin, which must not include users' files.
+    let destination = request.get("sec-fetch-dest").and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let is_loaded_as_code = ["script", "style", "worker", "worklet"].iter().any(|kind| destination.ends_with(kind));
+    let media_type = if is_loaded_as_code { mime::APPLICATION_OCTET_STREAM } else { of(entry) };
+    let is_pdf = media_type.essence_str() == "application/pdf";
+    let is_media =
+        [mime::IMAGE, mime::AUDIO, mime::VIDEO].contains(&media_type.type_()) && media_type.suffix().is_none();
+    let is_passive = is_pdf || is_media || media_type.essence_str() == "text/plain";
+    // Browsers refuse to show a PDF in a sandbox. Their viewers run in another origin.
+    let sandbox = if is_pdf { "" } else { "sandbox; default-src 'none'; media-src 'self'; " };
+    let mode = if is_passive && !is_attachment { "inline" } else { "attachment" };
+    [
+        (header::CONTENT_TYPE, media_type.to_string()),
+        (header::CONTENT_DISPOSITION, disposition(mode, entry.path.name().unwrap_or_default())),
+        (header::CONTENT_SECURITY_POLICY, format!("{sandbox}frame-ancestors 'self'")),
+    ]
+}
+
+pub(super) fn disposition(mode: &str, name: &str) -> String {
+    let fallback = name.replace(|one: char| !one.is_ascii_alphanumeric() && !" .-_()".contains(one), "_");
+    format!("{mode}; filename=\"{fallback}\"; filename*=UTF-8''{}", utf8_percent_encode(name, ESCAPED))
+}

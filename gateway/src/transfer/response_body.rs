@@ -1,0 +1,113 @@
+//! Streams the output of a task as a response body.
+//!
+//! Invariants: an error before the first bytes becomes the response's status. The last bytes are sent only after the
+//! task has succeeded, so a client never receives a complete body that failed verification (P3).
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use axum::body::Body;
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
+use tokio::sync::mpsc;
+use tokio_util::sync::PollSender;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::exchange::Exchange;
+use crate::memory::Reservation;
+use crate::problem::Problem;
+
+const PIECE_BYTES_MAX: usize = 128 << 10;
+/// The most memory that the pieces between a task and its socket occupy.
+pub(super) const BUFFERED_BYTES_MAX: u64 = 8 * PIECE_BYTES_MAX as u64;
+
+/// A writer that sends its bytes to a channel.
+pub(super) struct Pipe(PollSender<Bytes>);
+
+pub(super) fn pipe() -> (Pipe, mpsc::Receiver<Bytes>) {
+    let (sender, receiver) = mpsc::channel(1);
+    (Pipe(PollSender::new(sender)), receiver)
+}
+
+/// Runs `produce` in a task, which ends when the body is dropped.
+pub(super) async fn stream<F>(
+    exchange: &Exchange,
+    memory: Reservation,
+    produce: impl FnOnce(Pipe) -> F,
+) -> Result<Body, Problem>
+where
+    F: Future<Output = Result<(), Problem>> + Send + 'static,
+{
+    let ((pipe, pieces), (sender, receiver)) = (pipe(), mpsc::channel(2));
+    let (producing, exchange) = (Box::pin(produce(pipe)), exchange.clone());
+    let task = AbortOnDropHandle::new(tokio::spawn(async move {
+        let _memory = memory;
+        tokio::try_join!(producing, relay(&exchange, pieces, sender)).map(|((), last)| last).inspect_err(|problem| {
+            tracing::info!(id = exchange.id(), detail = problem.detail, "download failed");
+        })
+    }));
+    let pieces = stream::unfold(receiver, async |mut receiver| Some((Ok(receiver.recv().await?), receiver)));
+    let last = stream::once(async { task.await.map_err(Problem::internal)? });
+    let mut all = pieces.chain(last).boxed();
+    let first = all.try_next().await?;
+    Ok(Body::from_stream(stream::iter(first.map(Ok)).chain(all).map_err(|problem| io::Error::other(problem.detail))))
+}
+
+/// Forwards all pieces but the last, which it returns. Closes the connection if the client stops reading.
+async fn relay(
+    exchange: &Exchange,
+    mut pieces: mpsc::Receiver<Bytes>,
+    to: mpsc::Sender<Bytes>,
+) -> Result<Bytes, Problem> {
+    let mut last = None;
+    while let Some(piece) = pieces.recv().await {
+        exchange.gateway.metrics.sent_bytes.inc_by(piece.len() as u64);
+        if let Some(earlier) = last.replace(piece)
+            && exchange.wait_for_peer(&mut Duration::default(), to.send(earlier)).await.is_none()
+        {
+            return Err(disconnect(exchange));
+        }
+    }
+    // The reservation lasts until the client has read the queued pieces.
+    let drained = exchange.wait_for_peer(&mut Duration::default(), to.reserve_many(to.max_capacity())).await;
+    drained.map(|_| last.unwrap_or_default()).ok_or_else(|| disconnect(exchange))
+}
+
+fn disconnect(exchange: &Exchange) -> Problem {
+    exchange.slot.end().trigger();
+    Problem::invalid("the client stopped reading")
+}
+
+impl tokio::io::AsyncWrite for Pipe {
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let Some(piece) = bytes.chunks(PIECE_BYTES_MAX).next() else {
+            return Poll::Ready(Ok(0));
+        };
+        let sent = ready!(self.0.poll_reserve(context)).and_then(|()| self.0.send_item(Bytes::copy_from_slice(piece)));
+        Poll::Ready(sent.map(|()| piece.len()).map_err(|_| io::ErrorKind::BrokenPipe.into()))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl futures::AsyncWrite for Pipe {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        tokio::io::AsyncWrite::poll_write(self, context, bytes)
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_close(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}

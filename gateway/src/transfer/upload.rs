@@ -1,0 +1,148 @@
+//! Stores a request body as a file, in chunks that travel in parallel.
+//!
+//! Invariants: a file is published only after its body has ended without an error. Each chunk reserves memory
+//! separately, so concurrent uploads take turns and all make progress (P10).
+
+use std::collections::BTreeMap;
+
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use client::upload::{
+    ChunkWriter, ChunkedOptions, ChunkedUpload, Condition, Source, StoredChunk, UploadOptions, UploadReceipt,
+};
+use common::ids::UploadId;
+use common::path::RemotePath;
+use common::units::CHUNK_BYTES_MAX;
+use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
+use headers::HeaderMapExt;
+use serde::Serialize;
+use tokio_util::task::AbortOnDropHandle;
+use utoipa::ToSchema;
+
+use super::{conditions, media_type};
+use crate::auth::Caller;
+use crate::extract::Json;
+use crate::memory::SMALL_BYTES_MAX;
+use crate::problem::Problem;
+use crate::request_body::RequestBody;
+
+const CHUNKS_IN_FLIGHT_MAX: usize = 4;
+const CHUNK_BYTES_MIN: u64 = 4 << 20;
+/// Larger files get larger chunks, so that they have at most this many.
+const CHUNKS_WANTED_MAX: u64 = 1024;
+
+/// Any bytes.
+#[derive(ToSchema)]
+#[schema(value_type = String, format = Binary)]
+pub(super) struct Content(#[expect(dead_code, reason = "only the schema is used")] Vec<u8>);
+
+/// A stored file.
+#[derive(Serialize, ToSchema)]
+pub(super) struct Receipt {
+    path: String,
+    version: u64,
+    size: u64,
+    /// BLAKE3, in hexadecimal.
+    digest: String,
+    /// The copies, hosts and zones that store the file.
+    #[schema(value_type = Option<Object>)]
+    durability: Option<client::names::Durability>,
+}
+
+/// The response to a successful PUT. `path` is the name under which the uploader knows the file.
+pub(super) fn created(path: String, stored: &UploadReceipt) -> Response {
+    let &UploadReceipt { version, size, digest, durability, .. } = stored;
+    let receipt = Receipt { path, version: version.get(), size: size.get(), digest: digest.to_string(), durability };
+    let mut response = (StatusCode::CREATED, Json(receipt)).into_response();
+    response.headers_mut().typed_insert(conditions::etag(version, digest));
+    response
+}
+
+pub(super) async fn put(
+    caller: &Caller,
+    path: &RemotePath,
+    condition: Condition,
+    headers: &HeaderMap,
+    mut body: RequestBody,
+) -> Result<UploadReceipt, Problem> {
+    if headers.contains_key(header::CONTENT_RANGE) {
+        return Err(Problem::invalid("PUT cannot store a part of a file").hint("resume uploads with /api/v1/uploads"));
+    }
+    let metadata = media_type::metadata(headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()));
+    if let Some(length) = body.length.filter(|length| *length <= SMALL_BYTES_MAX) {
+        let _memory = caller.reserve(length).await?;
+        let options = UploadOptions { condition, metadata, ..UploadOptions::default() };
+        return Ok(caller.upload(Source::bytes(body.read_all(length).await?), path, options).await?);
+    }
+    let mut upload = caller.open_chunked_upload(path, options(caller, body.length, condition, metadata)).await?;
+    let mut guard = AbortGuard(Some((caller.clone(), upload.id())));
+    if body.length.is_none() {
+        // The supernodes could refuse a file of unknown size only at its end.
+        let bucket =
+            caller.list_bucket_details().await?.into_iter().find(|one| path.bucket() == Some(&one.bucket.name));
+        body.limit(bucket.and_then(|bucket| bucket.max_file_bytes).unwrap_or(u64::MAX))?;
+    }
+    append(caller, &mut upload, body).await?;
+    let receipt = upload.finish().await?;
+    guard.0 = None;
+    Ok(receipt)
+}
+
+pub(super) fn options(
+    caller: &Caller,
+    size: Option<u64>,
+    condition: Condition,
+    metadata: BTreeMap<String, String>,
+) -> ChunkedOptions {
+    let affordable = CHUNK_BYTES_MAX.min(1 << caller.exchange.gateway.memory.share_bytes().ilog2());
+    let chunk_bytes = size.unwrap_or(0).div_ceil(CHUNKS_WANTED_MAX).next_power_of_two();
+    let mut options = ChunkedOptions::new(size, chunk_bytes.clamp(CHUNK_BYTES_MIN, affordable));
+    (options.condition, options.metadata) = (condition, metadata);
+    options
+}
+
+/// Aborts an upload whose request has failed or was cancelled.
+struct AbortGuard(Option<(Caller, UploadId)>);
+
+impl Drop for AbortGuard {
+    fn drop(&mut self) {
+        if let Some((caller, upload)) = self.0.take() {
+            // If this fails, the upload expires.
+            tokio::spawn(async move { caller.abort_upload(upload).await.ok() });
+        }
+    }
+}
+
+/// Stores `body` at the upload's offset.
+pub(super) async fn append(caller: &Caller, upload: &mut ChunkedUpload, mut body: RequestBody) -> Result<(), Problem> {
+    body.limit(upload.size_max() - upload.offset())?;
+    let writer = upload.writer(body.length);
+    let tasks = stream::try_unfold((writer, body), |(mut writer, mut body)| async move {
+        Ok(start_chunk(caller, &mut writer, &mut body).await?.map(|task| (task, (writer, body))))
+    });
+    let mut stored = tasks.map_ok(|task| task.map_err(Problem::internal)).try_buffered(CHUNKS_IN_FLIGHT_MAX).boxed();
+    while let Some(chunk) = stored.try_next().await? {
+        upload.add(chunk?).await?;
+    }
+    Ok(())
+}
+
+type ChunkTask = AbortOnDropHandle<Result<StoredChunk, client::Error>>;
+
+/// Reads the next chunk and starts to send it. Returns `None` at the end of the body.
+async fn start_chunk(
+    caller: &Caller,
+    writer: &mut ChunkWriter,
+    body: &mut RequestBody,
+) -> Result<Option<ChunkTask>, Problem> {
+    if !body.has_more().await? {
+        return Ok(None);
+    }
+    let memory = caller.reserve(writer.chunk_bytes()).await?;
+    let mut chunk = writer.next_chunk().await?;
+    body.read(chunk.room(), |bytes| chunk.extend(bytes)).await?;
+    Ok(Some(AbortOnDropHandle::new(tokio::spawn(async move {
+        let _memory = memory;
+        chunk.store().await
+    }))))
+}
