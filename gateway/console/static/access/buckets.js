@@ -1,0 +1,93 @@
+// Buckets, with their quotas and restrictions.
+
+import { send } from "../api/http.js";
+import { folderUrl } from "../api/paths.js";
+import { pathLabel } from "../files/kinds.js";
+import { createButton } from "../ui/buttons.js";
+import { ask, confirmAction } from "../ui/dialogs.js";
+import { h } from "../ui/dom.js";
+import { emptyState } from "../ui/feedback.js";
+import { bytes, count, parseBytes, parseList } from "../ui/format.js";
+import { checkbox, checkField, field, input } from "../ui/forms.js";
+import { heading } from "../ui/heading.js";
+import { table } from "../ui/table.js";
+import { patchChanged } from "./changes.js";
+import { limitInput, usage } from "./quota.js";
+
+/** @import { Bucket } from "../api/documents.js" */
+
+/** @param {import("../router.js").Context} context */
+export function bucketsPage({ user, isAdmin, signal }) {
+  const { element, thenReload } = table({
+    route: "buckets",
+    signal,
+    cells,
+    empty: emptyState("bucket", "No buckets", "Create a bucket to store files."),
+    actions(bucket) {
+      /** @type {import("../ui/buttons.js").MenuItem[]} */
+      const items = [];
+      if (isAdmin) items.push([`Edit ${bucket.name}`, "edit", () => edit(bucket)]);
+      if (isAdmin || bucket.owner === user) items.push([`Delete ${bucket.name}`, "trash", () => remove(bucket)]);
+      return items;
+    },
+  });
+  const add = createButton("New bucket", thenReload(create));
+  return [heading("Buckets", "Top-level folders, each with an owner and its own limits.", add), element];
+}
+
+/** @param {Bucket} bucket */
+function cells({ name, owner, max_file_bytes, usage_hidden, ...bucket }) {
+  const sizeLimit = max_file_bytes === null ? "" : ` up to ${bytes(max_file_bytes)}`;
+  const ownerQuota = bucket.quota_bytes === null ? "Unlimited" : usage(bucket.used_bytes, bucket.quota_bytes);
+  return {
+    Name: h("a", { href: folderUrl(`/${name}`) }, pathLabel(name, "bucket")),
+    Owner: owner,
+    Storage: !usage_hidden && usage(bucket.bucket_used_bytes, bucket.bucket_quota_bytes),
+    "Owner’s quota": !usage_hidden && ownerQuota,
+    Redundancy: `${count(bucket.copies, "replica")}, ${count(bucket.clusters, "cluster")}`,
+    Accepts: (bucket.allowed_extensions.join(", ") || "Any file") + sizeLimit,
+  };
+}
+
+function create() {
+  const [name, quota] = [input({ required: true }), limitInput()];
+  const submit = () =>
+    send("POST", "buckets", { name: name.value.trim(), bucket_quota_bytes: parseBytes(quota.value) });
+  return ask({ title: "New bucket", action: "Create", fields: [field("Name", name), field("Quota", quota)], submit });
+}
+
+/** @param {Bucket} bucket */
+function edit(bucket) {
+  const owner = input({ value: bucket.owner, required: true });
+  const [quota, fileSize] = [limitInput(bucket.bucket_quota_bytes), limitInput(bucket.max_file_bytes)];
+  const extensions = input({
+    value: bucket.allowed_extensions.join(", "),
+    placeholder: "Any, or a list like pdf, jpg",
+  });
+  const audit = checkbox(bucket.audit_reads);
+  return ask({
+    title: `Edit ${bucket.name}`,
+    action: "Save",
+    fields: [
+      field("Owner", owner),
+      field("Quota", quota),
+      field("Maximum file size", fileSize),
+      field("Allowed extensions", extensions),
+      checkField(audit, "Record downloads in the audit log"),
+    ],
+    submit: () =>
+      patchChanged(`buckets/${bucket.name}`, bucket, {
+        owner: owner.value.trim(),
+        bucket_quota_bytes: parseBytes(quota.value),
+        max_file_bytes: parseBytes(fileSize.value),
+        allowed_extensions: parseList(extensions.value),
+        audit_reads: audit.checked,
+      }),
+  });
+}
+
+/** @param {Bucket} bucket */
+function remove({ name }) {
+  const consequence = "This also deletes its grants. The bucket and its trash must be empty.";
+  return confirmAction("Delete", name, consequence, () => send("DELETE", `buckets/${name}`));
+}

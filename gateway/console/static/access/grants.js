@@ -1,0 +1,105 @@
+// Grants, and the explanation of a user's rights.
+
+import { get, send } from "../api/http.js";
+import { pathLabel } from "../files/kinds.js";
+import { button, createButton } from "../ui/buttons.js";
+import { ask, confirmAction, openDialog } from "../ui/dialogs.js";
+import { fill, h } from "../ui/dom.js";
+import { emptyState } from "../ui/feedback.js";
+import { capitalize } from "../ui/format.js";
+import { field, form, input, select } from "../ui/forms.js";
+import { heading } from "../ui/heading.js";
+import { table } from "../ui/table.js";
+import { difference } from "./changes.js";
+import { rightBadges, rightsField } from "./rights.js";
+
+/** @import { Explanation, Grant } from "../api/documents.js" */
+
+/** @param {Grant} grant */
+const holder = ({ user, group }) => (user ? `user ${user}` : `group ${group}`);
+
+/** @param {Grant} grant */
+const title = (grant) => `the grant to ${holder(grant)} on ${grant.path}`;
+
+/** @param {Grant} grant @param {string[]} wanted */
+const setRights = ({ path, user, group, rights }, wanted) =>
+  send("PATCH", "grants", { path, user, group, ...difference(rights, wanted) });
+
+/** @param {import("../router.js").Context} context */
+export function grantsPage({ user, signal }) {
+  const { element, thenReload } = table({
+    route: "grants",
+    signal,
+    empty: emptyState("shield", "No grants", "Without a grant, only its owner and administrators can use a bucket."),
+    cells: (/** @type {Grant} */ grant) => ({
+      Path: pathLabel(grant.path, "directory"),
+      "Granted to": capitalize(holder(grant)),
+      Rights: rightBadges(grant.rights),
+    }),
+    actions: (grant) => [
+      [`Edit ${title(grant)}`, "edit", () => edit(grant)],
+      [`Remove ${title(grant)}`, "trash", () => remove(grant)],
+    ],
+  });
+  const actions = h(
+    "div",
+    "row",
+    button("Check access", () => explain(user)),
+    createButton(
+      "New grant",
+      thenReload(() => create(user)),
+    ),
+  );
+  return [heading("Grants", "The rights of users and groups on buckets and folders.", actions), element];
+}
+
+/** @param {string} user */
+function create(user) {
+  const [path, name] = [input({ required: true, placeholder: `/${user}/project` }), input({ required: true })];
+  const kind = select([
+    ["user", "A user"],
+    ["group", "A group"],
+  ]);
+  const rights = rightsField(["list", "read"]);
+  return ask({
+    title: "New grant",
+    action: "Create",
+    fields: [field("Path", path), field("Grant to", kind), field("Name", name), rights.element],
+    submit: () => setRights({ path: path.value, [kind.value]: name.value.trim(), rights: [] }, rights.chosen()),
+  });
+}
+
+/** @param {Grant} grant */
+function edit(grant) {
+  const rights = rightsField(grant.rights);
+  const submit = () => `${rights.chosen()}` === `${grant.rights}` || setRights(grant, rights.chosen());
+  return ask({ title: `Edit ${title(grant)}`, action: "Save", fields: [rights.element], submit });
+}
+
+/** @param {Grant} grant */
+function remove(grant) {
+  return confirmAction("Remove", title(grant), "Rights from other grants remain.", () => setRights(grant, []));
+}
+
+/** @param {string} caller */
+function explain(caller) {
+  const [path, user] = [input({ required: true, value: `/${caller}` }), input({ required: true, value: caller })];
+  const result = h("div", { class: "stack tight", role: "status" });
+  async function check() {
+    fill(result);
+    /** @type {Explanation} */
+    const found = await get("grants/explain", { path: path.value, user: user.value.trim() });
+    const reasons = [
+      found.disabled && "The user is disabled.",
+      found.admin && "The user is an administrator.",
+      found.owner && "The user owns the bucket.",
+      ...found.grants.map((grant) => `${capitalize(title(grant))} gives ${grant.rights.join(", ")}.`),
+    ];
+    const rights = found.rights.length ? rightBadges(found.rights) : "No rights at this path.";
+    fill(result, rights, ...reasons.map((reason) => reason && h("p", "muted", reason)));
+  }
+  openDialog(
+    "Check access",
+    form([field("Path", path), field("User", user), result], h("button", "button primary", "Check"), check),
+  );
+}

@@ -1,0 +1,73 @@
+// Access keys for programs.
+
+import { send } from "../api/http.js";
+import { createButton } from "../ui/buttons.js";
+import { ask, confirmAction, openDialog } from "../ui/dialogs.js";
+import { h } from "../ui/dom.js";
+import { badge, emptyState } from "../ui/feedback.js";
+import { DAY_MILLIS, duration } from "../ui/format.js";
+import { copyField, field, input } from "../ui/forms.js";
+import { heading } from "../ui/heading.js";
+import { table } from "../ui/table.js";
+import { rightBadges, rightsField } from "./rights.js";
+
+/** @import { AccessKey } from "../api/documents.js" */
+
+/** @param {import("../router.js").Context} context */
+export function keysPage({ user: caller, query, signal }) {
+  const user = query.get("user");
+  const { element, thenReload } = table({
+    route: "keys",
+    query: { user },
+    signal,
+    empty: emptyState("key", "No access keys", "Create a key to use DBFS from curl or a script without a password."),
+    cells: (/** @type {AccessKey} */ key) => ({
+      "Key ID": h("code", {}, key.access_key_id),
+      Path: h("span", "path", key.path),
+      Rights: rightBadges(key.rights),
+      Expires: expiry(key.expires_in_millis),
+    }),
+    actions: ({ access_key_id: id }) => [[`Revoke ${id}`, "trash", () => revoke(id)]],
+  });
+  const add = createButton(
+    "New key",
+    thenReload(() => create(user, `/${user ?? caller}`)),
+  );
+  return [heading(user ? `Access keys of ${user}` : "Access keys", "Limited credentials for programs.", add), element];
+}
+
+/** @param {number | null} millis */
+function expiry(millis) {
+  if (millis === null) return "Never";
+  return millis ? `in ${duration(millis)}` : badge("Expired", "warn");
+}
+
+/** @param {string | null} user Null for the caller. @param {string} home */
+async function create(user, home) {
+  const path = input({ value: home, required: true });
+  const days = input({ type: "number", min: 1, value: 90, placeholder: "Unlimited" });
+  const rights = rightsField(["list", "read", "write"]);
+  let key = { access_key_id: "", secret_access_key: "" };
+  async function submit() {
+    const expires_in_millis = Number(days.value) * DAY_MILLIS || null;
+    key = await send("POST", "keys", { user, path: path.value, rights: rights.chosen(), expires_in_millis });
+  }
+  const fields = [
+    field("Path", path, "The key works only at and below it."),
+    rights.element,
+    field("Lifetime in days", days),
+  ];
+  if (!(await ask({ title: "New access key", action: "Create", fields, submit }))) return;
+  const note = h("p", "notice warn", "Copy the secret now. It is shown only once.");
+  openDialog(
+    "Your key is ready",
+    note,
+    copyField("Key ID", key.access_key_id),
+    copyField("Secret", key.secret_access_key),
+  );
+}
+
+/** @param {string} id */
+function revoke(id) {
+  return confirmAction("Revoke", id, "Programs that use this key lose access.", () => send("DELETE", `keys/${id}`));
+}

@@ -1,0 +1,91 @@
+// Accounts and their quotas.
+
+import { queryString, send } from "../api/http.js";
+import { createButton } from "../ui/buttons.js";
+import { ask, confirmAction } from "../ui/dialogs.js";
+import { h } from "../ui/dom.js";
+import { badge, emptyState } from "../ui/feedback.js";
+import { date, parseBytes } from "../ui/format.js";
+import { checkbox, checkField, field, input } from "../ui/forms.js";
+import { heading } from "../ui/heading.js";
+import { table } from "../ui/table.js";
+import { patchChanged } from "./changes.js";
+import { limitInput, usage } from "./quota.js";
+
+/** @import { User } from "../api/documents.js" */
+
+const newPassword = (required = true) => input({ type: "password", autocomplete: "new-password", required });
+
+/** @param {import("../router.js").Context} context */
+export function usersPage({ signal }) {
+  const { element, thenReload } = table({
+    route: "users",
+    signal,
+    empty: emptyState("user", "No users", "Create an account for each person."),
+    cells: (/** @type {User} */ user) => ({
+      Name: h("strong", {}, user.name),
+      Role: user.role === "admin" ? "Administrator" : "User",
+      State: user.enabled ? badge("Enabled", "good") : badge("Disabled"),
+      Storage: usage(user.used_bytes, user.quota_bytes),
+      Created: date(user.created_millis),
+    }),
+    actions: (user) => [
+      [`Access keys of ${user.name}`, "key", () => location.assign(`#/keys${queryString({ user: user.name })}`)],
+      [`Share links of ${user.name}`, "link", () => location.assign(`#/shares${queryString({ user: user.name })}`)],
+      [`Edit ${user.name}`, "edit", () => edit(user)],
+      [`Remove ${user.name}`, "trash", () => remove(user)],
+    ],
+  });
+  return [heading("Users", "Accounts, roles and quotas.", createButton("New user", thenReload(create))), element];
+}
+
+/** @param {User} [user] */
+function settings(user) {
+  const [quota, admin] = [limitInput(user?.quota_bytes), checkbox(user?.role === "admin")];
+  return {
+    fields: [field("Quota", quota), checkField(admin, "Administrator")],
+    values: () => ({ quota_bytes: parseBytes(quota.value), role: admin.checked ? "admin" : "user" }),
+  };
+}
+
+function create() {
+  const [name, password] = [input({ required: true }), newPassword()];
+  const { fields, values } = settings();
+  return ask({
+    title: "New user",
+    action: "Create",
+    fields: [field("Name", name, "The user gets a bucket with this name."), field("Password", password), ...fields],
+    submit: () => send("POST", "users", { name: name.value.trim(), password: password.value, ...values() }),
+  });
+}
+
+/** @param {User} user */
+function edit(user) {
+  const [enabled, password] = [checkbox(user.enabled), newPassword(false)];
+  const { fields, values } = settings(user);
+  const changes = () => ({ ...values(), enabled: enabled.checked, password: password.value || undefined });
+  return ask({
+    title: `Edit ${user.name}`,
+    action: "Save",
+    fields: [...fields, checkField(enabled, "May log in"), field("New password", password, "Leave empty to keep it.")],
+    submit: () => patchChanged(`users/${user.name}`, user, changes()),
+  });
+}
+
+/** @param {User} user */
+function remove({ name }) {
+  const consequence = "This also removes their grants and access keys. Delete or reassign their buckets first.";
+  return confirmAction("Remove", name, consequence, () => send("DELETE", `users/${name}`));
+}
+
+/** Changes the caller's own password. @param {string} user */
+export function changePassword(user) {
+  const [password, repeated] = [newPassword(), newPassword()];
+  async function submit() {
+    if (password.value !== repeated.value) throw new Error("The passwords differ.");
+    await send("PATCH", `users/${user}`, { password: password.value });
+    await send("POST", "session", { user, password: password.value });
+  }
+  const fields = [field("New password", password, "Your other logins end."), field("Repeat the password", repeated)];
+  return ask({ title: "Change password", action: "Save", fields, submit });
+}

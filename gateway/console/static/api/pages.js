@@ -1,0 +1,32 @@
+// Reads a list from the API one page at a time.
+
+import { get } from "./http.js";
+
+/** @template T */
+export class Pages {
+  /** @type {T[]} */
+  items = [];
+  /** Null after the last page. @type {string | null} */
+  #token = "";
+
+  /** @param {string} route @param {import("./http.js").Query} query @param {AbortSignal} signal */
+  constructor(route, query, signal) {
+    this.route = route;
+    this.query = query;
+    this.signal = signal;
+  }
+
+  get isComplete() {
+    return this.#token === null;
+  }
+
+  /** Loads pages until there are `length` items or the list ends. Pages may be empty. Calls must not overlap. */
+  async load(length = this.items.length + 1) {
+    while (!this.isComplete && this.items.length < length) {
+      /** @type {{items: T[], next_page_token: string | null}} */
+      const page = await get(this.route, { ...this.query, page_token: this.#token }, this.signal);
+      this.items.push(...page.items);
+      this.#token = page.next_page_token;
+    }
+  }
+}

@@ -1,0 +1,98 @@
+// Draws every server as a tile in its group. The state is shown as a word as well as a colour.
+
+import { h } from "../ui/dom.js";
+import { badge, gauge } from "../ui/feedback.js";
+import { bytes, capitalize, count, duration } from "../ui/format.js";
+import { repairProgress } from "./progress.js";
+
+/** @import { Cluster, Gateway, Member, RaftGroup, Status, StorageNode } from "../api/documents.js" */
+/** @import { Child } from "../ui/dom.js" */
+
+/** @param {string} state */
+export function toneOf(state) {
+  if (["live", "up_to_date"].includes(state)) return "good";
+  return ["suspect", "dead", "silent"].includes(state) ? "bad" : "warn";
+}
+
+/** @param {Status} status @param {boolean} showLoad Only administrators receive load figures. */
+export function serverMap({ names, clusters, gateways }, showLoad) {
+  return [
+    group(
+      "Supernodes",
+      election(names),
+      names.members.map((member) => supernodeTile(member, names)),
+    ),
+    ...clusters.map((cluster) => clusterGroup(cluster, showLoad)),
+    group(
+      "Gateways",
+      null,
+      gateways.map((gateway) => gatewayTile(gateway, showLoad)),
+    ),
+  ];
+}
+
+/** @param {string} title @param {Child} detail @param {Child[]} tiles @param {Child[]} footer */
+function group(title, detail, tiles, ...footer) {
+  const servers = tiles.length ? h("ul", "servers", ...tiles) : h("p", "muted", "No server has reported yet.");
+  return h("section", "card padded stack", h("div", "row wrap", h("h2", "grow", title), detail), servers, ...footer);
+}
+
+/** @param {RaftGroup} raft */
+const election = ({ leader, term }) => (leader ? badge(`Term ${term}`) : badge("No leader", "bad"));
+
+/** @param {Cluster} cluster @param {boolean} showLoad */
+function clusterGroup(cluster, showLoad) {
+  const tiles = cluster.nodes.map((node) => nodeTile(node, cluster, showLoad));
+  const refusal = cluster.refuses_because && h("p", "notice warn", `Accepts no files: ${cluster.refuses_because}`);
+  return group(`Cluster ${cluster.name}`, election(cluster), tiles, refusal, showLoad && repairProgress(cluster));
+}
+
+/**
+ * @param {{name: string, state: string, leads?: boolean, address: string, age: number | null}} server
+ * @param {Child[]} details
+ */
+function tile({ name, state, leads, address, age }, ...details) {
+  const tone = toneOf(state);
+  const title = h("div", "row wrap grow", h("h3", {}, name), leads && badge("Leader", "accent"));
+  const heartbeat = age === null ? "no heartbeat" : `heartbeat ${duration(age)} ago`;
+  return h(
+    "li",
+    `server stack tight ${tone}`,
+    h("div", "row", h("span", "dot"), title, badge(capitalize(state.replaceAll("_", " ")), tone)),
+    h("p", {}, h("small", {}, `${address} · ${heartbeat}`)),
+    ...details,
+  );
+}
+
+/** @param {Record<string, number>} permilles */
+function gauges(permilles) {
+  const each = Object.entries(permilles).map(([name, value]) =>
+    gauge(`${name} ${Math.round(value / 10)} %`, value / 1000),
+  );
+  return h("div", "gauges", ...each);
+}
+
+/** @param {Member} member @param {RaftGroup} raft */
+function supernodeTile({ name, replication, control, silent_millis }, raft) {
+  return tile({ name, state: replication, leads: name === raft.leader, address: control, age: silent_millis });
+}
+
+/** @param {StorageNode} node @param {Cluster} cluster @param {boolean} showLoad */
+function nodeTile({ name, state, control, heartbeat_age_millis: age, load, disks, copies }, cluster, showLoad) {
+  const disk = load.capacity_bytes && 1000 * (1 - load.free_bytes / load.capacity_bytes);
+  return tile(
+    { name, state, leads: name === cluster.leader, address: control, age },
+    showLoad && gauges({ CPU: load.cpu_permille, RAM: load.memory_permille, Disk: disk }),
+    showLoad && h("small", {}, `${count(copies, "replica")} · ${bytes(load.free_bytes)} free`),
+    ...disks.map(({ path, failing }) => failing && h("p", "notice bad", `Disk ${path} is failing`)),
+  );
+}
+
+/** @param {Gateway} gateway @param {boolean} showLoad */
+function gatewayTile({ name, state, url, heartbeat_age_millis: age, ...load }, showLoad) {
+  return tile(
+    { name, state, address: url.replace(/^\w+:\/\//, ""), age },
+    showLoad && gauges({ CPU: load.cpu_permille, RAM: load.memory_permille }),
+    showLoad && h("small", {}, count(load.requests_active, "active request")),
+  );
+}

@@ -1,0 +1,40 @@
+// Shows the content of a file. HTML and SVG appear as source text, so they never run.
+
+import { request } from "../api/http.js";
+import { fill, h } from "../ui/dom.js";
+import { emptyState, errorState, loading } from "../ui/feedback.js";
+import { bytes } from "../ui/format.js";
+import { kindOf } from "./kinds.js";
+
+const TEXT_BYTES_MAX = 256 * 1024;
+
+const unavailable = () => emptyState("file", "No preview", "This browser cannot show the file. Download it instead.");
+
+/** @param {string} name @param {number} size @param {string} src */
+export function preview(name, size, src) {
+  const frame = h("div", "preview");
+  const onerror = () => fill(frame, unavailable());
+  const kind = kindOf(name);
+  if (size === 0) fill(frame, emptyState("file", "Empty file", "This file has no content."));
+  else if (kind === "text" || kind === "file") showText(frame, size, src);
+  else if (kind === "image") fill(frame, h("img", { src, alt: `Preview of ${name}`, draggable: "false", onerror }));
+  else if (kind === "pdf") fill(frame, navigator.pdfViewerEnabled ? h("iframe", { src, title: name }) : unavailable());
+  else fill(frame, h(kind, { src, controls: true, preload: "metadata", "aria-label": name, onerror }));
+  return frame;
+}
+
+/** @param {HTMLElement} frame @param {number} size @param {string} url */
+async function showText(frame, size, url) {
+  fill(frame, loading());
+  try {
+    const text = await (await request(url, { headers: { Range: `bytes=0-${TEXT_BYTES_MAX - 1}` } })).text();
+    if (text.includes("\0")) return fill(frame, unavailable());
+    const note = size > TEXT_BYTES_MAX && h("small", {}, `The first ${bytes(TEXT_BYTES_MAX)} of ${bytes(size)}`);
+    fill(frame, h("pre", { tabindex: 0 }, text), note);
+  } catch (error) {
+    fill(
+      frame,
+      errorState(error, () => showText(frame, size, url)),
+    );
+  }
+}

@@ -1,0 +1,67 @@
+// Lists, restores and permanently deletes the items in the trash.
+
+import { hasStatus, queryString, send } from "../api/http.js";
+import { button } from "../ui/buttons.js";
+import { ask } from "../ui/dialogs.js";
+import { h } from "../ui/dom.js";
+import { emptyState, toast } from "../ui/feedback.js";
+import { bytes, duration } from "../ui/format.js";
+import { field, input } from "../ui/forms.js";
+import { heading } from "../ui/heading.js";
+import { table } from "../ui/table.js";
+import { pathLabel } from "./kinds.js";
+
+/** @import { TrashItem } from "../api/documents.js" */
+
+/** @param {import("../router.js").Context} context */
+export function trashPage({ user, signal }) {
+  const { element, thenReload } = table({
+    route: "trash",
+    signal,
+    empty: emptyState("trash", "The trash is empty", "Deleted and replaced files stay here until they expire."),
+    cells: (/** @type {TrashItem} */ item) => ({
+      Path: pathLabel(item.path, item.kind),
+      Size: item.size !== undefined && bytes(item.size),
+      Deleted: `${duration(item.trashed_ago_millis)} ago`,
+      Expires: `in ${duration(item.due_in_millis)}`,
+    }),
+    actions: (item) => [
+      [`Restore ${item.path}`, "restore", () => restore(item)],
+      [`Delete ${item.path} permanently`, "trash", () => purge(item.path)],
+    ],
+  });
+  const empty = button(
+    "Empty trash",
+    thenReload(() => purge(`/${user}`)),
+    { symbol: "trash" },
+  );
+  return [heading("Trash", "Items in the trash count against quotas.", empty), element];
+}
+
+/** @param {TrashItem} item */
+async function restore({ id, path }) {
+  try {
+    await send("POST", "trash/restore", { id });
+    toast(`Restored ${path}.`);
+  } catch (error) {
+    if (!hasStatus(error, 409)) throw error;
+    const to = input({ value: path.replace(/(\.[^./]*)?$/, " (restored)$1"), required: true });
+    const submit = () => send("POST", "trash/restore", { id, to: to.value });
+    await ask({ title: "The original path is in use", action: "Restore", fields: [field("Restore as", to)], submit });
+  }
+}
+
+/** @param {string} suggestedPath */
+function purge(suggestedPath) {
+  const path = input({ value: suggestedPath, required: true });
+  return ask({
+    title: "Delete permanently?",
+    action: "Delete permanently",
+    style: "danger",
+    fields: [
+      h("p", {}, "This deletes all items and old versions in the trash at or below the path. It cannot be undone."),
+      field("Path", path),
+    ],
+    submit: () => send("DELETE", `trash${queryString({ path: path.value })}`),
+  });
+}

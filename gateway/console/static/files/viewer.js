@@ -1,0 +1,81 @@
+// The dialog of one file: its preview, its details, and the locations of its chunks.
+
+import { get } from "../api/http.js";
+import { contentUrl, nameOf, parentOf } from "../api/paths.js";
+import { toneOf } from "../cluster/map.js";
+import { button } from "../ui/buttons.js";
+import { openDialog } from "../ui/dialogs.js";
+import { fill, h } from "../ui/dom.js";
+import { badge } from "../ui/feedback.js";
+import { bytes, count, date, describe } from "../ui/format.js";
+import { download } from "./actions.js";
+import { preview } from "./preview.js";
+import { share } from "./shares.js";
+
+/** @import { Entry, Placement, Replica } from "../api/documents.js" */
+
+/** @param {Entry} entry */
+export function openViewer(entry) {
+  const { path, size = 0 } = entry;
+  const actions = h(
+    "div",
+    "row",
+    button("Download", () => download(entry), { symbol: "download", style: "primary grow" }),
+    button("Share", () => share(entry), { symbol: "link", style: "grow" }),
+  );
+  const details = h("div", { class: "stack", "aria-busy": "true" }, facts(entry));
+  const content = h(
+    "div",
+    "viewer",
+    preview(nameOf(path), size, contentUrl(path)),
+    h("div", "stack", actions, details),
+  );
+  openDialog(nameOf(path), content).classList.add("wide");
+  showPlacement(details, path);
+}
+
+/** @param {Entry} entry */
+function facts({ path, size = 0, modified_millis, owner, digest, metadata = {} }) {
+  const rows = [
+    ["Size", bytes(size)],
+    ["Modified", date(modified_millis)],
+    ["Owner", owner],
+    ["Folder", parentOf(path)],
+    ...Object.entries(metadata),
+    ["BLAKE3", h("code", { class: "clip", title: digest }, digest)],
+  ];
+  return h("dl", "facts", ...rows.flatMap(([name, value]) => [h("dt", {}, name), h("dd", {}, value)]));
+}
+
+/** @param {HTMLElement} details @param {string} path */
+async function showPlacement(details, path) {
+  try {
+    /** @type {Entry & Placement} */
+    const file = await get("placement", { path });
+    const chunks = file.chunks.map(({ index, size, copies }) =>
+      h(
+        "li",
+        "row wrap",
+        h("small", "grow", `#${index} · ${bytes(size)}`),
+        ...copies.map(replicaBadge),
+        copies.length === 0 && badge("No replica", "bad"),
+      ),
+    );
+    const locations = file.cluster
+      ? [
+          h("h3", {}, `${count(chunks.length, "chunk")} in cluster ${file.cluster}`),
+          h("ul", { class: "chunks stack tight", tabindex: 0, "aria-label": "Chunks" }, ...chunks),
+        ]
+      : [h("small", {}, "The supernodes store this small file themselves, without chunks.")];
+    fill(details, facts(file), ...locations);
+  } catch (error) {
+    details.append(h("p", "notice warn", `The chunk locations are unknown. ${describe(error)}`));
+  }
+  details.ariaBusy = null;
+}
+
+/** @param {Replica} replica */
+function replicaBadge({ name, host, state, node_state }) {
+  const shown = state === "stored" ? node_state : state;
+  return h("span", { title: host }, badge(shown === "live" ? name : `${name}: ${shown}`, toneOf(shown)));
+}

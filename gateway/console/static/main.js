@@ -1,0 +1,34 @@
+// Starts the console: logs in, then shows the page that the URL's fragment names.
+
+import { get, hasStatus } from "./api/http.js";
+import { loginPage, renewExpiredSessions } from "./login.js";
+import { startRouter } from "./router.js";
+import { shell } from "./shell.js";
+import { fill, h } from "./ui/dom.js";
+import { errorState, toasts } from "./ui/feedback.js";
+import { UploadQueue } from "./uploads/queue.js";
+import { uploadTray } from "./uploads/tray.js";
+
+/** @param {import("./api/documents.js").Session} session */
+function start({ user, role }) {
+  const account = { user, isAdmin: role === "admin", queue: new UploadQueue(user) };
+  const main = h("main", { tabindex: -1 });
+  fill(document.body, shell(account, main), uploadTray(account.queue), toasts);
+  renewExpiredSessions(user, startRouter(account, main));
+  account.queue.restore();
+}
+
+try {
+  start(await get("session"));
+} catch (error) {
+  if (hasStatus(error, 401)) loginPage(start);
+  else
+    fill(
+      document.body,
+      h(
+        "main",
+        "centred stack",
+        errorState(error, () => location.reload()),
+      ),
+    );
+}

@@ -1,0 +1,64 @@
+// A table of one of the API's lists, with its loading, empty and error states.
+
+import { Pages } from "../api/pages.js";
+import { button, iconButton } from "./buttons.js";
+import { fill, h } from "./dom.js";
+import { errorState, loading } from "./feedback.js";
+
+/** @import { Child } from "./dom.js" */
+
+const ROWS_PER_STEP = 100;
+
+/**
+ * @template T
+ * @param {object} options
+ * @param {string} options.route
+ * @param {import("../api/http.js").Query} [options.query]
+ * @param {AbortSignal} options.signal
+ * @param {Child} options.empty
+ * @param {(item: T) => Record<string, Child>} options.cells By column heading.
+ * @param {(item: T) => import("./buttons.js").MenuItem[]} [options.actions] An action returns false if it is cancelled.
+ */
+export function table({ route, query = {}, signal, empty, cells, actions }) {
+  const element = h("div", { class: "card table", tabindex: 0 }, loading());
+  let length = ROWS_PER_STEP;
+
+  /** @param {T} item */
+  function row(item) {
+    const buttons = actions?.(item).map(([label, symbol, action]) => iconButton(label, symbol, thenReload(action)));
+    const data = Object.entries(cells(item)).map(([label, content]) => h("td", { "data-label": label }, content));
+    return h("tr", {}, ...data, buttons && h("td", {}, h("div", "row end grow", ...buttons)));
+  }
+
+  /** @param {Pages<T>} pages */
+  async function show(pages = new Pages(route, query, signal)) {
+    if (element.contains(document.activeElement)) element.focus({ preventScroll: true });
+    try {
+      await pages.load(length);
+    } catch (error) {
+      return fill(element, errorState(error, show));
+    }
+    const [first] = pages.items;
+    if (!first) return fill(element, empty);
+    const labels = Object.keys(cells(first)).map((label) => h("th", {}, label));
+    if (actions) labels.push(h("th", {}, h("span", "visually-hidden", "Actions")));
+    const body = h("tbody", {}, ...pages.items.slice(0, length).map(row));
+    const more = button("Show more", () => {
+      length += ROWS_PER_STEP;
+      show(pages);
+      more.disabled = true;
+    });
+    const hasMore = !pages.isComplete || pages.items.length > length;
+    fill(element, h("table", {}, h("thead", {}, h("tr", {}, ...labels)), body), hasMore && h("div", "padded", more));
+  }
+
+  /** @param {() => unknown} action @returns {() => Promise<void>} */
+  function thenReload(action) {
+    return async () => {
+      if ((await action()) !== false) await show();
+    };
+  }
+
+  show();
+  return { element, thenReload };
+}

@@ -1,0 +1,52 @@
+import assert from "node:assert/strict";
+import {
+  api,
+  button,
+  checkAccessibility,
+  chooseFromMenu,
+  newPage,
+  scenario,
+  see,
+  store,
+  submit,
+  visit,
+} from "./browser.js";
+
+scenario("a new user reads a folder through a group's grant and with an access key", async (page, folder) => {
+  const password = crypto.randomUUID();
+  await store(page, `${folder}/plan.txt`, "Ship on Friday");
+  await visit(page, "users");
+  await button(page, "New user").click();
+  await submit(page, "Create", { Name: "ann", Password: password });
+  await button(page, "Edit ann").click();
+  await submit(page, "Save", { Quota: "1.5 GiB" });
+  await see(page, "0 B of 1.5 GiB");
+  await visit(page, "groups");
+  await button(page, "New group").click();
+  await submit(page, "Create", { Name: "team" });
+  await submit(page, "Save", { Members: "ann" });
+  await visit(page, "grants");
+  await button(page, "New grant").click();
+  await page.getByLabel("Grant to", { exact: true }).selectOption("group");
+  await checkAccessibility(page);
+  await submit(page, "Create", { Path: folder, Name: "team" });
+  await visit(page, `audit?action=grant`);
+  await see(page, `${folder} → group:team`);
+
+  const ann = await newPage();
+  await api(ann, "POST", "session", { user: "ann", password });
+  await visit(ann, "audit");
+  await see(ann, "You do not have access");
+  assert.equal(await ann.getByRole("link", { name: "Audit log" }).count(), 0);
+  await chooseFromMenu(ann, "Account of ann", "Change password");
+  await submit(ann, "Save", { "New password": `new ${password}`, "Repeat the password": `new ${password}` });
+  await visit(ann, "keys");
+  await button(ann, "New key").click();
+  await submit(ann, "Create", { Path: folder });
+  const key = `${await ann.getByLabel("Key ID").inputValue()}:${await ann.getByLabel("Secret").inputValue()}`;
+  await ann.context().clearCookies();
+  const response = await ann.request.get(`/api/v1/files${folder}/plan.txt`, {
+    headers: { Authorization: `Basic ${btoa(key)}` },
+  });
+  assert.equal(await response.text(), "Ship on Friday");
+});

@@ -1,0 +1,84 @@
+import assert from "node:assert/strict";
+import { button, checkAccessibility, chooseFromMenu, scenario, see, store, stored, submit, visit } from "./browser.js";
+
+scenario("a file is renamed, moved, found, previewed, deleted and restored", async (page, folder) => {
+  await store(page, `${folder}/draft.txt`, "Ship on Friday");
+  await visit(page, `files${folder}`);
+  await chooseFromMenu(page, "Actions for draft.txt", "Rename");
+  await submit(page, "Rename", { "New name": "roadmap.txt" });
+  await button(page, "New folder").click();
+  await submit(page, "Create", { Name: "plans" });
+  await page.getByRole("link", { name: "plans" }).waitFor();
+  await page.getByLabel("Select roadmap.txt").check();
+  await button(page, "Move").click();
+  await submit(page, "Move", { "Destination folder": `${folder}/plans` });
+
+  await page.getByRole("searchbox").fill("roadm");
+  await page.keyboard.press("Enter");
+  await button(page, `roadmap.txt ${folder}/plans`).click();
+  await see(page, "Ship on Friday");
+  await page.keyboard.press("Escape");
+  await chooseFromMenu(page, "Actions for roadmap.txt", "Delete");
+  await submit(page, "Delete");
+  await see(page, "No files match");
+
+  await visit(page, "trash");
+  await button(page, `Restore ${folder}/plans/roadmap.txt`).click();
+  await see(page, "Restored");
+  assert.equal(`${await stored(page, `${folder}/plans/roadmap.txt`)}`, "Ship on Friday");
+});
+
+scenario("markup in names stays text, and images are shown", async (page, folder) => {
+  const name = `"><img src=x onerror=alert(1)> &amp; %2F #?`;
+  await store(page, `${folder}/${name}/${name}.png`, await page.screenshot());
+  await store(page, `${folder}/photo\u202egnp.exe`, "disguised");
+  await visit(page, `files${folder}`);
+  await button(page, "photo\ufffdgnp.exe").waitFor();
+  await page.getByRole("link", { name }).click();
+  await button(page, `${name}.png`).click();
+  await page.waitForFunction(() => document.querySelector(".preview img").naturalWidth === 1280);
+  assert.equal(await page.locator("h1").textContent(), name);
+  assert.equal(await page.locator("[onerror]").count(), 0);
+  await visit(page, "audit");
+  await see(page, `${name}.png`);
+});
+
+scenario("uploaded HTML and SVG do not run", async (page, folder) => {
+  const script = "<script>localStorage.ran = 1</script>";
+  const files = { "page.html": script, "image.svg": `<svg xmlns="http://www.w3.org/2000/svg">${script}</svg>` };
+  for (const [name, content] of Object.entries(files)) {
+    await store(page, `${folder}/${name}`, content);
+    await visit(page, `files${folder}`);
+    await button(page, name).click();
+    assert.equal(await page.locator(".preview pre").textContent(), content);
+    const [download] = await Promise.all([
+      page.waitForEvent("download"),
+      page.evaluate((url) => location.assign(url), `/api/v1/files${folder}/${name}`),
+    ]);
+    assert.equal(download.suggestedFilename(), name);
+  }
+  assert.equal(await page.evaluate(() => localStorage.ran), undefined);
+});
+
+// The test supplies the list, because storing so many files would take minutes.
+scenario("a folder of 100,000 files loads on demand and keeps few rows in the document", async (page, folder) => {
+  let requests = 0;
+  await page.route("**/api/v1/list?*", (route) => {
+    const first = Number(new URL(route.request().url()).searchParams.get("page_token"));
+    const entry = (_, index) => ({ kind: "file", path: `${folder}/${first + index}`, size: 1, modified_millis: 0 });
+    const next_page_token = first < 95_000 ? `${first + 5000}` : null;
+    requests += 1;
+    return route.fulfill({ json: { items: Array.from({ length: 5000 }, entry), next_page_token } });
+  });
+  await visit(page, `files${folder}`);
+  await button(page, "0").focus();
+  assert.equal(requests, 1);
+  for (let loaded = 5000; loaded <= 100_000; loaded += 5000) {
+    await see(page, `${loaded.toLocaleString("en-US")} items`);
+    await page.keyboard.press("End");
+  }
+  await page.keyboard.press("ArrowUp");
+  assert.equal(await page.locator(":focus").textContent(), "99998");
+  assert.ok((await page.getByRole("row").count()) < 50);
+  await checkAccessibility(page);
+});

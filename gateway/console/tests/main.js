@@ -1,0 +1,8 @@
+// The browser tests. tests/real/gateway/browser.rs starts an installation and runs this file.
+
+import "./session.js";
+import "./uploads.js";
+import "./files.js";
+import "./links.js";
+import "./access.js";
+import "./pages.js";

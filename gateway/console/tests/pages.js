@@ -1,0 +1,34 @@
+// These tests run last: the earlier ones fill the tables, and need all nodes.
+
+import assert from "node:assert/strict";
+import { api, checkAccessibility, scenario, see, site, visit } from "./browser.js";
+
+scenario("every page is accessible in both themes and fits a phone", async (page) => {
+  await api(page, "POST", "keys", {});
+  await visit(page, "files/admin/missing");
+  await see(page, "Not found");
+  await checkAccessibility(page);
+  const routes = await page.locator(".sidebar a").evaluateAll((links) => links.map((link) => link.hash.slice(2)));
+  assert.ok(routes.includes("audit"));
+  for (const route of [...routes, "files", "search?pattern=txt"]) {
+    await visit(page, route);
+    assert.equal(await page.locator(".empty.bad").count(), 0, route);
+    await checkAccessibility(page);
+  }
+});
+
+scenario("a killed node turns red", async (page) => {
+  await visit(page, "cluster");
+  const tile = page.locator(".server", { has: page.getByRole("heading", { name: site.victim.name, exact: true }) });
+  await see(tile, "Live");
+  process.kill(site.victim.pid, "SIGKILL");
+  await see(tile, /Suspect|Dead/);
+  await page.waitForFunction((name) => {
+    const heading = [...document.querySelectorAll(".server h3")].find((element) => element.textContent === name);
+    if (!heading) return false;
+    const [red, green] = getComputedStyle(heading.closest(".server")).borderColor.match(/\d+/g);
+    return red > 3 * green;
+  }, site.victim.name);
+  await see(page, "Degraded");
+  await checkAccessibility(page);
+});
