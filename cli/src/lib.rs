@@ -34,7 +34,7 @@ use std::time::Duration;
 use client::names;
 use commands::{
     apply, audit, bucket, cluster, delete, download, explain, grant, group, heal, key, leader, list, login, mkdir, mv,
-    node, placement, rebalance, replication, scrub, search, stat, status, top, trash, update, upload, user,
+    node, placement, rebalance, replication, scrub, search, share, stat, status, top, trash, update, upload, user,
 };
 use context::Context;
 use futures::future::BoxFuture;
@@ -77,6 +77,7 @@ pub enum Command {
     Group(group::Args),
     Grant(grant::Args),
     Key(key::Args),
+    Share(share::Args),
     Audit(audit::Args),
     Apply(apply::Args),
     Cluster(cluster::Args),
@@ -108,6 +109,7 @@ const fn changes_something(command: &Command) -> bool {
         Command::Group(args) => args.changes_something(),
         Command::Grant(args) => args.changes_something(),
         Command::Key(args) => args.changes_something(),
+        Command::Share(args) => args.changes_something(),
         Command::Apply(args) => args.changes_something(),
         Command::Rebalance(args) => args.changes_something(),
         Command::Replication(args) => args.changes_something(),
@@ -196,6 +198,7 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::Group(args) => group::run(context, args).await,
         Command::Grant(args) => grant::run(context, args).await,
         Command::Key(args) => key::run(context, args).await,
+        Command::Share(args) => share::run(context, args).await,
         Command::Audit(args) => audit::run(context, args).await,
         Command::Apply(args) => apply::run(context, args).await,
         Command::Cluster(args) => cluster::run(context, args).await,

@@ -283,7 +283,9 @@ fn kind_of_refusal(code: &ErrorCode) -> Kind {
         ErrorCode::NotFound | ErrorCode::Absent | ErrorCode::UploadUnknown | ErrorCode::UploadForgotten => {
             Kind::NotFound
         }
-        ErrorCode::TooLarge | ErrorCode::Digest => Kind::Invalid,
+        ErrorCode::TooLarge | ErrorCode::FileTooLarge | ErrorCode::ExtensionNotAllowed | ErrorCode::Digest => {
+            Kind::Invalid
+        }
         ErrorCode::SessionLost | ErrorCode::NotEnoughClusters => Kind::Retry,
         _ => Kind::Conflict,
     }

@@ -47,6 +47,7 @@ pub mod control;
 
 pub mod account;
 
+pub mod extensions;
 pub mod metadata;
 
 pub mod no_space;
@@ -82,6 +83,11 @@ pub mod audit {
 /// Backups and recovery: administrator -> supernode -> cluster.
 pub mod backup {
     generated!(pub, "backup");
+}
+
+/// Gateway -> supernode: the registry of gateways.
+pub mod gateway {
+    generated!(pub, "gateway");
 }
 
 /// Client -> cluster.
@@ -148,6 +154,9 @@ pub const CLIENT_PROTOCOL_VERSION_MIN: u32 = 1;
 
 /// Metadata key of a client's token. The value is `Bearer TOKEN`.
 pub const AUTHORIZATION_HEADER: &str = "authorization";
+
+/// Metadata key of the IP address of the user for whom a gateway calls. Servers ignore it from all other callers.
+pub const FORWARDED_FOR_HEADER: &str = "dbfs-forwarded-for";
 /// Metadata key that carries the idempotency key of a request that must not be applied twice (deletions, renames,
 /// changes to users). The value is 32 hexadecimal digits, chosen once and reused for retries (P4). Uploads carry their
 /// key in `OpenUpload`.

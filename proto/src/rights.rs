@@ -15,7 +15,9 @@ pub const GROUPS_PER_USER_MAX: u64 = 256;
 pub const GRANTS_PER_BUCKET_MAX: u64 = 20_000;
 /// Access keys of one user, including expired keys.
 pub const KEYS_PER_USER_MAX: u64 = 100;
-/// The longest path of a grant or access key, in bytes.
+/// Unexpired share links of one user.
+pub const SHARES_PER_USER_MAX: u64 = 1000;
+/// The longest path of a grant, access key or share link, in bytes.
 pub const GRANT_PATH_BYTES_MAX: usize = 1024;
 
 /// A set of rights at a path. No right implies another.

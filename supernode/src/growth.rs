@@ -16,6 +16,7 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         | Command::OpenUpload(_)
         | Command::PutFile(_)
         | Command::RecordUploads(_)
+        | Command::SaveProgress(_)
         | Command::MakeDirectory(_)
         // These keep data that would otherwise be freed, possibly under longer paths.
         | Command::Rename(_)
@@ -58,14 +59,16 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
 /// Revoking access must not wait for disk space.
 fn of_access_change(change: &Change) -> SpaceUse {
     let adds = match change {
-        Change::CreateBucket(_) | Change::CreateGroup(_) | Change::CreateKey(_) => true,
+        Change::CreateBucket(_) | Change::CreateGroup(_) | Change::CreateKey(_) | Change::CreateShare(_) => true,
         Change::Members(members) => !members.add.is_empty(),
         Change::Grant(grant) => grant.add != 0,
         Change::UpdateBucket(_)
         | Change::DeleteBucket(_)
         | Change::RemoveUser(_)
         | Change::DeleteGroup(_)
-        | Change::RevokeKey(_) => false,
+        | Change::RevokeKey(_)
+        | Change::RevokeShare(_)
+        | Change::CountDownload(_) => false,
     };
     if adds { SpaceUse::Adds } else { SpaceUse::Frees }
 }

@@ -90,6 +90,12 @@ struct SetArgs {
     /// Record downloads in the audit log: true or false
     #[arg(long, value_name = "BOOL", hide_possible_values = true)]
     audit_reads: Option<bool>,
+    /// Refuse new files above this size, for example 100MiB, or `none`
+    #[arg(long, value_name = "SIZE")]
+    max_file_size: Option<Quota>,
+    /// Refuse new files without one of these extensions, for example pdf,tar.gz, or `any`
+    #[arg(long, value_name = "LIST", value_parser = parse_extensions)]
+    allowed_extensions: Option<Extensions>,
     /// Print what would be changed
     #[arg(short = 'n', long)]
     dry_run: bool,
@@ -105,6 +111,19 @@ struct DeleteArgs {
     /// Print what would be deleted
     #[arg(short = 'n', long)]
     dry_run: bool,
+}
+
+/// Empty allows every name.
+#[derive(Clone, Debug)]
+struct Extensions(Vec<String>);
+
+fn parse_extensions(text: &str) -> Result<Extensions, String> {
+    let is_keyword = |word: &str| ["any", "none"].iter().any(|keyword| word.trim().eq_ignore_ascii_case(keyword));
+    match text {
+        "any" => Ok(Extensions(Vec::new())),
+        _ if text.split(',').any(is_keyword) => Err("use `any` alone to remove the restriction".to_owned()),
+        _ => proto::extensions::normalize(text.split(',')).map(Extensions),
+    }
 }
 
 impl Args {
@@ -147,7 +166,7 @@ async fn create(console: &Console, connection: &Connection, args: CreateArgs) ->
 }
 
 async fn set(console: &Console, client: &Client, args: SetArgs) -> Result<(), Failure> {
-    let SetArgs { name, copies, clusters, cluster_ack, quota, owner, audit_reads, dry_run } = args;
+    let SetArgs { name, copies, clusters, cluster_ack, quota, owner, audit_reads, dry_run, .. } = args;
     let settings = [
         copies.map(|copies| format!("copies {copies}")),
         clusters.map(|clusters| format!("clusters {clusters}")),
@@ -155,11 +174,17 @@ async fn set(console: &Console, client: &Client, args: SetArgs) -> Result<(), Fa
         quota.map(|quota| format!("quota {quota}")),
         owner.as_ref().map(|owner| format!("owner {owner}")),
         audit_reads.map(|audit_reads| format!("audit-reads {audit_reads}")),
+        args.max_file_size.map(|size| format!("max-file-size {size}")),
+        args.allowed_extensions.as_ref().map(|list| match list.0.as_slice() {
+            [] => "allowed-extensions any".to_owned(),
+            list => format!("allowed-extensions {}", list.join(",")),
+        }),
     ];
     let settings: Vec<String> = settings.into_iter().flatten().collect();
     if settings.is_empty() {
         return Err(Failure::usage(
-            "nothing to change: use --copies, --clusters, --cluster-ack, --quota, --owner or --audit-reads",
+            "nothing to change: use --copies, --clusters, --cluster-ack, --quota, --owner, --audit-reads, \
+             --max-file-size or --allowed-extensions",
         ));
     }
     let mut policy = PolicyChange::default();
@@ -176,6 +201,8 @@ async fn set(console: &Console, client: &Client, args: SetArgs) -> Result<(), Fa
     }
     let mut change = BucketChange::default();
     (change.owner, change.quota, change.audit_reads) = (owner, quota.map(|quota| quota.0), audit_reads);
+    change.max_file_bytes = args.max_file_size.map(|size| size.0.map(ByteCount::get));
+    change.allowed_extensions = args.allowed_extensions.map(|list| list.0);
     let updates = change != BucketChange::default();
     // The copies and the policy are already validated, so they come last: a refused command changes nothing.
     if updates {
@@ -295,6 +322,10 @@ fn row(console: &Console, details: &BucketDetails) -> Vec<String> {
     let (clusters, ack) = (details.cluster_policy.clusters, human::word(&details.cluster_policy.cluster_ack));
     row.extend((clusters > 1).then(|| format!("{clusters} clusters, {ack}")));
     row.extend(details.audit_reads.then(|| "reads audited".to_owned()));
+    row.extend(details.max_file_bytes.map(|bytes| format!("files up to {}", ByteCount::new(bytes))));
+    row.extend(
+        (!details.allowed_extensions.is_empty()).then(|| format!("only {}", details.allowed_extensions.join(","))),
+    );
     row
 }
 

@@ -26,6 +26,7 @@ pub(crate) mod rebalance;
 pub(crate) mod replication;
 pub(crate) mod scrub;
 pub(crate) mod search;
+pub(crate) mod share;
 pub(crate) mod stat;
 pub(crate) mod status;
 pub(crate) mod top;

@@ -35,7 +35,7 @@ codes! {
         meantime.", "check the path with `dbfs stat`; `dbfs upload` creates a file";
     AccessKeyNotFound, NotFound, "No access key has this id, or the key belongs to another user.",
         "`dbfs key list` shows your keys";
-    AccessLimit, Full, "A limit on buckets, groups, grants or access keys is reached, or a listing depends on \
+    AccessLimit, Full, "A limit on buckets, groups, grants, access keys or share links is reached, or a listing depends on \
         too many grants. The message names the limit.",
         "remove those that are no longer needed; one grant to a group can replace many grants to users";
     Address, Unavailable, "A configured address cannot be used: another process listens on it, or it does not \
@@ -45,6 +45,8 @@ codes! {
         chunk to other nodes.", "if it happens again, check the memory and the network of that node";
     BlockCorrupt, Integrity, "A block of stored data failed its checksum. Readers use another copy.", "if it \
         happens more than once on one node, replace its disk";
+    BodyIncomplete, Usage, "The body of an HTTP request ended early. No file was created or replaced.",
+        "send the file again, or continue the resumable upload";
     Bucket, Usage, "Buckets cannot be moved or deleted like directories.",
         "move or delete the files in the bucket instead, or use `dbfs bucket delete`";
     BucketExists, Conflict, "A bucket already has this name. All users share one set of bucket names.",
@@ -96,6 +98,8 @@ codes! {
         once they are back";
     Corrupt, Integrity, "The content does not match its digest. No corrupt data was delivered. If it happens \
         again, stored data and metadata disagree.", "keep the cluster's data directories and report this";
+    Csrf, Denied, "A request with a session cookie did not come from the gateway's own pages.",
+        "use the console, or authenticate with an access key";
     Damaged, Integrity, "Parts of a file cannot be read from any node. With `--skip-damaged` the readable parts were saved beside the target, with zeros in the missing ranges.", "`dbfs placement PATH` shows the nodes with \
         copies; start those that are down, then run the command again";
     DataDir, Usage, "The data directory belongs to another installation, cluster or role. Nothing was \
@@ -133,8 +137,12 @@ codes! {
     Exposed, Denied, "Other users of this machine can read a file or directory with private keys, passwords or \
         tokens. The message shows how to fix the permissions.", "replace the secrets too if somebody may have \
         read them";
+    ExtensionNotAllowed, Usage, "The bucket does not accept files with this extension.",
+        "`dbfs bucket list` shows the allowed extensions";
     FeatureLevel, Usage, "The request needs a feature that the group cannot use yet, because some members run \
         an older version.", "upgrade every member; the group then enables the feature";
+    FileTooLarge, Usage, "The file exceeds the bucket's size limit for one file. No file was created or replaced.",
+        "`dbfs bucket list` shows the limit";
     Fingerprint, Denied, "The server presents a CA certificate with an unexpected fingerprint. The installation was recreated, or the connection is being intercepted.", "compare it with `dbfs cert fingerprint` on a \
         server before you continue";
     Generation, Conflict, "The cluster was rebuilt after the upload began.", "upload the file from the \
@@ -151,6 +159,8 @@ codes! {
         "use lower-case letters, digits, '-', '_' and '.', beginning with a letter or digit";
     GroupNotFound, NotFound, "No group of users has this name.",
         "`dbfs group list` shows all groups to an administrator";
+    Host, Usage, "The gateway does not serve the host name in the request.",
+        "use the gateway's URL, or add the name to its configuration";
     Identity, Other, "The identity (ca.pem, node.pem, node.key) is missing, unreadable, damaged, or for \
         another role or cluster.", "create an identity with `dbfs cert issue`; only the server's user may read \
         node.key";
@@ -189,8 +199,12 @@ codes! {
         program connects to its port";
     ManifestHole, Integrity, "The list of the file's chunks is incomplete. The file cannot be read.", "keep \
         the cluster's data directories and report this";
+    MediaType, Usage, "The HTTP request has a Content-Type that this route does not accept.",
+        "/openapi.json lists the type for each route";
     MemberKey, Denied, "A process claims to be a member of a Raft group, but its key differs from the key registered for that member.", "start it with its original identity, or with an empty data directory";
     Metadata, Usage, "The metadata has too many or too long keys or values, or misuses a reserved key (prefix dbfs.).", "use fewer or shorter --meta values";
+    Method, Usage, "The route does not support this HTTP method.",
+        "/openapi.json lists the methods of each route";
     NamesGroup, Unavailable, "A cluster belongs to another names group than this supernode. The supernode probably lost its data and founded a second group.",
         "stop the supernode, empty its data_dir, and start it with the other supernodes in `join`, or restore its data";
     NodesNeeded, Conflict, "The other nodes of the cluster are too few, or too full, to take over this node's data.",
@@ -234,6 +248,8 @@ codes! {
         "copy ca.pem from the installation and name it with --ca";
     NoCluster, Unavailable, "No cluster accepts the file: none has registered, or each lacks a leader, live \
         nodes or space.", "`dbfs status` shows the reason for each cluster";
+    NoGateway, Unavailable, "No gateway is running, so a share link would have no address.",
+        "start one with `dbfs gateway`, or name its address with --gateway URL";
     NoHome, Other, "The command needs a home directory, but HOME is not set.", "set HOME";
     NoKey, Unavailable, "The names group has no signing key yet. It creates one within seconds of its first start.", "run the command again";
     NoLeader, Unavailable, "A Raft group has no leader. An election takes a few seconds and needs a majority \
@@ -271,6 +287,8 @@ codes! {
         bytes, is neither . nor .., and has no control characters.", "write /bucket/dir/name";
     Pattern, Usage, "The pattern is invalid. Patterns have *, ?, ** and [a-z]; a backslash escapes the next \
         character.", "";
+    Precondition, Conflict, "A precondition in the headers of an HTTP request does not hold. Nothing was changed.",
+        "read the current state and decide again";
     Problems, Other, "`dbfs doctor` or `dbfs status --check` found problems. `dbfs doctor` prints a fix for each \
         one. `dbfs status --check` exits with status 5 if the installation is unavailable.", "";
     Process, Other, "A process cannot be started, or failed while it ran. The message states why.", "";
@@ -287,6 +305,8 @@ codes! {
     Quota, Full, "The quota of the bucket or of its owner is exhausted. Deleted files count until they leave the \
         trash.",
         "delete files and run `dbfs trash empty /BUCKET`, or ask an administrator for a larger quota";
+    Range, Usage, "The requested byte range is outside the file.",
+        "check the size of the file with a HEAD request";
     ReadsBusy, Unavailable, "The node has too many concurrent reads. The client uses another copy, or \
         retries.", "";
     ReceiptForeign, Denied, "The request to finish an upload contains chunks of another upload.", "";
@@ -299,6 +319,10 @@ codes! {
         clusters receive this code. No action is needed.", "";
     RequestsBusy, Unavailable, "The connection to the node has too many concurrent requests.", "run the \
         command again later";
+    RequestTimeout, Unavailable, "The client sent its HTTP request too slowly.",
+        "try again; use a resumable upload on an unreliable network";
+    RequestTooLarge, Usage, "The body of an HTTP request exceeds the limit of its route, or its declared length.",
+        "";
     Rights, Usage, "The request names no right, or an unknown one.",
         "use list, read, write, delete or manage, separated by commas";
     Rotation, Conflict, "The CA of an installation is replaced in three steps, and one step was skipped. Nothing was \
@@ -310,6 +334,10 @@ codes! {
         empty data directory";
     Seed, Usage, "A new signing key is invalid.", "";
     SessionLost, Unavailable, "The supernodes repeatedly lost the session of the upload. No file was created.", "run the command again";
+    ShareEnded, NotFound, "The share link has expired or has reached its download limit.",
+        "ask its creator for a new link";
+    ShareNotFound, NotFound, "The share link is unknown or revoked, or its creator can no longer access the path.",
+        "`dbfs share list` shows your links";
     ShuttingDown, Unavailable, "The node is shutting down. The client tries another node or copy.", "";
     SizeMismatch, Integrity, "The size of the file does not match its chunks. Nothing was stored.", "upload \
         the file again";
@@ -362,6 +390,8 @@ codes! {
         with `dbfs stat` whether the file exists";
     UploadNotFound, NotFound, "The upload does not exist: it ended long ago, or belongs to another user.",
         "check with `dbfs stat` whether the file exists";
+    UploadOffset, Conflict, "The resumable upload is at a different offset than the request expects.",
+        "read the current offset with a HEAD request, and continue from there";
     UploadSealed, Conflict, "The upload cannot be aborted: it is stored completely, and the supernodes decide \
         whether to publish it.", "";
     UploadUnknown, NotFound, "The cluster does not know the upload.", "check with `dbfs stat` whether the \

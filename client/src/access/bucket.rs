@@ -33,6 +33,10 @@ pub struct BucketDetails {
     /// How the bucket's files are spread over clusters.
     #[serde(flatten)]
     pub cluster_policy: ClusterPolicy,
+    /// The size limit for new files.
+    pub max_file_bytes: Option<u64>,
+    /// The extensions that new files may have, in lower case and without the leading dot. Empty allows every name.
+    pub allowed_extensions: Vec<String>,
 }
 
 /// New settings of a bucket. Fields that are `None` stay unchanged.
@@ -45,6 +49,10 @@ pub struct BucketChange {
     pub quota: Option<Option<ByteCount>>,
     /// Whether to record downloads in the audit log.
     pub audit_reads: Option<bool>,
+    /// The size limit for new files; `Some(None)` removes it.
+    pub max_file_bytes: Option<Option<u64>>,
+    /// The extensions that new files may have, such as `pdf` or `.tar.gz`. An empty list allows every name.
+    pub allowed_extensions: Option<Vec<String>>,
 }
 
 impl Client {
@@ -81,11 +89,17 @@ impl Client {
     /// # Errors
     /// `Denied`, `NotFound`, `Full` if the bucket does not fit into the new owner's limits.
     pub async fn update_bucket(&self, name: &str, change: BucketChange) -> Result<BucketDetails, Error> {
+        if change.max_file_bytes.is_some() || change.allowed_extensions.is_some() {
+            // An older supernode would ignore these fields. This call fails unless all supernodes know them.
+            self.list_shares(None).await?;
+        }
         let request = wire::UpdateBucketRequest {
             name: name.to_owned(),
             owner: change.owner,
             quota: change.quota.map(|quota| wire::BucketQuota { bytes: quota.map(ByteCount::get) }),
             audit_reads: change.audit_reads,
+            max_file_size: change.max_file_bytes.map(|bytes| wire::BucketQuota { bytes }),
+            allowed_extensions: change.allowed_extensions.map(|extensions| wire::Extensions { extensions }),
         };
         Ok(self.change("update bucket", request, rpc!(access.update_bucket)).await?.into())
     }
@@ -109,6 +123,8 @@ impl From<names::Bucket> for BucketDetails {
             audit_reads: wire.audit_reads,
             usage_hidden: wire.usage_hidden,
             cluster_policy: wire.cluster_policy.map(ClusterPolicy::from).unwrap_or_default(),
+            max_file_bytes: wire.max_file_bytes,
+            allowed_extensions: wire.allowed_extensions.clone(),
             bucket: wire.into(),
         }
     }

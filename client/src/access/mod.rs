@@ -1,4 +1,4 @@
-//! Shared access: buckets, groups, grants, access keys and the audit log.
+//! Shared access: buckets, groups, grants, access keys, share links and the audit log.
 //!
 //! Every change carries an idempotency key, as in [`crate::names`]. Until all supernodes support shared access, every
 //! call except [`crate::Client::list_bucket_details`] fails with `E_FEATURE_LEVEL`.
@@ -9,6 +9,7 @@ mod credentials;
 mod grant;
 mod group;
 mod key;
+mod share;
 mod status;
 
 pub use audit::{AuditFilter, AuditPage, AuditRecord};
@@ -18,6 +19,7 @@ pub use grant::{Explanation, Grant, Grantee};
 pub use group::Group;
 pub use key::{AccessKey, CreatedKey, NewKey};
 pub use proto::rights::Rights;
+pub use share::{CreatedShare, NewShare, OpenedShare, Share};
 pub use status::AccessStatus;
 
 use common::path::RemotePath;

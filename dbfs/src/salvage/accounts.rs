@@ -3,7 +3,7 @@
 //! Invariants:
 //! - An existing user keeps their password, role and quota, so the administrator's own login keeps working.
 //! - Files never go into a bucket that belongs to another user in the target (P9).
-//! - Quotas are set after the files are copied, because a user may store more than a lowered quota allows.
+//! - Quotas and restrictions are set after the files are copied, because older files may violate them.
 
 use cli::output::failure::Failure;
 use client::access::{BucketChange, BucketDetails, Grantee, Rights};
@@ -126,7 +126,27 @@ impl<'a> Accounts<'a> {
                 .console
                 .warn(&format!("bucket {name} had copies in several clusters; restore them with `{command}`"));
         }
+        if !self.rows::<bool>("shares", "SELECT 1 FROM shares ORDER BY key_id")?.is_empty() {
+            self.report.console.warn("share links are not carried over; create new ones with `dbfs share`");
+        }
+        self.restrict()?;
         self.share()
+    }
+
+    /// Sets the restrictions of buckets, except those that the target already has.
+    fn restrict(&self) -> Result<(), Failure> {
+        let query = "SELECT name, max_file_bytes, allowed_extensions FROM bucket_restrictions
+            JOIN buckets USING (bucket_id) ORDER BY bucket_id";
+        for (name, max_bytes, list) in self.rows::<(String, Option<u64>, String)>("bucket_restrictions", query)? {
+            let existing = self.bucket(&name);
+            self.update_bucket(&name, |change| {
+                change.max_file_bytes = Some(existing.and_then(|found| found.max_file_bytes).or(max_bytes));
+                if existing.is_none_or(|found| found.allowed_extensions.is_empty()) {
+                    change.allowed_extensions = Some(list.split_terminator(',').map(str::to_owned).collect());
+                }
+            })?;
+        }
+        Ok(())
     }
 
     fn share(&self) -> Result<(), Failure> {

@@ -28,6 +28,16 @@ pub struct UpdateBucketRequest {
     pub quota: ::core::option::Option<BucketQuota>,
     #[prost(bool, optional, tag = "4")]
     pub audit_reads: ::core::option::Option<bool>,
+    #[prost(message, optional, tag = "5")]
+    pub max_file_size: ::core::option::Option<BucketQuota>,
+    #[prost(message, optional, tag = "6")]
+    pub allowed_extensions: ::core::option::Option<Extensions>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Extensions {
+    /// In any letter case, with or without the leading dot. Empty: every name is allowed.
+    #[prost(string, repeated, tag = "1")]
+    pub extensions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BucketQuota {
@@ -255,6 +265,126 @@ pub struct ReadAuditReply {
     #[prost(bool, tag = "3")]
     pub more: bool,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Share {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub path: ::prost::alloc::string::String,
+    /// The link accepts uploads, and allows no downloads.
+    #[prost(bool, tag = "4")]
+    pub upload: bool,
+    /// Absent: no limit.
+    #[prost(uint64, optional, tag = "5")]
+    pub max_downloads: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "6")]
+    pub downloads: u64,
+    #[prost(uint64, tag = "7")]
+    pub expires_in_millis: u64,
+    #[prost(uint64, tag = "8")]
+    pub created_wall_millis: u64,
+    /// The link was created for a directory.
+    #[prost(bool, tag = "9")]
+    pub directory: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateShareRequest {
+    /// A file or directory. The directory of an upload link need not exist yet.
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub lifetime_millis: u64,
+    #[prost(uint64, optional, tag = "3")]
+    pub max_downloads: ::core::option::Option<u64>,
+    #[prost(bool, tag = "4")]
+    pub upload: bool,
+    /// The BLAKE3 digest of a random text. The client chooses it, so that a retry needs no stored secret.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub secret_digest: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSharesRequest {
+    /// As in CreateKeyRequest.
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSharesReply {
+    #[prost(message, repeated, tag = "1")]
+    pub shares: ::prost::alloc::vec::Vec<Share>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeShareRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OpenShareRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub secret: ::prost::alloc::string::String,
+    /// Whether to count one download. Only the leader does this.
+    #[prost(bool, tag = "3")]
+    pub count_download: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OpenShareReply {
+    #[prost(message, optional, tag = "1")]
+    pub share: ::core::option::Option<Share>,
+    #[prost(string, tag = "2")]
+    pub token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProgressPart {
+    /// Below 16,384.
+    #[prost(uint32, tag = "1")]
+    pub index: u32,
+    /// At most 1 KiB.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub content: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SaveUploadProgressRequest {
+    #[prost(uint64, tag = "1")]
+    pub upload_id: u64,
+    /// Must equal the stored offset, which is 0 before the first call.
+    #[prost(uint64, tag = "2")]
+    pub from_offset: u64,
+    /// At least `from_offset`.
+    #[prost(uint64, tag = "3")]
+    pub to_offset: u64,
+    /// At most 32 KiB. Only the first call stores it.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub header: ::prost::bytes::Bytes,
+    /// At most 64. Each replaces the stored part with its index.
+    #[prost(message, repeated, tag = "5")]
+    pub parts: ::prost::alloc::vec::Vec<ProgressPart>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoadUploadProgressRequest {
+    #[prost(uint64, tag = "1")]
+    pub upload_id: u64,
+    #[prost(uint32, tag = "2")]
+    pub first_part: u32,
+    /// The offset of the previous page. The call fails with E_UPLOAD_OFFSET if it has changed.
+    #[prost(uint64, optional, tag = "3")]
+    pub if_offset: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LoadUploadProgressReply {
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub header: ::prost::bytes::Bytes,
+    #[prost(message, repeated, tag = "3")]
+    pub parts: ::prost::alloc::vec::Vec<ProgressPart>,
+    /// The `first_part` of the next page; absent on the last page.
+    #[prost(uint32, optional, tag = "4")]
+    pub next_part: ::core::option::Option<u32>,
+}
 /// Generated client implementations.
 pub mod access_client {
     #![allow(
@@ -371,7 +501,7 @@ pub mod access_client {
                 .insert(GrpcMethod::new("dbfs.access.v1.Access", "CreateBucket"));
             self.inner.unary(req, path, codec).await
         }
-        /// Admin: changes a bucket's owner, quota or auditing of reads.
+        /// Admin: changes a bucket's owner, quota, restrictions or auditing of reads.
         pub async fn update_bucket(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateBucketRequest>,
@@ -692,6 +822,147 @@ pub mod access_client {
                 .insert(GrpcMethod::new("dbfs.access.v1.Access", "LoginWithKey"));
             self.inner.unary(req, path, codec).await
         }
+        /// Creates a share link. The caller needs the rights that the link gives. A link that is created with an access key
+        /// ends with that key.
+        pub async fn create_share(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateShareRequest>,
+        ) -> std::result::Result<tonic::Response<super::Share>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/dbfs.access.v1.Access/CreateShare",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("dbfs.access.v1.Access", "CreateShare"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the unexpired links of a user. An access key sees only the links that it has created.
+        pub async fn list_shares(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListSharesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSharesReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/dbfs.access.v1.Access/ListShares",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("dbfs.access.v1.Access", "ListShares"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a link, and revokes its tokens and tickets.
+        pub async fn revoke_share(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RevokeShareRequest>,
+        ) -> std::result::Result<tonic::Response<super::Changed>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/dbfs.access.v1.Access/RevokeShare",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("dbfs.access.v1.Access", "RevokeShare"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Gateway: exchanges a link's secret for a token that is limited to the link. Needs no token.
+        /// Errors: E_SHARE_NOT_FOUND, E_SHARE_ENDED.
+        pub async fn open_share(
+            &mut self,
+            request: impl tonic::IntoRequest<super::OpenShareRequest>,
+        ) -> std::result::Result<tonic::Response<super::OpenShareReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/dbfs.access.v1.Access/OpenShare",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("dbfs.access.v1.Access", "OpenShare"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Stores opaque progress with a committed, open upload session of the caller, who must still have the write right.
+        /// Errors: E_UPLOAD_NOT_FOUND, E_UPLOAD_ENDED, E_UPLOAD_OFFSET.
+        pub async fn save_upload_progress(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SaveUploadProgressRequest>,
+        ) -> std::result::Result<tonic::Response<super::Changed>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/dbfs.access.v1.Access/SaveUploadProgress",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("dbfs.access.v1.Access", "SaveUploadProgress"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Reads the progress in pages. After the session has ended, only the offset and the header remain.
+        pub async fn load_upload_progress(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LoadUploadProgressRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LoadUploadProgressReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/dbfs.access.v1.Access/LoadUploadProgress",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("dbfs.access.v1.Access", "LoadUploadProgress"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Admin: reads the audit log in pages, oldest record first.
         pub async fn read_audit(
             &mut self,
@@ -737,7 +1008,7 @@ pub mod access_server {
             tonic::Response<super::super::super::names::v1::Bucket>,
             tonic::Status,
         >;
-        /// Admin: changes a bucket's owner, quota or auditing of reads.
+        /// Admin: changes a bucket's owner, quota, restrictions or auditing of reads.
         async fn update_bucket(
             &self,
             request: tonic::Request<super::UpdateBucketRequest>,
@@ -812,6 +1083,42 @@ pub mod access_server {
             request: tonic::Request<super::LoginWithKeyRequest>,
         ) -> std::result::Result<
             tonic::Response<super::super::super::names::v1::LoginReply>,
+            tonic::Status,
+        >;
+        /// Creates a share link. The caller needs the rights that the link gives. A link that is created with an access key
+        /// ends with that key.
+        async fn create_share(
+            &self,
+            request: tonic::Request<super::CreateShareRequest>,
+        ) -> std::result::Result<tonic::Response<super::Share>, tonic::Status>;
+        /// Lists the unexpired links of a user. An access key sees only the links that it has created.
+        async fn list_shares(
+            &self,
+            request: tonic::Request<super::ListSharesRequest>,
+        ) -> std::result::Result<tonic::Response<super::ListSharesReply>, tonic::Status>;
+        /// Deletes a link, and revokes its tokens and tickets.
+        async fn revoke_share(
+            &self,
+            request: tonic::Request<super::RevokeShareRequest>,
+        ) -> std::result::Result<tonic::Response<super::Changed>, tonic::Status>;
+        /// Gateway: exchanges a link's secret for a token that is limited to the link. Needs no token.
+        /// Errors: E_SHARE_NOT_FOUND, E_SHARE_ENDED.
+        async fn open_share(
+            &self,
+            request: tonic::Request<super::OpenShareRequest>,
+        ) -> std::result::Result<tonic::Response<super::OpenShareReply>, tonic::Status>;
+        /// Stores opaque progress with a committed, open upload session of the caller, who must still have the write right.
+        /// Errors: E_UPLOAD_NOT_FOUND, E_UPLOAD_ENDED, E_UPLOAD_OFFSET.
+        async fn save_upload_progress(
+            &self,
+            request: tonic::Request<super::SaveUploadProgressRequest>,
+        ) -> std::result::Result<tonic::Response<super::Changed>, tonic::Status>;
+        /// Reads the progress in pages. After the session has ended, only the offset and the header remain.
+        async fn load_upload_progress(
+            &self,
+            request: tonic::Request<super::LoadUploadProgressRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LoadUploadProgressReply>,
             tonic::Status,
         >;
         /// Admin: reads the audit log in pages, oldest record first.
@@ -1542,6 +1849,272 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LoginWithKeySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/dbfs.access.v1.Access/CreateShare" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateShareSvc<T: Access>(pub Arc<T>);
+                    impl<
+                        T: Access,
+                    > tonic::server::UnaryService<super::CreateShareRequest>
+                    for CreateShareSvc<T> {
+                        type Response = super::Share;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateShareRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Access>::create_share(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateShareSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/dbfs.access.v1.Access/ListShares" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSharesSvc<T: Access>(pub Arc<T>);
+                    impl<T: Access> tonic::server::UnaryService<super::ListSharesRequest>
+                    for ListSharesSvc<T> {
+                        type Response = super::ListSharesReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListSharesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Access>::list_shares(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSharesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/dbfs.access.v1.Access/RevokeShare" => {
+                    #[allow(non_camel_case_types)]
+                    struct RevokeShareSvc<T: Access>(pub Arc<T>);
+                    impl<
+                        T: Access,
+                    > tonic::server::UnaryService<super::RevokeShareRequest>
+                    for RevokeShareSvc<T> {
+                        type Response = super::Changed;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RevokeShareRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Access>::revoke_share(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RevokeShareSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/dbfs.access.v1.Access/OpenShare" => {
+                    #[allow(non_camel_case_types)]
+                    struct OpenShareSvc<T: Access>(pub Arc<T>);
+                    impl<T: Access> tonic::server::UnaryService<super::OpenShareRequest>
+                    for OpenShareSvc<T> {
+                        type Response = super::OpenShareReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::OpenShareRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Access>::open_share(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = OpenShareSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/dbfs.access.v1.Access/SaveUploadProgress" => {
+                    #[allow(non_camel_case_types)]
+                    struct SaveUploadProgressSvc<T: Access>(pub Arc<T>);
+                    impl<
+                        T: Access,
+                    > tonic::server::UnaryService<super::SaveUploadProgressRequest>
+                    for SaveUploadProgressSvc<T> {
+                        type Response = super::Changed;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SaveUploadProgressRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Access>::save_upload_progress(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SaveUploadProgressSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/dbfs.access.v1.Access/LoadUploadProgress" => {
+                    #[allow(non_camel_case_types)]
+                    struct LoadUploadProgressSvc<T: Access>(pub Arc<T>);
+                    impl<
+                        T: Access,
+                    > tonic::server::UnaryService<super::LoadUploadProgressRequest>
+                    for LoadUploadProgressSvc<T> {
+                        type Response = super::LoadUploadProgressReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LoadUploadProgressRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Access>::load_upload_progress(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LoadUploadProgressSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

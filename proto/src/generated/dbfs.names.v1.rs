@@ -170,6 +170,12 @@ pub struct Bucket {
     /// Absent below feature level 6.
     #[prost(message, optional, tag = "10")]
     pub cluster_policy: ::core::option::Option<ClusterPolicy>,
+    /// The size limit for new files. Absent: no limit.
+    #[prost(uint64, optional, tag = "11")]
+    pub max_file_bytes: ::core::option::Option<u64>,
+    /// The extensions that new files may have, in lower case and without the leading dot. Empty: any.
+    #[prost(string, repeated, tag = "12")]
+    pub allowed_extensions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListBucketsRequest {}
@@ -225,6 +231,10 @@ pub struct OpenUploadRequest {
     /// default a session is committed immediately.
     #[prost(bool, tag = "7")]
     pub repeatable: bool,
+    /// Lowers the configured chunk size for this upload: a power of two, at least 1 MiB. Every request with the same key
+    /// must carry the same value, or the cluster refuses the upload's chunks with E_CHUNK_LENGTH.
+    #[prost(uint64, optional, tag = "8")]
+    pub chunk_bytes_max: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClusterLocation {
@@ -643,6 +653,9 @@ pub struct StatusReply {
     /// Only for administrators, from feature level 6.
     #[prost(message, optional, tag = "70")]
     pub backup: ::core::option::Option<super::super::backup::v1::BackupStatus>,
+    /// In order of name. Empty if the answering supernode is not the leader.
+    #[prost(message, repeated, tag = "10")]
+    pub gateways: ::prost::alloc::vec::Vec<super::super::gateway::v1::GatewayStatus>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AccessStatus {

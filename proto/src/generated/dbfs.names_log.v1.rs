@@ -13,7 +13,7 @@ pub struct Command {
     pub source: ::core::option::Option<super::super::audit::v1::Source>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -97,6 +97,9 @@ pub mod command {
         PlanCopies(super::PlanCopies),
         #[prost(message, tag = "65")]
         LeaseCopies(super::LeaseCopies),
+        /// Since feature level 7.
+        #[prost(message, tag = "66")]
+        SaveProgress(super::SaveProgress),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -724,7 +727,7 @@ pub struct ChangeAccess {
     pub wall_millis: u64,
     #[prost(
         oneof = "change_access::Change",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
     )]
     pub change: ::core::option::Option<change_access::Change>,
 }
@@ -752,13 +755,21 @@ pub mod change_access {
         CreateKey(super::CreateKey),
         #[prost(uint64, tag = "19")]
         RevokeKey(u64),
+        /// Since feature level 7.
+        #[prost(message, tag = "20")]
+        CreateShare(super::CreateShare),
+        #[prost(uint64, tag = "21")]
+        RevokeShare(u64),
+        /// The id of a share link, which is also the caller's login.
+        #[prost(uint64, tag = "22")]
+        CountDownload(u64),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AccessChanged {
     #[prost(bool, tag = "1")]
     pub changed: bool,
-    /// The id of a new access key.
+    /// The id of a new access key or share link.
     #[prost(uint64, optional, tag = "2")]
     pub key_id: ::core::option::Option<u64>,
 }
@@ -784,6 +795,21 @@ pub struct UpdateBucket {
     pub quota_bytes: ::core::option::Option<u64>,
     #[prost(bool, optional, tag = "5")]
     pub audit_reads: ::core::option::Option<bool>,
+    /// Since feature level 7.
+    #[prost(message, optional, tag = "6")]
+    pub max_file_size: ::core::option::Option<SizeLimit>,
+    #[prost(message, optional, tag = "7")]
+    pub allowed_extensions: ::core::option::Option<Extensions>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SizeLimit {
+    #[prost(uint64, optional, tag = "1")]
+    pub bytes: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Extensions {
+    #[prost(string, repeated, tag = "1")]
+    pub extensions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeMembers {
@@ -942,4 +968,45 @@ pub mod recovery {
 pub struct AdoptCopies {
     #[prost(message, repeated, tag = "1")]
     pub versions: ::prost::alloc::vec::Vec<super::super::backup::v1::StoredVersion>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateShare {
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub lifetime_millis: u64,
+    #[prost(uint64, optional, tag = "3")]
+    pub max_downloads: ::core::option::Option<u64>,
+    #[prost(bool, tag = "4")]
+    pub upload: bool,
+    #[prost(bytes = "bytes", tag = "5")]
+    pub secret_digest: ::prost::bytes::Bytes,
+    /// The link's hidden access key, chosen as in CreateKey.
+    #[prost(uint64, tag = "6")]
+    pub key_id: u64,
+    #[prost(bytes = "bytes", tag = "7")]
+    pub key_secret: ::prost::bytes::Bytes,
+}
+/// The fields are explained in dbfs.access.v1.SaveUploadProgressRequest.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SaveProgress {
+    #[prost(message, optional, tag = "1")]
+    pub caller: ::core::option::Option<Caller>,
+    #[prost(uint64, tag = "2")]
+    pub upload_id: u64,
+    #[prost(uint64, tag = "3")]
+    pub from_offset: u64,
+    #[prost(uint64, tag = "4")]
+    pub to_offset: u64,
+    #[prost(bytes = "bytes", tag = "5")]
+    pub header: ::prost::bytes::Bytes,
+    #[prost(message, repeated, tag = "6")]
+    pub parts: ::prost::alloc::vec::Vec<ProgressPart>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProgressPart {
+    #[prost(uint32, tag = "1")]
+    pub index: u32,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub content: ::prost::bytes::Bytes,
 }

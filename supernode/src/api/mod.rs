@@ -13,6 +13,8 @@ use proto::audit::v1 as audit;
 use proto::audit::v1::audit_server::Audit;
 use proto::backup::v1 as backup;
 use proto::backup::v1::backups_server::Backups;
+use proto::gateway::v1 as gateway;
+use proto::gateway::v1::gateways_server::Gateways;
 use proto::names::v1 as wire;
 use proto::names::v1::names_server::Names;
 use proto::registry::v1 as registry;
@@ -73,6 +75,7 @@ mod list_trash;
 mod restore_trash;
 
 mod backups;
+mod gateways;
 mod order_node;
 mod recovery;
 mod replication;
@@ -109,6 +112,10 @@ pub(crate) struct ReplicationService(pub(crate) Arc<Context>);
 /// Requests of administrators about backups and rebuilt groups.
 #[derive(Clone, Debug)]
 pub(crate) struct BackupsService(pub(crate) Arc<Context>);
+
+/// Requests about the registry of gateways.
+#[derive(Clone, Debug)]
+pub(crate) struct GatewaysService(pub(crate) Arc<Context>);
 
 /// Requests of the other supernodes.
 #[derive(Clone, Debug)]
@@ -223,6 +230,18 @@ calls! {
             = "RevokeKey" access::keys::revoke in changes;
         login_with_key(sharing::LoginWithKeyRequest) -> wire::LoginReply
             = "LoginWithKey" access::keys::login in lookups, then login::delay_refusal;
+        create_share(sharing::CreateShareRequest) -> sharing::Share
+            = "CreateShare" access::shares::create in changes;
+        list_shares(sharing::ListSharesRequest) -> sharing::ListSharesReply
+            = "ListShares" access::shares::list in clients;
+        revoke_share(sharing::RevokeShareRequest) -> sharing::Changed
+            = "RevokeShare" access::shares::revoke in changes;
+        open_share(sharing::OpenShareRequest) -> sharing::OpenShareReply
+            = "OpenShare" access::shares::open in clients;
+        save_upload_progress(sharing::SaveUploadProgressRequest) -> sharing::Changed
+            = "SaveUploadProgress" access::progress::save in changes;
+        load_upload_progress(sharing::LoadUploadProgressRequest) -> sharing::LoadUploadProgressReply
+            = "LoadUploadProgress" access::progress::load in clients;
         read_audit(sharing::ReadAuditRequest) -> sharing::ReadAuditReply
             = "ReadAudit" access::audit_log::read in clients;
     }
@@ -263,5 +282,13 @@ calls! {
             = "Reconcile" recovery::reconcile in clients;
         confirm_recovery(backup::ConfirmRecoveryRequest) -> backup::ConfirmRecoveryReply
             = "ConfirmRecovery" recovery::confirm in clients;
+    }
+}
+
+calls! {
+    Gateways for GatewaysService {
+        heartbeat(gateway::HeartbeatRequest) -> gateway::HeartbeatReply
+            = "GatewayHeartbeat" gateways::heartbeat in lookups;
+        locate(gateway::LocateRequest) -> gateway::LocateReply = "LocateGateway" gateways::locate in lookups;
     }
 }

@@ -36,6 +36,8 @@ use crate::store::session;
 
 /// The longest path hint in a ticket, in bytes.
 const PATH_HINT_BYTES_MAX: usize = 256;
+/// The smallest chunk size that a client may ask for. Each chunk takes rows in its cluster's tables.
+const ASKED_CHUNK_BYTES_MIN: u64 = 1 << 20;
 
 pub(super) async fn handle(call: Call, request: wire::OpenUploadRequest) -> Result<wire::UploadSession, RpcError> {
     let context = &call.context;
@@ -43,7 +45,7 @@ pub(super) async fn handle(call: Call, request: wire::OpenUploadRequest) -> Resu
     let (epoch, user) = (context.leading()?, session.user_id());
     let path = show::path(&request.path)?;
     let key = key_of(session, &request)?;
-    let repeatable = request.repeatable;
+    let (repeatable, chunk_bytes) = (request.repeatable, chunk_bytes(context, request.chunk_bytes_max)?);
     let mut command = log::OpenUpload { source: call.trail.source(), ..upload_of(context, session, &path, request)? };
     if repeatable && context.sessions.by_key(epoch, user, key).is_some() {
         // The log does not see this renewal, so the right to write is checked here.
@@ -57,14 +59,14 @@ pub(super) async fn handle(call: Call, request: wire::OpenUploadRequest) -> Resu
             session.check(context).await?;
             context.sessions.bind(epoch, known.id(), session.claim());
         }
-        return reply(context, epoch, session, known.reply()).await;
+        return reply(context, epoch, session, known.reply(), chunk_bytes).await;
     }
     session.check(context).await?;
     if let Some(chosen) = choose(context, epoch, user, key, command.size_hint).await? {
         command.cluster_id = chosen.bytes().to_vec().into();
     }
     match call.propose(Command::OpenUpload(command), None).await? {
-        Reply::Upload(opened) => reply(context, epoch, session, opened).await,
+        Reply::Upload(opened) => reply(context, epoch, session, opened, chunk_bytes).await,
         _ => Err(unexpected()),
     }
 }
@@ -136,6 +138,15 @@ async fn choose(
     }
 }
 
+/// The configured chunk size, or the client's maximum if that is lower.
+fn chunk_bytes(context: &Context, asked_max: Option<u64>) -> Result<u64, Refusal> {
+    if asked_max.is_some_and(|max| !max.is_power_of_two() || max < ASKED_CHUNK_BYTES_MIN) {
+        let message = format!("the chunk size must be a power of two, and at least {ASKED_CHUNK_BYTES_MIN} bytes");
+        return Err(Refusal::invalid(ErrorCode::Invalid, message));
+    }
+    Ok(context.config.limits.chunk_bytes.get().min(asked_max.unwrap_or(u64::MAX)))
+}
+
 fn key_of(session: LoginSession, request: &wire::OpenUploadRequest) -> Result<IdempotencyKey, Refusal> {
     let key = IdempotencyKey::try_from(request.idempotency_key.as_ref());
     Ok(scope_idempotency_key(session.principal.login, key.map_err(|error| Refusal::invalid(ErrorCode::Key, error))?))
@@ -179,6 +190,7 @@ async fn reply(
     epoch: Epoch,
     session: LoginSession,
     opened: log::UploadState,
+    chunk_bytes: u64,
 ) -> Result<wire::UploadSession, RpcError> {
     let (id, user) = (UploadId::new(opened.upload_id), UserId::new(opened.user_id));
     if opened.cluster_id.is_empty() {
@@ -189,7 +201,6 @@ async fn reply(
     let cluster = context.registered(epoch, cluster).await?;
     let status = if opened.made { show::open_upload(id) } else { status_of(context, user, id).await? };
     let lifetime = context.ticket_lifetime(context.config.timings.upload_ticket_lifetime, opened.delegated);
-    let chunk_bytes = context.config.limits.chunk_bytes.get();
     let ticket = match status.state() {
         // With the ticket of a published upload, a client can still ask the cluster for the outcome.
         wire::UploadState::Open | wire::UploadState::Published if opened.charged_to.is_some() => {

@@ -76,12 +76,15 @@ pub(super) fn bucket(tables: &Connection, caller: Caller, bucket: &Bucket) -> Re
     let owner = store::user::by_id(tables, bucket.owner)?.ok_or_else(|| Refusal::no_bucket(&bucket.name))?;
     let details = store::bucket::details(tables, bucket.id)?;
     let ClusterPolicy { clusters, sync } = store::replication::policy::of(tables, bucket.id)?;
+    let restrictions = store::restrictions::of(tables, bucket.id)?;
     let mut shown = wire::Bucket {
         name: bucket.name.clone(),
         owner: owner.name,
         copies: bucket.copies,
         audit_reads: details.is_some_and(|details| details.audit_reads),
         cluster_policy: store::schema::has_replication(tables)?.then_some(wire::ClusterPolicy { clusters, sync }),
+        max_file_bytes: restrictions.max_file_bytes,
+        allowed_extensions: restrictions.allowed_extensions,
         usage_hidden: !caller.controls(owner.id),
         ..wire::Bucket::default()
     };

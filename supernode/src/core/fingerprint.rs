@@ -6,6 +6,7 @@
 use prost::Message;
 use prost::bytes::Bytes;
 use proto::names_log::v1 as log;
+use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
 
 /// The digest of a request other than an upload.
@@ -29,6 +30,7 @@ pub(crate) fn of_request(body: &Command) -> Bytes {
             forget_token(&mut command.caller);
             command.expires_millis = 0;
         }
+        Command::SaveProgress(command) => forget_token(&mut command.caller),
         Command::SetBucket(command) => forget_token(&mut command.caller),
         Command::ChangeReplication(command) => forget_token(&mut command.caller),
         Command::RetireCluster(command) => forget_token(&mut command.caller),
@@ -54,8 +56,10 @@ pub(crate) fn of_request(body: &Command) -> Bytes {
         Command::ChangeAccess(command) => {
             forget_token(&mut command.caller);
             command.wall_millis = 0;
-            if let Some(log::change_access::Change::CreateKey(key)) = &mut command.change {
-                (key.key_id, key.secret) = (0, Bytes::new());
+            match &mut command.change {
+                Some(Change::CreateKey(key)) => (key.key_id, key.secret) = (0, Bytes::new()),
+                Some(Change::CreateShare(share)) => (share.key_id, share.key_secret) = (0, Bytes::new()),
+                _ => {}
             }
         }
         _ => {}

@@ -30,6 +30,11 @@ impl Caller {
     pub(crate) fn controls(self, owner: UserId) -> bool {
         self.key.is_none() && (self.admin || self.id == owner)
     }
+
+    /// Whether the caller may see and revoke a share link of `owner` that was created with the access key `parent`.
+    pub(crate) fn manages_share(self, owner: UserId, parent: Option<AccessKeyId>) -> bool {
+        self.controls(owner) || (self.id == owner && self.key == parent)
+    }
 }
 
 /// The rules that apply to one caller at one path.

@@ -146,6 +146,10 @@ impl Refusal {
         Self::new(Kind::NotFound, ErrorCode::AccessKeyNotFound, "there is no access key with this id")
     }
 
+    pub(crate) fn no_share() -> Self {
+        Self::new(Kind::NotFound, ErrorCode::ShareNotFound, "the share link does not exist or was revoked")
+    }
+
     pub(crate) fn no_user(name: &str) -> Self {
         Self::new(Kind::NotFound, ErrorCode::UserNotFound, format!("there is no user '{name}'"))
     }

@@ -9,6 +9,7 @@ use rusqlite::{Connection, Row};
 use service::row::{self, Column, amount, sql, unreadable};
 
 use super::key::Secret;
+use super::schema::has_gateway_tables;
 use crate::core::key_id::AccessKeyId;
 
 service::row! {
@@ -63,5 +64,17 @@ pub(crate) fn of_login(tables: &Connection, login: u64) -> rusqlite::Result<Opti
 
 /// The keys of `user`, oldest first.
 pub(crate) fn of_user(tables: &Connection, user: UserId) -> rusqlite::Result<Vec<AccessKey>> {
+    let query = "SELECT * FROM access_keys k WHERE user_id = ?1
+        AND NOT EXISTS (SELECT 1 FROM shares s WHERE s.key_id = k.key_id) ORDER BY created_wall_millis, key_id";
+    if has_gateway_tables(tables)? { row::all(tables, query, [sql(user)]) } else { with_shares(tables, user) }
+}
+
+/// Like [`of_user`], including the hidden keys of share links.
+pub(super) fn with_shares(tables: &Connection, user: UserId) -> rusqlite::Result<Vec<AccessKey>> {
     row::all(tables, "SELECT * FROM access_keys WHERE user_id = ?1 ORDER BY created_wall_millis, key_id", [sql(user)])
+}
+
+/// Deletes a key, and its share link if it has one.
+pub(crate) fn remove(tables: &Connection, id: AccessKeyId) -> rusqlite::Result<()> {
+    row::execute(tables, "DELETE FROM access_keys WHERE key_id = ?1", [sql(id)])
 }

@@ -39,7 +39,7 @@ impl Class {
     fn of(record: &Record) -> Self {
         match record.action.as_str() {
             _ if record.denied => DENIALS,
-            "login" | "logout" | "download" => READS,
+            "login" | "logout" | "download" | "share.open" | "share.download" => READS,
             "upload" | "mkdir" | "move" | "delete" | "trash.restore" | "trash.empty" => DATA,
             _ => PERMISSIONS,
         }

@@ -38,3 +38,5 @@ pub(crate) const COPY_RATE_MAX: Counter = Counter("copy_rate_max");
 pub(crate) const VERSION_SCAN: Counter = Counter("version_scan");
 /// Like [`VERSION_SCAN`], for a scan of the backlog alone.
 pub(crate) const BACKLOG_SCAN: Counter = Counter("backlog_scan");
+/// 1 once the tables of feature level 7 exist.
+pub(crate) const GATEWAY: Counter = Counter("gateway");

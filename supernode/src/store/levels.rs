@@ -2,14 +2,17 @@
 
 use consensus::FeatureLevel;
 use proto::names_log::v1 as log;
+use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
 
-use super::schema::{FIFTH, FOURTH, SECOND, SIXTH, THIRD};
+use super::schema::{FIFTH, FOURTH, SECOND, SEVENTH, SIXTH, THIRD};
 
 /// The lowest level at which `command` may be proposed. The match has no wildcard, so that every new command must be
 /// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
 pub(super) fn level_of(command: &Command) -> FeatureLevel {
     match command {
+        Command::SaveProgress(_) => SEVENTH,
+        Command::ChangeAccess(command) if command.change.as_ref().is_some_and(needs_gateway_tables) => SEVENTH,
         Command::ChangeReplication(_) | Command::PlanCopies(_) | Command::LeaseCopies(_) => SIXTH,
         Command::ChangeAccess(_) | Command::AppendAudit(_) | Command::TrimAudit(_) => FIFTH,
         Command::OpenUpload(upload) | Command::PutFile(log::PutFile { upload: Some(upload), .. })
@@ -56,6 +59,13 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
 
 fn has_source(opening: &log::Opening) -> bool {
     opening.upload.as_ref().is_some_and(|upload| upload.source.is_some())
+}
+
+fn needs_gateway_tables(change: &Change) -> bool {
+    match change {
+        Change::UpdateBucket(bucket) => bucket.max_file_size.is_some() || bucket.allowed_extensions.is_some(),
+        other => matches!(other, Change::CreateShare(_) | Change::RevokeShare(_) | Change::CountDownload(_)),
+    }
 }
 
 #[cfg(test)]

@@ -19,7 +19,8 @@ const SMALL: [&str; 8] =
     ["clusters", "backlog_totals", "signing_keys", "counters", "names_schema", "up", "position", "documents"];
 /// Statements for status reports, metrics and limits. They read a bounded number of rows per user or group, which is
 /// acceptable because only administrators create those.
-const OF_ALL_USERS: [&str; 10] = [
+const OF_ALL_USERS: [&str; 11] = [
+    "SELECT count(*) FROM shares",
     "SELECT count(*) FROM bucket_policies WHERE clusters > 1",
     "SELECT count(*) FROM user_groups",
     "SELECT count(*) FROM access_keys",

@@ -65,6 +65,12 @@ pub(crate) fn end_login(
     Revocation { sequence, user, login: Some(login), generation: 0, expires }.insert(tables)
 }
 
+/// Whether `user` has used half of the limit at which [`end_login`] ends all logins.
+pub(crate) fn is_half_full(tables: &Connection, user: UserId, now: ClusterTime) -> rusqlite::Result<bool> {
+    let query = "SELECT count(*) FROM revocations WHERE user_id = ?1 AND expires_millis >= ?2";
+    Ok(row::one::<u32>(tables, query, (sql(user), sql(now)))? >= LOGINS_PER_USER_MAX / 2)
+}
+
 /// Whether this login of `user` was revoked individually.
 pub(crate) fn has_ended(tables: &Connection, user: UserId, login: u64) -> rusqlite::Result<bool> {
     let query = "SELECT EXISTS (SELECT 1 FROM revocations WHERE user_id = ?1 AND login_id = ?2)";

@@ -282,8 +282,11 @@ pub(crate) const FIFTH: FeatureLevel = FeatureLevel::new(5);
 /// From this feature level on, files can be stored in several clusters.
 pub(crate) const SIXTH: FeatureLevel = FeatureLevel::new(6);
 
+/// From this feature level on, there are share links, bucket restrictions and stored progress of uploads.
+pub(crate) const SEVENTH: FeatureLevel = FeatureLevel::new(7);
+
 /// The highest feature level that this build knows.
-pub(crate) const LATEST: FeatureLevel = SIXTH;
+pub(crate) const LATEST: FeatureLevel = SEVENTH;
 
 /// Whether the tables of [`FIFTH`] exist. Unlike `consensus::level_of_tables`, this also works inside a command.
 pub(crate) fn has_sharing(connection: &Connection) -> rusqlite::Result<bool> {
@@ -295,6 +298,11 @@ pub(crate) fn has_replication(connection: &Connection) -> rusqlite::Result<bool>
     Ok(super::counter::REPLICATION.get(connection)? > 0)
 }
 
+/// Whether the tables of [`SEVENTH`] exist.
+pub(crate) fn has_gateway_tables(connection: &Connection) -> rusqlite::Result<bool> {
+    Ok(super::counter::GATEWAY.get(connection)? > 0)
+}
+
 /// Migrates the tables from the previous level to `to`.
 pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Result<()> {
     match to {
@@ -304,6 +312,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
         FIFTH => connection.execute_batch(include_str!("schema_sharing.sql")),
         SIXTH => connection
             .execute_batch(concat!(include_str!("schema_replication.sql"), include_str!("schema_backups.sql"))),
+        SEVENTH => connection.execute_batch(include_str!("schema_gateway.sql")),
         _ => Ok(()),
     }
 }

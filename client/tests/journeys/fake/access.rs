@@ -58,6 +58,12 @@ service! {
     create_key(CreateKeyRequest) -> wire::CreateKeyReply;
     list_keys(ListKeysRequest) -> wire::ListKeysReply;
     revoke_key(RevokeKeyRequest) -> wire::Changed;
+    create_share(CreateShareRequest) -> wire::Share;
+    list_shares(ListSharesRequest) -> wire::ListSharesReply;
+    revoke_share(RevokeShareRequest) -> wire::Changed;
+    open_share(OpenShareRequest) -> wire::OpenShareReply;
+    save_upload_progress(SaveUploadProgressRequest) -> wire::Changed;
+    load_upload_progress(LoadUploadProgressRequest) -> wire::LoadUploadProgressReply;
 }
 
 fn log_in(state: &mut State, asked: &wire::LoginWithKeyRequest) -> Result<LoginReply, RpcError> {

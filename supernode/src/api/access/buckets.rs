@@ -7,7 +7,7 @@ use proto::names::v1::Bucket;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 
-use super::change::{authenticate, commit, simple};
+use super::change::{authenticate, commit, require_gateway_level, simple};
 use crate::api::serve::Call;
 use crate::api::set_bucket::bucket_named;
 use crate::core::refusal::Refusal;
@@ -21,9 +21,20 @@ pub(in crate::api) async fn create(call: Call, request: wire::CreateBucketReques
 
 pub(in crate::api) async fn update(call: Call, request: wire::UpdateBucketRequest) -> Result<Bucket, RpcError> {
     let session = authenticate(&call).await?;
-    let wire::UpdateBucketRequest { name, owner, quota, audit_reads } = request;
+    let wire::UpdateBucketRequest { name, owner, quota, audit_reads, max_file_size, allowed_extensions } = request;
+    if max_file_size.is_some() || allowed_extensions.is_some() {
+        require_gateway_level(&call).await?;
+    }
     let (sets_quota, quota_bytes) = (quota.is_some(), quota.and_then(|quota| quota.bytes));
-    let change = log::UpdateBucket { name: name.clone(), owner, sets_quota, quota_bytes, audit_reads };
+    let change = log::UpdateBucket {
+        name: name.clone(),
+        owner,
+        sets_quota,
+        quota_bytes,
+        audit_reads,
+        max_file_size: max_file_size.map(|limit| log::SizeLimit { bytes: limit.bytes }),
+        allowed_extensions: allowed_extensions.map(|list| log::Extensions { extensions: list.extensions }),
+    };
     commit(&call, session, Change::UpdateBucket(change)).await?;
     bucket_named(&call, session, name).await
 }

@@ -29,6 +29,23 @@ pub(super) async fn require_level(call: &Call) -> Result<(), RpcError> {
     Err(refusal.hint("upgrade all supernodes").into())
 }
 
+/// Like [`authenticate`], for feature level 7.
+pub(super) async fn authenticate_at_gateway_level(call: &Call) -> Result<LoginSession, RpcError> {
+    let session = LoginSession::of(call).await?;
+    require_gateway_level(call).await.map(|()| session)
+}
+
+pub(super) async fn require_gateway_level(call: &Call) -> Result<(), RpcError> {
+    let context = &call.context;
+    if context.group.level() >= schema::SEVENTH
+        || context.read(|tables| Ok(schema::has_gateway_tables(tables)?)).await?
+    {
+        return Ok(());
+    }
+    let message = "share links, bucket restrictions and resumable HTTP uploads need feature level 7";
+    Err(Refusal::invalid(ErrorCode::FeatureLevel, message).hint("upgrade all supernodes").into())
+}
+
 pub(super) async fn commit(call: &Call, session: LoginSession, change: Change) -> Result<log::AccessChanged, RpcError> {
     let context = &call.context;
     context.leading()?;

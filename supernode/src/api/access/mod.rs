@@ -8,3 +8,5 @@ pub(super) mod buckets;
 pub(super) mod grants;
 pub(super) mod groups;
 pub(super) mod keys;
+pub(super) mod progress;
+pub(super) mod shares;

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use common::error::Kind;
+use common::ids::UserId;
 use common::time::ClusterTime;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::rights::{KEYS_PER_USER_MAX, Rights};
-use service::row::{self, TableRow, sql};
+use service::row::{self, TableRow};
 use zeroize::Zeroizing;
 
 use super::context::{ApplyContext, ApplyError};
@@ -17,7 +18,7 @@ use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
 use crate::store::access_key::{self, AccessKey};
 use crate::store::key::Secret;
-use crate::store::{access, revocation, user};
+use crate::store::{access, revocation, share, user};
 
 /// How long nodes remember a revoked key. Its tickets expire much earlier, and its tokens need the key's row.
 const REVOCATION_KEPT: Duration = Duration::from_secs(3600);
@@ -44,17 +45,27 @@ pub(super) fn create(
             .hint("revoke unused and expired keys with `dbfs key revoke`")
             .into());
     }
+    insert(at, user.id, command, wall_millis)
+}
+
+/// Inserts a key for `user`. The caller has checked permissions and limits.
+pub(super) fn insert(
+    at: ApplyContext<'_>,
+    user: UserId,
+    command: &log::CreateKey,
+    wall_millis: u64,
+) -> Result<AccessKeyId, ApplyError> {
+    let (path, rights) = (parse_path(&command.path)?, parse_rights(command.rights)?);
     let unusable =
         || Refusal::new(Kind::Conflict, ErrorCode::Exists, "the generated key is unusable").hint("try again");
     let id = AccessKeyId::of_login(command.key_id).ok_or_else(unusable)?;
     let secret = Secret(Zeroizing::new(command.secret.as_ref().try_into().map_err(|_| unusable())?));
-    if access_key::by_id(at.tables, id)?.is_some() || revocation::has_ended(at.tables, user.id, id.login())? {
+    if access_key::by_id(at.tables, id)?.is_some() || revocation::has_ended(at.tables, user, id.login())? {
         return Err(unusable().into());
     }
     let expiry = |lifetime| ClusterTime::from_millis(at.now.as_millis().saturating_add(lifetime).min(row::NUMBER_MAX));
     let (path, expires) = (path.to_string(), command.lifetime_millis.map(expiry));
-    AccessKey { id, user: user.id, secret, path, rights, created_wall_millis: wall_millis, expires }
-        .insert(at.tables)?;
+    AccessKey { id, user, secret, path, rights, created_wall_millis: wall_millis, expires }.insert(at.tables)?;
     Ok(id)
 }
 
@@ -63,6 +74,18 @@ pub(super) fn revoke(at: ApplyContext<'_>, caller: Caller, id: u64) -> Result<()
     let missing = Refusal::no_access_key();
     check(caller, Action::Own { owner: found.as_ref().map(|key| key.user), missing: &missing })?;
     let key = found.ok_or(missing)?;
-    row::execute(at.tables, "DELETE FROM access_keys WHERE key_id = ?1", [sql(key.id)])?;
+    for link in share::of_user(at.tables, key.user)?.iter().filter(|link| link.row.parent == Some(key.id)) {
+        revoke_share_key(at, &link.key)?;
+    }
+    access_key::remove(at.tables, key.id)?;
     Ok(revocation::end_login(at.tables, key.user, id, at.now + REVOCATION_KEPT, at.now)?)
+}
+
+/// Deletes a share link. Revoking many links must not end all logins of their user, so beyond a limit the nodes are not
+/// notified. Running transfers then stop when their short-lived tickets expire.
+pub(super) fn revoke_share_key(at: ApplyContext<'_>, key: &AccessKey) -> rusqlite::Result<()> {
+    if !revocation::is_half_full(at.tables, key.user, at.now)? {
+        revocation::end_login(at.tables, key.user, key.id.login(), at.now + REVOCATION_KEPT, at.now)?;
+    }
+    access_key::remove(at.tables, key.id)
 }

@@ -42,11 +42,7 @@ pub(super) fn describe(
         Command::Logout(it) => (it.caller, account("logout", it.user_id, it.login_id.map_or("all logins", |_| ""))?),
         Command::SetBucket(it) => (it.caller, of_bucket("bucket.set", &it.name, &format!("copies={}", it.copies))),
         Command::RetireCluster(it) => (it.caller, event("cluster.retire", "", &format!("cluster:{}", it.name), "")),
-        Command::ChangeAccess(it @ log::ChangeAccess { change: Some(change @ Change::RevokeKey(id)), .. }) => {
-            let path = access_key::of_login(at.tables, *id)?.map(|key| key.path).unwrap_or_default();
-            (it.caller, Record { path, ..of_change(change) })
-        }
-        Command::ChangeAccess(it) => (it.caller, it.change.as_ref().map(of_change).unwrap_or_default()),
+        Command::ChangeAccess(it) => (it.caller, of_access(at, it)?),
         Command::ChangeReplication(it) => (it.caller, it.change.as_ref().map(of_replication).unwrap_or_default()),
         Command::OpenUpload(it) => (it.caller, event("upload", &it.path, "", "")),
         Command::PutFile(log::PutFile { upload: Some(it), content, .. }) => {
@@ -65,6 +61,7 @@ pub(super) fn describe(
         // Each item has its own record: see `publication`.
         Command::Publish(_) => return Ok(None),
         Command::PutFile(_)
+        | Command::SaveProgress(_)
         | Command::AbortUpload(_)
         | Command::AbandonedUploads(_)
         | Command::ExpireSessions(_)
@@ -137,6 +134,14 @@ fn store(at: ApplyContext<'_>, record: Record, error: Option<&ApplyError>) -> ru
     }
 }
 
+fn of_access(at: ApplyContext<'_>, command: &log::ChangeAccess) -> rusqlite::Result<Record> {
+    let mut record = command.change.as_ref().map(of_change).unwrap_or_default();
+    if let Some(Change::RevokeKey(id) | Change::RevokeShare(id) | Change::CountDownload(id)) = command.change {
+        record.path = access_key::of_login(at.tables, id)?.map(|key| key.path).unwrap_or_default();
+    }
+    Ok(record)
+}
+
 fn of_change(change: &Change) -> Record {
     let of_group = |action, name: &str, detail: &str| event(action, "", &format!("group:{name}"), detail);
     let rights = |bits| Rights::from_known_bits(bits).to_string();
@@ -146,11 +151,16 @@ fn of_change(change: &Change) -> Record {
         }
         Change::UpdateBucket(it) => {
             let owner = it.owner.as_ref().and_then(|owner| pair("owner", owner));
+            let size = it.max_file_size.map(|size| limit("max_file_size", size.bytes));
+            let extensions = it.allowed_extensions.as_ref().map(|list| match list.extensions.as_slice() {
+                [] => "allowed_extensions=any".to_owned(),
+                list => format!("allowed_extensions={}", list.join(",")),
+            });
             let audit_reads = it.audit_reads.map(|on| format!("audit_reads={on}"));
             of_bucket(
                 "bucket.set",
                 &it.name,
-                &words([owner, it.sets_quota.then(|| quota(it.quota_bytes)), audit_reads]),
+                &words([owner, it.sets_quota.then(|| quota(it.quota_bytes)), audit_reads, size, extensions]),
             )
         }
         Change::DeleteBucket(name) => of_bucket("bucket.delete", name, ""),
@@ -176,6 +186,13 @@ fn of_change(change: &Change) -> Record {
             let detail = words([Some(rights(it.rights)), pair("user", &it.user), lifetime]);
             event("key.create", &it.path, &format!("key:{}", key_id(it.key_id)), &detail)
         }
+        Change::CreateShare(it) => {
+            let terms = if it.upload { "upload".to_owned() } else { limit("max_downloads", it.max_downloads) };
+            let detail = format!("{terms} lifetime={}s", it.lifetime_millis / 1000);
+            event("share.create", &it.path, &format!("share:{}", key_id(it.key_id)), &detail)
+        }
+        Change::RevokeShare(id) => event("share.revoke", "", &format!("share:{}", key_id(*id)), ""),
+        Change::CountDownload(_) => event("share.download", "", "", ""),
         Change::RevokeKey(id) => event("key.revoke", "", &format!("key:{}", key_id(*id)), ""),
     }
 }
@@ -217,7 +234,11 @@ fn of_upload(path: &str, size_bytes: u64) -> Record {
 }
 
 fn quota(bytes: Option<u64>) -> String {
-    bytes.map_or_else(|| "quota=none".to_owned(), |bytes| format!("quota={bytes}"))
+    limit("quota", bytes)
+}
+
+fn limit(name: &str, value: Option<u64>) -> String {
+    value.map_or_else(|| format!("{name}=none"), |value| format!("{name}={value}"))
 }
 
 fn pair(name: &str, value: &str) -> Option<String> {

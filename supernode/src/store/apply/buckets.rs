@@ -19,6 +19,7 @@ use super::fields::check_more_entries;
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
 use crate::store::bucket::{self, Bucket, Details};
+use crate::store::restrictions::{self, Restrictions};
 use crate::store::schema::ROOT;
 use crate::store::subtree_totals::SubtreeTotals;
 use crate::store::user::{self, Change, User};
@@ -55,6 +56,7 @@ pub(super) fn insert(at: ApplyContext<'_>, name: &str, owner: UserId, wall_milli
 pub(super) fn update(at: ApplyContext<'_>, caller: Caller, command: &log::UpdateBucket) -> Result<(), ApplyError> {
     check(caller, Action::Administer("change buckets"))?;
     let (bucket, details) = find(at.tables, caller, &command.name)?;
+    let restricted = new_restrictions(at, bucket.id, command)?;
     let owner = command.owner.as_ref().map(|name| user::named(at.tables, name)).transpose()?;
     if let Some(owner) = owner.filter(|owner| owner.id != bucket.owner) {
         check_bucket_count(at, &owner)?;
@@ -64,8 +66,31 @@ pub(super) fn update(at: ApplyContext<'_>, caller: Caller, command: &log::Update
         charge(at, owner.id, details, 1)?;
         row::execute(at.tables, "UPDATE buckets SET owner = ?2 WHERE bucket_id = ?1", (sql(bucket.id), sql(owner.id)))?;
     }
+    if let Some(restricted) = restricted {
+        restrictions::set(at.tables, bucket.id, &restricted)?;
+    }
     let quota_bytes = if command.sets_quota { command.quota_bytes } else { details.quota_bytes };
     Ok(set_details(at, bucket.id, quota_bytes, command.audit_reads.unwrap_or(details.audit_reads))?)
+}
+
+/// Returns `None` if `command` leaves the restrictions unchanged.
+fn new_restrictions(
+    at: ApplyContext<'_>,
+    id: BucketId,
+    command: &log::UpdateBucket,
+) -> Result<Option<Restrictions>, ApplyError> {
+    if command.max_file_size.is_none() && command.allowed_extensions.is_none() {
+        return Ok(None);
+    }
+    let mut new = restrictions::of(at.tables, id)?;
+    if let Some(limit) = command.max_file_size {
+        new.max_file_bytes = limit.bytes;
+    }
+    if let Some(list) = &command.allowed_extensions {
+        new.allowed_extensions = proto::extensions::normalize(list.extensions.iter().map(String::as_str))
+            .map_err(|message| Refusal::invalid(ErrorCode::Invalid, message))?;
+    }
+    Ok(Some(new))
 }
 
 pub(super) fn delete(at: ApplyContext<'_>, caller: Caller, name: &str) -> Result<(), ApplyError> {

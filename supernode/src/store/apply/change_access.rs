@@ -1,11 +1,11 @@
-//! Dispatches the changes of buckets, users, groups, grants and access keys.
+//! Dispatches the changes of buckets, users, groups, grants, access keys and share links.
 
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 
 use super::context::{ApplyContext, ApplyError};
-use super::{access_keys, buckets, fields, grants, groups, remove_user};
+use super::{access_keys, buckets, fields, grants, groups, remove_user, shares};
 use crate::core::refusal::Refusal;
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::ChangeAccess) -> Result<log::AccessChanged, ApplyError> {
@@ -23,6 +23,11 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::ChangeAccess) -> Result
         Change::CreateKey(key) => {
             reply.key_id = Some(access_keys::create(at, caller, key, command.wall_millis)?.login())
         }
+        Change::CreateShare(share) => {
+            reply.key_id = Some(shares::create(at, caller, share, command.wall_millis)?.login())
+        }
+        Change::RevokeShare(id) => shares::revoke(at, caller, *id)?,
+        Change::CountDownload(id) => shares::count_download(at, *id)?,
         Change::RevokeKey(id) => access_keys::revoke(at, caller, *id)?,
     }
     Ok(reply)

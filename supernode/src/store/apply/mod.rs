@@ -8,7 +8,8 @@
 //! |---|---|---|
 //! | CreateUser, SetPassword, SetUserEnabled, Logout | `create_user` `set_password` `set_user_enabled` `logout` | |
 //! | SetQuota, SetBucket | `set_quota` `set_bucket` | |
-//! | ChangeAccess | `change_access` `buckets` `remove_user` `groups` `grants` `access_keys` | |
+//! | ChangeAccess | `change_access` `buckets` `remove_user` `groups` `grants` `access_keys` `shares` | |
+//! | SaveProgress | `save_progress` | |
 //! | Recovery | `recovery` | |
 //! | AppendAudit, TrimAudit | `../audit` | |
 //! | OpenUpload | `open_upload` | -> session open |
@@ -76,11 +77,13 @@ mod requests;
 mod restore_trash;
 mod retire_cluster;
 mod rotate_signing_key;
+mod save_progress;
 mod set_bucket;
 mod set_password;
 mod set_quota;
 mod set_role;
 mod set_user_enabled;
+mod shares;
 
 use context::reply;
 use fields::{account, authorized_path, caller, check_entries, check_more_entries, cluster, cluster_id, key, path};
@@ -92,6 +95,7 @@ pub(crate) use forget::may_be_forgotten;
 pub(crate) use lease_copies::is_needed as needs_lease;
 pub(crate) use open_upload::precheck as precheck_upload;
 pub(crate) use requests::{kept_reply, keys_refused_before, replies_before};
+pub(crate) use save_progress::validate as validate_progress;
 
 #[cfg(test)]
 pub(crate) mod fixture;
@@ -142,6 +146,7 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::SetBucket(command) => Reply::Done(set_bucket::apply(at, &command)?),
         Command::OpenUpload(command) => Reply::Upload(open_upload::apply(at, command)?),
         Command::AbortUpload(command) => Reply::Upload(abort_upload::apply(at, &command)?),
+        Command::SaveProgress(command) => Reply::Done(save_progress::apply(at, &command)?),
         Command::PutFile(command) => Reply::Upload(put_file::apply(at, &command)?),
         Command::BeginMoves(command) => Reply::Moves(begin_moves::apply(at, &command)?),
         Command::ChangeReplication(command) => Reply::Done(change_replication::apply(at, &command)?),

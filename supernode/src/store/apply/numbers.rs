@@ -83,6 +83,11 @@ impl Largest {
         }
     }
 
+    fn progress(&mut self, progress: &log::SaveProgress) {
+        let log::SaveProgress { caller, upload_id, from_offset: _, to_offset, header: _, parts: _ } = progress;
+        self.see(*caller, &[*upload_id, *to_offset]);
+    }
+
     fn body(&mut self, body: &Command) {
         match body {
             Command::CreateUser(_)
@@ -106,6 +111,7 @@ impl Largest {
                 self.see(None, &[*modified_wall_millis]);
                 upload.iter().for_each(|upload| self.open_upload(upload));
             }
+            Command::SaveProgress(progress) => self.progress(progress),
             Command::Publish(publish) => self.publish(publish),
             Command::AbortUpload(log::AbortUpload { caller, upload_id, opening }) => {
                 self.see(*caller, &[*upload_id]);
@@ -165,17 +171,20 @@ impl Largest {
 
     fn access(&mut self, command: &log::ChangeAccess) {
         let log::ChangeAccess { caller, wall_millis, change } = command;
-        let quota_bytes = change.as_ref().and_then(|change| match change {
-            Change::CreateBucket(log::CreateBucket { name: _, owner: _, quota_bytes })
-            | Change::UpdateBucket(log::UpdateBucket {
+        let limit = change.as_ref().and_then(|change| match change {
+            Change::CreateBucket(log::CreateBucket { name: _, owner: _, quota_bytes }) => *quota_bytes,
+            Change::UpdateBucket(log::UpdateBucket {
                 name: _,
                 owner: _,
                 sets_quota: _,
                 quota_bytes,
                 audit_reads: _,
-            }) => *quota_bytes,
+                max_file_size,
+                allowed_extensions: _,
+            }) => max_file_size.and_then(|limit| limit.bytes).max(*quota_bytes),
             // `access_keys.rs` checks the id and caps the expiry.
-            Change::CreateKey(_) | Change::RevokeKey(_) => None,
+            Change::CreateKey(_) | Change::RevokeKey(_) | Change::RevokeShare(_) | Change::CountDownload(_) => None,
+            Change::CreateShare(share) => share.max_downloads,
             Change::DeleteBucket(_)
             | Change::RemoveUser(_)
             | Change::CreateGroup(_)
@@ -183,7 +192,7 @@ impl Largest {
             | Change::Members(_)
             | Change::Grant(_) => None,
         });
-        self.see(*caller, &[*wall_millis, quota_bytes.unwrap_or(0)]);
+        self.see(*caller, &[*wall_millis, limit.unwrap_or(0)]);
     }
 
     fn account(&mut self, body: &Command) {

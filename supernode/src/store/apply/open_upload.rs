@@ -27,6 +27,7 @@ use crate::store::audit;
 use crate::store::cluster::{self, Cluster, ClusterNumber};
 use crate::store::counter;
 use crate::store::replication::policy;
+use crate::store::restrictions;
 use crate::store::schema::FIFTH;
 use crate::store::session::{self, UploadSession, UploadTerms};
 use crate::store::user::User;
@@ -168,6 +169,7 @@ fn check_opening(
     if size_bytes > VERSION_BYTES_MAX {
         return Err(Refusal::too_large(size_bytes).into());
     }
+    restrictions::of(at.tables, bucket.id)?.check(&path, size_bytes)?;
     let condition = condition(command);
     if condition.contradicts_itself() {
         return Err(Refusal::invalid(

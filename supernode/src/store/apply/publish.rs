@@ -31,6 +31,7 @@ use crate::store::counter;
 use crate::store::lost;
 use crate::store::recovery;
 use crate::store::replication::held::HeldUpload;
+use crate::store::restrictions;
 use crate::store::schema::{FIFTH, SIXTH};
 use crate::store::session::{self, End, UploadSession};
 use crate::store::trash::{self, Origin, TrashRetention};
@@ -233,6 +234,7 @@ pub(super) fn plan(at: ApplyContext<'_>, session: &UploadSession, item: &log::Pu
         return Err(Refusal::new(Kind::Denied, ErrorCode::Denied, message).into());
     }
     let permit = access::authorize(at.tables, caller, &path, Rights::WRITE)?;
+    restrictions::of(at.tables, permit.bucket.id)?.check(&path, item.size)?;
     let owner = owner(at, &permit.bucket, uploader)?;
     let target = tree::lookup(at.tables, &permit.bucket, &path)?;
     if !permit.sees_entry {

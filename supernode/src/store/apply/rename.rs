@@ -14,6 +14,7 @@ use super::{ApplyContext, ApplyError, caller, check_entries, path};
 use crate::core::refusal::Refusal;
 use crate::store::access;
 use crate::store::bucket::Bucket;
+use crate::store::restrictions;
 use crate::store::subtree_totals;
 use crate::store::trash::{self, Origin, TrashRetention};
 use crate::store::tree::{self, PathLookup};
@@ -39,8 +40,9 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Rename) -> Result<log::
     let moved = check_source(&bucket, &from, &to, &source)?;
     let destination = check_destination(at, &bucket, &to, moved, command.replace)?;
     check_entries(at, bucket.owner, destination.parents.len())?;
-    if let Moved::Directory(id) = moved {
-        subtree_totals::check_move(at.tables, id, &to)??;
+    match moved {
+        Moved::Directory(id) => subtree_totals::check_move(at.tables, id, &to)??,
+        Moved::File(..) => restrictions::of(at.tables, bucket.id)?.check_name(&to)?,
     }
     move_entry(at, command, &bucket, (&from, &to), moved, destination)?;
     Ok(log::Done {})

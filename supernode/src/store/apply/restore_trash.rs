@@ -13,6 +13,7 @@ use super::{ApplyContext, ApplyError, caller, check_entries, path};
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::store::access;
+use crate::store::restrictions;
 use crate::store::trash::{self, Content};
 use crate::store::trash_merge::{self, Merge};
 use crate::store::tree::{self, PathLookup};
@@ -40,8 +41,9 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result
         return Err(Refusal::invalid(ErrorCode::OtherBucket, message).into());
     }
     let content = part.as_ref().map_or_else(|| item.content(), |part| Ok(part.content))?;
-    if let Content::Directory(id) = content {
-        subtree_totals::check_move(at.tables, id, &to)??;
+    match content {
+        Content::Directory(id) => subtree_totals::check_move(at.tables, id, &to)??,
+        Content::Version(_) => restrictions::of(at.tables, bucket.id)?.check_name(&to)?,
     }
     let (above, mut missing) = match tree::lookup(at.tables, &bucket, &to)? {
         PathLookup::Nothing { above, missing } => (above, missing),

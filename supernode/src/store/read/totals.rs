@@ -9,6 +9,7 @@ use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::store::apply::ApplyError;
 use crate::store::read::uploads::open_count;
+use crate::store::share;
 use crate::store::tree::{self, PathLookup};
 use crate::store::user::{self, User};
 use crate::store::{access, audit, group, schema};
@@ -66,7 +67,8 @@ pub(crate) fn access_totals(connection: &Connection) -> rusqlite::Result<Option<
         return Ok(None);
     }
     let (buckets, grants) = row::one(connection, "SELECT count(*), coalesce(sum(grants), 0) FROM bucket_details", [])?;
-    let access_keys = row::one(connection, "SELECT count(*) FROM access_keys", [])?;
+    let keys: u64 = row::one(connection, "SELECT count(*) FROM access_keys", [])?;
+    let access_keys = keys.saturating_sub(share::count(connection)?);
     Ok(Some(AccessTotals {
         buckets,
         groups: group::count(connection)?,

@@ -21,8 +21,8 @@ use crate::store::read::walk::Budget;
 use crate::store::replication::reconcile::StoredFile;
 use crate::store::replication::{backlog, policy};
 use crate::store::{
-    access_key, audit, backup, bucket, cluster, content, grant, key, lost, moves, recovery, revocation, session,
-    subtree_totals, trash, user, version,
+    access_key, audit, backup, bucket, cluster, content, grant, key, lost, moves, progress, recovery, restrictions,
+    revocation, session, share, subtree_totals, trash, user, version,
 };
 
 /// Columns that identify rows. Changing their value makes a query find a different row or none, rather than fail.
@@ -55,7 +55,8 @@ fn full() -> TestGroup {
     opening.metadata = vec![log::Metadata { key: "k".to_owned(), value: "v".to_owned() }];
     opening.condition = Some(log::Condition { if_absent: true, ..log::Condition::default() });
     opening.source = Some(Default::default());
-    bench.open_with(opening).unwrap();
+    let open = bench.open_with(opening).unwrap();
+    fill_gateway_tables(&mut bench, open);
     bench.grant("ada", "/ada/d", "bob", Rights::LIST);
     bench.create_key("ada", "/", Rights::READ).unwrap();
     bench.put("ada", "/ada/d/y");
@@ -117,6 +118,24 @@ fn full() -> TestGroup {
     bench
 }
 
+fn fill_gateway_tables(bench: &mut TestGroup, open: UploadId) {
+    super::progress::save(bench, "ada", open, 0, 1);
+    super::restrictions::restrict(bench, Some(1000), &[]);
+    let link = log::CreateShare { max_downloads: Some(1), ..super::shares::link(1, "/ada") };
+    bench.change("ada", log::change_access::Change::CreateShare(link));
+}
+
+fn read_gateway_tables(tables: &Connection) -> rusqlite::Result<()> {
+    for one in user::all(tables, 100)? {
+        share::of_user(tables, one.id)?;
+        progress::used_bytes(tables, one.id)?;
+    }
+    for id in ids(tables, "SELECT upload_id FROM uploads") {
+        progress::of(tables, UploadId::new(id))?;
+    }
+    bucket::all(tables, 100)?.iter().try_for_each(|bucket| restrictions::of(tables, bucket.id).map(drop))
+}
+
 fn ids(tables: &Connection, statement: &str) -> Vec<u64> {
     let mut statement = tables.prepare(statement).unwrap();
     let rows = statement.query_map([], |row| row.get::<_, i64>(0)).unwrap();
@@ -144,6 +163,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
         };
         recursive(tables, one.without_key(), &listed)?;
     }
+    read_gateway_tables(tables)?;
     key::all(tables)?;
     backup::all(tables)?;
     recovery::cluster_timeline(tables, ClusterNumber::new(1))?;
@@ -236,7 +256,9 @@ fn damaged_rows_fail_their_readers() {
     // reply.
     let by_key =
         |table: &str, column: &str| (table, column) == ("requests", "idempotency_key") || column == "command_digest";
-    for (table, column) in blobs.iter().filter(|(table, column)| !by_key(table, column)) {
+    // Only gateways can decode the progress of uploads.
+    for (table, column) in blobs.iter().filter(|(table, column)| !by_key(table, column) && !table.contains("progress"))
+    {
         damaged_and_read(&bench, table, column, "x'ff'");
     }
     for (table, column) in columns(&bench.tables, "INTEGER") {

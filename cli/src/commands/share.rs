@@ -1,0 +1,216 @@
+//! `dbfs share`: creates, lists and revokes share links.
+//!
+//! Invariant: a link's URL is shown only once, so the link is created only if its URL can be built and printed.
+
+use std::time::Duration;
+
+use client::Client;
+use client::access::{CreatedShare, NewShare, Rights, Share};
+use client::names::{EntryKind, Role};
+use common::error::Kind;
+use common::units::Span;
+use proto::error::ErrorCode;
+use serde_json::json;
+
+use crate::commands::preflight::{parse_name, print_planned};
+use crate::context::Context;
+use crate::output::failure::Failure;
+use crate::output::human;
+use crate::output::json::With;
+use crate::transfer::remote::Remote;
+
+/// Creates, lists and revokes links for people without an account.
+#[derive(Clone, Debug, clap::Args)]
+#[command(
+    subcommand_negates_reqs = true,
+    after_help = "\
+Examples:
+  dbfs share /me/report.pdf --expires 1d --max-downloads 3
+  dbfs share /me/inbox --upload
+  dbfs share revoke DBFS0123456789ABCDEF
+
+A gateway serves the link. It works only while you have the rights that it gives."
+)]
+pub struct Args {
+    #[command(subcommand)]
+    verb: Option<Verb>,
+    #[command(flatten)]
+    create: CreateArgs,
+}
+
+#[derive(Clone, Debug, clap::Subcommand)]
+enum Verb {
+    /// Lists unexpired links, without their URLs
+    #[command(visible_alias = "ls")]
+    List {
+        /// The user whose links to list (admin); default: yourself
+        #[arg(long, value_parser = parse_name)]
+        user: Option<String>,
+    },
+    /// Revokes one of your links or, as admin, any link
+    Revoke {
+        /// The id that `dbfs share list` shows, or the link's URL
+        #[arg(value_parser = parse_name)]
+        id: String,
+        /// Print what would be revoked
+        #[arg(short = 'n', long)]
+        dry_run: bool,
+    },
+}
+
+#[derive(Clone, Debug, Default, PartialEq, clap::Args)]
+struct CreateArgs {
+    /// The file or directory to share
+    #[arg(required = true)]
+    path: Option<String>,
+    /// The lifetime of the link, for example 12h or 30d (default: 7d)
+    #[arg(long, value_name = "DURATION")]
+    expires: Option<Span>,
+    /// End the link after this many downloads
+    #[arg(long, value_name = "N", conflicts_with = "upload", value_parser = clap::value_parser!(u64).range(1..))]
+    max_downloads: Option<u64>,
+    /// Accept uploads into the directory, and allow no downloads
+    #[arg(long)]
+    upload: bool,
+    /// The gateway's address in the link (default: that of a running gateway)
+    #[arg(long, value_name = "URL", value_parser = parse_gateway)]
+    gateway: Option<String>,
+    /// Print what would be created
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+}
+
+impl Args {
+    pub(crate) const fn changes_something(&self) -> bool {
+        !matches!(self.verb, Some(Verb::List { .. }))
+    }
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    match args.verb {
+        None => create(context, args.create).await,
+        Some(_) if args.create != CreateArgs::default() => {
+            Err(Failure::usage("`list` and `revoke` must come directly after `dbfs share`"))
+        }
+        Some(Verb::List { user }) => list(context, user.as_deref()).await,
+        Some(Verb::Revoke { id, dry_run }) => revoke(context, id_in(&id), dry_run).await,
+    }
+}
+
+async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
+    let console = &context.console;
+    let remote: Remote = args.path.unwrap_or_default().parse()?;
+    let mut new = NewShare::new(remote.path);
+    (new.max_downloads, new.upload) = (args.max_downloads, args.upload);
+    new.lifetime = args.expires.map_or(new.lifetime, Span::get);
+    if new.lifetime.is_zero() {
+        return Err(Failure::usage("--expires must be above zero"));
+    }
+    if new.path.is_root() {
+        return Err(Failure::usage("/ cannot be shared: name a bucket, directory or file"));
+    }
+    console.check_stdout()?;
+    let client = context.connection(remote.profile.as_deref()).await?.client;
+    let gateway = match args.gateway {
+        Some(url) => url,
+        None => {
+            client.gateway_url().await?.ok_or_else(|| Failure::of(ErrorCode::NoGateway, "no gateway is running"))?
+        }
+    };
+    let purpose = format!("{} {}", if new.upload { "uploads to" } else { "downloads of" }, new.path);
+    if args.dry_run {
+        check_new(&client, &new).await?;
+        return print_planned(console, new.path.as_str(), &format!("create a link for {purpose}"));
+    }
+    let CreatedShare { share, secret, .. } = client.create_share(new).await?;
+    let url = format!("{}/s/{secret}", gateway.trim_end_matches('/'));
+    if console.is_json() {
+        return console.document(&With { extra: json!({ "url": url }), object: &share });
+    }
+    console.line(&url)?;
+    console.flush()?;
+    let (purpose, left) = (console.name(&purpose), time_left(&share));
+    console.note(&format!("the link allows {purpose} for {left}; its URL is not shown again"));
+    Ok(())
+}
+
+/// The checks of a dry run.
+async fn check_new(client: &Client, new: &NewShare) -> Result<(), Failure> {
+    let path = &new.path;
+    let is_file = match client.stat(path).await {
+        Err(error) if new.upload && error.kind() == Kind::NotFound => false,
+        entry => matches!(entry?.kind, EntryKind::File { .. }),
+    };
+    let needs = match (new.upload, is_file) {
+        (true, true) => {
+            return Err(Failure::of(ErrorCode::NotADirectory, format!("{path} is a file, not a directory")));
+        }
+        (true, false) => Rights::WRITE,
+        (false, true) => Rights::READ,
+        (false, false) => Rights::READ.union(Rights::LIST),
+    };
+    match needs.without(client.explain_rights(path, None).await?.rights) {
+        Rights::NONE => Ok(()),
+        missing => Err(Failure::of(ErrorCode::Denied, format!("missing rights at {path}: {missing}"))),
+    }
+}
+
+async fn list(context: &Context, user: Option<&str>) -> Result<(), Failure> {
+    let console = &context.console;
+    let shares = context.connection(None).await?.client.list_shares(user).await?;
+    if console.is_json() {
+        return shares.iter().try_for_each(|share| console.object(share));
+    }
+    let row = |share: &Share| {
+        let allows = match share.max_downloads {
+            _ if share.upload => "uploads".to_owned(),
+            Some(max) => format!("downloads ({} of {max} used)", share.downloads),
+            None => "downloads".to_owned(),
+        };
+        vec![share.id.clone(), share.user.clone(), console.name_out(&share.path), allows, time_left(share)]
+    };
+    let header = ["ID", "USER", "PATH", "ALLOWS", "EXPIRES IN"];
+    console.table_with_header(&header, &shares.iter().map(row).collect::<Vec<_>>(), &[])
+}
+
+async fn revoke(context: &Context, id: &str, dry_run: bool) -> Result<(), Failure> {
+    let (console, client) = (&context.console, context.connection(None).await?.client);
+    if dry_run {
+        let share = find(&client, id).await?;
+        return print_planned(console, &share.id, &format!("revoke link {} to {}", share.id, share.path));
+    }
+    client.revoke_share(id).await?;
+    console.answer(&json!({ "id": id, "changed": true }), || format!("link {id} revoked"))
+}
+
+/// Finds a link that the caller may revoke.
+async fn find(client: &Client, id: &str) -> Result<Share, Failure> {
+    let caller = client.whoami().await?;
+    let users = if caller.role == Role::Admin { client.list_users().await? } else { vec![caller] };
+    for user in users {
+        let shares = client.list_shares(Some(&user.name)).await?;
+        if let Some(share) = shares.into_iter().find(|share| share.id.eq_ignore_ascii_case(id)) {
+            return Ok(share);
+        }
+    }
+    Err(Failure::of(ErrorCode::ShareNotFound, "there is no share link with this id"))
+}
+
+/// Extracts the id from a link's URL or secret. Returns an id unchanged.
+fn id_in(text: &str) -> &str {
+    let secret = text.rsplit_once("/s/").map_or(text, |(_, secret)| secret);
+    secret.split_once('-').map_or(secret, |(id, _)| id)
+}
+
+fn parse_gateway(text: &str) -> Result<String, &'static str> {
+    let address = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://")).unwrap_or_default();
+    let is_plain = address.chars().all(|letter| letter.is_ascii_graphic() && !"?#".contains(letter));
+    if address.is_empty() || address.starts_with(['/', ':']) || !is_plain {
+        return Err("expected a URL such as https://files.example.com");
+    }
+    Ok(text.to_owned())
+}
+
+fn time_left(share: &Share) -> String {
+    human::span(Duration::from_secs(share.expires_in_millis.div_ceil(1000)))
+}

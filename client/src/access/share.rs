@@ -1,0 +1,170 @@
+//! Share links: access to one path through a gateway, for people without an account.
+//!
+//! A link's secret is its id, a hyphen and 128 random bits. The supernodes store only a digest of the random part. They
+//! choose the id, so that nobody can create a link with the address of a revoked one.
+
+use std::fmt;
+use std::time::Duration;
+
+use common::path::RemotePath;
+use common::time::WallTime;
+use proto::access::v1 as wire;
+use serde::Serialize;
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::routing::rpc;
+
+const LIFETIME_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// A share link, without its secret.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Share {
+    /// The public id, which the audit log shows as an access key id.
+    pub id: String,
+    /// The creator. The link works only while this user has the rights that it gives.
+    pub user: String,
+    /// The shared file or directory.
+    pub path: String,
+    /// Whether the link was created for a directory.
+    pub directory: bool,
+    /// Whether the link accepts uploads instead of allowing downloads.
+    pub upload: bool,
+    /// `None` for no limit.
+    pub max_downloads: Option<u64>,
+    /// The downloads counted so far.
+    pub downloads: u64,
+    /// The time of creation.
+    #[serde(rename = "created_millis")]
+    pub created: WallTime,
+    /// The remaining lifetime.
+    pub expires_in_millis: u64,
+}
+
+/// The properties of a share link to create.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct NewShare {
+    /// A file or directory. The directory of an upload link need not exist yet.
+    pub path: RemotePath,
+    /// A link that is created with an access key expires with that key at the latest.
+    pub lifetime: Duration,
+    /// At least 1, and `None` for an upload link.
+    pub max_downloads: Option<u64>,
+    /// As [`Share::upload`].
+    pub upload: bool,
+}
+
+impl NewShare {
+    /// A link for any number of downloads within 7 days.
+    pub const fn new(path: RemotePath) -> Self {
+        Self { path, lifetime: LIFETIME_DEFAULT, max_downloads: None, upload: false }
+    }
+}
+
+/// The result of [`Client::create_share`].
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct CreatedShare {
+    /// The link as [`Client::list_shares`] returns it.
+    pub share: Share,
+    /// The last component of the link's URL, `GATEWAY/s/SECRET`. No other call returns it.
+    pub secret: String,
+}
+
+/// The result of [`Client::open_share`].
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct OpenedShare {
+    /// The link, including the download that the call has counted.
+    pub share: Share,
+    /// A token that is limited to the link's path and rights. It must stay in the gateway, because downloads with it
+    /// are not counted.
+    pub token: String,
+}
+
+impl Client {
+    /// Creates a share link. The caller needs `read` for a file, `list` and `read` for a directory, or `write` for an
+    /// upload link.
+    ///
+    /// # Errors
+    /// `Denied`, `NotFound`, `Invalid`, `Conflict` for an upload link to a file, `Full` if the user has too many links.
+    pub async fn create_share(&self, share: NewShare) -> Result<CreatedShare, Error> {
+        let random = format!("{:032x}", u128::from_be_bytes(self.0.settings.seams.random.bytes()));
+        let request = wire::CreateShareRequest {
+            path: share.path.to_string(),
+            lifetime_millis: u64::try_from(share.lifetime.as_millis()).unwrap_or(u64::MAX),
+            max_downloads: share.max_downloads,
+            upload: share.upload,
+            secret_digest: blake3::hash(random.as_bytes()).as_bytes().to_vec().into(),
+        };
+        let share = Share::from(self.change("create share link", request, rpc!(access.create_share)).await?);
+        Ok(CreatedShare { secret: format!("{}-{random}", share.id), share })
+    }
+
+    /// Lists the caller's unexpired links (`user` is `None`) or, as an admin, those of any user. An access key sees
+    /// only the links that it has created.
+    ///
+    /// # Errors
+    /// `Denied`, `NotFound`.
+    pub async fn list_shares(&self, user: Option<&str>) -> Result<Vec<Share>, Error> {
+        let request = wire::ListSharesRequest { user: user.unwrap_or_default().to_owned() };
+        let reply = self.read("list share links", request, rpc!(access.list_shares)).await?;
+        Ok(reply.shares.into_iter().map(Share::from).collect())
+    }
+
+    /// Deletes one of the caller's links or, as an admin, any link. Its transfers stop working.
+    ///
+    /// # Errors
+    /// `Denied`, `NotFound`.
+    pub async fn revoke_share(&self, id: &str) -> Result<(), Error> {
+        let request = wire::RevokeShareRequest { id: id.to_owned() };
+        self.change("revoke share link", request, rpc!(access.revoke_share)).await.map(drop)
+    }
+
+    /// Exchanges a link's secret for a token, and optionally counts one download in the same step.
+    ///
+    /// # Errors
+    /// `Denied` without a gateway's certificate. `NotFound` with `E_SHARE_ENDED` if the link has expired or is used up,
+    /// and with `E_SHARE_NOT_FOUND` if it is unusable for another reason.
+    pub async fn open_share(&self, secret: &str, count_download: bool) -> Result<OpenedShare, Error> {
+        let (id, secret) = secret.split_once('-').unwrap_or_default();
+        let request = wire::OpenShareRequest { id: id.to_owned(), secret: secret.to_owned(), count_download };
+        let (call, send) = ("open share link", rpc!(access.open_share));
+        let reply = match count_download {
+            true => self.change(call, request, send).await?,
+            false => self.read(call, request, send).await?,
+        };
+        let share = reply.share.ok_or_else(|| Error::protocol("a token without its share link"))?;
+        Ok(OpenedShare { share: share.into(), token: reply.token })
+    }
+}
+
+impl From<wire::Share> for Share {
+    fn from(wire: wire::Share) -> Self {
+        Self {
+            id: wire.id,
+            user: wire.user,
+            path: wire.path,
+            directory: wire.directory,
+            upload: wire.upload,
+            max_downloads: wire.max_downloads,
+            downloads: wire.downloads,
+            created: WallTime::from_millis(wire.created_wall_millis),
+            expires_in_millis: wire.expires_in_millis,
+        }
+    }
+}
+
+impl fmt::Debug for CreatedShare {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CreatedShare").field("share", &self.share).finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for OpenedShare {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OpenedShare").field("share", &self.share).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,67 @@
+//! Stores the progress of a resumable upload on the supernodes, so that any gateway can continue the upload.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use common::ids::UploadId;
+use proto::access::v1 as wire;
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::routing::rpc;
+
+/// The stored progress of an upload. The supernodes do not interpret it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct UploadProgress {
+    /// The `to_offset` of the latest save.
+    pub offset: u64,
+    /// The header of the first save.
+    pub header: Bytes,
+    /// The parts by index. They are deleted when the upload ends.
+    pub parts: BTreeMap<u32, Bytes>,
+}
+
+impl Client {
+    /// Advances the offset of a committed upload session, which starts at 0, and adds or replaces `parts` in the same
+    /// step. Only the first call stores its `header` (at most 32 KiB). A call takes at most 64 parts of 1 KiB, with
+    /// indexes below 16,384.
+    ///
+    /// # Errors
+    /// `NotFound` unless the caller's user opened the upload and the caller may write at its path. `Conflict` with
+    /// `E_UPLOAD_OFFSET` if the offset is not `from_offset`, or with `E_UPLOAD_ENDED`. `Invalid` or `Full` at a limit.
+    pub async fn save_upload_progress(
+        &self,
+        upload: UploadId,
+        from_offset: u64,
+        to_offset: u64,
+        header: Bytes,
+        parts: Vec<(u32, Bytes)>,
+    ) -> Result<(), Error> {
+        let parts = parts.into_iter().map(|(index, content)| wire::ProgressPart { index, content }).collect();
+        let request =
+            wire::SaveUploadProgressRequest { upload_id: upload.get(), from_offset, to_offset, header, parts };
+        self.change("save upload progress", request, rpc!(access.save_upload_progress)).await.map(drop)
+    }
+
+    /// Reads the progress of an upload, with the parts from index `first_part` on.
+    ///
+    /// # Errors
+    /// `NotFound` as for [`Client::save_upload_progress`], or if nothing was saved. `Conflict` with `E_UPLOAD_OFFSET`
+    /// if the upload advanced between two pages of parts.
+    pub async fn load_upload_progress(&self, upload: UploadId, first_part: u32) -> Result<UploadProgress, Error> {
+        let mut request = wire::LoadUploadProgressRequest { upload_id: upload.get(), first_part, if_offset: None };
+        let mut parts = BTreeMap::new();
+        loop {
+            let page = self.read("load upload progress", request, rpc!(access.load_upload_progress)).await?;
+            parts.extend(page.parts.into_iter().map(|part| (part.index, part.content)));
+            match page.next_part {
+                None => return Ok(UploadProgress { offset: page.offset, header: page.header, parts }),
+                Some(next) if next > request.first_part => {
+                    (request.first_part, request.if_offset) = (next, Some(page.offset))
+                }
+                Some(_) => return Err(Error::protocol("a page of upload progress that does not advance")),
+            }
+        }
+    }
+}
