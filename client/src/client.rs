@@ -41,6 +41,11 @@ impl Client {
         self.0.supernodes().order(true)
     }
 
+    /// The id under which servers log and audit this client's requests: 32 hexadecimal digits.
+    pub fn trace_id(&self) -> String {
+        self.0.trace.id().to_string()
+    }
+
     /// The number of files that can be transferred in parallel, at least 1. It is derived from the number of file
     /// descriptors that were free when the client connected.
     pub fn files_at_once(&self) -> usize {

@@ -61,6 +61,11 @@ impl DescriptorBudget {
         (self.free / 3 / DESCRIPTORS_PER_FILE).max(1)
     }
 
+    /// The data connections that a gateway keeps for logins without a transfer: half of the data connections' share.
+    pub(crate) fn idle_connections_max(self) -> usize {
+        (self.free / 3 / 2).min(POOLED_CLUSTERS * CONNECTIONS_MAX)
+    }
+
     /// Whether small chunks may use pipelines. A pool never evicts a pipeline, so one pipeline per node could fill a
     /// small pool.
     pub(crate) const fn allows_pipelines(self) -> bool {

@@ -34,6 +34,7 @@ pub mod profile;
 pub mod access;
 pub mod backup;
 pub mod download;
+pub mod gateway;
 pub mod names;
 pub mod replication;
 mod routing;

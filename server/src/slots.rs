@@ -145,6 +145,8 @@ pub enum Holder {
     Principal(UserId),
     /// A process of the installation, by the digest of its certificate.
     Member(Digest),
+    /// A gateway, by the digest of its certificate. It carries users' requests, so it uses the slots of principals.
+    Gateway(Digest),
 }
 
 /// The connection slots of one listener. Clones share them.
@@ -453,6 +455,11 @@ impl ConnectionSlot {
     /// member slot is available.
     pub fn admit_member(&self, certificate: &[u8]) -> bool {
         self.admit(Holder::Member(Digest::new(*blake3::hash(certificate).as_bytes())))
+    }
+
+    /// Like [`ConnectionSlot::admit_member`], for the certificate of a gateway.
+    pub fn admit_gateway(&self, certificate: &[u8]) -> bool {
+        self.admit(Holder::Gateway(Digest::new(*blake3::hash(certificate).as_bytes())))
     }
 
     fn admit(&self, holder: Holder) -> bool {

@@ -23,6 +23,7 @@ use crate::cluster_reports::ClusterReports;
 use crate::config::Config;
 use crate::copy_progress::CopyProgress;
 use crate::core::placement::Policy;
+use crate::gateway_registry::GatewayRegistry;
 use crate::group_conflicts::GroupConflicts;
 use crate::keyring::Keyring;
 use crate::login_limits::LoginLimits;
@@ -51,6 +52,7 @@ pub(crate) struct Context {
     pub(crate) cluster_orders: ClusterOrders,
     pub(crate) copies: CopyProgress,
     pub(crate) conflicts: GroupConflicts,
+    pub(crate) gateways: GatewayRegistry,
     /// Upload sessions that have no row yet.
     pub(crate) sessions: OpenSessions,
     pub(crate) search_index: Arc<SearchIndex>,

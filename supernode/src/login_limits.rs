@@ -62,7 +62,7 @@ const ADDRESS: Rule = Rule { per_window: 30, delay_max: WINDOW };
 pub(crate) struct Origin<'a> {
     /// The name as given, whether or not there is such a user.
     pub(crate) account: &'a str,
-    /// `ip:port` of the caller, which also identifies the connection.
+    /// `ip:port` of the caller, which also identifies the connection. The port is 0 if a gateway forwards the login.
     pub(crate) peer: &'a str,
     /// A token that was issued to `account`; it may have expired.
     pub(crate) token: Option<&'a str>,
@@ -122,8 +122,11 @@ impl LoginLimits {
         let delays = counted.iter().map(|(key, _)| tables.counter(*key, now).until.since(now));
         let delay = delays.max().unwrap_or_default().max(early * 2).min(DELAY_MAX);
         if !delay.is_zero() {
-            make_room(&mut tables.retry_deadlines, connection, |until| Some(*until));
-            tables.retry_deadlines.insert(connection, now + delay);
+            // A forwarded login has no connection of its own. The penalty would hit every user at its address.
+            if !peer.ends_with(":0") {
+                make_room(&mut tables.retry_deadlines, connection, |until| Some(*until));
+                tables.retry_deadlines.insert(connection, now + delay);
+            }
             return Err(delayed(delay + ROUNDING));
         }
         let is_full = |(key, rule): &(u64, Rule)| {

@@ -6,7 +6,7 @@ use prometheus::Registry;
 use server::metrics::{MetricTable, PrometheusError, register_queue};
 
 use crate::context::Context;
-use crate::metrics::{BackupMetrics, CensusMetrics, ClusterMetrics, ReplicationMetrics};
+use crate::metrics::{BackupMetrics, CensusMetrics, ClusterMetrics, GatewayMetrics, ReplicationMetrics};
 use crate::store::read::totals::Census;
 use crate::store::replication::backlog::Need;
 
@@ -30,6 +30,8 @@ pub(crate) fn register(registry: &Registry, context: &Arc<Context>) -> Result<()
     ClusterMetrics::read_with(registry, &[], move |metrics| show_clusters(metrics, &shared))?;
     let shared = Arc::clone(context);
     ReplicationMetrics::read_with(registry, &[], move |metrics| show_replication(metrics, &shared))?;
+    let shared = Arc::clone(context);
+    GatewayMetrics::read_with(registry, &[], move |metrics| show_gateways(metrics, &shared))?;
     let shared = Arc::clone(context);
     CensusMetrics::read_with(registry, &[], move |metrics| {
         let census = shared.census.lock();
@@ -93,5 +95,13 @@ fn show_backups(metrics: &BackupMetrics, context: &Context) {
         metrics.age.set([], status.age_millis.unwrap_or(context.now().as_millis()) as f64 / 1000.0);
         metrics.overdue.set([], f64::from(u8::from(status.overdue)));
         metrics.unconfirmed.set([], status.unconfirmed.len() as f64);
+    }
+}
+
+fn show_gateways(metrics: &GatewayMetrics, context: &Context) {
+    let Some(ours) = context.group.epoch() else { return };
+    let gateways = context.gateways.list(ours, context.clock.now());
+    for (state, live) in [("live", true), ("silent", false)] {
+        metrics.gateways.set([state], gateways.iter().filter(|gateway| gateway.live == live).count() as f64);
     }
 }

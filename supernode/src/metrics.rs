@@ -9,6 +9,7 @@ pub fn sections() -> Vec<Section> {
         section::<Metrics>(),
         section::<ClusterMetrics>(),
         section::<BackupMetrics>(),
+        section::<GatewayMetrics>(),
         section::<CensusMetrics>(),
         section::<ReplicationMetrics>(),
     ]
@@ -116,5 +117,13 @@ server::metrics! {
         overdue: ReadGauge = "dbfs_backup_overdue",
         /// Groups that keep data until an administrator confirms a recovery or restore.
         unconfirmed: ReadGauge = "dbfs_recovery_unconfirmed_groups",
+    }
+}
+
+server::metrics! {
+    /// Gateways, on the leader of the supernodes
+    pub(crate) struct GatewayMetrics {
+        /// Registered gateways by state: `live`, or `silent` after 5 seconds without a heartbeat.
+        gateways: ReadGauge = "dbfs_gateways" ["state"],
     }
 }

@@ -13,6 +13,7 @@ use proto::access::v1::access_server::AccessServer;
 use proto::audit::v1::audit_server::AuditServer;
 use proto::backup::v1::backups_server::BackupsServer;
 use proto::control::GroupClient;
+use proto::gateway::v1::gateways_server::GatewaysServer;
 use proto::names::v1::names_server::NamesServer;
 use proto::registry::v1::registry_server::RegistryServer;
 use proto::replication::v1::replication_server::ReplicationServer;
@@ -27,8 +28,8 @@ use service::inspect::InspectService;
 use service::process::{Error, Process, bind, member_record};
 
 use crate::active_users::ActiveUsers;
-use crate::api::BackupsService;
 use crate::api::{AccessService, AuditService, NamesService, RegistryService, ReplicationService, TrashService};
+use crate::api::{BackupsService, GatewaysService};
 use crate::audit_queue::AuditQueue;
 use crate::background;
 use crate::backup_state::BackupState;
@@ -37,6 +38,7 @@ use crate::cluster_reports::ClusterReports;
 use crate::config::Config;
 use crate::context::Context;
 use crate::copy_progress::CopyProgress;
+use crate::gateway_registry::GatewayRegistry;
 use crate::group_conflicts::GroupConflicts;
 use crate::keyring::Keyring;
 use crate::login_limits::LoginLimits;
@@ -141,6 +143,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         reports: ClusterReports::new(clock.clone()),
         cluster_orders: ClusterOrders::default(),
         conflicts: GroupConflicts::new(clock.clone()),
+        gateways: GatewayRegistry::default(),
         sessions: OpenSessions::default(),
         search_index: Arc::new(SearchIndex::new(&config.data_dir)),
         passwords: Passwords::new(
@@ -209,6 +212,7 @@ fn routes(context: &Arc<Context>) -> Routes {
         .with(BackupsServer::new(BackupsService(Arc::clone(context))))
         .with(access)
         .with(replication)
+        .with(GatewaysServer::new(GatewaysService(Arc::clone(context))))
         .with(ServerServer::new(inspect))
         .with_internal(registry)
         .with_internal(audit)

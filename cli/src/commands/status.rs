@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use common::units::ByteCount;
 use proto::error::ErrorCode;
-use serde_json::{Value, json};
 
 use crate::certificates;
 use crate::commands::replication::summarize;
@@ -14,7 +14,8 @@ use crate::output::human;
 use client::access::AccessStatus;
 use client::health::Health;
 use client::names::{
-    ClusterState, DiskInfo, GroupState, Installation, Member, NodeInfo, NodeState, Replication, Report,
+    ClusterState, DiskInfo, GatewayState, GatewayStatus, GroupState, Installation, Member, NodeInfo, NodeState,
+    Replication, Report,
 };
 
 /// Shows health, leaders, nodes, space and missing copies.
@@ -49,7 +50,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         let health = status.as_ref().map_or(Health::Unavailable, |report| report.assess().0);
         match status {
             Ok(report) if console.is_json() => {
-                let status = json(&report, expiring);
+                let status = report.to_json(expiring);
                 if args.watch { console.object(&status)? } else { console.document(&status)? }
             }
             Ok(report) => {
@@ -83,34 +84,6 @@ fn check(health: Health) -> Result<(), Failure> {
     };
     let failure = Failure::new(exit, ErrorCode::Problems, format!("the installation is {}", human::word(&health)));
     Err(failure.hint("`dbfs doctor` suggests a fix for each problem"))
-}
-
-/// The JSON form of the installation with its health. `more` lists additional problems that the caller found.
-pub(crate) fn json(report: &Report, more: &[String]) -> Value {
-    let (health, mut problems) = report.assess();
-    problems.extend_from_slice(more);
-    let with_safety = |cluster: &ClusterState| {
-        let safety = report.safety_of(&cluster.name);
-        let extra = json!({
-            "misplaced_chunks": safety.misplaced_chunks,
-            "unreadable_unknown_because": safety.unreadable_unknown_because,
-        });
-        merge(json!(cluster), extra)
-    };
-    let clusters: Vec<Value> = report.installation.clusters.iter().map(with_safety).collect();
-    let extra = json!({ "health": health, "problems": problems, "clusters": clusters, "access": report.access });
-    merge(
-        merge(json!(report.installation), merge(extra, json!({ "backup": report.backup }))),
-        json!({ "replication": report.replication }),
-    )
-}
-
-/// Sets the fields of `extra` in `object`. Both are JSON objects.
-fn merge(mut object: Value, extra: Value) -> Value {
-    if let (Value::Object(fields), Value::Object(extra)) = (&mut object, extra) {
-        fields.extend(extra);
-    }
-    object
 }
 
 /// Whether the status includes space and load, which only administrators see.
@@ -148,6 +121,10 @@ fn lines(console: &Console, report: &Report, expiring: &[String]) -> Vec<String>
         lines.push(String::new());
         lines.extend(cluster_lines(console, cluster, report.safety_of(&cluster.name).misplaced_chunks));
     }
+    if !report.gateways.is_empty() {
+        lines.extend([String::new(), console.paint_out(Colour::Bold, "gateways")]);
+        lines.extend(gateway_lines(console, &report.gateways, is_for_administrators(installation)));
+    }
     if let Some(status) = &report.replication
         && (status.replicated_buckets > 0 || !status.draining.is_empty())
     {
@@ -160,6 +137,27 @@ fn lines(console: &Console, report: &Report, expiring: &[String]) -> Vec<String>
     }
     lines.extend(report.backup.iter().map(|backup| backup_line(console, backup)));
     lines
+}
+
+fn gateway_lines(console: &Console, gateways: &[GatewayStatus], sees_load: bool) -> Vec<String> {
+    let row = |gateway: &GatewayStatus| {
+        let state = match gateway.state {
+            GatewayState::Live => "live".to_owned(),
+            _ => console.paint_out(Colour::Red, &format!("silent for {}", human::span(gateway.heartbeat_age))),
+        };
+        let mut row = vec![format!("  {}", gateway.name), state];
+        if sees_load {
+            row.push(human::count(gateway.requests_active, "request"));
+            row.push(format!("{} received", ByteCount::new(gateway.received_bytes)));
+            row.push(format!("{} sent", ByteCount::new(gateway.sent_bytes)));
+            row.push(format!("cpu {}%", gateway.cpu_permille / 10));
+        }
+        row.push(gateway.url.clone());
+        row
+    };
+    let load: &[&str] = if sees_load { &["ACTIVE", "RECEIVED", "SENT", "CPU"] } else { &[] };
+    let header = [["  GATEWAY", "STATE"].as_slice(), load, ["URL"].as_slice()].concat();
+    console.format_table(&header, &gateways.iter().map(row).collect::<Vec<_>>(), &[])
 }
 
 fn backup_line(console: &Console, backup: &client::backup::BackupStatus) -> String {
@@ -310,6 +308,7 @@ mod tests {
     use super::*;
     use crate::fixture::installation;
     use crate::options::Options;
+    use serde_json::Value;
 
     #[test]
     fn a_status_names_leaders_and_nodes() {
@@ -334,9 +333,9 @@ mod tests {
     fn misplaced_chunks_are_shown_and_fail_the_check() {
         let exit = |report: &Report| check(report.assess().0).err().map(|failure| failure.exit);
         let mut report = Report::from(installation());
-        assert_eq!((exit(&report), &json(&report, &[])["clusters"][0]["misplaced_chunks"]), (None, &Value::Null));
+        assert_eq!((exit(&report), &report.to_json(&[])["clusters"][0]["misplaced_chunks"]), (None, &Value::Null));
         report.safety.entry("alpha".to_owned()).or_default().misplaced_chunks = Some(2);
-        let status = json(&report, &[]);
+        let status = report.to_json(&[]);
         assert!(status["health"] == "degraded" && status["clusters"][0]["misplaced_chunks"] == 2, "{status}");
         assert!(status["files"] == 3 && status["clusters"][0]["chunks"] == 4, "{status}");
         assert!(lines(&Console::discarding(false), &report, &[]).join("\n").contains("are misplaced"));

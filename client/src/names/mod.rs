@@ -7,6 +7,7 @@
 mod bucket;
 mod damage;
 mod entry;
+mod gateways;
 mod installation;
 mod node_order;
 mod pages;
@@ -22,6 +23,7 @@ pub use crate::deprecated::NodeCondition;
 pub use bucket::Bucket;
 pub use damage::{DamageReport, DamageState, DamagedCopy};
 pub use entry::{DeleteOptions, Deleted, Entry, EntryKind, ListOptions, SearchQuery};
+pub use gateways::{GatewayState, GatewayStatus};
 pub use installation::{
     ClusterState, DiskInfo, DiskMoves, Durability, Evenness, GroupState, Installation, Load, Member, NodeInfo,
     NodeState, Repair, Replication, VotePolicy,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use common::ids::NodeId;
 use proto::names::v1 as wire;
 
+use super::gateways::GatewayStatus;
 use super::installation::Installation;
 use crate::access::AccessStatus;
 use crate::backup::BackupStatus;
@@ -30,6 +31,8 @@ pub struct Report {
     pub backup: Option<BackupStatus>,
     /// `None` if the caller is not an administrator, or until all supernodes support replication.
     pub replication: Option<ReplicationStatus>,
+    /// The registered gateways, in order of name. Empty while the supernodes have no leader.
+    pub gateways: Vec<GatewayStatus>,
 }
 
 /// Details about the safety of one cluster's data. The reasons are empty for users who are not administrators.
@@ -63,6 +66,7 @@ impl From<Installation> for Report {
             group_conflicts: Vec::new(),
             access: None,
             replication: None,
+            gateways: Vec::new(),
         }
     }
 }
@@ -74,8 +78,17 @@ impl TryFrom<wire::StatusReply> for Report {
         let access = wire.access.take().map(AccessStatus::from);
         let replication = wire.replication.take().map(ReplicationStatus::from);
         let backup = wire.backup.take().map(BackupStatus::from);
+        let gateways = wire.gateways.drain(..).map(GatewayStatus::from).collect();
         let safety = wire.clusters.iter().map(|cluster| (cluster.name.clone(), Safety::from(cluster))).collect();
-        Ok(Self { installation: Installation::try_from(wire)?, safety, backup, group_conflicts, access, replication })
+        Ok(Self {
+            installation: Installation::try_from(wire)?,
+            safety,
+            backup,
+            group_conflicts,
+            access,
+            replication,
+            gateways,
+        })
     }
 }
 

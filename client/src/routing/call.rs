@@ -14,14 +14,15 @@ use proto::backup::v1::backups_client::BackupsClient;
 use proto::control::{CallError, CallSpec, MemberChannel};
 use proto::error::{ErrorCode, RpcError};
 use proto::files::v1::files_client::FilesClient;
+use proto::gateway::v1::gateways_client::GatewaysClient;
 use proto::names::v1 as names;
 use proto::names::v1::names_client::NamesClient;
 use proto::replication::v1::replication_client::ReplicationClient;
 use proto::trace::TRACE_PARENT_HEADER;
 use proto::trash::v1::trash_client::TrashClient;
 use proto::{
-    AUTHORIZATION_HEADER, CONTROL_MESSAGE_BYTES_MAX, IDEMPOTENCY_BORN_HEADER, IDEMPOTENCY_KEY_HEADER, PROTOCOL_VERSION,
-    PROTOCOL_VERSION_MIN,
+    AUTHORIZATION_HEADER, CONTROL_MESSAGE_BYTES_MAX, FORWARDED_FOR_HEADER, IDEMPOTENCY_BORN_HEADER,
+    IDEMPOTENCY_KEY_HEADER, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
 };
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
@@ -39,6 +40,11 @@ macro_rules! rpc {
     (replication.$call:ident) => {
         |attempt: $crate::routing::Attempt, request| async move {
             attempt.replication().$call(request).await.map_err($crate::routing::explain_unimplemented)
+        }
+    };
+    (gateways.$call:ident) => {
+        |attempt: $crate::routing::Attempt, request| async move {
+            attempt.gateways().$call(request).await.map_err($crate::routing::explain_unimplemented)
         }
     };
     ($service:ident.$call:ident) => {
@@ -107,6 +113,10 @@ impl Attempt {
         BackupsClient::new(self.member.channel.clone()).max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX)
     }
 
+    pub(crate) fn gateways(&self) -> GatewaysClient<Channel> {
+        GatewaysClient::new(self.member.channel.clone())
+    }
+
     pub(crate) fn trash(&self) -> TrashClient<Channel> {
         TrashClient::new(self.member.channel.clone()).max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX)
     }
@@ -156,6 +166,9 @@ impl Router {
             let attempt = Attempt { member, token: token() };
             let mut request = request(&attempt);
             request.metadata_mut().insert(TRACE_PARENT_HEADER, self.trace.header());
+            if let Some(address) = &self.forwarded_for {
+                request.metadata_mut().insert(FORWARDED_FOR_HEADER, address.clone());
+            }
             send(attempt, request)
         };
         self.groups.ask(ask, || self.patience(), send).await.map_err(|error| match error {

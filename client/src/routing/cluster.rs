@@ -1,11 +1,10 @@
 //! A client's state for one cluster, shared by all its transfers.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::{ClusterId, NodeId};
 use common::time::{Clock, Instant};
-use common::tls::{self, Role};
+use common::tls::{self, Reloadable, Role};
 use futures::future::{Either, select};
 use parking_lot::Mutex;
 use proto::bulk::dial::{Deadlines, Dialer, Target};
@@ -41,7 +40,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     pub(super) fn new(
         settings: &Settings,
-        tls: &Arc<ClientConfig>,
+        tls: &Reloadable<ClientConfig>,
         id: ClusterId,
         location: &names::ClusterLocation,
         limits: pool::Limits,
@@ -56,7 +55,7 @@ impl Cluster {
             answer: stall.saturating_mul(2),
         };
         let (network, clock) = (seams.network.clone(), seams.clock.clone());
-        let dialer = Dialer::new(network, Arc::clone(tls), &location.name, id, None, clock)?;
+        let dialer = Dialer::new(network, tls.clone(), &location.name, id, None, clock)?;
         Ok(Self {
             id,
             name: location.name.clone(),

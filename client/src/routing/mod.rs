@@ -10,7 +10,9 @@ mod batches;
 mod call;
 mod cluster;
 mod copy_reports;
+mod forwarding;
 mod key_login;
+mod login_pools;
 mod node_health;
 mod report_cache_use;
 mod report_copies;
@@ -24,13 +26,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use common::ids::ClusterId;
-use common::tls::{self, Role};
+use common::tls::{self, Reloadable, Role};
 use parking_lot::{Mutex, RwLock};
 use proto::control::{GroupClient, Patience};
 use proto::names::v1 as names;
 use proto::trace::TraceParent;
 use rustls::ClientConfig;
 use tokio_util::task::TaskTracker;
+use tonic::metadata::AsciiMetadataValue;
 
 pub(crate) use call::{Attempt, explain_unimplemented, rpc};
 pub(crate) use cluster::Cluster;
@@ -44,6 +47,7 @@ use crate::error::Error;
 use crate::settings::{Seams, Settings};
 use crate::shared_cache::SharedCache;
 use crate::throttle::Throttle;
+use login_pools::LoginPools;
 use request_queue::RequestQueues;
 use session::Session;
 use time::NamesClock;
@@ -55,16 +59,20 @@ const CLUSTERS_MAX: usize = 64;
 pub(crate) struct Router {
     pub(crate) settings: Settings,
     groups: GroupClient,
-    data_tls: Arc<ClientConfig>,
-    supernodes: RemoteGroup,
+    data_tls: Reloadable<ClientConfig>,
+    supernodes: Arc<RemoteGroup>,
     clusters: Mutex<BTreeMap<ClusterId, Arc<Cluster>>>,
+    /// Replaces `clusters` in a gateway.
+    login_pools: Option<Arc<LoginPools>>,
+    /// The IP address of the user for whom a gateway calls.
+    forwarded_for: Option<AsciiMetadataValue>,
     /// Background tasks that no download waits for: reports, and writes to the shared cache.
     pub(crate) reporting: TaskTracker,
     pub(crate) shared_cache: Option<Arc<SharedCache>>,
     session: RwLock<Session>,
     /// The trace to which all requests of this client belong.
     pub(crate) trace: TraceParent,
-    names_clock: NamesClock,
+    names_clock: Arc<NamesClock>,
     queues: RequestQueues,
     pub(crate) throttle: Throttle,
     /// Whether a transfer has moved bytes. From then on the client tolerates longer outages.
@@ -75,20 +83,24 @@ pub(crate) struct Router {
 }
 
 impl Router {
-    pub(crate) fn new(mut settings: Settings) -> Result<Self, Error> {
+    pub(crate) fn new(settings: Settings) -> Result<Self, Error> {
+        let config = |alpn| tls::client_config(&settings.ca_pem, alpn).map(Reloadable::new);
+        let (tls, data_tls) = (config(tls::ALPN_CONTROL)?, config(tls::ALPN_BULK)?);
+        Ok(Self::with_tls(settings, tls, data_tls))
+    }
+
+    fn with_tls(mut settings: Settings, tls: Reloadable<ClientConfig>, data_tls: Reloadable<ClientConfig>) -> Self {
         let descriptors = DescriptorBudget::of_process();
         descriptors.restrict(&mut settings.limits);
-        let tls = tls::client_config(&settings.ca_pem, tls::ALPN_CONTROL)?;
         let Seams { clock, random, network } = settings.seams.clone();
         let trace = settings.trace.unwrap_or_else(|| TraceParent::new(&random));
-        let groups = GroupClient::new(network, Arc::new(tls), clock, random);
+        let groups = GroupClient::new(network, tls, clock, random);
         let supernodes = RemoteGroup::new("supernodes", Role::Supernode, settings.supernodes.clone());
-        let data_tls = Arc::new(tls::client_config(&settings.ca_pem, tls::ALPN_BULK)?);
         let session = RwLock::new(Session { token: settings.token.clone(), renewal: None });
         let throttle = Throttle::new(settings.seams.clock.clone(), settings.limits.bytes_per_second_max);
         let shared_cache =
             SharedCache::new(&settings.cache, settings.seams.network.clone(), settings.seams.clock.clone());
-        Ok(Self {
+        Self {
             throttle,
             shared_cache: shared_cache.map(Arc::new),
             moving: AtomicBool::new(false),
@@ -97,14 +109,16 @@ impl Router {
             settings,
             groups,
             data_tls,
-            supernodes,
+            supernodes: Arc::new(supernodes),
             clusters: Mutex::default(),
+            login_pools: None,
+            forwarded_for: None,
             reporting: TaskTracker::new(),
             session,
             trace,
-            names_clock: NamesClock::default(),
+            names_clock: Arc::default(),
             queues: RequestQueues::default(),
-        })
+        }
     }
 
     /// Records that a transfer has moved bytes. From then on, calls wait longer for servers that do not answer.
@@ -143,6 +157,14 @@ impl Router {
     /// Returns the cluster at `location`, which is cached by id. Updates the cluster's members from `location`.
     pub(crate) fn cluster(&self, location: &names::ClusterLocation) -> Result<Arc<Cluster>, Error> {
         let id = Self::cluster_id(location)?;
+        let create =
+            |pooled| Cluster::new(&self.settings, &self.data_tls, id, location, self.descriptors.pool_limits(pooled));
+        if let Some(pools) = &self.login_pools {
+            let (token, now) = (self.token().unwrap_or_default(), self.settings.seams.clock.now());
+            return pools
+                .get_or_create(&token, id, now, || create(0))
+                .inspect(|cluster| cluster.group.learn(&location.members));
+        }
         let mut clusters = self.clusters.lock();
         let cluster = match clusters.get(&id) {
             Some(cluster) => Arc::clone(cluster),
@@ -150,8 +172,7 @@ impl Router {
                 if clusters.len() >= CLUSTERS_MAX {
                     clusters.pop_first();
                 }
-                let limits = self.descriptors.pool_limits(clusters.len());
-                let cluster = Arc::new(Cluster::new(&self.settings, &self.data_tls, id, location, limits)?);
+                let cluster = Arc::new(create(clusters.len())?);
                 clusters.insert(id, Arc::clone(&cluster));
                 cluster
             }

@@ -31,6 +31,8 @@ pub enum Role {
     Supernode,
     /// A chunkserver of the cluster with this name (lower-case letters, digits and hyphens).
     Chunkserver(String),
+    /// A gateway. It acts with the credentials of its users, and is not a member of any group.
+    Gateway,
 }
 
 impl Role {
@@ -39,13 +41,14 @@ impl Role {
         match self {
             Role::Supernode => format!("supernode.{ROLES_DOMAIN}"),
             Role::Chunkserver(cluster) => format!("{cluster}.chunkserver.{ROLES_DOMAIN}"),
+            Role::Gateway => format!("gateway.{ROLES_DOMAIN}"),
         }
     }
 
     /// The role with this DNS name.
     fn of_name(name: &str) -> Option<Self> {
         match name.strip_suffix(ROLES_DOMAIN)?.strip_suffix('.')?.split_once('.') {
-            None => Some(Role::Supernode).filter(|role| role.server_name() == name),
+            None => [Role::Supernode, Role::Gateway].into_iter().find(|role| role.server_name() == name),
             Some((cluster, "chunkserver")) if is_cluster_name(cluster) => Some(Role::Chunkserver(cluster.to_owned())),
             Some(_) => None,
         }

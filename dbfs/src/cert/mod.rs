@@ -27,6 +27,7 @@ Examples:
   dbfs cert init --ca-dir ca
   dbfs cert issue --ca-dir ca --supernode --host s1.example.org ids/s1
   dbfs cert issue --ca-dir ca --chunkserver alpha --host n1.example.org ids/n1
+  dbfs cert issue --ca-dir ca --gateway --host files.example.org ids/g1
   dbfs cert renew --ca-dir ca --all --before 30d ids")]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -51,7 +52,7 @@ enum Verb {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-#[command(group = clap::ArgGroup::new("role").required(true).args(["supernode", "chunkserver"]))]
+#[command(group = clap::ArgGroup::new("role").required(true).args(["supernode", "chunkserver", "gateway"]))]
 struct IssueArgs {
     #[command(flatten)]
     ca: CaDirectory,
@@ -61,6 +62,9 @@ struct IssueArgs {
     /// Issue it for a chunkserver of this cluster
     #[arg(long, value_name = "CLUSTER")]
     chunkserver: Option<String>,
+    /// Issue it for a gateway. With --host, the gateway can also serve HTTPS with it
+    #[arg(long)]
+    gateway: bool,
     /// An additional host name or address for the certificate (repeatable)
     #[arg(long, value_name = "HOST")]
     host: Vec<String>,
@@ -116,8 +120,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             console
                 .answer(&to_json(&certificate, &fingerprint), || format!("{}\n  {fingerprint}", certificate.display()))
         }
-        Verb::Issue(IssueArgs { ca, chunkserver, host, valid_for, to, .. }) => {
-            let role = chunkserver.map_or(Role::Supernode, Role::Chunkserver);
+        Verb::Issue(IssueArgs { ca, chunkserver, gateway, host, valid_for, to, .. }) => {
+            let role = if gateway { Role::Gateway } else { chunkserver.map_or(Role::Supernode, Role::Chunkserver) };
             let mut content = CertificateContent::new(role, &host);
             if let Some(lifetime) = valid_for {
                 content = content.valid_for(lifetime.get(), context.seams.clock.wall());

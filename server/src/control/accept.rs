@@ -31,6 +31,9 @@ use super::routes::Routes;
 
 /// Connections that wait for the server after their handshake.
 const ACCEPTED_WAITING_MAX: usize = 64;
+/// The connection of a gateway carries the calls of all its users, so it may have as many as this number of other
+/// connections. One user's calls then wait in the server's fair queues, and not in front of the other users' calls.
+const GATEWAY_CALLS_FACTOR: u32 = 32;
 /// Minimum interval between log messages about callers with an untrusted certificate.
 const UNTRUSTED_LOG_PERIOD: Duration = Duration::from_secs(10);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -67,8 +70,8 @@ common::settings! {
 }
 
 /// Serves `routes` on `listener` until `shutdown` is triggered; then running calls have `shutdown_grace` to end.
-/// Requests carry their [`Peer`] among their extensions. Callers with a certificate of the installation are served on
-/// the current runtime, all others on `clients`.
+/// Requests carry their [`Peer`] among their extensions. Gateways and callers without a certificate are served on
+/// `clients`, all others on the current runtime.
 ///
 /// # Errors
 /// The server failed; the listener is closed.
@@ -82,17 +85,20 @@ pub async fn serve(
     limits: Limits,
 ) -> Result<(), tonic::transport::Error> {
     let mut servers = JoinSet::new();
-    let mut start_server = |runtime: &Handle| {
+    let mut start_server = |runtime: &Handle, calls_factor: u32| {
+        let calls_per_connection_max = limits.calls_per_connection_max.saturating_mul(calls_factor);
+        let limits = Limits { calls_per_connection_max, ..limits.clone() };
         let (ready, accepted) = mpsc::channel(ACCEPTED_WAITING_MAX);
-        servers.spawn_on(serve_accepted(accepted, routes.clone(), shutdown.clone(), limits.clone()), runtime);
+        servers.spawn_on(serve_accepted(accepted, routes.clone(), shutdown.clone(), limits), runtime);
         ready
     };
     let acceptor = Acceptor {
         tls,
         clock: clock.clone(),
         handshake_timeout: limits.handshake_timeout,
-        clients: start_server(&clients),
-        members: start_server(&Handle::current()),
+        clients: start_server(&clients, 1),
+        gateways: start_server(&clients, GATEWAY_CALLS_FACTOR),
+        members: start_server(&Handle::current(), 1),
         members_runtime: Handle::current(),
         untrusted_logged: Mutex::default(),
     };
@@ -148,6 +154,7 @@ struct Acceptor {
     clock: Clock,
     handshake_timeout: Duration,
     clients: mpsc::Sender<Accepted>,
+    gateways: mpsc::Sender<Accepted>,
     members: mpsc::Sender<Accepted>,
     members_runtime: Handle,
     /// When a caller with an untrusted certificate was last logged.
@@ -173,8 +180,16 @@ impl Acceptor {
         };
         let shown = stream.get_ref().1.peer_certificates().unwrap_or_default();
         let certificates: Arc<[_]> = shown.iter().map(|shown| shown.clone().into_owned()).collect();
+        let slot = Arc::new(slot);
+        let peer = Peer::new(Arc::clone(&certificates), Arc::clone(&slot));
         let server = match certificates.first() {
             None => &self.clients,
+            Some(own) if peer.is_gateway() => {
+                if !slot.admit_gateway(own) {
+                    return;
+                }
+                &self.gateways
+            }
             Some(own) => {
                 if !slot.admit_member(own) || move_to_runtime(stream.get_mut().0, &self.members_runtime).is_err() {
                     return;
@@ -182,12 +197,7 @@ impl Acceptor {
                 &self.members
             }
         };
-        let slot = Arc::new(slot);
-        let accepted = Accepted {
-            stream: CoalescingWriter::new(stream),
-            end: Box::pin(ends(Arc::clone(&slot))),
-            peer: Peer::new(certificates, slot),
-        };
+        let accepted = Accepted { stream: CoalescingWriter::new(stream), end: Box::pin(ends(slot)), peer };
         // The receiver is dropped when the server has ended.
         let _ = server.send(accepted).await;
     }

@@ -64,18 +64,21 @@ impl Route {
 }
 
 /// Answers one call.
-pub(super) async fn answer(route: Arc<Route>, request: Request<Body>) -> Response<Body> {
+pub(super) async fn answer(route: Arc<Route>, mut request: Request<Body>) -> Response<Body> {
     // Every request has a peer, unless a test calls the routes without a connection.
     let Some(peer) = request.extensions().get::<Peer>().cloned() else {
         return route.call(request).await;
     };
+    if let Some(forwarding) = peer.forwarding(request.headers()) {
+        request.extensions_mut().insert(forwarding);
+    }
     let answered = exchange(&route, &peer, request).await;
     answered.unwrap_or_else(Status::into_http)
 }
 
 async fn exchange(route: &Route, peer: &Peer, request: Request<Body>) -> Result<Response<Body>, Status> {
-    if route.for_members && !peer.has_certificate() {
-        let message = "only processes with a certificate of the installation may call this";
+    if route.for_members && !peer.is_internal() {
+        let message = "only processes with a supernode or chunkserver certificate may call this";
         return Err(refuse(peer, Refused::Certificate, RpcError::new(Kind::Denied, ErrorCode::Certificate, message)));
     }
     let path = request.uri().path().to_owned();

@@ -1,22 +1,45 @@
 //! The other end of a connection.
 
-use std::sync::Arc;
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
 
-use crate::slots::{ConnectionSlot, Holder};
+use crate::slots::{ConnectionSlot, Holder, network_of};
 use common::ids::{Digest, UserId};
 use common::tls::{self, Role};
+use proto::FORWARDED_FOR_HEADER;
 use rustls::pki_types::CertificateDer;
+use tonic::codegen::http::HeaderMap;
 
 /// The other end of a connection. Every request that arrives over the connection has it among its extensions.
 #[derive(Clone, Debug)]
 pub struct Peer {
     certificates: Arc<[CertificateDer<'static>]>,
     slot: Arc<ConnectionSlot>,
+    is_gateway: bool,
+    forwarded: Option<Arc<ForwardedCaller>>,
+}
+
+/// The caller for whom a gateway sends one request. Limits apply to this caller, not to the shared connection.
+#[derive(Debug)]
+struct ForwardedCaller {
+    address: String,
+    user: OnceLock<UserId>,
 }
 
 impl Peer {
     pub(super) fn new(certificates: Arc<[CertificateDer<'static>]>, slot: Arc<ConnectionSlot>) -> Self {
-        Self { certificates, slot }
+        let is_gateway = tls::peer_has_role(Some(&certificates), &Role::Gateway);
+        Self { certificates, slot, is_gateway, forwarded: None }
+    }
+
+    /// The peer of a request that a gateway forwards; `None` for all other requests.
+    pub(super) fn forwarding(&self, headers: &HeaderMap) -> Option<Self> {
+        if !self.is_gateway {
+            return None;
+        }
+        let address = SocketAddr::new(headers.get(FORWARDED_FOR_HEADER)?.to_str().ok()?.parse().ok()?, 0);
+        let caller = ForwardedCaller { address: address.to_string(), user: OnceLock::new() };
+        Some(Self { forwarded: Some(Arc::new(caller)), ..self.clone() })
     }
 
     /// The sender of `request`; `None` if the request did not come through [`serve`](super::serve).
@@ -29,8 +52,14 @@ impl Peer {
         tls::peer_has_role(Some(&self.certificates), role)
     }
 
-    pub(super) fn has_certificate(&self) -> bool {
-        !self.certificates.is_empty()
+    /// Whether the peer has a gateway certificate.
+    pub const fn is_gateway(&self) -> bool {
+        self.is_gateway
+    }
+
+    /// Whether the peer may reach internal services, whose handlers then check its role.
+    pub(super) fn is_internal(&self) -> bool {
+        !self.certificates.is_empty() && !self.is_gateway
     }
 
     pub(super) fn slot(&self) -> &Arc<ConnectionSlot> {
@@ -42,20 +71,25 @@ impl Peer {
         self.certificates.first().and_then(tls::key_of)
     }
 
-    /// The address from which the peer connects (`host:port`), for logs and limits by source.
+    /// The address from which the peer connects (`host:port`), for logs and limits by source. For a request that a
+    /// gateway forwards, this is the address of the gateway's client, with port 0.
     pub fn address(&self) -> &str {
-        self.slot.address()
+        self.forwarded.as_ref().map_or_else(|| self.slot.address(), |caller| &caller.address)
     }
 
-    /// The owner of the connection, for request limits.
+    /// The owner of the connection or the caller of a forwarded request, for request limits.
     pub fn holder(&self) -> Holder {
-        self.slot.holder()
+        let Some(caller) = &self.forwarded else { return self.slot.holder() };
+        caller.user.get().map_or_else(|| Holder::Source(network_of(&caller.address)), |user| Holder::Principal(*user))
     }
 
     /// Records that a request on the connection carried a valid token or ticket of `user`. Unauthenticated connections
     /// can then no longer evict this connection. If the user already has too many connections, this connection still
-    /// counts as unauthenticated.
+    /// counts as unauthenticated. On the connection of a gateway, only this request belongs to `user`.
     pub fn authenticated(&self, user: UserId) {
+        if let Some(caller) = &self.forwarded {
+            caller.user.get_or_init(|| user);
+        }
         self.slot.admit_principal(user);
     }
 }

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use crate::slots::ConnectionLimits;
+use crate::slots::{ConnectionLimits, Holder};
 use common::error::Kind;
+use common::ids::UserId;
 use common::net::Network;
 use common::shutdown::Shutdown;
 use common::time::Clock;
@@ -27,7 +28,8 @@ use tonic_prost::ProstCodec;
 
 use super::{Limits, Peer, Routes, serve};
 
-/// Answers every call with the role that the peer's certificate proves.
+/// Answers every call with the role that the peer's certificate proves. A gateway gets the holder of its request
+/// before and after authentication.
 #[derive(Clone)]
 struct WhoAmI<const INTERNAL: bool>;
 
@@ -45,6 +47,11 @@ impl<const INTERNAL: bool> Service<Request<Body>> for WhoAmI<INTERNAL> {
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let peer = request.extensions().get::<Peer>().cloned();
         Box::pin(async move {
+            if let Some(peer) = peer.as_ref().filter(|peer| peer.is_gateway()) {
+                let before = peer.holder();
+                peer.authenticated(UserId::new(7));
+                return Ok(tonic::Status::already_exists(format!("{:?}", [before, peer.holder()])).into_http());
+            }
             let who = match peer {
                 Some(peer) if peer.has_role(&Role::Supernode) => "supernode",
                 Some(_) => "client",
@@ -126,13 +133,17 @@ impl Fixture {
 }
 
 async fn call(channel: &Channel, path: &str) -> tonic::Status {
+    call_with(channel, path, tonic::Request::new(())).await
+}
+
+async fn call_with(channel: &Channel, path: &str, request: tonic::Request<()>) -> tonic::Status {
     let mut grpc = tonic::client::Grpc::new(channel.clone());
     if let Err(error) = grpc.ready().await {
         return tonic::Status::from_error(error.into());
     }
     let codec = tonic_prost::ProstCodec::<(), ()>::default();
     let path = path.parse().unwrap();
-    let answer = grpc.unary(tonic::Request::new(()), path, codec).await;
+    let answer = grpc.unary(request, path, codec).await;
     answer.map(|_| ()).unwrap_err()
 }
 
@@ -325,4 +336,26 @@ async fn an_old_connection_gives_way_to_one_with_the_trust_of_that_time() {
     while RpcError::from(call(&channel, "/test.WhoAmI/Ask").await).code != "E_UNTRUSTED" {
         tokio::task::yield_now().await;
     }
+}
+
+#[tokio::test]
+async fn gateway_is_not_a_member_and_each_request_has_its_own_holder() {
+    let limits = Limits::default();
+    let fixture = Fixture::start(limits.clone()).await;
+    let directory = fixture.directory.path();
+    Authority::open(directory).unwrap().issue(&Role::Gateway, &[], &directory.join("s")).unwrap();
+    let gateway = fixture.channel(true, &Role::Supernode);
+    assert_eq!(RpcError::from(call(&gateway, "/test.Internal/Ask").await).code, "E_CERTIFICATE");
+    assert_eq!(limits.counts.open(), [("unauthenticated", 0), ("principal", 1), ("member", 0)]);
+
+    let forward = async |address: &str| {
+        let mut request = tonic::Request::new(());
+        request.metadata_mut().insert(proto::FORWARDED_FOR_HEADER, address.parse().unwrap());
+        call_with(&gateway, "/test.WhoAmI/Ask", request).await.message().to_owned()
+    };
+    for (address, network) in [("127.0.0.7", "127.0.0.7"), ("::ffff:127.0.0.8", "127.0.0.8")] {
+        let expected = [Holder::Source(network.parse().unwrap()), Holder::Principal(UserId::new(7))];
+        assert_eq!(forward(address).await, format!("{expected:?}"));
+    }
+    assert_eq!(forward("not an address").await.matches("Gateway").count(), 2);
 }

@@ -5,6 +5,8 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use common::error::Kind;
 use common::ids::{ClusterId, Epoch, IdempotencyKey, UserId};
 use common::tls::Role;
@@ -120,6 +122,13 @@ impl Call {
         Err(RpcError::new(Kind::Denied, ErrorCode::Certificate, "the connection's certificate is not a supernode's"))
     }
 
+    pub(super) fn require_gateway(&self) -> Result<(), RpcError> {
+        if self.peer.as_ref().is_some_and(Peer::is_gateway) {
+            return Ok(());
+        }
+        Err(RpcError::new(Kind::Denied, ErrorCode::Certificate, "the connection's certificate is not a gateway's"))
+    }
+
     /// Waits for a permit to run a scan.
     pub(super) async fn turn_to_scan(&self) -> Result<RequestPermit, RpcError> {
         self.context.scans.admit_for(self.peer.as_ref().map(Peer::holder)).await
@@ -139,6 +148,17 @@ impl Call {
     pub(super) fn authenticated(&self, user: UserId) {
         if let Some(peer) = &self.peer {
             peer.authenticated(user);
+        }
+    }
+
+    /// Makes a gateway's call count against the user of its token. This must precede admission, because the connection
+    /// does not identify the user. It grants nothing: the handler still checks the token.
+    fn attribute_forwarded(&self) {
+        if self.peer.as_ref().is_some_and(Peer::is_gateway)
+            && let Ok(token) = BASE64_URL_SAFE_NO_PAD.decode(&self.token)
+            && let Ok(body) = self.context.keyring.verify(self.context.now(), &token)
+        {
+            self.authenticated(body.principal().user);
         }
     }
 
@@ -214,7 +234,7 @@ where
     let fence = if std::ptr::eq(lane, &context.clusters) { Ok(()) } else { context.conflicts.check_fence() };
     let peer = Peer::of(&request).and_then(|peer| peer.address().parse().ok());
     let trail = Arc::new(Trail::new(context, name, peer));
-    let call = fence.and_then(|()| Call::of(context, &trail, &request));
+    let call = fence.and_then(|()| Call::of(context, &trail, &request)).inspect(Call::attribute_forwarded);
     let of_handler = Arc::clone(&trail);
     let handler = |request| async move { handle(call?, request).await.inspect_err(|error| of_handler.fail(error)) };
     let answer = context.dispatcher.serve(lane, name, request, handler);

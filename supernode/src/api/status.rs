@@ -14,9 +14,9 @@ use proto::names::v1 as wire;
 use rusqlite::Connection;
 use service::row::NUMBER_MAX;
 
-use super::replication;
 use super::serve::Call;
 use super::session::LoginSession;
+use super::{gateways, replication};
 use crate::cluster_reports::ReportView;
 use crate::context::Context;
 use crate::core::permission::{Action, check};
@@ -84,6 +84,7 @@ pub(super) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         buckets_with_one_copy: facts.buckets_with_one_copy,
         requests_queued,
         replication: facts.replication.map(|overview| replication::status(context, &overview)),
+        gateways: gateways::status(context, facts.uploads_open.is_some()),
         group_conflicts: context.conflicts.current(),
         access: facts.access.map(|AccessTotals { buckets, groups, grants, access_keys, audit_bytes }| {
             let audit_bytes_max = context.config.limits.audit_bytes_max.get();

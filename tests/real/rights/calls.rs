@@ -25,6 +25,8 @@ use proto::bulk::message::{GetRequest, PutBegin};
 use proto::error::RpcError;
 use proto::files::v1 as files;
 use proto::files::v1::files_client::FilesClient;
+use proto::gateway::v1 as gateway;
+use proto::gateway::v1::gateways_client::GatewaysClient;
 use proto::names::v1 as names;
 use proto::names::v1::names_client::NamesClient;
 use proto::nodes::v1 as nodes;
@@ -97,6 +99,9 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
     let envelope = envelope(&world.cluster, world.data.node.get());
     match method.strip_prefix("dbfs.").unwrap() {
         "server.v1.Server/Inspect" => ask!(ServerClient.inspect(InspectRequest {})),
+        // Without a name, the request fails after the permission check.
+        "gateway.v1.Gateways/Heartbeat" => ask!(GatewaysClient.heartbeat(gateway::HeartbeatRequest::default())),
+        "gateway.v1.Gateways/Locate" => ask!(GatewaysClient.locate(gateway::LocateRequest {})),
         "names.v1.Names/Hello" => ask!(NamesClient.hello(hello())),
         "names.v1.Names/Login" => ask!(NamesClient.login(login("owner", PASSWORD))),
         "names.v1.Names/WhoAmI" => ask!(NamesClient.who_am_i(names::WhoAmIRequest {})),
@@ -603,7 +608,7 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
     );
     let known = join(&node, &further, &installation.scratch().join("a further node"), &found.cluster_id).await;
     let world = World {
-        sharing: Sharing::prepare(nobody.channel(&supernode, &Role::Supernode), &admin).await,
+        sharing: Sharing::prepare(nobody.channel(&supernode, &Role::Supernode), &admin, &owner).await,
         key: DataPlaneKey::new(KeyId::new(known.keys[0].key_id), &known.keys[0].key),
         epoch: Epoch::new(known.epoch),
         data: Target { node: NodeId::new(primary.node_id), address: primary.data },
@@ -634,6 +639,7 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
     let chunkserver = |cluster: &str| Role::Chunkserver(cluster.to_owned());
     let callers = vec![
         process("a supernode", &["supernode"], Role::Supernode),
+        process("a gateway", &["gateway"], Role::Gateway),
         member,
         process("a non-member with a certificate of the cluster", &["cluster certificate"], chunkserver("alpha")),
         process("a node of another cluster", &[], chunkserver("beta")),

@@ -8,7 +8,6 @@ mod screen;
 mod throughput;
 mod view;
 
-use crate::commands::status;
 use crate::context::Context;
 use crate::output::console::Console;
 use crate::output::failure::Failure;
@@ -39,7 +38,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
     let report = Feed::new(context.clone()).status().await?;
     if console.is_json() {
-        return console.document(&status::json(&report, &[]));
+        return console.document(&report.to_json(&[]));
     }
     let lines = view::body(&report, Order::default(), usize::MAX);
     std::iter::once(view::headline(&report, None)).chain(lines).try_for_each(|line| print(console, &line))

@@ -141,12 +141,20 @@ pub struct GroupClient {
     channels: ChannelPool,
     clock: Clock,
     random: Random,
+    shares_deadlines: bool,
 }
 
 impl GroupClient {
     /// A client with its own connections. `tls` is as for [`super::connect`].
     pub fn new(network: Network, tls: impl Into<Reloadable<ClientConfig>>, clock: Clock, random: Random) -> Self {
-        Self { channels: ChannelPool::new(network, tls), clock, random }
+        Self { channels: ChannelPool::new(network, tls), clock, random, shares_deadlines: true }
+    }
+
+    /// Gives every call its own deadline. Use it if the calls belong to different users, so that one user's failed call
+    /// does not shorten the retries of the next.
+    #[must_use]
+    pub fn with_separate_deadlines(self) -> Self {
+        Self { shares_deadlines: false, ..self }
     }
 
     /// Retries until a member answers or the time is up. `send` makes one attempt. `patience` is read again for each
@@ -163,7 +171,7 @@ impl GroupClient {
     {
         let begun = self.clock.now();
         // The start of the time limit, which may lie before this call.
-        let shares_deadline = ask.of_group && ask.give_up_after.is_none();
+        let shares_deadline = self.shares_deadlines && ask.of_group && ask.give_up_after.is_none();
         let mut since = if shares_deadline { ask.group.unanswered_since(begun) } else { begun };
         let mut retries = RetryState::new();
         // Set when a member does not answer but is known to be alive. Cleared when any member reports a specific error.

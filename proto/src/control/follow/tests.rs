@@ -260,3 +260,12 @@ async fn a_patient_caller_outlasts_a_restart_of_all_members() {
     let patient = Patience { give_up_after: PATIENCE.busy_give_up_after, ..PATIENCE };
     assert_eq!(installation.call(patient).await, "a@0, b@0, c@0, a@0, b@0, .., ok");
 }
+
+#[tokio::test(start_paused = true)]
+async fn separate_deadlines_are_not_shortened_by_a_failed_call() {
+    let mut installation = Installation::new(None, [&[Nothing]; 3]);
+    installation.client = installation.client.with_separate_deadlines();
+    for _ in 0..2 {
+        assert_eq!(installation.call(PATIENCE).await, "a@0, b@1.5, c@4.5, a b c unreachable after 7 s");
+    }
+}

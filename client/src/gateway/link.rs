@@ -1,0 +1,99 @@
+//! A gateway's connection to the installation.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::tls::Reloadable;
+use proto::gateway::v1 as wire;
+use rustls::ClientConfig;
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::routing::{CallSpec, Router, rpc};
+use crate::settings::Settings;
+
+/// How long a heartbeat is retried. The next one carries newer figures.
+const HEARTBEAT_RETRY_MAX: Duration = Duration::from_secs(2);
+
+/// The connections and buffers that all requests of a gateway share. Cloning is cheap.
+#[derive(Clone)]
+pub struct GatewayLink(Arc<Router>);
+
+/// The content of a gateway's heartbeat.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct GatewayReport {
+    /// The gateway's name, unique in the installation.
+    pub name: String,
+    /// The HTTP or HTTPS URL at which users reach the gateway.
+    pub url: String,
+    /// Removes the gateway from the registry.
+    pub stopping: bool,
+    /// CPU use, from 0 to 1000.
+    pub cpu_permille: u32,
+    /// Memory use, from 0 to 1000.
+    pub memory_permille: u32,
+    /// HTTP requests in progress.
+    pub requests_active: u64,
+    /// Bytes received from HTTP clients since the gateway started.
+    pub received_bytes: u64,
+    /// Bytes sent to HTTP clients since the gateway started.
+    pub sent_bytes: u64,
+}
+
+impl GatewayLink {
+    /// Creates the link without connecting. `tls` is the client configuration of the gateway's identity, with
+    /// [`common::tls::ALPN_CONTROL`]. The CA certificate and the token in `settings` are not used.
+    ///
+    /// # Errors
+    /// `Invalid` if `settings` names no supernode.
+    pub fn new(settings: Settings, tls: Reloadable<ClientConfig>) -> Result<Self, Error> {
+        if settings.supernodes.is_empty() {
+            return Err(Error::Invalid("a gateway needs the address of at least one supernode".to_owned()));
+        }
+        Ok(Self(Arc::new(Router::of_gateway(settings, tls))))
+    }
+
+    /// Returns a client for one request from `address`, without a network call. It has its own login and trace id.
+    /// Servers use `address` for login limits and the audit log.
+    pub fn client(&self, token: Option<String>, address: IpAddr) -> Client {
+        Client(Arc::new(self.0.forwarding(token, address)))
+    }
+
+    /// Registers the gateway, learns the supernodes and their limits, and closes idle data connections. Call this every
+    /// second.
+    ///
+    /// # Errors
+    /// `Unreachable` without a leader, `Denied` without a gateway certificate, `Invalid` for a bad name or URL.
+    pub async fn heartbeat(&self, report: &GatewayReport) -> Result<(), Error> {
+        self.0.maintain_login_pools();
+        let GatewayReport {
+            name,
+            url,
+            stopping,
+            cpu_permille,
+            memory_permille,
+            requests_active,
+            received_bytes,
+            sent_bytes,
+        } = report.clone();
+        let load = wire::GatewayLoad { cpu_permille, memory_permille, requests_active, received_bytes, sent_bytes };
+        let request = wire::HeartbeatRequest { name, url, stopping, load: Some(load) };
+        let spec = CallSpec {
+            give_up_after: Some(HEARTBEAT_RETRY_MAX),
+            ..CallSpec::leader("gateway heartbeat", self.0.supernodes())
+        };
+        self.0.ask(spec, request, rpc!(gateways.heartbeat)).await?;
+        if !stopping {
+            self.0.hello().await?;
+        }
+        Ok(())
+    }
+}
+
+impl std::fmt::Debug for GatewayLink {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("GatewayLink").field("settings", &self.0.settings).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,9 @@
+//! The client side of a gateway: a process that calls the installation for many users, each with their own token.
+//!
+//! Read [`GatewayLink`] first.
+
+mod link;
+mod progress;
+
+pub use link::{GatewayLink, GatewayReport};
+pub use progress::UploadProgress;

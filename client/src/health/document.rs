@@ -1,0 +1,40 @@
+//! The JSON document of `dbfs status`, which gateways serve too.
+
+use serde_json::{Value, json};
+
+use crate::names::{ClusterState, Report};
+
+impl Report {
+    /// The JSON form of the installation with its health. `more` lists additional problems that the caller found.
+    pub fn to_json(&self, more: &[String]) -> Value {
+        let (health, mut problems) = self.assess();
+        problems.extend_from_slice(more);
+        let with_safety = |cluster: &ClusterState| {
+            let safety = self.safety_of(&cluster.name);
+            let extra = json!({
+                "misplaced_chunks": safety.misplaced_chunks,
+                "unreadable_unknown_because": safety.unreadable_unknown_because,
+            });
+            merge(json!(cluster), extra)
+        };
+        let clusters: Vec<Value> = self.installation.clusters.iter().map(with_safety).collect();
+        let extra = json!({
+            "health": health,
+            "problems": problems,
+            "clusters": clusters,
+            "access": self.access,
+            "backup": self.backup,
+            "replication": self.replication,
+            "gateways": self.gateways,
+        });
+        merge(json!(self.installation), extra)
+    }
+}
+
+/// Sets the fields of `extra` in `object`. Both are JSON objects.
+fn merge(mut object: Value, extra: Value) -> Value {
+    if let (Value::Object(fields), Value::Object(extra)) = (&mut object, extra) {
+        fields.extend(extra);
+    }
+    object
+}

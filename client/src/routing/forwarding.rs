@@ -1,0 +1,65 @@
+//! The routers of a gateway: one for its own calls, and one for each request that it forwards.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use common::tls::Reloadable;
+use parking_lot::{Mutex, RwLock};
+use proto::trace::TraceParent;
+use rustls::ClientConfig;
+use tokio_util::task::TaskTracker;
+
+use super::Router;
+use super::login_pools::LoginPools;
+use super::request_queue::RequestQueues;
+use super::session::Session;
+use crate::descriptors::DescriptorBudget;
+use crate::settings::Settings;
+use crate::throttle::Throttle;
+
+impl Router {
+    /// The router for a gateway's own calls. `tls` presents the gateway's certificate.
+    pub(crate) fn of_gateway(settings: Settings, tls: Reloadable<ClientConfig>) -> Self {
+        let pools = LoginPools::new(tls.clone(), DescriptorBudget::of_process().idle_connections_max());
+        let settings = Settings { token: None, ca_pem: String::new(), ..settings };
+        let router = Self::with_tls(settings, tls, pools.data_tls.clone());
+        Self { groups: router.groups.with_separate_deadlines(), login_pools: Some(Arc::new(pools)), ..router }
+    }
+
+    /// A router for one request from `address`. It shares connections, buffers and knowledge about the servers, but no
+    /// state that belongs to a caller.
+    pub(crate) fn forwarding(&self, token: Option<String>, address: IpAddr) -> Self {
+        let (settings, queues) = (self.settings.clone(), RequestQueues::default());
+        queues.small_file_bytes_max.store(self.small_file_bytes_max(), Ordering::Relaxed);
+        queues.takes_batches.store(self.queues.takes_batches.load(Ordering::Relaxed), Ordering::Relaxed);
+        Self {
+            groups: self.groups.clone(),
+            data_tls: self.data_tls.clone(),
+            supernodes: Arc::clone(&self.supernodes),
+            login_pools: self.login_pools.clone(),
+            shared_cache: self.shared_cache.clone(),
+            names_clock: Arc::clone(&self.names_clock),
+            buffers: self.buffers.clone(),
+            descriptors: self.descriptors,
+
+            forwarded_for: address.to_string().parse().ok(),
+            session: RwLock::new(Session { token, renewal: None }),
+            trace: TraceParent::new(&settings.seams.random),
+            throttle: Throttle::new(settings.seams.clock.clone(), settings.limits.bytes_per_second_max),
+            clusters: Mutex::default(),
+            reporting: TaskTracker::new(),
+            moving: AtomicBool::new(false),
+            queues,
+            settings,
+        }
+    }
+
+    /// Closes a gateway's idle data connections, and applies its current identity to new ones.
+    pub(crate) fn maintain_login_pools(&self) {
+        if let Some(pools) = &self.login_pools {
+            pools.reload_tls();
+            pools.evict_idle(self.settings.seams.clock.now());
+        }
+    }
+}

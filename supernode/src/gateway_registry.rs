@@ -1,0 +1,157 @@
+//! The last heartbeat of every gateway, in the leader's memory.
+//!
+//! Invariant: the registry belongs to one epoch. A supernode that leads again starts empty, because gateways may have
+//! deregistered with another leader meanwhile.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use common::error::Kind;
+use common::ids::Epoch;
+use common::time::Instant;
+use parking_lot::{Mutex, MutexGuard};
+use proto::error::{ErrorCode, RpcError};
+use proto::gateway::v1::{GatewayStatus, HeartbeatRequest};
+use server::admission::busy;
+
+const SILENT_AFTER: Duration = Duration::from_secs(5);
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
+const GATEWAYS_MAX: usize = 1024;
+const NAME_BYTES_MAX: usize = 253;
+const URL_BYTES_MAX: usize = 2048;
+
+#[derive(Default)]
+pub(crate) struct GatewayRegistry(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    epoch: Option<Epoch>,
+    /// When the registry was first used in this epoch.
+    since: Instant,
+    heartbeats: BTreeMap<String, (Instant, HeartbeatRequest)>,
+}
+
+impl GatewayRegistry {
+    /// Errors: `Invalid` for a bad name or URL. `Busy` if the registry is full of live gateways.
+    pub(crate) fn record(&self, epoch: Epoch, now: Instant, heartbeat: HeartbeatRequest) -> Result<(), RpcError> {
+        let heartbeats = &mut self.current(epoch, now).heartbeats;
+        if heartbeat.stopping {
+            heartbeats.remove(&heartbeat.name);
+            return Ok(());
+        }
+        validate(&heartbeat)?;
+        if heartbeats.len() >= GATEWAYS_MAX && !heartbeats.contains_key(&heartbeat.name) {
+            heartbeats.retain(|_, (at, _)| now.since(*at) < SILENT_AFTER);
+            if heartbeats.len() >= GATEWAYS_MAX {
+                return Err(busy("too many gateways are registered"));
+            }
+        }
+        heartbeats.insert(heartbeat.name.clone(), (now, heartbeat));
+        Ok(())
+    }
+
+    /// All gateways, in order of name.
+    pub(crate) fn list(&self, epoch: Epoch, now: Instant) -> Vec<GatewayStatus> {
+        let status = |(at, heartbeat): &(Instant, HeartbeatRequest)| GatewayStatus {
+            name: heartbeat.name.clone(),
+            url: heartbeat.url.trim_end_matches('/').to_owned(),
+            live: now.since(*at) < SILENT_AFTER,
+            heartbeat_age_millis: u64::try_from(now.since(*at).as_millis()).unwrap_or(u64::MAX),
+            load: heartbeat.load,
+        };
+        self.current(epoch, now).heartbeats.values().map(status).collect()
+    }
+
+    /// The URL of the first live gateway.
+    /// Errors: `Busy` if there is none, but a live gateway may not have found this leader yet.
+    pub(crate) fn locate(&self, epoch: Epoch, now: Instant) -> Result<Option<String>, RpcError> {
+        let url = self.list(epoch, now).into_iter().find(|gateway| gateway.live).map(|gateway| gateway.url);
+        if url.is_none() && now.since(self.current(epoch, now).since) < SILENT_AFTER {
+            return Err(busy("no gateway has registered with the new leader yet"));
+        }
+        Ok(url)
+    }
+
+    fn current(&self, epoch: Epoch, now: Instant) -> MutexGuard<'_, State> {
+        let mut state = self.0.lock();
+        if state.epoch < Some(epoch) {
+            *state = State { epoch: Some(epoch), since: now, heartbeats: BTreeMap::new() };
+        }
+        state.heartbeats.retain(|_, (at, _)| now.since(*at) < FORGOTTEN_AFTER);
+        state
+    }
+}
+
+/// Terminals print the name and the URL, and the console links to the URL.
+fn validate(HeartbeatRequest { name, url, .. }: &HeartbeatRequest) -> Result<(), RpcError> {
+    let invalid = |message: String| Err(RpcError::new(Kind::Invalid, ErrorCode::Malformed, message));
+    if !(1..=NAME_BYTES_MAX).contains(&name.len()) || name.contains(char::is_control) {
+        return invalid(format!("a gateway's name must have 1 to {NAME_BYTES_MAX} bytes and no control characters"));
+    }
+    let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")).unwrap_or_default();
+    if rest.is_empty() || url.len() > URL_BYTES_MAX || !rest.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return invalid(format!("a gateway's URL must be an HTTP or HTTPS URL of at most {URL_BYTES_MAX} bytes"));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const EPOCH: Epoch = Epoch::new(1);
+
+    fn at(seconds: u64) -> Instant {
+        Instant::default() + Duration::from_secs(seconds)
+    }
+
+    fn heartbeat(name: &str) -> HeartbeatRequest {
+        HeartbeatRequest { name: name.to_owned(), url: format!("https://{name}/"), ..HeartbeatRequest::default() }
+    }
+
+    #[test]
+    fn gateway_without_heartbeats_becomes_silent_and_is_forgotten() {
+        let registry = GatewayRegistry::default();
+        registry.record(EPOCH, at(0), heartbeat("a")).unwrap();
+        registry.record(EPOCH, at(3), heartbeat("b")).unwrap();
+        for (second, url) in [(4, Some("https://a")), (5, Some("https://b")), (8, None)] {
+            assert_eq!(registry.locate(EPOCH, at(second)).unwrap().as_deref(), url);
+        }
+        assert_eq!(registry.list(EPOCH, at(599)).len(), 2);
+        let left = registry.list(EPOCH, at(600));
+        assert_eq!((left.len(), left[0].live, left[0].heartbeat_age_millis), (1, false, 597_000));
+    }
+
+    #[test]
+    fn new_epoch_starts_empty_and_waits_for_heartbeats() {
+        let registry = GatewayRegistry::default();
+        registry.record(EPOCH, at(10), heartbeat("a")).unwrap();
+        assert_eq!(registry.locate(Epoch::new(2), at(11)).unwrap_err().kind, Kind::Busy);
+        assert_eq!(registry.locate(Epoch::new(2), at(16)).unwrap(), None);
+    }
+
+    #[test]
+    fn full_registry_evicts_only_silent_gateways() {
+        let registry = GatewayRegistry::default();
+        for number in 0..GATEWAYS_MAX {
+            registry.record(EPOCH, at(0), heartbeat(&number.to_string())).unwrap();
+        }
+        assert_eq!(registry.record(EPOCH, at(4), heartbeat("new")).unwrap_err().kind, Kind::Busy);
+        registry.record(EPOCH, at(4), heartbeat("7")).unwrap();
+        registry.record(EPOCH, at(5), heartbeat("new")).unwrap();
+        let names: Vec<_> = registry.list(EPOCH, at(5)).into_iter().map(|gateway| gateway.name).collect();
+        assert_eq!(names, ["7", "new"]);
+    }
+
+    #[test]
+    fn bad_name_or_url_is_refused() {
+        let (registry, long) = (GatewayRegistry::default(), format!("http://{}", "a".repeat(URL_BYTES_MAX)));
+        let names = ["", "a\nb", &long].map(|name| HeartbeatRequest { name: name.to_owned(), ..heartbeat("a") });
+        let urls = ["", "http://", "javascript:0", "http://a b", &long]
+            .map(|url| HeartbeatRequest { url: url.to_owned(), ..heartbeat("a") });
+        for bad in names.into_iter().chain(urls) {
+            assert_eq!(registry.record(EPOCH, at(0), bad).unwrap_err().kind, Kind::Invalid);
+        }
+        assert!(registry.list(EPOCH, at(0)).is_empty());
+    }
+}
