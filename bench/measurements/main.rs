@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "an unexpected value ends the measurement")]
 
 mod cache;
+mod gateway;
 mod grants;
 mod latency;
 mod records;
@@ -36,7 +37,8 @@ mod shared_cache;
 
 use std::process::ExitCode;
 
-const MEASUREMENTS: [(&str, fn()); 13] = [
+const MEASUREMENTS: [(&str, fn()); 14] = [
+    ("gateway", gateway::measure_rate_and_memory),
     ("cluster-copies", replication::measure_copies_and_failover),
     ("repair-time", servers::how_long_lost_redundancy_takes_to_return),
     ("small-record-repair", servers::how_fast_small_records_are_copied),

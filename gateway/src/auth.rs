@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use common::ids::UserId;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
@@ -31,6 +32,8 @@ const CREDENTIAL_BYTES_MAX: usize = 1024;
 pub(crate) struct Caller {
     client: Client,
     pub(crate) user: User,
+    /// The holder of the share of connections and memory that the request uses.
+    account: UserId,
     pub(crate) exchange: Exchange,
 }
 
@@ -64,13 +67,23 @@ impl FromRequestParts<Gateway> for Caller {
 }
 
 impl Caller {
-    pub(crate) async fn with_token(exchange: Exchange, token: &str) -> Result<Self, Problem> {
+    /// A user's links have their own account, so that their recipients cannot lock the user out.
+    pub(crate) async fn for_link(exchange: Exchange, token: &str) -> Result<Self, Problem> {
+        let caller = Self::identify(exchange, token).await?;
+        Self { account: UserId::new(!caller.user.id.get()), ..caller }.admit()
+    }
+
+    async fn with_token(exchange: Exchange, token: &str) -> Result<Self, Problem> {
+        Self::identify(exchange, token).await?.admit()
+    }
+
+    async fn identify(exchange: Exchange, token: &str) -> Result<Self, Problem> {
         if token.len() > CREDENTIAL_BYTES_MAX || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(unauthenticated());
         }
         let client = exchange.client(Some(token.to_owned()));
         let user = Box::pin(client.whoami()).await?;
-        Self { client, user, exchange }.admit()
+        Ok(Self { client, account: user.id, user, exchange })
     }
 
     async fn with_key(exchange: Exchange, id: &str, secret: &str) -> Result<Self, Problem> {
@@ -91,14 +104,14 @@ impl Caller {
     }
 
     fn admit(self) -> Result<Self, Problem> {
-        if self.exchange.slot.admit_principal(self.user.id) {
+        if self.exchange.slot.admit_principal(self.account) {
             return Ok(self);
         }
         Err(Problem::busy("the gateway has too many connections of this user"))
     }
 
     pub(crate) async fn reserve(&self, bytes: u64) -> Result<Reservation, Problem> {
-        self.exchange.gateway.memory.reserve(self.user.id, bytes).await
+        self.exchange.gateway.memory.reserve(self.account, bytes).await
     }
 }
 

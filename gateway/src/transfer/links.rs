@@ -112,7 +112,7 @@ async fn upload_to_link(
 impl Link {
     async fn open(exchange: Exchange, secret: &str) -> Result<Self, Problem> {
         let opened = Box::pin(exchange.client(None).open_share(secret, false)).await?;
-        let caller = Caller::with_token(exchange, &opened.token).await?;
+        let caller = Caller::for_link(exchange, &opened.token).await?;
         Ok(Self { path: opened.share.path.parse()?, share: opened.share, caller })
     }
 
@@ -155,6 +155,7 @@ impl Link {
     fn redact(&self, problem: Problem) -> Problem {
         let detail = match (problem.status, &problem.code) {
             (_, ErrorCode::Exists) => "a file with this name already exists".to_owned(),
+            (_, ErrorCode::NotADirectory) => "a part of the path is a file".to_owned(),
             (StatusCode::INSUFFICIENT_STORAGE, _) => "there is not enough space for the file".to_owned(),
             (status, _) if status.is_server_error() => "the transfer failed; try again later".to_owned(),
             _ => problem.detail.replace(self.path.as_str(), self.path.name().unwrap_or_default()),

@@ -74,7 +74,8 @@ async fn describe_uploads() -> impl IntoResponse {
 /// `If-None-Match` and `If-Match` work as for PUT.
 #[utoipa::path(post, path = "/api/v1/uploads", tag = "uploads", params(
         ("Upload-Length" = u64, Header, description = "The size of the file"),
-        ("Upload-Metadata" = String, Header, description = "`path` (/BUCKET/PATH) and optionally `filetype`, in Base64")),
+        ("Upload-Metadata" = String, Header, description = "`path` (/BUCKET/PATH) and optionally `filetype`, in Base64",
+            example = "path L3RlYW0vbmV3")),
     responses((status = 201, description = "Location is the URL of the upload")))]
 async fn create_upload(caller: Caller, headers: HeaderMap) -> Result<Response, Problem> {
     let size = number(&headers, "Upload-Length")?;
@@ -88,7 +89,7 @@ async fn create_upload(caller: Caller, headers: HeaderMap) -> Result<Response, P
     let name = field("filename").filter(|_| path.ends_with('/')).unwrap_or_default();
     let path: RemotePath = format!("/{}{name}", path.strip_prefix('/').unwrap_or(path)).parse()?;
     let condition = conditions::of_change(&caller, &path, &headers).await?;
-    let mut options = upload::options(&caller, Some(size), condition, media_type::metadata(field("filetype")));
+    let mut options = upload::options(&caller, Some(size), condition, media_type::metadata(field("filetype")))?;
     (options.resumable, options.label) = (true, text.to_owned());
     let upload = caller.open_chunked_upload(&path, options).await.map_err(explain)?;
     let location = format!("/api/v1/uploads/{}", upload.id().get());

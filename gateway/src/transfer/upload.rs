@@ -26,6 +26,7 @@ use crate::memory::SMALL_BYTES_MAX;
 use crate::problem::Problem;
 use crate::request_body::RequestBody;
 
+const FILE_BYTES_MAX: u64 = CHUNK_BYTES_MAX * proto::CHUNKS_PER_VERSION_MAX as u64;
 const CHUNKS_IN_FLIGHT_MAX: usize = 4;
 const CHUNK_BYTES_MIN: u64 = 4 << 20;
 /// Larger files get larger chunks, so that they have at most this many.
@@ -74,7 +75,7 @@ pub(super) async fn put(
         let options = UploadOptions { condition, metadata, ..UploadOptions::default() };
         return Ok(caller.upload(Source::bytes(body.read_all(length).await?), path, options).await?);
     }
-    let mut upload = caller.open_chunked_upload(path, options(caller, body.length, condition, metadata)).await?;
+    let mut upload = caller.open_chunked_upload(path, options(caller, body.length, condition, metadata)?).await?;
     let mut guard = AbortGuard(Some((caller.clone(), upload.id())));
     if body.length.is_none() {
         // The supernodes could refuse a file of unknown size only at its end.
@@ -93,12 +94,15 @@ pub(super) fn options(
     size: Option<u64>,
     condition: Condition,
     metadata: BTreeMap<String, String>,
-) -> ChunkedOptions {
+) -> Result<ChunkedOptions, Problem> {
+    if size > Some(FILE_BYTES_MAX) {
+        return Err(Problem::too_large(format!("a file can have at most {FILE_BYTES_MAX} bytes")));
+    }
     let affordable = CHUNK_BYTES_MAX.min(1 << caller.exchange.gateway.memory.share_bytes().ilog2());
     let chunk_bytes = size.unwrap_or(0).div_ceil(CHUNKS_WANTED_MAX).next_power_of_two();
     let mut options = ChunkedOptions::new(size, chunk_bytes.clamp(CHUNK_BYTES_MIN, affordable));
     (options.condition, options.metadata) = (condition, metadata);
-    options
+    Ok(options)
 }
 
 /// Aborts an upload whose request has failed or was cancelled.

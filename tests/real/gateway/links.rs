@@ -1,0 +1,45 @@
+//! Share links, as their recipients use them.
+use dbfs_tests::until;
+
+use super::Site;
+
+/// Returns the link's id, and the path of its URL.
+fn share(site: &Site, arguments: &str) -> (String, String) {
+    let link = site.run(&format!("share --json {arguments}")).ok().json();
+    let url = link["url"].as_str().unwrap();
+    (link["id"].as_str().unwrap().to_owned(), url[url.find("/s/").unwrap()..].to_owned())
+}
+
+#[test]
+fn links_give_only_what_was_shared_and_end() {
+    let site = Site::start(2, &[]);
+    let web = site.anonymous(0);
+    site.admin.send("PUT", "/api/v1/files/admin/private/note.txt", "hello").expect(201);
+
+    let (_, limited) = share(&site, "/admin/private/note.txt --max-downloads 3");
+    web.send("HEAD", &limited, "").expect(200);
+    assert!(web.with("accept", "text/html").get(&limited).expect(200).text().contains("<html"));
+    assert_eq!(web.with("range", "bytes=1-").get(&limited).text(), "ello");
+    assert_eq!(web.get(&format!("{limited}?info=true")).json()["downloads_left"], 2);
+    let racing = [0, 1, 0, 1, 0, 1].map(|gateway| site.anonymous(gateway).begin("GET", &limited));
+    let mut statuses = racing.map(|stream| super::web::Reply::read(stream).status);
+    statuses.sort_unstable();
+    assert_eq!(statuses, [200, 200, 410, 410, 410, 410]);
+
+    let (id, directory) = share(&site, "/admin/private");
+    assert!(web.get(&directory).expect(200).body.starts_with(b"PK"));
+    web.send("PUT", &format!("{directory}/new"), "").expect(403);
+    site.run(&format!("share revoke --yes {id}")).ok();
+    web.get(&directory).expect(404);
+
+    let (_, inbox) = share(&site, "/admin/private --upload");
+    let put = |name: &str| web.send("PUT", &format!("{inbox}/{name}"), "sent");
+    for (name, status) in [("new", 201), ("note.txt", 409), ("note.txt/below", 409), ("..%2Fescaped", 400)] {
+        assert!(!put(name).expect(status).text().contains("/admin"), "{name}");
+    }
+    web.get(&inbox).expect(403);
+    assert_eq!([site.stored("/admin/private/new"), site.stored("/admin/private/note.txt")], [&b"sent"[..], b"hello"]);
+
+    let (_, brief) = share(&site, "/admin/private/note.txt --expires 2s");
+    until("the link to expire", || matches!(web.get(&brief).status, 404 | 410));
+}

@@ -1,0 +1,78 @@
+//! Uploads by the tus protocol.
+use std::io::Write;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use dbfs_tests::until;
+
+use super::web::{Reply, Web};
+use super::{MIB, Site, content};
+
+/// Returns the URL of a new upload to `/admin/file`.
+fn create(web: &Web, length: usize) -> String {
+    let web = web.with("upload-metadata", format!("path {},flag", BASE64_STANDARD.encode("/admin/file")));
+    web.with("upload-length", length).send("POST", "/api/v1/uploads", "").expect(201).header("location").to_owned()
+}
+
+fn at(web: &Web, offset: usize) -> Web {
+    web.with("tus-resumable", "1.0.0")
+        .with("content-type", "application/offset+octet-stream")
+        .with("upload-offset", offset)
+}
+
+fn offset_of(web: &Web, upload: &str) -> usize {
+    web.send("HEAD", upload, "").expect(200).header("upload-offset").parse().unwrap()
+}
+
+#[test]
+fn upload_finishes_through_another_gateway_after_a_kill() {
+    let mut site = Site::start(2, &[]);
+    let (other, body) = (site.anonymous(1).with_key(&site.key), content(13 * MIB));
+    let upload = create(&site.admin, body.len());
+    let mut stream = at(&site.admin, 0).with("content-length", body.len()).begin("PATCH", &upload);
+    stream.write_all(&body[..9 * MIB]).unwrap();
+    until("two stored chunks", || offset_of(&other, &upload) == 8 * MIB);
+    site.installation.process("gateway-1").kill();
+    at(&other, 8 * MIB).send("PATCH", &upload, &body[8 * MIB..9 * MIB]).expect(204);
+    assert_eq!(site.run("stat /admin/file").code, 3);
+
+    site.installation.restart("supernode-1", &[]);
+    until("the supernode to return", || other.send("HEAD", &upload, "").status == 200);
+    at(&other, 9 * MIB).send("PATCH", &upload, &body[9 * MIB..]).expect(204);
+    assert!(site.stored("/admin/file") == body);
+    assert_eq!(offset_of(&other, &upload), body.len());
+}
+
+#[test]
+fn requests_of_any_size_add_up_and_wrong_ones_change_nothing() {
+    let site = Site::start(1, &[]);
+    let web = &site.admin;
+    for ends in [&[0][..], &[0, 1, 1, 10], &[0, 1000, MIB + 1, 4 * MIB, 9 * MIB - 1, 9 * MIB]] {
+        let body = content(*ends.last().unwrap());
+        let upload = create(web, body.len());
+        for &[from, to] in ends.array_windows() {
+            at(web, from + 1).send("PATCH", &upload, "x").expect(409);
+            Reply::read(at(web, from).with("content-length", body.len() + 1).begin("PATCH", &upload)).expect(413);
+            let reply = at(web, from).send("PATCH", &upload, &body[from..to]).expect(204);
+            assert_eq!([reply.header("upload-offset").parse().unwrap(), offset_of(web, &upload)], [to; 2]);
+        }
+        assert!(site.stored("/admin/file") == body, "{ends:?}");
+    }
+    let upload = create(web, 4);
+    at(web, 0).with("tus-resumable", "0.2.2").send("PATCH", &upload, "x").expect(412);
+    at(web, 0).with("content-type", "text/plain").send("PATCH", &upload, "x").expect(415);
+    web.send("DELETE", &upload, "").expect(204);
+    at(web, 0).send("PATCH", &upload, "late").expect(410);
+
+    // Of two requests at one offset, the slower one is refused.
+    let upload = create(web, 4);
+    let received = || site.installation.metric("gateway-1", "dbfs_gateway_received_bytes_total");
+    let (before, mut slow) = (received(), at(web, 0).with("content-length", 2).begin("PATCH", &upload));
+    slow.write_all(b"x").unwrap();
+    until("the slow request to begin", || received() > before);
+    at(web, 0).send("PATCH", &upload, "ab").expect(204);
+    slow.write_all(b"x").unwrap();
+    Reply::read(slow).expect(409);
+    at(web, 2).send("PATCH", &upload, "cd").expect(204);
+    assert_eq!(site.stored("/admin/file"), b"abcd");
+}
