@@ -309,3 +309,39 @@ chunkserver:
     # has less, the cluster refuses uploads. Chunk directories on the same file system keep this much free in
     # addition.
     disk_reserve_bytes: 256 MiB
+
+# A web gateway: dbfs gateway --config FILE
+gateway:
+  # Display name, unique among the gateways. Empty: the machine's name and the port.
+  name: ""
+  # Directory with ca.pem, node.pem and node.key, from `dbfs cert issue --gateway`.
+  identity_dir: ""
+  # Addresses of supernodes.
+  supernodes: []
+  # host:port to bind.
+  listen: 127.0.0.1:7080
+  # The URL that users open and that share links contain, such as https://files.example.org. Empty: derived from listen.
+  public_url: ""
+  # Names accepted in the Host header, in addition to that of public_url, localhost and IP addresses.
+  allowed_hosts: []
+  # Addresses or networks (10.0.0.0/8) of the proxies whose X-Forwarded-For header is trusted. Login limits and the audit
+  # log then use the client's address instead of the proxy's.
+  trusted_proxies: []
+  # Encryption of HTTP. Connections to the other servers always use TLS.
+  tls:
+    # false: plain HTTP, which needs a loopback address or allow_plain_http.
+    enabled: true
+    # Permits plain HTTP on any address, for example behind a proxy that terminates TLS.
+    allow_plain_http: false
+    # A PEM certificate chain. Empty: the certificate in identity_dir.
+    certificate_file: ""
+    # The private key of certificate_file.
+    key_file: ""
+  # Resource limits.
+  limits:
+    # Memory for the content of all transfers. Further transfers wait.
+    memory_bytes_max: 256 MiB
+    # Authenticated connections.
+    connections_max: 1024
+    # How long a client may stall a request or leave a connection idle.
+    stall_timeout: 60s

@@ -57,6 +57,8 @@ pub(crate) enum Command {
     Supernode(role::Args),
     /// Runs a chunkserver in the foreground
     Chunkserver(role::Args),
+    /// Runs a web gateway in the foreground
+    Gateway(role::ServerArgs),
     Cert(cert::Args),
     Monitoring(monitoring::Args),
     K8s(k8s::Args),
@@ -67,9 +69,9 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    /// Whether this is a server: a supernode or a chunkserver.
+    /// Whether this is a server: a supernode, a chunkserver or a gateway.
     pub(crate) const fn is_role(&self) -> bool {
-        matches!(self, Command::Supernode(_) | Command::Chunkserver(_))
+        matches!(self, Command::Supernode(_) | Command::Chunkserver(_) | Command::Gateway(_))
     }
 
     /// Whether the command continues after its stdout is closed. Commands of `cli` decide this themselves.
@@ -90,7 +92,11 @@ impl Command {
         match self {
             Command::Client(command) => Some(cli::grace(command)),
             Command::Bench(_) | Command::Salvage(_) => Some(cli::TRANSFER_GRACE),
-            Command::Up(_) | Command::Demo(_) | Command::Supernode(_) | Command::Chunkserver(_) => None,
+            Command::Up(_)
+            | Command::Demo(_)
+            | Command::Supernode(_)
+            | Command::Chunkserver(_)
+            | Command::Gateway(_) => None,
             _ => Some(Duration::ZERO),
         }
     }

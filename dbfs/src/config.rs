@@ -31,6 +31,7 @@ pub(crate) struct Config {
     pub(crate) network: Network,
     pub(crate) supernode: supernode::Config,
     pub(crate) chunkserver: chunkserver::Config,
+    pub(crate) gateway: gateway::Config,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

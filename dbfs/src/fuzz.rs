@@ -18,6 +18,10 @@ chunkserver:
   store:
     directories: [{path: /disks/1, capacity_bytes: 1900GB}]
     segment_bytes: 64 MiB
+gateway:
+  identity_dir: /dbfs/identity
+  public_url: https://files.example.org
+  trusted_proxies: [10.0.0.0/8]
 "#;
 
 fn read(bytes: &[u8]) -> Option<Config> {
@@ -27,7 +31,9 @@ fn read(bytes: &[u8]) -> Option<Config> {
     for peers in [&mut alone.supernode.join, &mut alone.chunkserver.join, &mut alone.chunkserver.supernodes] {
         peers.clear();
     }
-    let _ = (alone.supernode.validate(), alone.chunkserver.validate());
+    alone.gateway.supernodes = vec!["127.0.0.1:1".to_owned()];
+    alone.gateway.listen = "127.0.0.1:2".to_owned();
+    let _ = (alone.supernode.validate(), alone.chunkserver.validate(), alone.gateway.validate());
     Some(config)
 }
 

@@ -23,9 +23,9 @@ const GROUPS: [(&str, &[&str]); 5] = [
             "placement",
         ],
     ),
-    ("Access", &["login", "logout", "whoami", "user", "group", "bucket", "grant", "key", "audit", "apply"]),
+    ("Access", &["login", "logout", "whoami", "user", "group", "bucket", "grant", "key", "share", "audit", "apply"]),
     ("Cluster", &["status", "top", "leader", "node", "cluster", "replication", "heal", "rebalance", "scrub", "backup"]),
-    ("Servers", &["up", "down", "supernode", "chunkserver", "cert", "config-defaults", "k8s", "monitoring"]),
+    ("Servers", &["up", "down", "supernode", "chunkserver", "gateway", "cert", "config-defaults", "k8s", "monitoring"]),
     ("Tools", &["demo", "bench", "doctor", "debug", "salvage", "explain", "version", "completion", "man"]),
 ];
 

@@ -159,6 +159,7 @@ async fn run(context: &Context, line: CommandLine) -> Result<(), Failure> {
         Command::Client(command) => cli::run(context, command).await,
         Command::Supernode(args) => role::supernode(context, args).await,
         Command::Chunkserver(args) => role::chunkserver(context, args).await,
+        Command::Gateway(args) => role::gateway(context, args).await,
         Command::Up(args) => run_interruptible(context, grace, Box::pin(local::up::run(context, args))).await,
         Command::Down(args) => run_interruptible(context, grace, local::down::run(context, args)).await,
         Command::Demo(args) => run_interruptible(context, grace, demo::run(context, args)).await,

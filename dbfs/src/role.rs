@@ -1,5 +1,5 @@
-//! `dbfs supernode` and `dbfs chunkserver`: run one role in the foreground, until SIGTERM, SIGINT or the end of the
-//! lifeline (`signals.rs`).
+//! `dbfs supernode`, `dbfs chunkserver` and `dbfs gateway`: run one role in the foreground, until SIGTERM, SIGINT or
+//! the end of the lifeline (`signals.rs`).
 //!
 //! Invariant (P11): a role that cannot start reports the reason in one line with a code and a hint, changes nothing
 //! on disk, and exits with a code other than 0.
@@ -36,15 +36,22 @@ const RELOAD_PERIOD: Duration = Duration::from_secs(2);
 /// Runs a role of the installation in the foreground.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The configuration file
-    #[arg(long, value_name = "FILE")]
-    pub(crate) config: PathBuf,
+    #[command(flatten)]
+    pub(crate) server: ServerArgs,
     /// Found the group if all peers in `join` are running and belong to none. With =NAME, only if this process is NAME
     #[arg(long, value_name = "NAME", require_equals = true, value_parser = NonEmptyStringValueParser::new())]
     found: Option<Option<String>>,
     /// If this member was decommissioned, rename its directories and exit. The next start joins as a new member
     #[arg(long)]
     rejoin_if_retired: bool,
+}
+
+/// The options of every role.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct ServerArgs {
+    /// The configuration file
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config: PathBuf,
     /// Override a configuration key, for example log.filter=debug (repeatable)
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) set: Vec<String>,
@@ -65,9 +72,9 @@ impl Args {
 
 /// Runs a supernode until `context.shutdown`.
 pub(crate) async fn supernode(context: &Context, args: Args) -> Result<(), Failure> {
-    let (mut config, owner) = prepare(context, &args, |config| {
+    let (mut config, owner) = prepare(context, &args.server, |config| {
         let own = &config.supernode;
-        owner("supernodes", [&own.name, &own.advertise, &own.listen])
+        owner("supernodes", &[&own.name, &own.advertise, &own.listen])
     })?;
     config.supernode.found |= args.founds(&config.supernode.name);
     let own = &config.supernode;
@@ -89,8 +96,8 @@ fn warn_if_root(data_dir: &Path) {
 }
 
 /// Identifies the process in metrics and traces. An unnamed process is identified by its address, as in its Raft group.
-fn owner(cluster: &str, names: [&String; 3]) -> probes::Owner {
-    let node = names.into_iter().find(|name| !name.is_empty());
+fn owner(cluster: &str, names: &[&String]) -> probes::Owner {
+    let node = names.iter().copied().find(|name| !name.is_empty());
     probes::Owner { cluster: cluster.to_owned(), node: node.cloned().unwrap_or_default() }
 }
 
@@ -123,9 +130,9 @@ pub(crate) fn seams(context: &Context) -> supernode::Seams {
 
 /// Runs a chunkserver until `context.shutdown`.
 pub(crate) async fn chunkserver(context: &Context, args: Args) -> Result<(), Failure> {
-    let (mut config, owner) = prepare(context, &args, |config| {
+    let (mut config, owner) = prepare(context, &args.server, |config| {
         let own = &config.chunkserver;
-        owner(&own.cluster, [&own.node, &own.advertise.control, &own.listen.control])
+        owner(&own.cluster, &[&own.node, &own.advertise.control, &own.listen.control])
     })?;
     config.chunkserver.found |= args.founds(&config.chunkserver.node);
     let own = &config.chunkserver;
@@ -134,7 +141,7 @@ pub(crate) async fn chunkserver(context: &Context, args: Args) -> Result<(), Fai
     warn_if_root(&own.data_dir);
     let seams = observe(context, &config, &owner).await?;
     let (disks, configured) = watch::channel(config.chunkserver.store.clone());
-    let rereading = reread_disks(context, &args, own.data_dir.join(RELOAD_FILE), &disks);
+    let rereading = reread_disks(context, &args.server, own.data_dir.join(RELOAD_FILE), &disks);
     let directories = args.rejoin_if_retired.then(|| Directories::of_node(own));
     let readiness = seams.readiness.clone();
     let server = chunkserver::run(config.chunkserver, configured, seams);
@@ -145,10 +152,30 @@ pub(crate) async fn chunkserver(context: &Context, args: Args) -> Result<(), Fai
     ended.map_err(|error| explain("chunkserver", error.kind(), &error))
 }
 
+/// Runs a gateway until `context.shutdown`.
+pub(crate) async fn gateway(context: &Context, args: ServerArgs) -> Result<(), Failure> {
+    let (config, owner) = prepare(context, &args, |config| {
+        let own = &config.gateway;
+        let port = own.listen.rsplit(':').next().unwrap_or_default();
+        owner("gateways", &[&own.name, &format!("{}:{port}", config::host())])
+    })?;
+    config.gateway.validate().map_err(|error| Failure::of(ErrorCode::Config, chain(&error)))?;
+    check_identity(&config.gateway.identity_dir)?;
+    let seams = observe(context, &config, &owner).await?;
+    gateway::run(config.gateway, seams).await.map_err(|error| match error {
+        gateway::Error::Identity(_) => {
+            Failure::of(ErrorCode::Identity, chain(&error)).hint("`dbfs cert issue --gateway` writes an identity")
+        }
+        gateway::Error::Certificate(_) => Failure::of(ErrorCode::Config, chain(&error))
+            .hint("check gateway.tls.certificate_file and gateway.tls.key_file"),
+        _ => explain("gateway", error.kind(), &error),
+    })
+}
+
 /// Reloads the configuration on SIGHUP or when the file `request` appears, and publishes its list of disks.
 async fn reread_disks(
     context: &Context,
-    args: &Args,
+    args: &ServerArgs,
     request: PathBuf,
     disks: &watch::Sender<StoreConfig>,
 ) -> Infallible {
@@ -172,7 +199,7 @@ async fn reread_disks(
 /// from it.
 fn prepare(
     context: &Context,
-    args: &Args,
+    args: &ServerArgs,
     owner: impl Fn(&Config) -> probes::Owner,
 ) -> Result<(Config, probes::Owner), Failure> {
     // Only the server's own user may read its files (P9): secrets, password hashes, file contents.
@@ -204,11 +231,15 @@ fn prepare(
 pub(crate) fn check(valid: Result<(), impl Error + 'static>, identity: &Path, data: &Path) -> Result<(), Failure> {
     pre_release::check_data_dir(data)?;
     valid.map_err(|error| Failure::of(ErrorCode::Config, chain(&error)))?;
-    Identity::load(identity).map_err(|error| match error {
+    check_identity(identity)?;
+    Ok(check_private_files(data)?)
+}
+
+fn check_identity(directory: &Path) -> Result<(), Failure> {
+    Identity::load(directory).map(drop).map_err(|error| match error {
         common::tls::Error::Exposed(exposed) => exposed.into(),
         error => Failure::of(ErrorCode::Identity, chain(&error)),
-    })?;
-    Ok(check_private_files(data)?)
+    })
 }
 
 /// Maps a role's error to a failure with a hint. The error kind alone says little about the fix, so the most common

@@ -106,7 +106,7 @@ impl std::fmt::Debug for Ended {
     }
 }
 
-const COMMANDS: [&str; 33] = [
+const COMMANDS: [&str; 34] = [
     "upload",
     "download",
     "list",
@@ -136,6 +136,7 @@ const COMMANDS: [&str; 33] = [
     "bench",
     "supernode",
     "chunkserver",
+    "gateway",
     "cert",
     "monitoring",
     "completion",

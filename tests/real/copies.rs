@@ -39,7 +39,7 @@ impl Copy {
         std::fs::write(&config, text).unwrap();
         Self {
             role: match process.role {
-                Role::Supernode => "supernode",
+                Role::Supernode | Role::Gateway => "supernode",
                 Role::Chunkserver => "chunkserver",
             },
             original: process.control.clone(),

@@ -79,7 +79,7 @@ impl Damaged {
             }
             let has_started = match process.role {
                 Role::Chunkserver => said.contains("disk recovered"),
-                Role::Supernode => is_ready(&process.metrics),
+                Role::Supernode | Role::Gateway => is_ready(&process.metrics),
             };
             let is_well = has_started && is_whole(&self.installation.status()?);
             is_well.then_some(None)

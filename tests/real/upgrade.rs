@@ -27,6 +27,8 @@ pub(crate) const SMALL_BYTES: u64 = 980;
 pub(crate) const MINIMAL: [&str; 2] = ["level-1.tar.gz", "0.1.0.tar.gz"];
 /// A file in the fixtures from feature level 5 on. It holds an access key of a user who reads through a group.
 const KEY_FILE: &str = "key.env";
+/// A file in the fixtures from feature level 7 on. It holds the URL of a share link.
+const LINK_FILE: &str = "link.txt";
 pub(crate) const PASSWORD: &str = "password of the fixture";
 
 /// The fixture that only `dbfs salvage` reads.
@@ -107,6 +109,12 @@ fn write_the_data_of_this_release() {
     if caller.run(["bucket", "set", "admin", "--clusters", "2"]).code == 0 {
         wait_for_copies(&installation);
     }
+    // Earlier releases have no share links and restrictions.
+    let link = caller.run(["share", "/admin/kept", "--expires", "36500d", "--gateway", "http://localhost"]);
+    if link.code == 0 {
+        std::fs::write(data.join(LINK_FILE), link.out).unwrap();
+        caller.run(["bucket", "set", "reader", "--max-file-size", "1KiB", "--allowed-extensions", "pdf"]).ok();
+    }
     let place = data.to_str().unwrap();
     installation.run(["down", "--data", place]).ok();
     until("all processes to end", || installation.processes.iter().all(|process| !process.is_running()).then_some(()));
@@ -144,6 +152,11 @@ fn read_fixture(archive: &Path) {
     for length in LENGTHS {
         check(&format!("/admin/kept/{length}"), length, length);
     }
+    if MINIMAL.iter().any(|name| archive.ends_with(name)) {
+        // An installation from before gateways gains one.
+        let url = installation.gateway_url(0);
+        until("the gateway", || installation.status().filter(|status| status["gateways"][0]["url"] == url));
+    }
     if let Ok(key) = std::fs::read_to_string(data.join(KEY_FILE)) {
         for (path, code) in [("/admin/kept/100", 0), ("/admin/small/0", 3)] {
             let mut stat = installation.caller().command();
@@ -151,6 +164,12 @@ fn read_fixture(archive: &Path) {
             assert_eq!(Ran::from(stat.output().unwrap()).code, code, "{path}");
         }
         assert!(installation.run(["audit", "--action", "grant.add"]).out.contains("group:readers"));
+    }
+    if let Ok(url) = std::fs::read_to_string(data.join(LINK_FILE)) {
+        installation.run(["share", "revoke", url.trim()]).ok();
+        assert!(
+            installation.run(["upload", source.to_str().unwrap(), "/reader/a.pdf"]).err.contains("E_FILE_TOO_LARGE")
+        );
     }
     if !MINIMAL.iter().any(|name| archive.ends_with(name)) {
         for number in 0..SMALL_FILES {

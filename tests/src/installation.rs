@@ -134,7 +134,7 @@ pub struct Installation {
 }
 
 impl Installation {
-    /// Starts an installation and waits until all of its processes are ready.
+    /// Starts an installation without gateways and waits until all of its processes are ready.
     pub fn start(shape: Shape) -> Self {
         Self::start_with(shape, &[])
     }
@@ -144,10 +144,28 @@ impl Installation {
     /// # Panics
     /// The installation does not start.
     pub fn start_with(shape: Shape, environment: &[(&str, &str)]) -> Self {
-        let mut installation = Self::prepare(shape, environment);
-        let mut up = installation.up(&dbfs_binary(), shape);
-        installation.begin(up.arg("--detach"));
+        Self::start_with_gateways(shape, 0, environment)
+    }
+
+    /// Like [`Installation::start_with`], with `count` gateways: `gateway-1` and so on.
+    ///
+    /// # Panics
+    /// The installation does not start.
+    pub fn start_with_gateways(shape: Shape, count: u32, environment: &[(&str, &str)]) -> Self {
+        let mut installation = Self::prepare(shape.processes() + count, environment);
+        let mut up = installation.command();
+        up.args(installation.up_arguments(shape)).envs(environment.iter().copied());
+        installation.begin(up.args(["--detach", "--gateways", &count.to_string()]));
         installation
+    }
+
+    /// The URL of a gateway, without a trailing slash. Index 0 is `gateway-1`.
+    ///
+    /// # Panics
+    /// There is no such gateway.
+    pub fn gateway_url(&self, index: usize) -> String {
+        let mut gateways = self.processes.iter().filter(|process| process.role == Role::Gateway);
+        gateways.nth(index).expect("the gateway exists").web.clone()
     }
 
     /// Like [`Installation::start_with`], but with one supernode, for tests of the clusters. The clusters keep their
@@ -168,12 +186,12 @@ impl Installation {
     /// # Panics
     /// The installation does not start.
     pub fn start_limited(shape: Shape, descriptors: u32) -> Self {
-        let mut installation = Self::prepare(shape, &[]);
+        let mut installation = Self::prepare(shape.processes(), &[]);
         let mut up = installation.command_of(Path::new("sh"));
         // `ulimit` sets the soft and the hard limit; `exec` then replaces the shell by the command.
         up.args(["-c", "ulimit -n \"$0\" && exec \"$@\"", &descriptors.to_string()]);
         up.arg(dbfs_binary()).args(installation.up_arguments(shape));
-        installation.begin(up.arg("--detach"));
+        installation.begin(up.args(["--detach", "--gateways", "0"]));
         installation
     }
 
@@ -183,16 +201,16 @@ impl Installation {
     /// # Panics
     /// The temporary directory cannot be created.
     pub fn nothing_yet(environment: &[(&str, &str)]) -> Self {
-        Self::prepare(Shape::ONE_CLUSTER, environment)
+        Self::prepare(Shape::ONE_CLUSTER.processes(), environment)
     }
 
-    fn prepare(shape: Shape, environment: &[(&str, &str)]) -> Self {
+    fn prepare(processes: u32, environment: &[(&str, &str)]) -> Self {
         let own = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
         Self {
             directory: tempfile::tempdir().expect("a temporary folder"),
             processes: Vec::new(),
             environment: environment.iter().map(own).collect(),
-            _reservation: reserve(shape.processes()),
+            _reservation: reserve(processes),
         }
     }
 
@@ -200,6 +218,11 @@ impl Installation {
     pub fn up(&self, program: &Path, shape: Shape) -> Command {
         let mut up = self.command_of(program);
         up.args(self.up_arguments(shape)).envs(self.environment.iter().cloned());
+        let help = self.command_of(program).args(["up", "--help"]).output();
+        let predates_gateways = help.is_ok_and(|help| !Ran::from(help).out.contains("--gateways"));
+        if !predates_gateways {
+            up.args(["--gateways", "0"]);
+        }
         up
     }
 
@@ -418,6 +441,7 @@ impl Installation {
                 metrics: row["metrics"].as_str().unwrap_or_default().to_owned(),
                 control: row["control"].as_str().unwrap_or_default().to_owned(),
                 data: row["data"].as_str().unwrap_or_default().to_owned(),
+                web: row["web"].as_str().unwrap_or_default().to_owned(),
                 cluster: cluster.as_str().unwrap_or_default().to_owned(),
                 environment: Vec::new(),
                 pid: u32::try_from(pid).ok().filter(|pid| *pid != 0),
@@ -437,6 +461,7 @@ impl Installation {
                 found.push(process(&row, Role::Chunkserver, &cluster["name"]));
             }
         }
+        found.extend(rows(&plan["gateways"]).iter().map(|row| process(row, Role::Gateway, &Value::Null)));
         self.processes = found;
     }
 

@@ -10,6 +10,7 @@ use crate::wait::until;
 pub enum Role {
     Supernode,
     Chunkserver,
+    Gateway,
 }
 
 /// One process, running or not.
@@ -31,6 +32,8 @@ pub struct Process {
     pub control: String,
     /// `host:port` of the data plane; empty for supernodes.
     pub data: String,
+    /// The URL of a gateway; empty for the other roles.
+    pub web: String,
     /// Added to its environment whenever the test starts it.
     pub environment: Vec<(String, String)>,
     /// The file of the network namespace in which the test starts it.
@@ -72,6 +75,7 @@ impl Process {
         command.arg(match self.role {
             Role::Supernode => "supernode",
             Role::Chunkserver => "chunkserver",
+            Role::Gateway => "gateway",
         });
         command.arg("--config").arg(&self.config).envs(environment.iter().chain(&self.environment).cloned());
         command.env_remove("RUST_BACKTRACE");

@@ -75,6 +75,7 @@ impl Relay {
         let mut hidden = own_ports(2 * installation.processes.len() as u32)..;
         for process in &mut installation.processes {
             let keys = match process.role {
+                Role::Gateway => panic!("gateways are not relayed"),
                 Role::Supernode => vec![("SUPERNODE__LISTEN", "SUPERNODE__ADVERTISE", &process.control)],
                 Role::Chunkserver => vec![
                     ("CHUNKSERVER__LISTEN__CONTROL", "CHUNKSERVER__ADVERTISE__CONTROL", &process.control),

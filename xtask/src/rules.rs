@@ -11,7 +11,7 @@ const EMPTY_NAMES: [&str; 8] =
     ["utils.rs", "util.rs", "helpers.rs", "helper.rs", "misc.rs", "types.rs", "manager.rs", "common.rs"];
 
 /// The crates of this workspace that each crate may depend on, in layers.
-const EDGES: [(&str, &[&str]); 12] = [
+const EDGES: [(&str, &[&str]); 13] = [
     ("common", &[]),
     ("proto", &["common"]),
     ("server", &["common", "proto"]),
@@ -21,6 +21,7 @@ const EDGES: [(&str, &[&str]); 12] = [
     ("chunkstore", &["common"]),
     ("chunkserver", &["common", "proto", "server", "consensus", "service", "chunkstore"]),
     ("client", &["common", "proto"]),
+    ("gateway", &["common", "proto", "server", "client"]),
     ("bench", &["common", "proto", "client"]),
     ("cli", &["common", "proto", "client"]),
     ("otlp", &["common"]),

@@ -15,7 +15,7 @@ use serde_json::json;
 use service::backup::stored::{self, Backup};
 
 use super::failure::explain;
-use crate::local::layout::installation_dir;
+use crate::local::layout::{Kind, installation_dir};
 use crate::stopped::{Server, group_failure};
 
 /// Rebuilds the groups that have lost their metadata, around the existing chunk disks
@@ -144,7 +144,9 @@ fn servers(context: &Context, args: &Args) -> Result<BTreeMap<String, Vec<Server
     if files.is_empty() {
         let home = installation_dir(context, args.data.clone())?;
         let absent = || Failure::usage(format!("there is no installation in {}", home.path().display())).hint(hint);
-        files = home.plan()?.ok_or_else(absent)?.processes().iter().map(|one| home.config(&one.0.name)).collect();
+        let plan = home.plan()?.ok_or_else(absent)?;
+        let members = plan.processes().into_iter().filter(|(_, kind, _)| *kind != Kind::Gateway);
+        files = members.map(|(process, ..)| home.config(&process.name)).collect();
     }
     let mut groups: BTreeMap<String, Vec<Server>> = BTreeMap::new();
     for file in files {

@@ -161,13 +161,18 @@ fn collect_secrets<'a>(context: &Context, redactor: &mut Redactor, configs: impl
     let variables = ["DBFS_PASSWORD", "DBFS_NEW_PASSWORD", "DBFS_TOKEN", ACCESS_KEY_ID, SECRET_ACCESS_KEY];
     let variables = variables.into_iter().map(|name| context.environment.value(name).map(str::to_owned));
     redactor.secrets.extend(profiles.chain(variables).flatten());
-    for Config { metrics, supernode, chunkserver, .. } in configs {
+    for Config { metrics, supernode, chunkserver, gateway, .. } in configs {
         redactor.secrets.push(metrics.token.clone());
         let password = read(&supernode.admin.password_file).unwrap_or_default();
         redactor.secrets.extend(password.lines().next().map(str::to_owned));
         let disks = chunkserver.store.directories.iter().map(|disk| &disk.path);
-        let directories =
-            [&supernode.data_dir, &supernode.identity_dir, &chunkserver.data_dir, &chunkserver.identity_dir];
+        let directories = [
+            &supernode.data_dir,
+            &supernode.identity_dir,
+            &chunkserver.data_dir,
+            &chunkserver.identity_dir,
+            &gateway.identity_dir,
+        ];
         let all = directories.into_iter().chain(disks).filter(|path| path.is_absolute());
         redactor.directories.extend(all.map(|path| path.display().to_string()));
     }

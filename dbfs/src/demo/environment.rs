@@ -43,8 +43,8 @@ pub(super) struct DemoEnvironment {
     pub(super) context: Context,
     pub(super) plan: Plan,
     pub(super) processes: Option<LocalProcesses>,
+    pub(super) home: InstallationDir,
     directory: TempDir,
-    home: InstallationDir,
     keep: bool,
 }
 
@@ -66,7 +66,7 @@ impl DemoEnvironment {
         ]);
         let context = Context { environment, ..context.clone() };
         let home = InstallationDir::new(directory.path().join("installation"));
-        let plan = up::create(&context, &home, size, Durability::Full, None, |config| {
+        let plan = up::create(&context, &home, size, 1, Durability::Full, None, |config| {
             config.chunkserver.timings.dead_after = DEAD_AFTER;
         })?;
         Ok(Self {

@@ -8,6 +8,7 @@
 mod environment;
 mod material;
 mod scenario;
+mod web;
 
 use cli::context::Context;
 use cli::output::console::Colour;
@@ -22,7 +23,7 @@ const SIZE: Size = Size { supernodes: 3, clusters: 2, nodes: 3 };
 /// Stores files, kills a node, a leader and a whole cluster, and verifies every byte.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
-Starts nine processes on loopback in a temporary directory, and removes them afterwards. Takes less than a minute. \
+Starts ten processes on loopback in a temporary directory, and removes them afterwards. Takes less than a minute. \
 The exit code is 0 only if every check passes.")]
 pub(crate) struct Args {
     /// Keep the directory with all logs

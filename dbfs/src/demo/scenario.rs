@@ -1,5 +1,5 @@
 //! The steps of the demonstration: store files, list and search them, kill a node during an upload, kill a leader, wait
-//! until redundancy is back, verify every byte, update, delete, share, kill a whole cluster.
+//! until redundancy is back, verify every byte, update, delete, share, use HTTP, kill a whole cluster.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::FileExt;
@@ -19,6 +19,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::environment::DemoEnvironment;
 use super::material::{self, LEFT_OUT, SampleFiles};
+use super::web;
 
 const POLL: Duration = Duration::from_millis(20);
 /// How long each recovery may take.
@@ -47,7 +48,7 @@ pub(super) async fn run(demo: &mut DemoEnvironment, size: ByteCount) -> Result<(
     let large = [demo.place("large-1.bin"), demo.place("large-2.bin")];
     let digests = [material::generate(&large[0], size, 1)?, material::generate(&large[1], second, 2)?];
 
-    demo.print_step("1. Start three supernodes and two clusters of three nodes")?;
+    demo.print_step("1. Start three supernodes, two clusters of three nodes and a gateway")?;
     let client = demo.start().await?;
 
     store(demo, &client, &material, &large[0]).await?;
@@ -59,7 +60,9 @@ pub(super) async fn run(demo: &mut DemoEnvironment, size: ByteCount) -> Result<(
     verify(demo, &material, &digests).await?;
     change(demo, &client).await?;
     share(demo).await?;
-    demo.print_step("10. The status shows the dead nodes")?;
+    demo.print_step("10. Upload and download a file over HTTP, through the gateway")?;
+    web::round_trip(demo, &client).await?;
+    demo.print_step("11. The status shows the dead nodes")?;
     demo.dbfs(&["status"], Exit::Ok).await?;
     kill_cluster(demo, &client, &killed).await
 }
@@ -294,7 +297,7 @@ async fn share(demo: &DemoEnvironment) -> Result<(), Failure> {
 
 /// `dead` lists the nodes that earlier steps have killed.
 async fn kill_cluster(demo: &mut DemoEnvironment, client: &Client, dead: &[String]) -> Result<(), Failure> {
-    demo.print_step("11. Replicate a bucket, kill a whole cluster, and read every file of the bucket")?;
+    demo.print_step("12. Replicate a bucket, kill a whole cluster, and read every file of the bucket")?;
     let (source, back, remote) = (demo.place("records"), demo.place("records-back"), "/vault/records");
     std::fs::create_dir(&source).map_err(|error| Failure::local("cannot create", &source, &error))?;
     let name = |number: u64| format!("{number}.bin");

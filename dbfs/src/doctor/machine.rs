@@ -14,7 +14,7 @@ use cli::output::human;
 use common::error::chain;
 use common::private::is_in_memory;
 use common::time::Clock;
-use common::tls::Identity;
+use common::tls::{Identity, Role, certificate_in, peer_has_role};
 use common::units::ByteCount;
 use futures::future::join_all;
 use proto::error::ErrorCode;
@@ -49,7 +49,7 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
     let config = config::load(file, &context.environment, &[])?;
     let mut findings = Vec::new();
     let (mut places, mut peers) = (Vec::new(), Vec::new());
-    let Config { supernode, chunkserver, metrics, .. } = config;
+    let Config { supernode, chunkserver, gateway, metrics, .. } = config;
     // The ports of each server, and the directory of its group.
     let mut servers = Vec::new();
     let port = |key, address: &String| Port { key, address: address.clone() };
@@ -68,7 +68,12 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
         });
         peers.extend(supernode.join);
     }
-    if !chunkserver.data_dir.as_os_str().is_empty() || !is_supernode {
+    let is_gateway = gateway != gateway::Config::default();
+    if is_gateway {
+        findings.extend(check_gateway(&gateway, &metrics.listen));
+        peers.extend(gateway.supernodes);
+    }
+    if !chunkserver.data_dir.as_os_str().is_empty() || !(is_supernode || is_gateway) {
         let valid = chunkserver.validate().map_err(|error| chain(&error));
         findings.extend([judge_config("chunkserver", valid), judge_identity(&chunkserver.identity_dir)]);
         let (control, data) = (&chunkserver.listen.control, &chunkserver.listen.data);
@@ -89,7 +94,7 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
     let judging = tokio::task::spawn_blocking(move || {
         let mut found: Vec<Finding> = places.iter().map(|place| check_directory(&clock, place)).collect();
         found.extend(find_shared_disks(&places));
-        found.extend(servers.iter().flat_map(|(own, group)| ports::check(own, group)));
+        found.extend(servers.iter().flat_map(|(own, group)| ports::check(own, Some(group))));
         found.push(judge_descriptors());
         found.extend(judge_clock());
         found
@@ -97,6 +102,25 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
     findings.extend(judging.await.map_err(|error| Failure::of(ErrorCode::Panic, error.to_string()))?);
     findings.extend(reach_all(context, &peers).await);
     Ok(findings)
+}
+
+fn check_gateway(config: &gateway::Config, metrics: &str) -> Vec<Finding> {
+    let valid = config.validate().map_err(|error| chain(&error));
+    let mut findings = vec![judge_config("gateway", valid), judge_identity(&config.identity_dir)];
+    if certificate_in(&config.identity_dir).is_ok_and(|own| !peer_has_role(Some(&[own]), &Role::Gateway)) {
+        let fix = "`dbfs cert issue --gateway` writes a new identity";
+        findings.push(Finding::problem("the certificate was not issued for a gateway", fix));
+    }
+    let files = [&config.tls.certificate_file, &config.tls.key_file];
+    for file in files.into_iter().filter(|file| config.tls.enabled && !file.as_os_str().is_empty()) {
+        if let Err(error) = File::open(file) {
+            let text = format!("cannot read {}: {error}", file.display());
+            findings.push(Finding::problem(text, "correct gateway.tls, or make the server's user the file's owner"));
+        }
+    }
+    let port = |key, address: &str| Port { key, address: address.to_owned() };
+    findings.extend(ports::check(&[port("listen", &config.listen), port("metrics.listen", metrics)], None));
+    findings
 }
 
 fn judge_config(role: &str, valid: Result<(), String>) -> Finding {

@@ -14,9 +14,9 @@ pub(super) struct Port {
 }
 
 /// Binds all `ports` at once, so that two keys with the same port are noticed. `group` is the directory of the server's
-/// Raft group, which is locked while the server runs.
-pub(super) fn check(ports: &[Port], group: &Path) -> Vec<Finding> {
-    let runs = || {
+/// Raft group, which is locked while the server runs. A gateway has none.
+pub(super) fn check(ports: &[Port], group: Option<&Path>) -> Vec<Finding> {
+    let runs = |group: &Path| {
         File::open(group.join("lock")).is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
     };
     let configured = ports.iter().filter(|port| !port.address.is_empty());
@@ -27,7 +27,11 @@ pub(super) fn check(ports: &[Port], group: &Path) -> Vec<Finding> {
             format!("cannot bind {key} {address}: {error}"),
             "use an address of this machine and a port of 1024 or higher",
         ),
-        Err(_) if runs() => Finding::ok(format!("{key} {address} is in use, and the server runs")),
+        Err(_) if group.is_none() => Finding::hint(
+            format!("{key} {address} is in use"),
+            "this is normal while the gateway runs; otherwise `ss -ltnp` shows which program has the port",
+        ),
+        Err(_) if group.is_some_and(runs) => Finding::ok(format!("{key} {address} is in use, and the server runs")),
         Err(_) => Finding::problem(
             format!("{key} {address} is in use, and the server does not run"),
             "give each key a port of its own; `ss -ltnp` shows the ports of other programs",
@@ -45,7 +49,7 @@ mod tests {
     fn a_port_is_free_or_belongs_to_the_running_server() {
         let group = tempfile::tempdir().unwrap();
         let state =
-            |address: &str| check(&[Port { key: "listen", address: address.to_owned() }], group.path())[0].state;
+            |address: &str| check(&[Port { key: "listen", address: address.to_owned() }], Some(group.path()))[0].state;
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let taken = listener.local_addr().unwrap().to_string();
         assert_eq!(["127.0.0.1:0", &taken, "127.0.0.1"].map(state), [State::Ok, State::Problem, State::Problem]);

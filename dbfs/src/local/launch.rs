@@ -115,6 +115,7 @@ impl LocalProcesses {
         command.arg0(own_name()).arg(match kind {
             Kind::Supernode => "supernode",
             Kind::Chunkserver(_) => "chunkserver",
+            Kind::Gateway => "gateway",
         });
         command.arg("--config").arg(self.home.config(name)).arg("--lifeline").arg("--log").arg(log_path);
         if found {

@@ -34,6 +34,8 @@ const CLUSTER_NAMES: [&str; 6] = ["alpha", "beta", "gamma", "delta", "epsilon", 
 const CLUSTERS_MAX: u32 = 8;
 /// The most nodes per cluster that one command creates.
 const NODES_MAX: u32 = 12;
+/// One port for HTTP and one for metrics.
+pub(crate) const GATEWAY_PORTS: u32 = 2;
 
 /// The guaranteed durability.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, clap::ValueEnum)]
@@ -54,6 +56,9 @@ pub(crate) struct Plan {
     /// The founder first.
     pub(crate) supernodes: Vec<Process>,
     pub(crate) clusters: Vec<Cluster>,
+    /// `None` in the plan of a release without gateways.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    gateways: Option<Vec<Process>>,
     pub(crate) durability: Durability,
     /// Whether every group has been founded. Founders start with `--found` only while this is false, so that a founder
     /// that lost its disk rejoins its group instead of founding a second one.
@@ -68,17 +73,27 @@ pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Process>,
 }
 
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Process {
     /// The name of the process, which is also the name of its directory and its log.
     pub(crate) name: String,
-    /// `host:port` of gRPC.
+    /// `host:port` of gRPC; empty for gateways.
     pub(crate) control: String,
-    /// `host:port` of the data plane; empty for supernodes.
+    /// `host:port` of the data plane; empty for supernodes and gateways.
     pub(crate) data: String,
     /// `host:port` of metrics and probes.
     pub(crate) metrics: String,
+    /// The URL of a gateway.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) web: String,
+}
+
+impl Process {
+    /// `host:port` of the main listener: HTTP for a gateway, and gRPC for the other roles.
+    pub(crate) fn address(&self) -> &str {
+        self.web.split_once("://").map_or(&self.control, |(_, address)| address)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -142,6 +157,7 @@ impl Plan {
                 control: address()?,
                 data: String::new(),
                 metrics: address()?,
+                web: String::new(),
             });
         }
         let mut clusters = Vec::new();
@@ -154,11 +170,38 @@ impl Plan {
                     control: address()?,
                     data: address()?,
                     metrics: address()?,
+                    web: String::new(),
                 });
             }
             clusters.push(Cluster { name, nodes });
         }
-        Some(Self { format: FORMAT, supernodes, clusters, durability, founded: false })
+        Some(Self { format: FORMAT, supernodes, clusters, gateways: None, durability, founded: false })
+    }
+
+    /// Adds `count` gateways on those `ports` that the plan does not use yet; `None` if there are too few.
+    pub(crate) fn with_gateways(&self, count: u32, ports: impl Iterator<Item = u16>) -> Option<Self> {
+        let used = self.addresses();
+        let mut free = ports.map(|port| format!("127.0.0.1:{port}")).filter(|one| !used.contains(&one.as_str()));
+        let mut gateways = self.gateways().to_vec();
+        for _ in 0..count {
+            let (name, web) = (format!("gateway-{}", gateways.len() + 1), format!("http://{}", free.next()?));
+            gateways.push(Process { name, web, metrics: free.next()?, ..Process::default() });
+        }
+        Some(Self { gateways: Some(gateways), ..self.clone() })
+    }
+
+    pub(crate) fn gateways(&self) -> &[Process] {
+        self.gateways.as_deref().unwrap_or_default()
+    }
+
+    pub(crate) const fn predates_gateways(&self) -> bool {
+        self.gateways.is_none()
+    }
+
+    /// Every address that a process binds.
+    pub(crate) fn addresses(&self) -> Vec<&str> {
+        let all = self.processes().into_iter().flat_map(|(one, ..)| [one.address(), &one.data, &one.metrics]);
+        all.filter(|address| !address.is_empty()).collect()
     }
 
     pub(crate) fn size(&self) -> Size {
@@ -178,9 +221,8 @@ impl Plan {
     /// Returns a name or address that occurs twice, if any.
     fn repeated(&self) -> Option<&str> {
         let mut seen = std::collections::BTreeSet::new();
-        let all = self.processes().into_iter().map(|(process, _, _)| process);
-        let mut texts = all.flat_map(|one| [&one.name, &one.control, &one.data, &one.metrics]);
-        texts.find(|text| !text.is_empty() && !seen.insert(*text)).map(String::as_str)
+        let names = self.processes().into_iter().map(|(process, ..)| process.name.as_str());
+        names.chain(self.addresses()).find(|text| !seen.insert(*text))
     }
 
     /// Control addresses of the supernodes.
@@ -195,7 +237,8 @@ impl Plan {
             let each = cluster.nodes.iter().enumerate();
             each.map(move |(at, process)| (process, Kind::Chunkserver(cluster), at == 0))
         });
-        let mut all: Vec<_> = supernodes.chain(nodes).collect();
+        let gateways = self.gateways().iter().map(|process| (process, Kind::Gateway, false));
+        let mut all: Vec<_> = supernodes.chain(nodes).chain(gateways).collect();
         all.sort_by_key(|(_, _, founds)| !founds);
         all
     }
@@ -205,6 +248,7 @@ impl Plan {
 pub(crate) enum Kind<'a> {
     Supernode,
     Chunkserver(&'a Cluster),
+    Gateway,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -392,6 +436,16 @@ mod tests {
         home.save(&twice).unwrap();
         assert_eq!(home.plan().unwrap_err().exit, cli::output::failure::Exit::Usage);
         assert!(Plan::new(SIZE, Durability::Full, 1..10).is_none());
+    }
+
+    #[test]
+    fn added_gateways_avoid_the_ports_of_stopped_processes() {
+        let old = Plan::new(SIZE, Durability::Full, 20_000..).unwrap();
+        let plan = old.with_gateways(1, 20_000..).unwrap().with_gateways(1, 20_000..).unwrap();
+        let urls: Vec<_> = plan.gateways().iter().map(|one| &one.web).collect();
+        assert_eq!(urls, ["http://127.0.0.1:20024", "http://127.0.0.1:20026"]);
+        assert_eq!(plan.repeated(), None);
+        assert!(old.predates_gateways() && !old.with_gateways(0, 0..0).unwrap().predates_gateways());
     }
 
     #[test]

@@ -7,6 +7,7 @@
 
 pub(crate) mod layout;
 
+mod gateways;
 mod ports;
 pub(crate) mod provision;
 

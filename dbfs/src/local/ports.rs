@@ -43,6 +43,10 @@ pub(crate) fn from(first: u16, count: u32) -> Result<Vec<u16>, Failure> {
     Ok(ports)
 }
 
+pub(super) fn exhausted() -> Failure {
+    Failure::of(ErrorCode::Address, "there are not enough free ports on loopback")
+}
+
 fn hold(port: u16) -> Option<TcpListener> {
     TcpListener::bind(("127.0.0.1", port)).ok()
 }

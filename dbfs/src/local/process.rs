@@ -68,14 +68,15 @@ fn started(pid: u32) -> Option<u64> {
     fields.nth(18)?.parse().ok()
 }
 
-/// The supernodes and chunkservers of this machine that run with one of `configs`, found by their command lines.
+/// The servers of this machine that run with one of `configs`, found by their command lines.
 fn roles_of(configs: &BTreeMap<String, PathBuf>) -> Vec<(String, Identity)> {
     let all = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = all.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
     pids.filter_map(|pid| {
         let line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
         let mut arguments = line.split(|byte| *byte == 0).skip(1);
-        if !matches!(arguments.next()?, b"supernode" | b"chunkserver") || arguments.next()? != b"--config" {
+        if !matches!(arguments.next()?, b"supernode" | b"chunkserver" | b"gateway") || arguments.next()? != b"--config"
+        {
             return None;
         }
         let config = Path::new(OsStr::from_bytes(arguments.next()?));
@@ -95,7 +96,7 @@ fn boot() -> String {
 pub(crate) struct Running {
     /// The `dbfs up` that runs in the foreground and restarts its children, if there is one.
     pub(crate) supervisor: Option<Identity>,
-    /// Supernodes and chunkservers, by name.
+    /// The servers, by name.
     pub(crate) processes: BTreeMap<String, Identity>,
 }
 

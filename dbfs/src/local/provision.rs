@@ -38,22 +38,41 @@ pub(crate) fn create_files(
     let nodes = u64::from(plan.size().clusters * plan.size().nodes);
     let capacity = ByteCount::new(free_space(home.path())?.get() / 1000 * SHARED_PERMILLE / nodes.max(1));
     for (process, kind, _) in plan.processes() {
-        let role = match kind {
-            Kind::Supernode => Role::Supernode,
-            Kind::Chunkserver(cluster) => Role::Chunkserver(cluster.name.clone()),
+        let (role, mut config) = match kind {
+            Kind::Supernode => (Role::Supernode, supernode(home, plan, process)),
+            Kind::Chunkserver(cluster) => {
+                (Role::Chunkserver(cluster.name.clone()), chunkserver(home, plan, cluster, process, capacity))
+            }
+            Kind::Gateway => (Role::Gateway, gateway(home, plan, process)),
         };
-        authority.issue(&role, &[LOOPBACK.to_owned()], &created(home.identity(&process.name))?)?;
-        created(home.data(&process.name))?;
-        let mut config = match kind {
-            Kind::Supernode => supernode(home, plan, process),
-            Kind::Chunkserver(cluster) => chunkserver(home, plan, cluster, process, capacity),
-        };
+        if kind != Kind::Gateway {
+            created(home.data(&process.name))?;
+        }
         tune(&mut config);
-        let heading =
-            format!("{} of a local installation, created by `dbfs up`, which keeps your changes.", process.name);
-        write_config(&home.config(&process.name), &heading, &config)?;
+        create_process(home, &authority, &process.name, &role, &config)?;
     }
     home.save(plan)
+}
+
+/// Creates the files of the gateways that follow the first `existing` ones in `plan`, and saves the plan.
+pub(super) fn create_gateways(home: &InstallationDir, plan: &Plan, existing: usize) -> Result<(), Failure> {
+    for process in plan.gateways().iter().skip(existing) {
+        let authority = Authority::open(&home.ca())?;
+        create_process(home, &authority, &process.name, &Role::Gateway, &gateway(home, plan, process))?;
+    }
+    home.save(plan)
+}
+
+fn create_process(
+    home: &InstallationDir,
+    authority: &Authority,
+    name: &str,
+    role: &Role,
+    config: &Config,
+) -> Result<(), Failure> {
+    authority.issue(role, &[LOOPBACK.to_owned()], &created(home.identity(name))?)?;
+    let heading = format!("{name} of a local installation, created by `dbfs up`, which keeps your changes.");
+    write_config(&home.config(name), &heading, config)
 }
 
 /// Checks that `home` is missing, empty, or an installation, and not a directory with other files.
@@ -159,6 +178,19 @@ fn chunkserver(
     config
 }
 
+fn gateway(home: &InstallationDir, plan: &Plan, process: &Process) -> Config {
+    let mut config = Config::default();
+    config.metrics.listen.clone_from(&process.metrics);
+    let own = &mut config.gateway;
+    own.name.clone_from(&process.name);
+    own.identity_dir = home.identity(&process.name);
+    own.supernodes = plan.seeds();
+    process.address().clone_into(&mut own.listen);
+    // Browsers do not trust the installation's CA.
+    own.tls.enabled = false;
+    config
+}
+
 /// Writes the comment `heading` and the non-default keys of `config` to `path`.
 pub(crate) fn write_config(path: &Path, heading: &str, config: &Config) -> Result<(), Failure> {
     let fail = |error: std::io::Error| Failure::local("cannot write", path, &error);
@@ -201,7 +233,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let home = InstallationDir::new(directory.path().join("local"));
         let size = Size { supernodes: 3, clusters: 1, nodes: 3 };
-        let plan = Plan::new(size, Durability::Full, 20_000..).unwrap();
+        let plan = Plan::new(size, Durability::Full, 20_000..).unwrap().with_gateways(1, 20_000..).unwrap();
         create_files(&home, &plan, &Random::seeded(1), |_| ()).unwrap();
         let password = std::fs::read_to_string(home.password_file()).unwrap();
         assert_eq!(password.trim().len(), 24);
@@ -212,12 +244,13 @@ mod tests {
             let text = std::fs::read_to_string(home.config(&process.name)).unwrap();
             let other = match kind {
                 Kind::Supernode => "chunkserver:",
-                Kind::Chunkserver(_) => "supernode:",
+                Kind::Chunkserver(_) | Kind::Gateway => "supernode:",
             };
             assert!(!text.contains(other) && !text.contains("timings"), "{text}");
             match kind {
                 Kind::Supernode => assert_eq!(config.supernode.join.len(), 2),
                 Kind::Chunkserver(_) => assert_eq!(config.chunkserver.validate(), Ok(())),
+                Kind::Gateway => config.gateway.validate().unwrap(),
             }
         }
         create_files(&home, &plan, &Random::seeded(2), |_| ()).unwrap();

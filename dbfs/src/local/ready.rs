@@ -7,7 +7,7 @@ use cli::context::Context;
 use cli::output::failure::Failure;
 use cli::output::human;
 use client::Client;
-use client::names::{ClusterState, Installation, Login, NodeInfo, NodeState};
+use client::names::{ClusterState, GatewayState, Installation, Login, NodeInfo, NodeState, Report};
 use proto::error::ErrorCode;
 
 use super::launch::{Ended, LocalProcesses};
@@ -87,10 +87,9 @@ pub(crate) async fn wait(
             Some((client, Some(_))) => clock.timeout(REQUEST_TIMEOUT, client.report()).await.and_then(Result::ok),
             _ => None,
         };
-        // The report describes replication once the names group has raised its feature level.
-        let has_level = report.as_ref().is_some_and(|report| report.replication.is_some());
+        let gateways = gateway_rows(plan, report.as_ref());
         let status = report.map(|report| report.installation);
-        let rows = with_missing(rows(plan, status.as_ref()), &missing);
+        let rows = with_missing([rows(plan, status.as_ref()), gateways].concat(), &missing);
         let waiting: Vec<String> = rows
             .iter()
             .filter(|row| !row.ready && missing.iter().all(|ended| ended.name != row.name))
@@ -107,8 +106,8 @@ pub(crate) async fn wait(
         display.show(rows, now.since(began));
         let is_whole = waiting.is_empty()
             && missing.is_empty()
-            && (has_level || now.since(changed) > LEVEL_WAIT_MAX)
             && now.since(began) > EARLY_EXIT_WINDOW
+            && (now.since(changed) > LEVEL_WAIT_MAX || has_level(context, known.as_ref().map(|known| &known.0)).await)
             && all_accept_connections(context, plan).await;
         let is_locked_out = matches!(known, Some((_, None)));
         let is_over = is_whole
@@ -133,11 +132,27 @@ pub(crate) async fn wait(
     }
 }
 
-/// Whether every control address accepts connections. The status alone is not enough, because it may still show a
+/// Whether the names group has reached the feature level of share links.
+async fn has_level(context: &Context, client: Option<&Client>) -> bool {
+    let Some(client) = client else { return false };
+    matches!(context.seams.clock.timeout(REQUEST_TIMEOUT, client.list_shares(None)).await, Some(Ok(_)))
+}
+
+fn gateway_rows(plan: &Plan, report: Option<&Report>) -> Vec<Row> {
+    let row = |process: &Process| {
+        let mut live = report.iter().flat_map(|report| &report.gateways).filter(|one| one.state == GatewayState::Live);
+        let ready = live.any(|one| one.name == process.name || one.url == process.web);
+        let state = if ready { "live" } else { "starting" }.to_owned();
+        Row { group: "gateways".to_owned(), name: process.name.clone(), address: process.web.clone(), state, ready }
+    };
+    plan.gateways().iter().map(row).collect()
+}
+
+/// Whether every process accepts connections. The status alone is not enough, because it may still show a
 /// process that has exited.
 async fn all_accept_connections(context: &Context, plan: &Plan) -> bool {
     for (process, _, _) in plan.processes() {
-        if context.seams.network.connect(&process.control).await.is_err() {
+        if context.seams.network.connect(process.address()).await.is_err() {
             return false;
         }
     }

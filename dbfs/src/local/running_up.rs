@@ -34,7 +34,7 @@ pub(super) async fn start_missing(
     };
     let before = missing();
     if before.is_empty() {
-        return already_running(context, home);
+        return already_running(context, home, plan);
     }
     let request = home.request();
     std::fs::write(&request, "").map_err(|error| Failure::local("cannot write", &request, &error))?;
@@ -62,7 +62,7 @@ pub(super) async fn start_missing(
         let left = left.iter().map(|name| Ended::new(home, name, "it cannot be started")).collect();
         check_serves(context, home, plan, left).await?;
     }
-    already_running(context, home)
+    already_running(context, home, plan)
 }
 
 /// Prints a warning for each `missing` process. Fails if the installation cannot serve requests without them.
@@ -81,12 +81,17 @@ async fn check_serves(
     Ok(())
 }
 
-pub(super) fn already_running(context: &Context, home: &InstallationDir) -> Result<(), Failure> {
+pub(super) fn already_running(context: &Context, home: &InstallationDir, plan: &Plan) -> Result<(), Failure> {
     let directory = home.path().display().to_string();
+    let urls: Vec<_> = plan.gateways().iter().map(|gateway| &gateway.web).collect();
     if context.console.is_json() {
-        return context.console.document(&serde_json::json!({ "directory": directory, "already_running": true }));
+        let json = serde_json::json!({ "directory": directory, "already_running": true, "gateways": urls });
+        return context.console.document(&json);
     }
     context.console.line(&format!("DBFS is already running in {directory}"))?;
+    for url in urls {
+        context.console.line(&format!("  web console    {url}"))?;
+    }
     context.console.line("  dbfs status    shows its state")?;
     context.console.line("  dbfs down      stops it")
 }

@@ -17,7 +17,7 @@ const SLOW_AFTER: Duration = Duration::from_secs(15);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Row {
-    /// `supernodes` or `cluster NAME`.
+    /// `supernodes`, `gateways` or `cluster NAME`.
     pub(crate) group: String,
     pub(crate) name: String,
     pub(crate) address: String,

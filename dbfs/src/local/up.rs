@@ -18,11 +18,11 @@ use client::profile::Profile;
 use proto::error::ErrorCode;
 
 use super::launch::{Ended, LocalProcesses, is_replaced};
-use super::layout::{Durability, InstallationDir, Plan, Process, Size, installation_dir};
+use super::layout::{Durability, GATEWAY_PORTS, InstallationDir, Plan, Process, Size, installation_dir};
 use super::ready::{self, ADMIN};
 use super::restarts::{RESTARTS_WINDOW, Restarts};
 use super::running_up::{already_running, start_missing};
-use super::{down, ports, provision};
+use super::{down, gateways, ports, provision};
 use crate::config::Config;
 use crate::salvage::pre_release;
 
@@ -44,6 +44,9 @@ pub(crate) struct Args {
     /// Supernodes: 1, 3 or 5 (default 3)
     #[arg(long, value_name = "N")]
     supernodes: Option<u32>,
+    /// Web gateways: 0 to 8 (default 1). A later start can add more
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(..=8))]
+    gateways: Option<u32>,
     /// The installation's directory. Default: $XDG_DATA_HOME/dbfs/local
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
@@ -86,19 +89,21 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
     provision::create_private(home.path())?;
     let Some(lock) = lock(&home)? else {
+        gateways::check_unchanged(existing.as_ref(), args.gateways)?;
         return start_missing(context, &home, existing.as_ref()).await;
     };
     let mut plan = match existing {
-        Some(plan) => plan,
+        Some(plan) => gateways::extend(context, &home, plan, args.gateways)?,
         None => {
             context.environment.profiles()?.check_writable()?;
             let durability = args.durability.unwrap_or_default();
-            create(context, &home, size, durability, args.first_port, |_| ())?
+            let gateways = args.gateways.unwrap_or(gateways::DEFAULT_COUNT);
+            create(context, &home, size, gateways, durability, args.first_port, |_| ())?
         }
     };
     let running = home.running_processes(&plan);
     if running.processes.len() == plan.processes().len() {
-        return already_running(context, &home);
+        return already_running(context, &home, &plan);
     }
     let mut processes = LocalProcesses::new(home.clone(), running);
     let up = match bring_up(context, &home, &mut plan, &mut processes).await {
@@ -180,17 +185,18 @@ pub(crate) fn create(
     context: &Context,
     home: &InstallationDir,
     size: Size,
+    gateways: u32,
     durability: Durability,
     first_port: Option<u16>,
     tune: impl Fn(&mut Config),
 ) -> Result<Plan, Failure> {
-    let count = size.ports();
+    let count = size.ports() + gateways * GATEWAY_PORTS;
     let ports = match first_port {
         Some(first) => ports::from(first, count)?,
         None => ports::free(count, &context.seams.random),
     };
-    let plan = Plan::new(size, durability, ports.into_iter())
-        .ok_or_else(|| Failure::of(ErrorCode::Address, "there are not enough free ports on loopback"))?;
+    let plan = Plan::new(size, durability, ports.iter().copied());
+    let plan = plan.and_then(|plan| plan.with_gateways(gateways, ports.into_iter())).ok_or_else(ports::exhausted)?;
     provision::create_files(home, &plan, &context.seams.random, tune)?;
     Ok(plan)
 }
@@ -276,6 +282,7 @@ fn banner(context: &Context, home: &InstallationDir, plan: &Plan, up: &Up, detac
             "directory": directory, "already_running": false,
             "profile": up.profile, "user": ADMIN, "supernodes": plan.seeds(),
             "clusters": plan.clusters.iter().map(|cluster| &cluster.name).collect::<Vec<_>>(),
+            "gateways": plan.gateways().iter().map(|gateway| &gateway.web).collect::<Vec<_>>(),
             "password_file": home.password_file().display().to_string(),
             "missing": up.missing.iter().map(|ended| &ended.name).collect::<Vec<_>>(),
         }))?;
@@ -308,6 +315,9 @@ fn banner(context: &Context, home: &InstallationDir, plan: &Plan, up: &Up, detac
     let profile = up.profile.as_deref();
     let profile = profile.map_or("no profile".to_owned(), |name| format!("profile '{name}'"));
     console.line(&format!("  user        {ADMIN}, password in {password}, {profile}"))?;
+    for gateway in plan.gateways().iter().filter(|one| up.missing.iter().all(|ended| ended.name != one.name)) {
+        console.line(&format!("  web         {} (log in as {ADMIN} with that password)", gateway.web))?;
+    }
     let upload = format!("  dbfs upload FILE /{ADMIN}/");
     for line in ["", "Next:", &upload, "  dbfs list -l", "  dbfs status --watch", ""] {
         console.line(line)?;

@@ -29,7 +29,7 @@ struct Contract {
 
 #[test]
 fn every_command_prints_json_as_documented() {
-    let installation = Installation::start(SHAPE);
+    let installation = Installation::start_with_gateways(SHAPE, 1, &[]);
     let mut contract = Contract {
         commands: commands(&installation),
         page: Page::read(),
@@ -49,13 +49,14 @@ fn every_command_prints_json_as_documented() {
     }
     contract.serve("supernode", "supernode-1");
     contract.serve("chunkserver", "beta-1");
+    contract.serve("gateway", "gateway-1");
     contract.start_and_stop();
     contract.play();
     assert_eq!(contract.succeeded, contract.commands, "every command succeeds once");
     assert_eq!(contract.failed, contract.commands, "every command fails once");
 }
 
-/// All commands without subcommands, named like their manual pages.
+/// All commands that run without a subcommand, named like their manual pages.
 fn commands(installation: &Installation) -> BTreeSet<String> {
     let pages = installation.scratch().join("man1");
     installation.run(["man", pages.to_str().unwrap()]).ok();
@@ -64,7 +65,7 @@ fn commands(installation: &Installation) -> BTreeSet<String> {
     let all: BTreeSet<String> =
         names.filter_map(|name| Some(name.strip_prefix("dbfs-")?.strip_suffix(".1")?.to_owned())).collect();
     let has_below = |name: &String| all.iter().any(|other| other.starts_with(&format!("{name}-")));
-    all.iter().filter(|name| !has_below(name)).cloned().collect()
+    all.iter().filter(|name| *name == "share" || !has_below(name)).cloned().collect()
 }
 
 /// Parses one document, or one object per line.
@@ -89,7 +90,7 @@ impl Contract {
 
     /// Expands a placeholder in a row's arguments. A word in capitals becomes a local file path, `@` becomes the
     /// address of a supernode, `@data` becomes the installation's directory, `@key` becomes the id of an access key,
-    /// and `#` becomes the fingerprint of the CA.
+    /// `@share` that of a share link, and `#` becomes the fingerprint of the CA.
     fn word(&self, word: &str) -> String {
         let first = word.split('/').next().unwrap_or_default();
         if first.len() > 1 && first.chars().all(|c| c.is_ascii_uppercase()) {
@@ -98,6 +99,7 @@ impl Contract {
         match word {
             "@data" => self.installation.data().display().to_string(),
             "@key" => values(&self.run(&["key", "list"]).ok().out)[0]["access_key_id"].as_str().unwrap().to_owned(),
+            "@share" => values(&self.run(&["share", "list"]).ok().out)[0]["id"].as_str().unwrap().to_owned(),
             "@" => {
                 let status = self.installation.status().unwrap();
                 status["names"]["leader_control"].as_str().unwrap().to_owned()
@@ -130,7 +132,7 @@ impl Contract {
     /// The command that `arguments` call.
     fn command_of(&self, arguments: &[&str]) -> String {
         let found =
-            (1..=arguments.len()).map(|words| arguments[..words].join("-")).find(|name| self.commands.contains(name));
+            (1..=arguments.len()).map(|words| arguments[..words].join("-")).rfind(|name| self.commands.contains(name));
         found.unwrap_or_else(|| panic!("there is no command {arguments:?}"))
     }
 

@@ -1,0 +1,56 @@
+//! Adds gateways to an existing installation. They hold no state, so their number can grow at any start.
+
+use cli::context::Context;
+use cli::output::failure::Failure;
+use cli::output::human;
+use proto::error::ErrorCode;
+
+use super::layout::{GATEWAY_PORTS, InstallationDir, Plan};
+use super::{ports, provision};
+
+pub(super) const DEFAULT_COUNT: u32 = 1;
+
+/// Returns `plan` with the `wanted` number of gateways. Without a number, a stopped installation of a release without
+/// gateways gains one. A running one does not, because its old supernodes would refuse the gateway.
+pub(super) fn extend(
+    context: &Context,
+    home: &InstallationDir,
+    plan: Plan,
+    wanted: Option<u32>,
+) -> Result<Plan, Failure> {
+    match wanted {
+        Some(count) if plan.predates_gateways() || count as usize != plan.gateways().len() => {
+            grow(context, home, &plan, count)
+        }
+        None if plan.predates_gateways() && home.running_processes(&plan).processes.is_empty() => {
+            // A full disk or a missing CA key must not prevent the start.
+            Ok(grow(context, home, &plan, DEFAULT_COUNT).unwrap_or_else(|failure| {
+                context.console.warn(&format!("cannot add a gateway: {}", failure.message));
+                plan
+            }))
+        }
+        _ => Ok(plan),
+    }
+}
+
+fn grow(context: &Context, home: &InstallationDir, plan: &Plan, count: u32) -> Result<Plan, Failure> {
+    let existing = plan.gateways().len();
+    let added = count.checked_sub(existing as u32).ok_or_else(|| {
+        let message = format!("the installation already has {}", human::count(existing as u64, "gateway"));
+        Failure::of(ErrorCode::Exists, message).hint("start it without --gateways, which can only add gateways")
+    })?;
+    // The ports of stopped processes look free, so search for enough ports to skip them.
+    let candidates = ports::free(plan.addresses().len() as u32 + added * GATEWAY_PORTS, &context.seams.random);
+    let grown = plan.with_gateways(added, candidates.into_iter()).ok_or_else(ports::exhausted)?;
+    provision::create_gateways(home, &grown, existing)?;
+    Ok(grown)
+}
+
+/// Refuses another number of gateways while a `dbfs up` in the foreground supervises the current plan.
+pub(super) fn check_unchanged(plan: Option<&Plan>, wanted: Option<u32>) -> Result<(), Failure> {
+    if plan.zip(wanted).is_some_and(|(plan, count)| count as usize != plan.gateways().len()) {
+        let message = "cannot change the number of gateways while another `dbfs up` runs the installation";
+        return Err(Failure::of(ErrorCode::Exists, message).hint("stop it with `dbfs down` first"));
+    }
+    Ok(())
+}
