@@ -195,3 +195,28 @@
         - {title: Denied requests, unit: reqps, queries: {denials: 'sum(rate(dbfs_denials_total{@namespace}[5m]))'}}
         - {title: Audit log size, unit: bytes, queries: {bytes: 'sum(max by (namespace) (dbfs_audit_bytes{@namespace}))'}}
         - {title: Dropped audit records, unit: ops, queries: {'{{node}}': 'sum by (node) (rate(dbfs_audit_records_dropped_total{@namespace}[5m]))'}}
+
+- file: gateways
+  title: DBFS / 6 Gateways
+  variables: [namespace]
+  rows:
+    - row: Health
+      panels:
+        - {type: stat, title: Live gateways, unit: short, queries: {gateways: 'sum(max by (namespace) (dbfs_gateways{@, state="live"}))'}}
+        - {type: stat, title: Silent gateways, unit: short, bad_from: 1, queries: {gateways: 'sum(max by (namespace) (dbfs_gateways{@, state="silent"}))'}}
+        - {type: stat, title: Gateways without supernodes, unit: short, bad_from: 1, queries: {gateways: 'sum(dbfs_gateway_registered{@} == bool 0)'}}
+    - row: Requests
+      panels:
+        - {title: Requests by status, unit: reqps, queries: {'{{status}}': 'sum by (status) (rate(dbfs_gateway_requests_total{@}[5m]))'}}
+        - {title: Requests by route, unit: reqps, queries: {'{{route}}': 'sum by (route) (rate(dbfs_gateway_requests_total{@}[5m]))'}}
+        - {title: Requests in progress, unit: short, queries: {'{{node}}': 'dbfs_gateway_requests_active{@}'}}
+    - row: Transfers
+      panels:
+        - {title: Throughput, unit: Bps, queries: {'{{node}} in': 'rate(dbfs_gateway_received_bytes_total{@}[5m])', '{{node}} out': 'rate(dbfs_gateway_sent_bytes_total{@}[5m])'}}
+        - {title: Reserved memory, unit: bytes, queries: {'{{node}}': 'dbfs_gateway_memory_reserved_bytes{@}'}}
+        - {title: Transfers waiting for memory, unit: short, queries: {'{{node}}': 'dbfs_gateway_transfers_waiting{@}'}}
+    - row: Process
+      panels:
+        - {title: Process CPU, unit: percentunit, queries: {'{{node}}': 'rate(process_cpu_seconds_total{@, cluster="gateways"}[5m])'}}
+        - {title: Process memory, unit: bytes, queries: {'{{node}}': 'process_resident_memory_bytes{@, cluster="gateways"}'}}
+        - {title: Connections, unit: short, queries: {'{{node}} {{kind}}': 'dbfs_connections{@, cluster="gateways"}'}}

@@ -9,3 +9,4 @@ scrape_configs:
     static_configs:
       - targets: ['127.0.0.1:7301', '127.0.0.1:7302', '127.0.0.1:7303'] # supernodes
       - targets: ['127.0.0.1:7401', '127.0.0.1:7402', '127.0.0.1:7403'] # chunkservers
+      # - targets: ['127.0.0.1:7501'] # gateways

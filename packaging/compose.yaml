@@ -1,5 +1,5 @@
-# An installation of nine containers on this machine: three supernodes, and two clusters of three nodes. In this
-# directory: ./setup.sh once, then `docker compose up --detach`. See docs/install/containers.md.
+# An installation of ten containers on this machine: three supernodes, two clusters of three nodes, and a gateway. In
+# this directory: ./setup.sh once, then `docker compose up --detach`. See docs/install/containers.md.
 name: dbfs
 
 x-process: &process
@@ -84,6 +84,11 @@ services:
     environment: {DBFS__CHUNKSERVER__NODE: beta-3}
     networks: {default: {ipv4_address: 10.77.7.33}}
     volumes: ["./installation/beta-3:/var/lib/dbfs"]
+  gateway:
+    <<: *process
+    command: [gateway, --config=/etc/dbfs/config.yaml]
+    networks: {default: {ipv4_address: 10.77.7.41}}
+    volumes: ["./installation/gateway:/var/lib/dbfs"]
 
 configs:
   dbfs: {file: ./config.yaml}

@@ -20,3 +20,10 @@ chunkserver:
   supernodes: ["10.77.7.11:7001", "10.77.7.12:7001", "10.77.7.13:7001"]
   store:
     directories: [{path: /var/lib/dbfs/chunks}]
+
+gateway:
+  name: gateway
+  identity_dir: /var/lib/dbfs/identity
+  listen: 0.0.0.0:7080
+  public_url: https://10.77.7.41:7080
+  supernodes: ["10.77.7.11:7001", "10.77.7.12:7001", "10.77.7.13:7001"]

@@ -20,4 +20,5 @@ for n in 1 2 3; do
     dbfs cert issue --ca-dir /installation/ca --chunkserver "$cluster" "/installation/$cluster-$n/identity"
   done
 done
+dbfs cert issue --ca-dir /installation/ca --gateway --host 10.77.7.41 /installation/gateway/identity
 echo "DBFS_USER=$user" > .env

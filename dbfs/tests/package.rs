@@ -107,7 +107,7 @@ fn lintian_finds_nothing() {
 #[test]
 fn units_restart_slowly_without_limit_and_reload_without_procps() {
     let units = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("packaging/systemd");
-    for unit in ["dbfs-supernode@.service", "dbfs-chunkserver@.service"] {
+    for unit in ["dbfs-supernode@.service", "dbfs-chunkserver@.service", "dbfs-gateway@.service"] {
         let text = fs::read_to_string(units.join(unit)).unwrap();
         let (general, service) = text.split_once("[Service]").unwrap();
         let setting = |key: &str| service.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
@@ -125,7 +125,7 @@ fn the_units_leave_the_servers_little_to_do_harm_with() {
         return;
     }
     let units = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("packaging/systemd");
-    for unit in ["dbfs-supernode@.service", "dbfs-chunkserver@.service"] {
+    for unit in ["dbfs-supernode@.service", "dbfs-chunkserver@.service", "dbfs-gateway@.service"] {
         let mut command = Command::new("systemd-analyze");
         command.args(["security", "--offline=true", "--threshold", EXPOSURE_MAX]).arg(units.join(unit));
         let complaints = String::from_utf8(run(&mut command).stderr).unwrap();

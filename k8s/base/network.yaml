@@ -16,6 +16,7 @@ spec:
             matchLabels: {dbfs-client: "true"}
       ports: &ports
         - {port: 7001}
+        - {port: 7080}
         - {port: 7101}
         - {port: 7102}
     - from:

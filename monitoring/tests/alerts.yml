@@ -285,3 +285,27 @@ tests:
           - exp_labels: {cluster: 'supernodes', severity: 'warning'}
             exp_annotations: {summary: "A recovery or restore is waiting for confirmation", runbook_url: docs/operate/alerts.md#dbfsrecoveryunconfirmed}
       - {eval_time: 80m, alertname: DbfsRecoveryUnconfirmed}
+  - name: DbfsGatewayDisconnected
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_gateway_registered{cluster="gateways", node="g1"}', values: '1x3 0x20 1x10'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: DbfsGatewayDisconnected}
+      - eval_time: 20m
+        alertname: DbfsGatewayDisconnected
+        exp_alerts:
+          - exp_labels: {cluster: 'gateways', node: 'g1', severity: 'warning'}
+            exp_annotations: {summary: "Gateway g1 cannot reach the supernodes", runbook_url: docs/operate/alerts.md#dbfsgatewaydisconnected}
+      - {eval_time: 30m, alertname: DbfsGatewayDisconnected}
+  - name: DbfsGatewayOverloaded
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_gateway_transfers_waiting{cluster="gateways", node="g1"}', values: '0x3 5x20 0x10'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: DbfsGatewayOverloaded}
+      - eval_time: 20m
+        alertname: DbfsGatewayOverloaded
+        exp_alerts:
+          - exp_labels: {cluster: 'gateways', node: 'g1', severity: 'warning'}
+            exp_annotations: {summary: "Transfers on gateway g1 are waiting for memory", runbook_url: docs/operate/alerts.md#dbfsgatewayoverloaded}
+      - {eval_time: 30m, alertname: DbfsGatewayOverloaded}

@@ -12,6 +12,7 @@ use dbfs_tests::{
 use serde_json::Value;
 
 use crate::full_disk::SmallDisk;
+use crate::gateway::web::Web;
 use crate::paused_upload::nodes;
 use crate::placement::set_capacity;
 use crate::repair::{damage, holders};
@@ -71,13 +72,13 @@ fn everything_is_seen_and_faults_fire_alerts() {
     if !Prometheus::is_installed() {
         return;
     }
-    let mut installation = Installation::start(Shape::ONE_CLUSTER);
+    let mut installation = Installation::start_with_gateways(Shape::ONE_CLUSTER, 1, &[]);
     let prometheus = watch(&installation);
     let source = installation.scratch().join("source");
     write_generated(&source, 3 << 20, 1);
     use_everything(&installation, source.to_str().unwrap());
 
-    for process in ["supernode-1", "alpha-1"] {
+    for process in ["supernode-1", "alpha-1", "gateway-1"] {
         promtool(&["check", "metrics"], &installation.metrics(process)).ok();
     }
     let all = expressions(&prometheus);
@@ -189,6 +190,7 @@ fn use_everything(installation: &Installation, source: &str) {
     }
     installation.run(["upload", source, "/bob/f"]).ok();
     installation.run(["list", "/admin"]).ok();
+    Web::new(&installation.gateway_url(0)).get("/").expect(200);
 }
 
 /// Returns every expression of the rules and dashboards. An alert expression returns no data on a healthy installation,

@@ -25,16 +25,23 @@ const INSTALLATION: [&str; 4] = [
     include_str!("../../../k8s/base/supernodes.yaml"),
     include_str!("../../../k8s/base/network.yaml"),
 ];
+const GATEWAYS: &str = include_str!("../../../k8s/base/gateways.yaml");
 const CLUSTER: &str = include_str!("../../../k8s/base/cluster/nodes.yaml");
 
 /// The manifests of an installation of `size`, whose containers run `image`.
-pub(super) fn render(size: Size, durability: Durability, image: &str) -> Vec<Value> {
+pub(super) fn render(size: Size, gateways: u32, durability: Durability, image: &str) -> Vec<Value> {
     let supernodes = addresses("supernode", "supernodes", 7001, size.supernodes);
     let mut all: Vec<Value> = INSTALLATION.into_iter().flat_map(documents).collect();
     if size.supernodes != WRITTEN_FOR {
         let voters = size.supernodes.to_string();
         let settings = [("SUPERNODE__JOIN", supernodes.as_str()), ("SUPERNODE__VOTERS", &voters)];
         all.iter_mut().for_each(|document| resize(document, size.supernodes, &settings));
+    }
+    if gateways > 0 {
+        let seeds = (size.supernodes != WRITTEN_FOR).then_some(("GATEWAY__SUPERNODES", supernodes.as_str()));
+        let mut web = documents(GATEWAYS);
+        web.iter_mut().for_each(|document| resize(document, gateways, seeds.as_slice()));
+        all.extend(web);
     }
     for at in 0..size.clusters {
         let mut nodes = cluster(&cluster_name(at));
@@ -112,10 +119,9 @@ fn addresses(stateful_set: &str, service: &str, port: u16, count: u32) -> String
     json!(all.collect::<Vec<_>>()).to_string()
 }
 
-/// If `document` is a StatefulSet, sets its `replicas` and passes the configuration keys in `settings` to its
-/// container.
+/// If `document` has `replicas`, sets them and passes the configuration keys in `settings` to its container.
 fn resize(document: &mut Value, replicas: u32, settings: &[(&str, &str)]) {
-    if document.get("kind").is_none_or(|kind| kind != "StatefulSet") {
+    if document.pointer("/spec/replicas").is_none() {
         return;
     }
     set(document, "/spec", "replicas", json!(replicas));

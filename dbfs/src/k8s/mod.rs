@@ -36,6 +36,9 @@ struct RenderArgs {
     /// Supernodes: 1, 3 or 5
     #[arg(long, value_name = "N", default_value_t = 3)]
     supernodes: u32,
+    /// Web gateways: 0 to 64
+    #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u32).range(..=64))]
+    gateways: u32,
     /// full, or reduced to allow fewer than three nodes
     #[arg(long, value_name = "HOW", default_value = "full", hide_possible_values = true)]
     durability: Durability,
@@ -48,7 +51,7 @@ pub(crate) fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let Verb::Render(args) = args.verb;
     let size = Size { supernodes: args.supernodes, clusters: args.clusters, nodes: args.nodes };
     size.check(args.durability)?;
-    let all = manifests::render(size, args.durability, &args.image);
+    let all = manifests::render(size, args.gateways, args.durability, &args.image);
     if context.console.is_json() {
         return context.console.document(&json!({ "apiVersion": "v1", "kind": "List", "items": all }));
     }

@@ -20,3 +20,17 @@ patches:
                   items:
                     - {key: tls.crt, path: ca.pem}
                     - {key: tls.key, path: ca.key}
+  - target: {kind: Deployment, name: gateway}
+    patch: |-
+      apiVersion: apps/v1
+      kind: Deployment
+      metadata: {name: gateway}
+      spec:
+        template:
+          spec:
+            volumes:
+              - name: ca
+                secret:
+                  items:
+                    - {key: tls.crt, path: ca.pem}
+                    - {key: tls.key, path: ca.key}

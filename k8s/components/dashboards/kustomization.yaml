@@ -4,6 +4,7 @@ apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:
   - cluster.yaml
+  - gateways.yaml
   - node.yaml
   - overview.yaml
   - supernodes.yaml

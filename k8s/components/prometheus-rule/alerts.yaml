@@ -176,3 +176,17 @@ spec:
           annotations:
             summary: "A recovery or restore is waiting for confirmation"
             runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsrecoveryunconfirmed"
+        - alert: DbfsGatewayDisconnected
+          expr: dbfs_gateway_registered == 0
+          for: 2m
+          labels: {severity: warning}
+          annotations:
+            summary: "Gateway {{ $labels.node }} cannot reach the supernodes"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsgatewaydisconnected"
+        - alert: DbfsGatewayOverloaded
+          expr: dbfs_gateway_transfers_waiting > 0
+          for: 10m
+          labels: {severity: warning}
+          annotations:
+            summary: "Transfers on gateway {{ $labels.node }} are waiting for memory"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsgatewayoverloaded"

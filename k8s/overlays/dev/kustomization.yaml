@@ -9,3 +9,4 @@ resources:
 patches:
   - path: supernode.yaml
   - path: node.yaml
+  - path: gateway.yaml

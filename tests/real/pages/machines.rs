@@ -120,7 +120,7 @@ impl Site {
     /// Runs on machine `n` the commands that the page shows for the first machine.
     fn follow_on(&mut self, n: u32, block: &[Command]) {
         let renumber = |text: String, stem| text.replace(&format!("{stem}1"), &format!("{stem}{n}"));
-        self.follow(block, |text| on(n, &["\nn=", "/a", "@a", "@s"].into_iter().fold(text.to_owned(), renumber)));
+        self.follow(block, |text| on(n, &["\nn=", "/a", "@a", "@s", "@g"].into_iter().fold(text.to_owned(), renumber)));
     }
 
     fn read_back(&mut self, name: &str) {
@@ -131,6 +131,7 @@ impl Site {
     fn consult_the_doctor(&mut self) {
         let shown = "... are on different ... run version ... their highest feature level: ... clocks of the servers are within ...";
         self.wait_for("dbfs doctor", shown);
+        self.wait_for("dbfs status", "... g1 live ... g2 live ... g3 live ...");
         for server in ["s1", "a1"] {
             let check = on(1, &format!("sudo -u dbfs dbfs doctor --config /etc/dbfs/{server}.yaml"));
             self.wait_for(&check, "... is in use, and the server runs ...");

@@ -24,10 +24,11 @@ struct Member {
 fn member(name: &str, service: &Value, file: &Path) -> Member {
     let command = command_of(&json!({ "args": service["command"] }));
     let (Command::Supernode(args) | Command::Chunkserver(args)) = &command else { panic!("{command:?}") };
-    assert_eq!(args.config, Path::new(&text(&service["configs"][0]["target"])));
+    assert_eq!(args.server.config, Path::new(&text(&service["configs"][0]["target"])));
     let variables = service["environment"].as_object().unwrap();
     let environment = Environment::of(variables.iter().map(|(key, value)| (key.as_str(), value.as_str().unwrap())));
-    let config = config::load(file, &environment, &args.set).unwrap_or_else(|failure| panic!("{name}: {failure}"));
+    let config =
+        config::load(file, &environment, &args.server.set).unwrap_or_else(|failure| panic!("{name}: {failure}"));
 
     assert_eq!(service["volumes"], json!([format!("./installation/{name}:/var/lib/dbfs")]));
     let host = text(&service["networks"]["default"]["ipv4_address"]);
@@ -49,6 +50,15 @@ fn member(name: &str, service: &Value, file: &Path) -> Member {
     Member { group: own.cluster, address: own.advertise.control, join: own.join, supernodes: own.supernodes, founds }
 }
 
+fn check_gateway(service: &Value, file: &Path, supernodes: &[String]) {
+    let Command::Gateway(args) = command_of(&json!({ "args": service["command"] })) else { panic!("{service}") };
+    let own = config::load(file, &Environment::default(), &args.set).unwrap().gateway;
+    own.validate().unwrap();
+    assert_eq!(own.supernodes, supernodes);
+    let host = text(&service["networks"]["default"]["ipv4_address"]);
+    assert_eq!(own.public_url, format!("https://{}", own.listen.replace("0.0.0.0", &host)));
+}
+
 #[test]
 fn the_containers_form_three_groups_with_one_founder_each() {
     let packaging = repository().join("packaging");
@@ -56,8 +66,10 @@ fn the_containers_form_three_groups_with_one_founder_each() {
     let file = packaging.join(text(&compose["configs"]["dbfs"]["file"]));
     let mut groups: BTreeMap<String, Vec<Member>> = BTreeMap::new();
     for (name, service) in compose["services"].as_object().unwrap() {
-        let member = member(name, service, &file);
-        groups.entry(member.group.clone()).or_default().push(member);
+        if name != "gateway" {
+            let member = member(name, service, &file);
+            groups.entry(member.group.clone()).or_default().push(member);
+        }
     }
     assert_eq!(groups.values().map(Vec::len).collect::<Vec<_>>(), [3, 3, 3]);
     let addresses = |group: &str| groups[group].iter().map(|member| member.address.clone()).collect::<Vec<_>>();
@@ -67,6 +79,7 @@ fn the_containers_form_three_groups_with_one_founder_each() {
             assert_eq!((&member.join, &member.supernodes), (&addresses(group), &addresses("supernodes")));
         }
     }
+    check_gateway(&compose["services"]["gateway"], &file, &addresses("supernodes"));
     skip_unavailable(
         Unavailable::ContainerRegistry,
         "the containers of compose.yaml are not started, because their image needs a registry; run: \

@@ -2,6 +2,7 @@
 //! that DBFS accepts their arguments and configuration.
 
 mod compose;
+mod gateways;
 mod podman;
 mod pods;
 mod restart;
@@ -43,7 +44,8 @@ fn kustomize(overlay: &str) -> Option<Vec<Value>> {
 /// Installations of several sizes, and all overlays.
 fn installations() -> Vec<(String, Vec<Value>)> {
     let sizes = [(HA, Durability::Full), (size(5, 3, 7), Durability::Full), (size(1, 1, 1), Durability::Reduced)];
-    let rendered = sizes.map(|(size, durability)| (format!("{size:?}"), render(size, durability, "dbfs")));
+    let rendered =
+        sizes.map(|(size, durability)| (format!("{size:?}"), render(size, size.clusters, durability, "dbfs")));
     let overlays = std::fs::read_dir(repository().join("k8s/overlays")).unwrap();
     let overlays = overlays.map(|entry| entry.unwrap().file_name().into_string().unwrap());
     let built = overlays.filter_map(|name| kustomize(&name).map(|built| (name, built)));
@@ -61,7 +63,7 @@ fn rendering_is_what_kustomize_does() {
         assert!(name.len() > "dbfs-config-".len(), "{name}");
         all.iter().map(|document| document.to_string().replace(&name, "dbfs-config-HASH")).collect()
     };
-    let rendered = render(HA, Durability::Full, "dbfs");
+    let rendered = render(HA, 2, Durability::Full, "dbfs");
     assert_eq!(documents(&to_text(&rendered).unwrap()), rendered, "the text has the same meaning");
     if let Some(built) = kustomize("ha") {
         let (rendered, built) = (without_hash(&rendered), without_hash(&built));
@@ -86,12 +88,13 @@ fn the_objects_of_each_installation_fit_together() {
                     assert_eq!(document["spec"]["maxUnavailable"], 1);
                 }
                 "StatefulSet" => check_stateful_set(document, &all),
+                "Ingress" => gateways::check_ingress(document, &all, &pods),
                 "Certificate" => check_authority(document, &all, &pods),
                 _ => {}
             }
         }
         pods.iter().for_each(|pod| check_pod(pod, &all));
-        let policy = all.iter().find(|document| document["kind"] == "NetworkPolicy").unwrap();
+        let policy = named(&all, "NetworkPolicy", "dbfs");
         assert_eq!(selected(&policy["spec"]["podSelector"]["matchLabels"], &pods).count(), pods.len());
     }
 }
@@ -101,7 +104,10 @@ fn each_process_understands_its_arguments_and_its_configuration() {
     for (name, all) in installations() {
         eprintln!("{name}");
         let pods = pods(&all);
-        pods.iter().for_each(|pod| check_process(pod, &pods, &all));
+        for pod in &pods {
+            let check = if pod.set == "gateway" { gateways::check_process } else { check_process };
+            check(pod, &pods, &all);
+        }
     }
 }
 

@@ -177,7 +177,7 @@ impl Podman {
             .iter()
             .map(|volume| json!({ "name": volume["name"], "hostPath": { "path": self.volume(pod, volume) } }));
         spec["volumes"] = volumes.collect();
-        let names = self.pods.iter().map(|other| {
+        let names = self.pods.iter().filter(|other| other.set != "gateway").map(|other| {
             let service = text(&named(&self.documents, "StatefulSet", &other.set)["spec"]["serviceName"]);
             let short = format!("{}.{service}", other.name);
             json!({ "ip": self.address(other), "hostnames": [short, format!("{short}.{}.svc", other.namespace)] })
@@ -239,7 +239,7 @@ impl Drop for Podman {
 
 #[test]
 fn the_pods_of_dev_keep_a_file_through_the_loss_of_each() {
-    match isolate("podman runc kubectl iptables", 2) {
+    match isolate("podman runc kubectl iptables", 3) {
         Isolation::Inside => {}
         Isolation::Passed => return,
         Isolation::Unavailable => {

@@ -1,4 +1,4 @@
-//! Expands a StatefulSet into pods as Kubernetes does, each with its name, variables and claims.
+//! Expands a StatefulSet or Deployment into pods as Kubernetes does, each with its name, variables and claims.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ pub(super) const HOST: &str = "host-1";
 /// A pod in which all `$(VARIABLE)` and field references are resolved.
 pub(super) struct Pod {
     pub(super) name: String,
-    /// The name of its StatefulSet.
+    /// The name of its StatefulSet or Deployment.
     pub(super) set: String,
     pub(super) ordinal: u64,
     pub(super) namespace: String,
@@ -19,9 +19,10 @@ pub(super) struct Pod {
     pub(super) spec: Value,
 }
 
-/// The pods of all StatefulSets in `documents`.
+/// The pods of all StatefulSets and Deployments in `documents`.
 pub(super) fn pods(documents: &[Value]) -> Vec<Pod> {
-    let sets = documents.iter().filter(|document| document["kind"] == "StatefulSet");
+    let of_kind = |kind: &'static str| documents.iter().filter(move |document| document["kind"] == kind);
+    let sets = of_kind("StatefulSet").chain(of_kind("Deployment"));
     sets.flat_map(|set| (0..set["spec"]["replicas"].as_u64().unwrap()).map(|at| pod(set, at))).collect()
 }
 
@@ -35,7 +36,7 @@ fn pod(set: &Value, ordinal: u64) -> Pod {
         labels: template["metadata"]["labels"].clone(),
         spec: template["spec"].clone(),
     };
-    for claim in set["spec"]["volumeClaimTemplates"].as_array().unwrap() {
+    for claim in set["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten() {
         let name = text(&claim["metadata"]["name"]);
         let claimed = json!({ "claimName": format!("{name}-{}", pod.name) });
         let volumes = pod.spec["volumes"].as_array_mut().unwrap();

@@ -1,0 +1,40 @@
+//! Checks the gateways' pods and their Ingress.
+
+use serde_json::{Value, json};
+
+use super::pods::{Pod, text};
+use super::{address_of, command_of, configuration, list, named, port_of, selected};
+use crate::command_line::Command;
+
+pub(super) fn check_process(pod: &Pod, pods: &[Pod], all: &[Value]) {
+    let own = configuration(pod, all).gateway;
+    own.validate().unwrap();
+    assert!(matches!(command_of(&pod.spec["containers"][0]), Command::Gateway(_)));
+    assert!(own.name == pod.name && own.tls.enabled);
+    assert_eq!(own.listen, format!("0.0.0.0:{}", port_of(pod, "web")));
+    let supernodes = pods.iter().filter(|other| other.set == "supernode");
+    assert_eq!(own.supernodes, supernodes.map(|other| address_of(other, all)).collect::<Vec<_>>());
+    assert!(admits_web(named(all, "NetworkPolicy", "dbfs"), pod));
+
+    let (issuer, service) = (&pod.spec["initContainers"][0], format!("gateway.{}.svc", pod.namespace));
+    assert!(matches!(command_of(issuer), Command::Cert(_)) && own.allowed_hosts.contains(&service));
+    for argument in [json!("--gateway"), json!(format!("--host={service}")), json!(own.identity_dir)] {
+        assert!(list(&issuer["args"]).contains(&argument), "{argument}");
+    }
+}
+
+/// The Ingress leads to gateways that accept its connections and its host name.
+pub(super) fn check_ingress(ingress: &Value, all: &[Value], pods: &[Pod]) {
+    let rule = &ingress["spec"]["rules"][0];
+    assert_eq!(ingress["spec"]["tls"][0]["hosts"][0], rule["host"]);
+    let backend = &rule["http"]["paths"][0]["backend"]["service"];
+    let service = &named(all, "Service", &text(&backend["name"]))["spec"];
+    assert_eq!(service["ports"][0]["name"], backend["port"]["name"]);
+    let pod = selected(&service["selector"], pods).next().unwrap();
+    assert_eq!(configuration(pod, all).gateway.public_url, format!("https://{}", text(&rule["host"])));
+    assert!(admits_web(named(all, "NetworkPolicy", "gateway"), pod));
+}
+
+fn admits_web(policy: &Value, pod: &Pod) -> bool {
+    list(&policy["spec"]["ingress"][0]["ports"]).iter().any(|one| one["port"] == *port_of(pod, "web"))
+}
