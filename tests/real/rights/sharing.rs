@@ -2,7 +2,8 @@
 
 use std::sync::Mutex;
 
-use dbfs_tests::Installation;
+use common::random::Random;
+use dbfs_tests::{Installation, eventually};
 use proto::access::v1 as access;
 use proto::access::v1::access_client::AccessClient;
 use proto::names::v1::names_client::NamesClient;
@@ -11,7 +12,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use super::callers::Caller;
-use super::calls::add_user;
+use super::calls::{add_user, hello, open};
 
 /// Rights as named in `docs/reference/permissions.md`.
 type Held = &'static [&'static str];
@@ -52,11 +53,14 @@ pub(super) struct Sharing {
     admin: Caller,
     /// A valid key of the owner.
     key: Mutex<access::LoginWithKeyRequest>,
+    owner: Caller,
 }
 
 impl Sharing {
-    pub(super) async fn prepare(supernode: Channel, admin: &Caller) -> Self {
-        let sharing = Self { supernode, admin: admin.clone(), key: Mutex::default() };
+    pub(super) async fn prepare(supernode: Channel, admin: &Caller, owner: &Caller) -> Self {
+        let sharing = Self { supernode, admin: admin.clone(), key: Mutex::default(), owner: owner.clone() };
+        let list = || admin.request(access::ListSharesRequest::default());
+        eventually("the latest feature level", async || sharing.client().list_shares(list()).await).await;
         sharing.create_group("team").await;
         sharing.create_group("doomed").await;
         sharing.replace_key().await;
@@ -138,6 +142,20 @@ impl Sharing {
                 Ok(())
             }
             "LoginWithKey" => ask!(login_with_key(key)),
+            "CreateShare" => ask!(create_share(new_share("/owner/file", false))),
+            "CreateShare for a directory" => ask!(create_share(new_share("/owner", false))),
+            "CreateShare for uploads" => ask!(create_share(new_share("/owner", true))),
+            "ListShares" => ask!(list_shares(access::ListSharesRequest { user })),
+            "RevokeShare" => ask!(revoke_share(access::RevokeShareRequest { id: self.create_share().await })),
+            "OpenShare" => {
+                let (id, secret) = (self.create_share().await, "secret".to_owned());
+                ask!(open_share(access::OpenShareRequest { id, secret, count_download: true }))
+            }
+            "SaveUploadProgress" => ask!(save_upload_progress(self.begin_upload(caller).await)),
+            "LoadUploadProgress" => {
+                let upload_id = self.begin_upload(caller).await.upload_id;
+                ask!(load_upload_progress(access::LoadUploadProgressRequest { upload_id, ..Default::default() }))
+            }
             "ReadAudit" => ask!(read_audit(access::ReadAuditRequest::default())),
             _ => panic!("write a request for {method} here, so that its callers are checked"),
         }
@@ -159,6 +177,23 @@ impl Sharing {
         access::LoginWithKeyRequest { access_key_id: key.unwrap().access_key_id, secret_access_key }
     }
 
+    async fn create_share(&self) -> String {
+        self.client().create_share(self.owner.request(new_share("/owner", false))).await.unwrap().into_inner().id
+    }
+
+    /// Opens an upload and saves its progress, as `caller` if they may write, and otherwise as the owner.
+    async fn begin_upload(&self, caller: &Caller) -> access::SaveUploadProgressRequest {
+        let mut names = NamesClient::new(self.supernode.clone());
+        let uploader = if caller.holds("write") { caller } else { &self.owner };
+        let time = names.hello(hello()).await.unwrap().into_inner().names_time_millis;
+        let opening = open(time, "/owner/resumable", Random::system().bytes());
+        let opened =
+            eventually("an upload", async || names.clone().open_upload(uploader.request(opening.clone())).await).await;
+        let save = access::SaveUploadProgressRequest { upload_id: opened.get_ref().upload_id, ..Default::default() };
+        self.client().save_upload_progress(uploader.request(save.clone())).await.unwrap();
+        save
+    }
+
     async fn replace_key(&self) {
         let key = self.create_key("owner", "/owner", Rights::READ).await;
         *self.key.lock().unwrap() = key;
@@ -177,4 +212,9 @@ fn add_member() -> access::ChangeMembersRequest {
 fn new_key(user: &str, path: &str, rights: Rights) -> access::CreateKeyRequest {
     let (user, path) = (user.to_owned(), path.to_owned());
     access::CreateKeyRequest { user, path, rights: rights.bits(), lifetime_millis: None }
+}
+
+fn new_share(path: &str, upload: bool) -> access::CreateShareRequest {
+    let (path, secret_digest) = (path.to_owned(), blake3::hash(b"secret").as_bytes().to_vec().into());
+    access::CreateShareRequest { path, lifetime_millis: 3_600_000, max_downloads: None, upload, secret_digest }
 }

@@ -90,15 +90,18 @@ fn pre_release_data_is_migrated_despite_a_crash() {
 }
 
 #[test]
-fn groups_and_grants_are_carried_over() {
-    let (source, target) = (Stopped::of("level-5.tar.gz"), Installation::start(SHAPE));
-    until("the supernodes to support sharing", || target.try_run(["bucket", "create", "ann"]));
+fn groups_grants_and_restrictions_are_carried_over() {
+    let (source, target) = (Stopped::of("level-7.tar.gz"), Installation::start(SHAPE));
+    until("the supernodes to support restrictions", || target.try_run(["share", "list"]));
+    target.run(["bucket", "create", "ann"]).ok();
     assert_eq!(salvage(&target, &source, &[]).code, 6, "the bucket has another owner");
     target.run(["bucket", "delete", "--yes", "ann"]).ok();
     for _ in 0..2 {
         assert!(salvage(&target, &source, &[]).ok().err.contains("access keys"));
     }
     assert_eq!(download(&target), source.salvage(0).0);
+    let buckets = fields(target.run(["bucket", "list", "--json"]), &["name", "max_file_bytes", "allowed_extensions"]);
+    assert_eq!(buckets[2], json!(["reader", 1024, ["pdf"]]));
     run_as(&target, "reader", &["stat", "/admin/kept/100"]).ok();
     assert_eq!(run_as(&target, "reader", &["stat", "/admin/small/0"]).code, 3);
 }
