@@ -12,9 +12,13 @@ import { uploadTray } from "./uploads/tray.js";
 /** @param {import("./api/documents.js").Session} session */
 function start({ user, role }) {
   const account = { user, isAdmin: role === "admin", queue: new UploadQueue(user) };
-  const main = h("main", { tabindex: -1 });
+  const main = h("main", { tabindex: 0 });
   fill(document.body, shell(account, main), uploadTray(account.queue), toasts);
-  renewExpiredSessions(user, startRouter(account, main));
+  const showPage = startRouter(account, main);
+  renewExpiredSessions(user, () => {
+    showPage();
+    account.queue.retryFailed();
+  });
   account.queue.restore();
 }
 

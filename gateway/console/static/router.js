@@ -20,8 +20,15 @@ import { acceptDrops } from "./uploads/sources.js";
 /** @import { Child } from "./ui/dom.js" */
 /** @import { IconName } from "./ui/icons.js" */
 /** @typedef {{user: string, isAdmin: boolean, queue: import("./uploads/queue.js").UploadQueue}} Account */
-/** @typedef {Account & {path: string, query: URLSearchParams, signal: AbortSignal}} Context `signal` aborts on leaving. */
-/** @typedef {{id: string, label: string, symbol: IconName, render: (context: Context) => Child[], admin?: true}} Page */
+/** @typedef {Account & {path: string, query: URLSearchParams, signal: AbortSignal}} Context */
+/**
+ * @typedef {object} Page
+ * @property {string} id
+ * @property {string} label
+ * @property {IconName} symbol
+ * @property {(context: Context) => Child[]} render The context's signal aborts when the user leaves the page.
+ * @property {true} [admin] Only administrators see the link.
+ */
 
 /** The pages by section of the navigation. @type {Record<string, Page[]>} */
 export const SECTIONS = {

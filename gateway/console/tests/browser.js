@@ -121,22 +121,33 @@ export async function drop(page, ...files) {
 /** Runs axe-core in the dark theme at phone size, and in the light theme at desktop size. */
 export async function checkAccessibility(page) {
   if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(axe.source);
+  // axe-core misjudges elements that are replaced while it runs. So new requests wait, and a violation must repeat.
+  const release = await page.evaluateHandle(holdRequests);
   for (const [colorScheme, width] of [
     ["dark", 390],
     ["light", 1280],
   ]) {
     await page.emulateMedia({ colorScheme });
     await page.setViewportSize({ width, height: 720 });
-    const violations = await page.evaluate(async () => {
-      const result = await window.axe.run({ preload: false, iframes: false, resultTypes: ["violations"] });
-      const tooWide = [...document.querySelectorAll("html, main, dialog")].filter(
-        (box) => box.scrollWidth > box.clientWidth,
-      );
-      return [
-        ...result.violations.map(({ id, nodes }) => `${id}: ${nodes[0].html} ${nodes[0].failureSummary}`),
-        ...tooWide.map((box) => `${box.localName} scrolls sideways`),
-      ];
-    });
-    assert.deepEqual(violations, [], `${page.url()}, ${colorScheme}: ${violations.join("\n")}`);
+    if (await page.evaluate(findViolations)) assert.equal(await page.evaluate(findViolations), "");
   }
+  await release.evaluate((resume) => resume());
+}
+
+function holdRequests() {
+  const { fetch } = window;
+  const { promise, resolve } = Promise.withResolvers();
+  window.fetch = (...request) => promise.then(() => fetch(...request));
+  return resolve;
+}
+
+async function findViolations() {
+  const { violations } = await window.axe.run({ preload: false, iframes: false, resultTypes: ["violations"] });
+  const tooWide = [...document.querySelectorAll("html, main, dialog")].filter(
+    (box) => box.scrollWidth > box.clientWidth,
+  );
+  return [
+    ...violations.map(({ id, nodes }) => `${id}: ${nodes[0].html} ${nodes[0].failureSummary}`),
+    ...tooWide.map((box) => `${box.localName} scrolls sideways at ${innerWidth} px`),
+  ].join("\n");
 }

@@ -17,6 +17,15 @@ scenario("every page is accessible in both themes and fits a phone", async (page
   }
 });
 
+scenario("the nodes of a cluster that has stopped reporting are not shown as live", async (page) => {
+  const status = await (await api(page, "GET", "status")).json();
+  status.clusters[0].report_age_millis = 60_000;
+  await page.route("**/api/v1/status", (route) => route.fulfill({ json: status }));
+  await visit(page, "cluster");
+  await see(page, "0 of 3");
+  assert.equal(await page.locator(".server.bad", { hasText: "No report" }).count(), 3);
+});
+
 scenario("a killed node turns red", async (page) => {
   await visit(page, "cluster");
   const tile = page.locator(".server", { has: page.getByRole("heading", { name: site.victim.name, exact: true }) });

@@ -40,9 +40,12 @@ const twoLines = (main, detail) => (main || detail) && h("div", "path", h("div",
 function cells({ time, user, address, access_key_id, action, path, target, detail, outcome }) {
   return {
     Time: h("time", { class: "clip", datetime: time, title: time }, date(Date.parse(time))),
-    User: twoLines(user, `${address} ${access_key_id}`),
+    User: twoLines(user, address),
     Action: h("code", {}, action),
-    Object: twoLines([path, target].filter(Boolean).join(" → "), detail),
+    Object: twoLines(
+      [path, target].filter(Boolean).join(" → "),
+      access_key_id ? `${detail} with key ${access_key_id}` : detail,
+    ),
     Outcome: outcome === "ok" ? badge("OK", "good") : badge("Denied", "bad"),
   };
 }

@@ -117,6 +117,7 @@
  * @property {string} name
  * @property {number} term
  * @property {string | null} leader
+ * @property {number | null} report_age_millis
  * @property {StorageNode[]} nodes
  * @property {Load} load
  * @property {number} chunks

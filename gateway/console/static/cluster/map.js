@@ -11,7 +11,7 @@ import { repairProgress } from "./progress.js";
 /** @param {string} state */
 export function toneOf(state) {
   if (["live", "up_to_date"].includes(state)) return "good";
-  return ["suspect", "dead", "silent"].includes(state) ? "bad" : "warn";
+  return ["suspect", "dead", "silent", "no_report"].includes(state) ? "bad" : "warn";
 }
 
 /** @param {Status} status @param {boolean} showLoad Only administrators receive load figures. */
@@ -38,7 +38,7 @@ function group(title, detail, tiles, ...footer) {
 }
 
 /** @param {RaftGroup} raft */
-const election = ({ leader, term }) => (leader ? badge(`Term ${term}`) : badge("No leader", "bad"));
+const election = ({ leader, term }) => (leader ? badge(`Term ${term}`) : badge("No known leader", "bad"));
 
 /** @param {Cluster} cluster @param {boolean} showLoad */
 function clusterGroup(cluster, showLoad) {
@@ -82,7 +82,7 @@ function nodeTile({ name, state, control, heartbeat_age_millis: age, load, disks
   const disk = load.capacity_bytes && 1000 * (1 - load.free_bytes / load.capacity_bytes);
   return tile(
     { name, state, leads: name === cluster.leader, address: control, age },
-    showLoad && gauges({ CPU: load.cpu_permille, RAM: load.memory_permille, Disk: disk }),
+    showLoad && toneOf(state) !== "bad" && gauges({ CPU: load.cpu_permille, RAM: load.memory_permille, Disk: disk }),
     showLoad && h("small", {}, `${count(copies, "replica")} · ${bytes(load.free_bytes)} free`),
     ...disks.map(({ path, failing }) => failing && h("p", "notice bad", `Disk ${path} is failing`)),
   );
@@ -92,7 +92,7 @@ function nodeTile({ name, state, control, heartbeat_age_millis: age, load, disks
 function gatewayTile({ name, state, url, heartbeat_age_millis: age, ...load }, showLoad) {
   return tile(
     { name, state, address: url.replace(/^\w+:\/\//, ""), age },
-    showLoad && gauges({ CPU: load.cpu_permille, RAM: load.memory_permille }),
-    showLoad && h("small", {}, count(load.requests_active, "active request")),
+    showLoad && state === "live" && gauges({ CPU: load.cpu_permille, RAM: load.memory_permille }),
+    showLoad && state === "live" && h("small", {}, count(load.requests_active, "active request")),
   );
 }

@@ -1,18 +1,19 @@
 // Polls the installation's status and draws it.
 
 import { get } from "../api/http.js";
-import { fill, h } from "../ui/dom.js";
+import { fill, h, patch } from "../ui/dom.js";
 import { badge, loading } from "../ui/feedback.js";
 import { bytes, capitalize, describe } from "../ui/format.js";
 import { heading } from "../ui/heading.js";
 import { serverMap } from "./map.js";
 import { replicationProgress } from "./progress.js";
+import { expireReport } from "./staleness.js";
 import { Throughput } from "./throughput.js";
 
 /** @import { Status } from "../api/documents.js" */
 
 const POLL_MILLIS = 2000;
-const TIMEOUT_MILLIS = 10_000;
+const TIMEOUT_MILLIS = 20_000;
 const TONES = /** @type {const} */ ({ healthy: "good", degraded: "warn", unavailable: "bad" });
 
 /** @param {import("../router.js").Context} context */
@@ -29,17 +30,20 @@ export function clusterPage({ isAdmin, signal }) {
     try {
       /** @type {Status} */
       const status = await get("status", {}, AbortSignal.timeout(TIMEOUT_MILLIS));
+      status.clusters = status.clusters.map(expireReport);
       throughput.record(status, performance.now());
       showHealth(badge(capitalize(status.health), TONES[status.health]));
       const problems = status.problems.map((problem) => h("li", {}, capitalize(problem)));
-      fill(
-        body,
+      const next = h(
+        "div",
+        "stack",
         problems.length > 0 && h("ul", `notice ${TONES[status.health]}`, ...problems),
         figures(status, isAdmin),
-        isAdmin && throughput.charts(),
         ...serverMap(status, isAdmin),
+        isAdmin && throughput.charts(),
         status.replication && replicationProgress(status.replication),
       );
+      patch(body, next);
       failure.hidden = true;
     } catch (error) {
       showHealth(badge("Unknown", "bad"));

@@ -14,7 +14,8 @@ import { share } from "./shares.js";
 
 /** @import { Context } from "../router.js" */
 
-const RELOAD_MILLIS = 400;
+const RELOAD_MILLIS_MIN = 300;
+const RELOAD_MILLIS_MAX = 3000;
 
 /** @param {Context} context */
 export function folderPage(context) {
@@ -58,12 +59,14 @@ function reloadAfterUploads({ path, queue, signal }, listing) {
   const onStored = (event) => (isStale ||= event instanceof CustomEvent && event.detail.startsWith(`${path}/`));
   queue.addEventListener("stored", onStored, { signal });
   async function check() {
-    // A reload would close a row's menu.
-    if (isStale && !listing.element.querySelector(".menu")) {
+    const start = performance.now();
+    if (isStale) {
       isStale = false;
       await listing.reload();
     }
-    if (!signal.aborted) setTimeout(check, RELOAD_MILLIS);
+    // A large folder reloads less often, so that it does not slow the uploads.
+    if (!signal.aborted)
+      setTimeout(check, Math.min(RELOAD_MILLIS_MIN + 10 * (performance.now() - start), RELOAD_MILLIS_MAX));
   }
   check();
 }

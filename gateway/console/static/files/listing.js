@@ -10,6 +10,7 @@ import { move, remove } from "./actions.js";
 import { entryRow, headRow } from "./row.js";
 
 /** @import { Entry } from "../api/documents.js" */
+/** @import { Query } from "../api/http.js" */
 
 export class Listing {
   #viewport = h("div", { class: "viewport", role: "table", "aria-label": "Files", hidden: true });
@@ -31,7 +32,7 @@ export class Listing {
   );
   element = h("div", "listing card", this.#viewport, this.#message, this.#footer);
 
-  /** @param {{route: "list" | "search", query: import("../api/http.js").Query, signal: AbortSignal, empty: Node}} source */
+  /** @param {{route: "list" | "search", query: Query, signal: AbortSignal, empty: Node}} source */
   constructor(source) {
     this.source = source;
     this.#viewport.append(headRow(this.#selectAll), this.#rows.element);
@@ -47,6 +48,8 @@ export class Listing {
     const pages = new Pages(route, query, signal);
     this.#idlePages = undefined;
     const failure = await pages.load(this.#entries.length || 1).catch((error) => errorState(error, this.reload));
+    // Replacing the rows would lose a click in progress, or close a menu.
+    while (this.#rows.element.querySelector(":active, :popover-open")) await new Promise(requestAnimationFrame);
     if (generation !== this.#generation) return;
     this.#entries = failure ? [] : pages.items;
     this.#idlePages = failure ? undefined : pages;

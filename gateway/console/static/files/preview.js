@@ -18,7 +18,8 @@ export function preview(name, size, src) {
   if (size === 0) fill(frame, emptyState("file", "Empty file", "This file has no content."));
   else if (kind === "text" || kind === "file") showText(frame, size, src);
   else if (kind === "image") fill(frame, h("img", { src, alt: `Preview of ${name}`, draggable: "false", onerror }));
-  else if (kind === "pdf") fill(frame, navigator.pdfViewerEnabled ? h("iframe", { src, title: name }) : unavailable());
+  else if (kind === "pdf")
+    fill(frame, navigator.pdfViewerEnabled ? h("iframe", { src: `${src}#navpanes=0`, title: name }) : unavailable());
   else fill(frame, h(kind, { src, controls: true, preload: "metadata", "aria-label": name, onerror }));
   return frame;
 }

@@ -20,8 +20,8 @@ export function openViewer(entry) {
   const actions = h(
     "div",
     "row",
-    button("Download", () => download(entry), { symbol: "download", style: "primary grow" }),
-    button("Share", () => share(entry), { symbol: "link", style: "grow" }),
+    button("Download", () => download(entry), { symbol: "download", style: "primary" }),
+    button("Share", () => share(entry), { symbol: "link" }),
   );
   const details = h("div", { class: "stack", "aria-busy": "true" }, facts(entry));
   const content = h(
@@ -41,7 +41,7 @@ function facts({ path, size = 0, modified_millis, owner, digest, metadata = {} }
     ["Modified", date(modified_millis)],
     ["Owner", owner],
     ["Folder", parentOf(path)],
-    ...Object.entries(metadata),
+    ...Object.entries(metadata).map(([name, value]) => [name === "content-type" ? "Type" : name, value]),
     ["BLAKE3", h("code", { class: "clip", title: digest }, digest)],
   ];
   return h("dl", "facts", ...rows.flatMap(([name, value]) => [h("dt", {}, name), h("dd", {}, value)]));

@@ -21,7 +21,8 @@ export function openDialog(title, ...content) {
 
 /**
  * Shows a form until `submit` succeeds or the user cancels.
- * @param {{title: string, action: string, cancel?: string, style?: string, fields: Child[], submit?: () => unknown}} options
+ * @param {{title: string, action: string, cancel?: string, style?: string,
+ *   fields: Child[], submit?: () => unknown}} options
  * @returns {Promise<boolean>} Whether the form was submitted.
  */
 export function ask({ title, action, cancel = "Cancel", style = "primary", fields, submit }) {

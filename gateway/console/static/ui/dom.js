@@ -44,6 +44,21 @@ function assign(element, attributes) {
   }
 }
 
+/**
+ * Gives `node` the content of `wanted`. Unchanged nodes stay, and with them the selection and the reading position.
+ * @param {ChildNode} node @param {Node} wanted Must have no listeners.
+ */
+export function patch(node, wanted) {
+  const [before, after] = [[...node.childNodes], [...wanted.childNodes]];
+  after.forEach((child, index) => {
+    const old = before[index];
+    if (!old) node.appendChild(child);
+    else if (old.cloneNode().isEqualNode(child.cloneNode())) patch(old, child);
+    else old.replaceWith(child);
+  });
+  before.slice(after.length).forEach((old) => old.remove());
+}
+
 let lastId = 0;
 
 export const uniqueId = () => `id-${++lastId}`;

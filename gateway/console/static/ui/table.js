@@ -7,7 +7,7 @@ import { errorState, loading } from "./feedback.js";
 
 /** @import { Child } from "./dom.js" */
 
-const ROWS_PER_STEP = 100;
+const ROWS_PER_STEP = 50;
 
 /**
  * @template T
@@ -27,7 +27,7 @@ export function table({ route, query = {}, signal, empty, cells, actions }) {
   function row(item) {
     const buttons = actions?.(item).map(([label, symbol, action]) => iconButton(label, symbol, thenReload(action)));
     const data = Object.entries(cells(item)).map(([label, content]) => h("td", { "data-label": label }, content));
-    return h("tr", {}, ...data, buttons && h("td", {}, h("div", "row end grow", ...buttons)));
+    return h("tr", {}, ...data, buttons && h("td", "actions", h("div", "row end grow", ...buttons)));
   }
 
   /** @param {Pages<T>} pages */

@@ -103,6 +103,10 @@ export class UploadQueue extends EventTarget {
     await discard(upload);
   }
 
+  retryFailed() {
+    for (const upload of this.uploads.values()) if (upload.state === "failed") this.resume(upload);
+  }
+
   async clear() {
     await Promise.all([...this.uploads.values()].map((upload) => this.remove(upload)));
   }

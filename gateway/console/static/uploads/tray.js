@@ -11,8 +11,8 @@ import { choose } from "./sources.js";
 
 /** @import { Upload, UploadQueue } from "./queue.js" */
 
-const ROWS_MAX = 50;
-const REDRAW_MILLIS = 150;
+const ROWS_MAX = 30;
+const REDRAW_MILLIS = 250;
 /** The states in display order, with their colours. */
 const TONES = {
   sending: "neutral",
@@ -27,11 +27,7 @@ const TONES = {
 export function uploadTray(queue) {
   const title = h("h2", { class: "grow", "aria-live": "polite" });
   const list = h("ul", { tabindex: 0, "aria-label": "Files" });
-  const toggle = iconButton("Show details", "down", () => {
-    list.hidden = !list.hidden;
-    toggle.ariaExpanded = String(!list.hidden);
-  });
-  toggle.ariaExpanded = "true";
+  const toggle = iconButton("Show details", "down", () => expand(list.hidden));
   const head = h(
     "div",
     "row",
@@ -43,6 +39,14 @@ export function uploadTray(queue) {
   /** @type {Map<Upload, ReturnType<typeof uploadRow>>} */
   let rows = new Map();
   let timer = 0;
+  /** @type {boolean | undefined} */
+  let wasFinished;
+
+  /** @param {boolean} open @returns {void} */
+  function expand(open) {
+    list.hidden = !open;
+    toggle.ariaExpanded = String(open);
+  }
 
   function draw() {
     timer = 0;
@@ -50,13 +54,19 @@ export function uploadTray(queue) {
     const shown = Object.keys(TONES).flatMap((state) => all.filter((upload) => upload.state === state));
     const text = summary(all);
     if (title.textContent !== text) fill(title, text);
+    // A finished list folds away, so that it does not cover the new files.
+    if (wasFinished !== all.every(isFinished)) {
+      wasFinished = all.every(isFinished);
+      expand(!wasFinished);
+    }
     tray.hidden = all.length === 0;
+    const previous = rows;
     rows = new Map(shown.slice(0, ROWS_MAX).map((upload) => [upload, rows.get(upload) ?? uploadRow(upload, queue)]));
+    for (const [upload, { element }] of previous) if (!rows.has(upload)) element.remove();
     [...rows.values()].forEach(({ element, update }, index) => {
       update();
       if (list.children[index] !== element) list.insertBefore(element, list.children[index] ?? null);
     });
-    while (list.children.length > rows.size) list.lastChild?.remove();
   }
   queue.addEventListener("change", () => (timer ||= setTimeout(draw, REDRAW_MILLIS)));
   return tray;
