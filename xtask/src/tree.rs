@@ -5,10 +5,11 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-/// One tracked text file.
+/// One tracked file.
 pub(crate) struct SourceFile {
     /// Path from the root, with `/`.
     pub(crate) path: String,
+    /// Empty for a binary file, such as an image that a page links to.
     pub(crate) text: String,
 }
 
@@ -45,7 +46,7 @@ impl SourceFile {
     }
 }
 
-/// All text files that are tracked, or new and not ignored. Symbolic links are left out.
+/// All files that are tracked, or new and not ignored. Symbolic links are left out.
 pub(crate) struct Tree {
     pub(crate) root: PathBuf,
     pub(crate) files: Vec<SourceFile>,
@@ -68,9 +69,9 @@ impl Tree {
             if file.is_symlink() {
                 continue;
             }
-            // Skip files that are deleted but still tracked, and files that are not text.
-            if let Ok(text) = std::fs::read_to_string(file) {
-                files.push(SourceFile { path: path.to_owned(), text });
+            // Skip files that are deleted but still tracked.
+            if let Ok(bytes) = std::fs::read(file) {
+                files.push(SourceFile { path: path.to_owned(), text: String::from_utf8(bytes).unwrap_or_default() });
             }
         }
         Ok(Self { root: root.to_owned(), files })
