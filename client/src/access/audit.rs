@@ -87,6 +87,15 @@ impl Client {
         let records = reply.records.into_iter().map(AuditRecord::from).collect();
         Ok(AuditPage { records, position: reply.position.max(after), more: reply.more })
     }
+
+    /// Admin: returns the sequence number of the newest record; 0 if there is none.
+    ///
+    /// # Errors
+    /// `Denied`.
+    pub async fn last_audit_sequence(&self) -> Result<u64, Error> {
+        let request = wire::ReadAuditRequest { after: u64::MAX, ..wire::ReadAuditRequest::default() };
+        Ok(self.read("read audit log", request, rpc!(access.read_audit)).await?.position)
+    }
 }
 
 impl From<Record> for AuditRecord {

@@ -23,6 +23,17 @@ impl<T> Pages<T> {
         Self { fetch: Box::new(move |token| Box::pin(fetch(token))), token: Some(String::new()) }
     }
 
+    /// Continues a listing with the same arguments at `token`, which [`Pages::next_page_token`] has returned.
+    #[must_use]
+    pub fn starting_at(self, token: String) -> Self {
+        Self { token: Some(token), ..self }
+    }
+
+    /// The position of the next page, which is valid in any process; `None` after the last page.
+    pub fn next_page_token(&self) -> Option<&str> {
+        self.token.as_deref()
+    }
+
     /// Returns the next page; `None` after the last. After an error, the next call fetches the same page again.
     ///
     /// # Errors

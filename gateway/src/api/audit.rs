@@ -75,6 +75,7 @@ pub(super) struct AuditQuery {
     #[param(example = "/team")]
     path: Option<String>,
     /// The earliest time, in milliseconds since the Unix epoch.
+    #[param(format = "uint64")]
     since_millis: Option<u64>,
     access_key_id: Option<String>,
     /// An action such as `grant.add`, or the part before its dot.
@@ -84,7 +85,7 @@ pub(super) struct AuditQuery {
     /// The `next_page_token` of the previous page.
     page_token: Option<String>,
     /// Items per page. A page never has more than 1000.
-    #[param(minimum = 1)]
+    #[param(minimum = 1, format = "uint32")]
     limit: Option<u32>,
 }
 

@@ -79,7 +79,7 @@ pub(super) struct ListQuery {
     /// The `next_page_token` of the previous page.
     page_token: Option<String>,
     /// Items per page. A page never has more than 1000.
-    #[param(minimum = 1)]
+    #[param(minimum = 1, format = "uint32")]
     limit: Option<u32>,
 }
 
@@ -109,14 +109,17 @@ pub(super) struct SearchQuery {
     /// The directory to search. Default: `/`.
     #[param(example = "/team")]
     path: Option<String>,
+    #[param(format = "uint64")]
     size_min: Option<u64>,
+    #[param(format = "uint64")]
     size_max: Option<u64>,
     /// The earliest modification time, in milliseconds since the Unix epoch.
+    #[param(format = "uint64")]
     newer_millis: Option<u64>,
     /// The `next_page_token` of the previous page.
     page_token: Option<String>,
     /// Items per page. A page never has more than 1000.
-    #[param(minimum = 1)]
+    #[param(minimum = 1, format = "uint32")]
     limit: Option<u32>,
 }
 

@@ -4,9 +4,9 @@ use client::access::{self, Grantee};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::Changed;
 use super::input::{SubtreeQuery, parse_path, parse_path_or_root, parse_user};
 use super::keys::AccessKey;
+use super::output::Changed;
 use super::page::Page;
 use super::rights::Right;
 use crate::auth::Caller;

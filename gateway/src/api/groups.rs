@@ -5,7 +5,7 @@ use client::access;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::Changed;
+use super::output::Changed;
 use super::page::Page;
 use crate::auth::Caller;
 use crate::extract::{Json, Path, Query};

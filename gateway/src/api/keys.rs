@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::input::{UserQuery, parse_path_or_root, parse_user};
-use super::millis;
+use super::output::millis;
 use super::page::Page;
 use super::rights::Right;
 use crate::auth::Caller;
@@ -62,6 +62,7 @@ pub(super) struct NewKey {
     /// Another user than the caller (admin).
     user: Option<String>,
     /// By default, the key never expires.
+    #[schema(format = "uint64")]
     expires_in_millis: Option<u64>,
 }
 

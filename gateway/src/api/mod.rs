@@ -5,6 +5,7 @@
 //! doc comments appear in `/openapi.json`.
 
 mod input;
+mod output;
 mod page;
 mod rights;
 
@@ -20,10 +21,6 @@ mod status;
 mod trash;
 mod users;
 
-use std::time::Duration;
-
-use serde::Serialize;
-use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -54,14 +51,4 @@ pub(crate) fn routes() -> OpenApiRouter<Gateway> {
         .routes(routes!(shares::revoke_share))
         .routes(routes!(audit::read_audit))
         .routes(routes!(status::get_status))
-}
-
-#[derive(Serialize, ToSchema)]
-struct Changed {
-    /// False if there was nothing to change.
-    changed: bool,
-}
-
-fn millis(span: Duration) -> u64 {
-    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }

@@ -85,7 +85,11 @@ pub(super) async fn get_placement(
     caller: Caller,
     Query(query): Query<PlacementQuery>,
 ) -> Result<Json<Placement>, Problem> {
-    let placement = caller.placement(&parse_path(&query.path)?, None).await?;
+    let path = parse_path(&query.path)?;
+    // Describing a chunk takes about 2 KiB, and the chunks of a large file have at least 4 MiB.
+    let needed = caller.stat(&path).await?.size().get() / 2048;
+    let _memory = caller.reserve(needed.min(caller.exchange.gateway.memory.share_bytes())).await?;
+    let placement = caller.placement(&path, None).await?;
     Ok(Json(Placement {
         entry: placement.entry.into(),
         cluster_id: placement.cluster_id.map(String::from),

@@ -61,6 +61,7 @@ pub(super) struct NewShare {
     #[schema(example = "/team/docs")]
     path: String,
     /// Default: 7 days.
+    #[schema(format = "uint64")]
     expires_in_millis: Option<u64>,
     /// Default: unlimited.
     #[schema(minimum = 1)]

@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 
 use super::entries::Entry;
 use super::input::{PathQuery, SubtreeQuery, parse_path, parse_path_or_root};
-use super::millis;
+use super::output::millis;
 use super::page::Page;
 use crate::auth::Caller;
 use crate::extract::{Json, Query};
