@@ -1,0 +1,134 @@
+//! The JSON routes: their documents, pages and answers to bad input.
+
+use serde_json::{Value, json};
+
+use super::team::{CONTENT, Team, call};
+
+/// Follows the page tokens to the end.
+fn all_items(team: &Team, target: &str, limit: usize) -> Vec<Value> {
+    let (mut items, mut token) = (Vec::new(), String::new());
+    loop {
+        let page = team.get(&format!("{target}&limit={limit}&page_token={token}"));
+        assert!(page["items"].as_array().unwrap().len() <= limit, "{page}");
+        items.extend_from_slice(page["items"].as_array().unwrap());
+        let Some(next) = page["next_page_token"].as_str() else { return items };
+        token = next.bytes().map(|byte| format!("%{byte:02x}")).collect();
+    }
+}
+
+fn cli_items(team: &Team, command: &str) -> Vec<Value> {
+    let output = team.installation.run(command.split(' ').chain(["--json"])).ok().out;
+    let items: Vec<Value> = serde_json::Deserializer::from_str(&output).into_iter().map(Result::unwrap).collect();
+    assert!(!items.is_empty(), "{command}");
+    items
+}
+
+fn without_countdowns(mut items: Vec<Value>) -> Vec<Value> {
+    for (name, value) in items.iter_mut().flat_map(|item| item.as_object_mut().unwrap()) {
+        if name.ends_with("_in_millis") || name.ends_with("_ago_millis") {
+            *value = value.is_u64().into();
+        }
+    }
+    items
+}
+
+#[test]
+fn documents_and_pages_equal_the_output_of_the_cli() {
+    let team = Team::start();
+    for name in ["a%20b", "a%2Bb", "a%26b", "%C3%A4", "old", "sub/a"] {
+        team.put(&format!("/team/docs/{name}"));
+    }
+    team.change("DELETE files/team/docs/old", Value::Null);
+    team.change("PATCH grants", json!({"path": "/team", "group": "staff", "add": ["list", "manage"]}));
+    team.change("POST keys", json!({"user": "alice", "rights": ["read"], "expires_in_millis": 3_600_000}));
+    team.change("PATCH buckets/team", json!({"bucket_quota_bytes": 5000, "max_file_bytes": 99}));
+    for (target, command) in [
+        ("stat?path=/team/docs/report.pdf", "stat /team/docs/report.pdf"),
+        ("placement?path=/team/docs/report.pdf", "placement /team/docs/report.pdf"),
+        ("trash?path=/team", "trash list /team"),
+        ("buckets", "bucket list"),
+        ("users", "user list"),
+        ("groups", "group list"),
+        ("grants", "grant list"),
+        ("grants/explain?path=/team&user=alice", "grant explain /team --user alice"),
+        ("keys?user=alice", "key list --user alice"),
+    ] {
+        let document = team.get(target);
+        let items = document["items"].as_array().cloned().unwrap_or_else(|| vec![document]);
+        assert_eq!(without_countdowns(items), without_countdowns(cli_items(&team, command)), "{target}");
+    }
+    let mut records = cli_items(&team, "audit --path /team");
+    records.reverse();
+    for (target, expected) in [
+        ("list?path=/team/docs/", cli_items(&team, "list /team/docs")),
+        ("search?path=/team&pattern=a*", cli_items(&team, "search /team a*")),
+        ("audit?path=/team", records),
+    ] {
+        for limit in [1, 3, 1000] {
+            assert_eq!(all_items(&team, target, limit), expected, "{target}, {limit} per page");
+        }
+    }
+
+    // These records exceed the 1 MiB that a supernode returns in one call.
+    let deep = format!("/team{}", format!("/{}", "d".repeat(250)).repeat(16));
+    team.put(&format!("{deep}/0"));
+    for step in 0..140 {
+        team.change("POST move", json!({"from": format!("{deep}/{step}"), "to": format!("{deep}/{}", step + 1)}));
+    }
+    let moves = all_items(&team, "audit?action=move", 1000);
+    let steps = moves.iter().map(|record| record["path"].as_str().unwrap()[deep.len() + 1..].parse().unwrap());
+    assert_eq!(steps.collect::<Vec<u32>>(), Vec::from_iter((0..140).rev()));
+}
+
+#[test]
+fn changes_affect_only_what_they_name_and_bad_input_changes_nothing() {
+    let team = Team::start();
+    team.change("PATCH buckets/team", json!({"bucket_quota_bytes": 5000, "max_file_bytes": 99}));
+    let bucket = team.change("PATCH buckets/team", json!({"max_file_bytes": null}));
+    assert_eq!(json!([bucket["bucket_quota_bytes"], bucket["max_file_bytes"]]), json!([5000, null]));
+
+    for path in ["/team/old/a", "/team/old/b"] {
+        team.put(path);
+    }
+    team.change("DELETE files/team/old?recursive=true", Value::Null);
+    let id = team.get("trash")["items"][0]["id"].take();
+    team.change("POST trash/restore", json!({"id": id, "part": "/team/old/a", "to": "/team/a"}));
+    assert_eq!(team.change("POST move", json!({"from": "/team/a", "to": "/team/docs/"}))["path"], "/team/docs/a");
+
+    let link =
+        team.change("POST shares", json!({"path": "/team/docs/a", "max_downloads": 1, "expires_in_millis": 900_000}));
+    assert!(link["expires_in_millis"].as_u64().unwrap() <= 900_000);
+    let target = link["url"].as_str().unwrap().strip_prefix(&team.installation.gateway_url(0)).unwrap();
+    assert_eq!(team.anonymous.get(target).text(), CONTENT);
+    team.anonymous.get(target).expect(410);
+
+    let lists = ["list?path=/team&recursive=true", "trash", "buckets", "users", "groups", "grants", "keys", "shares"];
+    let state = || lists.map(|list| without_countdowns(team.get(list)["items"].as_array().unwrap().clone()));
+    let before = state();
+    for (request, body, status) in [
+        ("POST move", json!({"from": "/team/docs/a", "to": "/team/docs/report.pdf"}), 409),
+        ("POST move", json!({"from": "/team/docs/a", "to": "/team/../alice/a"}), 400),
+        ("DELETE trash", Value::Null, 400),
+        ("DELETE trash?path=", Value::Null, 400),
+        ("DELETE trash?path=/team&id=1", Value::Null, 400),
+        ("DELETE buckets/team", Value::Null, 409),
+        ("PATCH buckets/team", json!({}), 400),
+        ("PATCH buckets/team", json!({"audit_reads": true, "copies": 99}), 400),
+        ("PATCH buckets/team", json!({"audit_reads": true, "clusters": 2}), 400),
+        ("PATCH buckets/team", json!({"copies": 1, "owner": "nobody"}), 404),
+        ("PATCH users/alice", json!({"role": "admin", "password": "short"}), 400),
+        ("PATCH users/alice", json!({"quota_bytes": u64::MAX}), 400),
+        ("PATCH groups/staff", json!({"add": ["operator", "nobody"]}), 404),
+        ("PATCH grants", json!({"path": "/team", "user": "alice", "group": "staff", "add": ["read"]}), 400),
+        ("POST keys", json!({"pth": "/team/docs"}), 400),
+        ("POST keys", json!({"user": ""}), 400),
+        ("POST keys", json!({"rights": []}), 400),
+        ("POST shares", json!({"path": "/team", "max_downloads": 0}), 400),
+        ("GET list?path=/team&limit=0", Value::Null, 400),
+        ("GET audit?page_token=x", Value::Null, 400),
+    ] {
+        let reply = call(&team.admin, request, body.clone());
+        assert_eq!(reply.status, status, "{request} {body}: {}", reply.text());
+    }
+    assert_eq!(state(), before);
+}

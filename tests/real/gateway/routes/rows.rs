@@ -1,0 +1,195 @@
+//! The requests for each route, and their outcome for each authenticated caller.
+//!
+//! The eight columns are: an unrelated user, `list` only, `list` and `read`, `write` only, an administrator's key for
+//! another path, the owner's key for the path, the owner, and an administrator.
+//!
+//! The outcomes are `+` (permitted), `f` (succeeds, but omits the data), `D` (403) and `N` (404).
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use serde_json::{Value, json};
+
+use super::callers::Callers;
+use super::case::Observer::{Caller, Owner};
+use super::case::{Case, change, read};
+use crate::gateway::team::{CONTENT, PASSWORD, call};
+
+/// The route, the outcomes, and a function that prepares a request for a new object with the given name.
+pub(super) type Row = (&'static str, &'static str, fn(&Callers, &str) -> Case);
+
+pub(super) const ROWS: [&[Row]; 5] = [FILES, UPLOADS, LINKS, ACCOUNTS, SHARING];
+
+const ALL: &str = "++++++++";
+const LIST: &str = "N++NN+++";
+const READ: &str = "ND+NN+++";
+const WRITE: &str = "NDD+N+++";
+const DELETE: &str = "NDDNN+++";
+const MANAGE: &str = "NDDNND++";
+const UPLOADER: &str = "NNNNNN+N";
+const LOGIN: &str = "++++DD++";
+const ACCOUNT: &str = "DDDDDD++";
+const ADMIN: &str = "DDDDDDD+";
+
+const FILES: &[Row] = &[
+    ("GET files/{path}", READ, |_, _| read("files/team/docs/report.pdf", CONTENT)),
+    ("HEAD files/{path}", LIST, |_, _| read("files/team/docs/report.pdf", "etag: \"")),
+    ("GET zip/{path}", READ, |_, _| read("zip/team/docs", CONTENT)),
+    ("GET list", LIST, |_, _| read("list?path=/team/docs", "report.pdf")),
+    ("GET search", "f++ff+++", |_, _| read("search?pattern=report", "report.pdf")),
+    ("GET stat", LIST, |_, _| read("stat?path=/team/docs/report.pdf", "digest")),
+    ("GET placement", READ, |_, _| read("placement?path=/team/docs/report.pdf", "node_state")),
+    ("PUT files/{path}", WRITE, |_, name| change(format!("files{}", path(name))).body(json!(1)).seen_at(name)),
+    ("DELETE files/{path}", DELETE, |all, name| change(format!("files{}", file(all, name))).seen_at(name)),
+    ("POST directories", WRITE, |_, name| change("directories").body(json!({"path": path(name)})).seen_at(name)),
+    ("POST move", DELETE, |all, name| {
+        change("move").body(json!({"from": file(all, name), "to": path(name) + ".moved"})).seen_at(name)
+    }),
+    ("GET trash", LIST, |all, name| {
+        trash(all, name);
+        read("trash?path=/team/docs", name)
+    }),
+    ("POST trash/restore", DELETE, |all, name| {
+        change("trash/restore").body(json!({"id": trash(all, name)})).seen_at(name)
+    }),
+    ("DELETE trash", DELETE, |all, name| {
+        trash(all, name);
+        change("trash?path=/team/docs").seen_in("trash?path=/team", name)
+    }),
+];
+
+const UPLOADS: &[Row] = &[
+    ("OPTIONS uploads", ALL, |_, _| read("uploads", "creation")),
+    ("POST uploads", WRITE, |_, name| create_upload(name)),
+    ("HEAD uploads/{id}", UPLOADER, |all, name| read(upload(all, name), "upload-offset: 0")),
+    ("PATCH uploads/{id}", UPLOADER, |all, name| {
+        let request = change(upload(all, name)).header("content-type", "application/offset+octet-stream");
+        request.header("upload-offset", 0).body(json!(1)).seen_at(name)
+    }),
+    ("DELETE uploads/{id}", UPLOADER, |all, name| {
+        let location = upload(all, name);
+        change(&location).seen_by(Owner, format!("HEAD {location}"), "upload-offset: 0")
+    }),
+];
+
+const LINKS: &[Row] = &[
+    ("POST shares", READ, |_, _| {
+        change("shares").body(json!({"path": "/team/docs"})).seen_by(Caller, "GET shares", "/team/docs")
+    }),
+    ("POST shares", WRITE, |_, name| {
+        change("shares").body(json!({"path": path(name), "upload": true})).seen_by(Caller, "GET shares", name)
+    }),
+    ("GET shares", "ffffff+f", |all, name| read("shares", &link(all, &path(name), true).0)),
+    ("GET shares", "DDDDDf++", |all, name| read("shares?user=alice", &link(all, &path(name), true).0)),
+    ("DELETE shares/{id}", "NNNNNN++", |all, name| {
+        change(format!("shares/{}", link(all, &path(name), true).0)).seen_in("shares?user=alice", name)
+    }),
+    // Only the link counts, whatever credentials accompany it.
+    ("GET /s/{secret}", ALL, |all, name| read(link(all, &file(all, name), false).1, CONTENT)),
+    ("GET /s/{secret}", "NNNNNNNN", |all, name| read(link(all, &file(all, name), false).1 + "0", CONTENT)),
+    ("GET /s/{secret}", "DDDDDDDD", |all, _| read(link(all, "/team/docs", true).1, CONTENT)),
+    ("PUT /s/{secret}/{name}", ALL, |all, name| {
+        change(format!("{}/{name}", link(all, "/team/docs", true).1)).body(json!(1)).seen_at(name)
+    }),
+    ("PUT /s/{secret}/{name}", "DDDDDDDD", |all, name| {
+        change(format!("{}/{name}", link(all, "/team/docs", false).1)).body(json!(1)).seen_at(name)
+    }),
+];
+
+const ACCOUNTS: &[Row] = &[
+    ("POST session", ALL, |_, _| read("session", "reader").body(json!({"user": "reader", "password": PASSWORD}))),
+    ("GET session", "fffffff+", |_, _| read("session", "admin")),
+    ("DELETE session", LOGIN, |_, _| change("session").logs_out(Caller)),
+    ("GET users", "fffff+++", |_, _| read("users", "alice")),
+    ("POST users", ADMIN, |_, name| {
+        change("users").body(json!({"name": name, "password": PASSWORD})).seen_in("users", name)
+    }),
+    ("PATCH users/{name}", ADMIN, |_, _| {
+        change("users/alice").body(json!({"quota_bytes": 1 << 30, "password": PASSWORD})).logs_out(Owner)
+    }),
+    ("PATCH users/{name}", ADMIN, |all, name| {
+        all.team.add_user(name);
+        change(format!("users/{name}")).body(json!({"role": "admin"})).seen_in("users", "admin")
+    }),
+    ("PATCH users/{name}", ACCOUNT, |_, _| change("users/alice").body(json!({"password": PASSWORD})).logs_out(Owner)),
+    ("DELETE users/{name}/logins", ACCOUNT, |_, _| change("users/alice/logins").logs_out(Owner)),
+    ("DELETE users/{name}", ADMIN, |all, name| {
+        all.team.add_user(name);
+        all.team.change(&format!("DELETE buckets/{name}"), Value::Null);
+        change(format!("users/{name}")).seen_in("users", name)
+    }),
+    ("GET keys", ACCOUNT, |_, _| read("keys?user=alice", "/team/docs")),
+    ("POST keys", LOGIN, |_, _| change("keys").body(json!({})).seen_by(Caller, "GET keys", "access_key_id")),
+    ("POST keys", ACCOUNT, |_, name| {
+        change("keys").body(json!({"user": "alice", "path": path(name)})).seen_in("keys?user=alice", name)
+    }),
+    ("DELETE keys/{id}", "NNNNDD++", |all, name| {
+        let key = all.team.change("POST keys", json!({"user": "alice", "path": path(name)}));
+        change(format!("keys/{}", key["access_key_id"].as_str().unwrap())).seen_in("keys?user=alice", name)
+    }),
+    ("GET audit", ADMIN, |_, _| read("audit?limit=1", "sequence")),
+    ("GET status", "fffffff+", |_, _| read("status", "audit_bytes")),
+];
+
+const SHARING: &[Row] = &[
+    ("GET buckets", "f+++++++", |_, _| read("buckets", "team")),
+    ("POST buckets", LOGIN, |_, name| change("buckets").body(json!({"name": name})).seen_in("buckets", name)),
+    ("POST buckets", ACCOUNT, |_, name| {
+        change("buckets").body(json!({"name": name, "owner": "alice"})).seen_in("buckets", name)
+    }),
+    ("PATCH buckets/{name}", ADMIN, |all, name| {
+        change(bucket(all, name)).body(json!({"allowed_extensions": [name]})).seen_in("buckets", name)
+    }),
+    ("DELETE buckets/{name}", "NNNNDD++", |all, name| change(bucket(all, name)).seen_in("buckets", name)),
+    ("GET groups", "ffffDD++", |_, _| read("groups", "staff")),
+    ("POST groups", ADMIN, |_, name| change("groups").body(json!({"name": name})).seen_in("groups", name)),
+    ("PATCH groups/{name}", ADMIN, |all, name| {
+        change(group(all, name)).body(json!({"add": ["alice"]})).seen_in("groups", "alice")
+    }),
+    ("DELETE groups/{name}", ADMIN, |all, name| change(group(all, name)).seen_in("groups", name)),
+    ("GET grants", "ff+fff++", |_, _| read("grants", "reader")),
+    ("PATCH grants", MANAGE, |_, name| {
+        change("grants").body(json!({"path": path(name), "group": "staff", "add": ["read"]})).seen_in("grants", name)
+    }),
+    ("GET grants/explain", ALL, |_, _| read("grants/explain?path=/team/docs", "\"grants\":")),
+    ("GET grants/explain", MANAGE, |_, _| read("grants/explain?path=/team/docs&user=operator", "\"admin\":true")),
+];
+
+fn path(name: &str) -> String {
+    format!("/team/docs/{name}")
+}
+
+fn file(all: &Callers, name: &str) -> String {
+    all.team.put(&path(name));
+    path(name)
+}
+
+/// Returns the id of a deleted file.
+fn trash(all: &Callers, name: &str) -> Value {
+    all.team.change(&format!("DELETE files{}", file(all, name)), Value::Null);
+    all.team.get(&format!("trash?path={}", path(name)))["items"][0]["id"].take()
+}
+
+fn create_upload(name: &str) -> Case {
+    let metadata = format!("path {}", BASE64_STANDARD.encode(path(name)));
+    read("uploads", "location: /").header("upload-length", 1).header("upload-metadata", metadata)
+}
+
+fn upload(all: &Callers, name: &str) -> String {
+    create_upload(name).run(all, "POST", all.owner()).0.expect(201).header("location").to_owned()
+}
+
+/// Returns the id and the target of a new link.
+fn link(all: &Callers, path: &str, upload: bool) -> (String, String) {
+    let link = call(all.owner(), "POST shares", json!({"path": path, "upload": upload})).expect(201).json();
+    (link["id"].as_str().unwrap().to_owned(), format!("/s/{}", link["secret"].as_str().unwrap()))
+}
+
+fn bucket(all: &Callers, name: &str) -> String {
+    all.team.change("POST buckets", json!({"name": name, "owner": "alice"}));
+    format!("buckets/{name}")
+}
+
+fn group(all: &Callers, name: &str) -> String {
+    all.team.change("POST groups", json!({"name": name}));
+    format!("groups/{name}")
+}
