@@ -4,13 +4,13 @@
 
 use std::time::Duration;
 
-use common::ids::UserId;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use client::Client;
 use client::access::KeyCredentials;
 use client::names::User;
+use common::ids::UserId;
 use headers::authorization::{Basic, Bearer};
 use headers::{Authorization, Cookie, HeaderMapExt};
 use proto::error::ErrorCode;

@@ -18,6 +18,7 @@ use crate::state::Gateway;
 
 /// Replaces the stall timeout while other transfers wait for memory.
 const CONTENDED_STALL_MAX: Duration = Duration::from_secs(10);
+const STALL_CHECK_PERIOD: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub(crate) struct Exchange {
@@ -66,8 +67,9 @@ impl Exchange {
                 return None;
             }
             let begun = gateway.seams.clock.now();
-            let done = gateway.seams.clock.timeout(Duration::from_secs(1), work.as_mut()).await;
-            *waited += gateway.seams.clock.now().since(begun);
+            let done = gateway.seams.clock.timeout(STALL_CHECK_PERIOD, work.as_mut()).await;
+            // Any further delay is the gateway's own.
+            *waited += gateway.seams.clock.now().since(begun).min(STALL_CHECK_PERIOD);
             if done.is_some() {
                 return done;
             }

@@ -19,6 +19,7 @@ use tower::ServiceExt;
 use crate::exchange::Exchange;
 use crate::routes;
 use crate::state::Gateway;
+use crate::transfer::tus;
 
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
 /// The read buffer of a connection, which also limits the head of a request.
@@ -64,6 +65,7 @@ pub(crate) async fn serve(
 
 async fn serve_connection(gateway: &Gateway, router: Router, mut stream: Connection, slot: &Arc<ConnectionSlot>) {
     let service = hyper::service::service_fn(|mut request: hyper::Request<Incoming>| {
+        tus::override_method(&mut request);
         let exchange = Exchange::new(gateway, slot, request.headers());
         request.extensions_mut().insert(exchange);
         router.clone().oneshot(request)

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use client::gateway::GatewayLink;
+use common::ids::{UploadId, UserId};
 use common::time::Instant;
 use ipnet::IpNet;
 use parking_lot::RwLock;
@@ -27,4 +28,6 @@ pub(crate) struct Shared {
     pub(crate) metrics: Metrics,
     /// The tokens of access keys and their time of issue, by a digest of the key's id and secret.
     pub(crate) key_tokens: Cache<blake3::Hash, (String, Instant)>,
+    /// Each request that appends to a resumable upload holds a read lock. Correctness does not depend on it.
+    pub(crate) appends: Cache<(UserId, UploadId), Arc<tokio::sync::RwLock<()>>>,
 }

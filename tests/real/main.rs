@@ -21,6 +21,7 @@ mod file_moves;
 mod files;
 mod foreground;
 mod full_disk;
+mod gateway;
 mod hot_files;
 mod join;
 mod json;

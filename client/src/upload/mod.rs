@@ -38,7 +38,7 @@ use proto::bulk::receipt::Receipt;
 use proto::error::ErrorCode;
 
 pub use checkpoint::{Checkpoint, ResumeState};
-pub use chunked::{ChunkBuffer, ChunkWriter, ChunkedOptions, ChunkedUpload, StoredChunk};
+pub use chunked::{ChunkBuffer, ChunkWriter, ChunkedOptions, ChunkedUpload, RESUMABLE_CHUNKS_MAX, StoredChunk};
 pub use condition::Condition;
 pub use details::UploadDetails;
 pub(crate) use failed_upload::{abort, forget};

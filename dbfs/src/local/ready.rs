@@ -80,8 +80,10 @@ pub(crate) async fn wait(
             return Err(Failure::interrupted());
         }
         if known.is_none() {
-            let logging_in = log_in(context, target, password, plan.founded);
-            known = clock.timeout(REQUEST_TIMEOUT, logging_in).await.flatten();
+            let logging_in = Box::pin(log_in(context, target, password, plan.founded));
+            // The timeout grows, because on a busy machine every password check may exceed the first one.
+            let timeout = REQUEST_TIMEOUT.max(clock.now().since(began) / 3);
+            known = context.shutdown.guard(clock.timeout(timeout, logging_in)).await.flatten().flatten();
         }
         let report = match &known {
             Some((client, Some(_))) => clock.timeout(REQUEST_TIMEOUT, client.report()).await.and_then(Result::ok),

@@ -4,7 +4,7 @@
 
 mod files;
 mod links;
-mod tus;
+pub(crate) mod tus;
 mod zip;
 
 mod conditions;

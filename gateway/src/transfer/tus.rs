@@ -4,6 +4,8 @@
 //! equals the length only after the file is published (P1).
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::Request;
 use axum::http::{HeaderMap, Method, StatusCode, header};
@@ -11,10 +13,12 @@ use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use client::upload::RESUMABLE_CHUNKS_MAX;
 use common::ids::UploadId;
 use common::path::RemotePath;
 use proto::error::ErrorCode;
 use serde::Deserialize;
+use tokio::sync::RwLock;
 use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -29,12 +33,26 @@ use crate::state::Gateway;
 
 const VERSION: &str = "1.0.0";
 const METADATA_BYTES_MAX: usize = 8 << 10;
+/// How long HEAD waits for a cut request that is still storing its bytes, whose end would outdate the offset.
+const APPEND_WAIT_MAX: Duration = Duration::from_secs(2);
 
 pub(super) fn routes() -> OpenApiRouter<Gateway> {
     OpenApiRouter::new()
         .routes(routes!(describe_uploads, create_upload))
         .routes(routes!(get_upload_offset, append_to_upload, cancel_upload))
         .layer(from_fn(check_version))
+}
+
+/// Applies X-HTTP-Method-Override, for clients that cannot send PATCH or DELETE. Must run before routing.
+pub(crate) fn override_method<B>(request: &mut Request<B>) {
+    let named =
+        |method: &Method| request.headers().get("x-http-method-override").is_some_and(|it| it == method.as_str());
+    if request.method() == Method::POST
+        && request.uri().path().starts_with("/api/v1/uploads/")
+        && let Some(method) = [Method::PATCH, Method::DELETE].into_iter().find(named)
+    {
+        *request.method_mut() = method;
+    }
 }
 
 async fn check_version(request: Request, next: Next) -> impl IntoResponse {
@@ -59,6 +77,10 @@ impl Upload {
     fn id(&self) -> Result<UploadId, Problem> {
         let id = self.id.parse::<u64>().ok().filter(|id| i64::try_from(*id).is_ok()).map(UploadId::new);
         id.ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, ErrorCode::UploadNotFound, "there is no such upload"))
+    }
+
+    fn appends(&self, caller: &Caller) -> Result<Arc<RwLock<()>>, Problem> {
+        caller.exchange.gateway.appends.get_or_insert_with(&(caller.user.id, self.id()?), || Ok(Arc::default()))
     }
 }
 
@@ -91,6 +113,7 @@ async fn create_upload(caller: Caller, headers: HeaderMap) -> Result<Response, P
     let condition = conditions::of_change(&caller, &path, &headers).await?;
     let mut options = upload::options(&caller, Some(size), condition, media_type::metadata(field("filetype")))?;
     (options.resumable, options.label) = (true, text.to_owned());
+    options.chunk_bytes_max = options.chunk_bytes_max.min(chunk_bytes(size));
     let upload = caller.open_chunked_upload(&path, options).await.map_err(explain)?;
     let location = format!("/api/v1/uploads/{}", upload.id().get());
     if size == 0 {
@@ -103,6 +126,7 @@ async fn create_upload(caller: Caller, headers: HeaderMap) -> Result<Response, P
 #[utoipa::path(head, path = "/api/v1/uploads/{id}", tag = "uploads", params(Upload),
     responses((status = 200, description = "See Upload-Offset and Upload-Length")))]
 async fn get_upload_offset(caller: Caller, Path(upload): Path<Upload>) -> Result<impl IntoResponse, Problem> {
+    caller.exchange.gateway.seams.clock.timeout(APPEND_WAIT_MAX, upload.appends(&caller)?.write()).await;
     let upload = caller.continue_chunked_upload(upload.id()?).await?;
     Ok([
         ("upload-offset", upload.offset().to_string()),
@@ -128,6 +152,7 @@ async fn append_to_upload(
         return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, ErrorCode::MediaType, detail));
     }
     let claimed = number(&headers, "Upload-Offset")?;
+    let _appending = upload.appends(&caller)?.read_owned().await;
     let mut upload = caller.continue_chunked_upload(upload.id()?).await?;
     if claimed != upload.offset() {
         let detail = format!("the upload continues at offset {}, not at {claimed}", upload.offset());
@@ -154,6 +179,11 @@ async fn cancel_upload(caller: Caller, Path(upload): Path<Upload>) -> Result<Sta
     caller.load_upload_progress(upload.id()?, u32::MAX).await?;
     caller.abort_upload(upload.id()?).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// Chunks are small, because a request that starts within a chunk stores that chunk again.
+fn chunk_bytes(size: u64) -> u64 {
+    (size / 256).clamp(1 << 20, 4 << 20).max(size.div_ceil(RESUMABLE_CHUNKS_MAX.into())).next_power_of_two()
 }
 
 fn explain(error: client::Error) -> Problem {

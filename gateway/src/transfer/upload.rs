@@ -117,36 +117,52 @@ impl Drop for AbortGuard {
     }
 }
 
-/// Stores `body` at the upload's offset.
+/// Stores `body` at the upload's offset. If the body is cut or stalls, a resumable upload keeps the received bytes.
 pub(super) async fn append(caller: &Caller, upload: &mut ChunkedUpload, mut body: RequestBody) -> Result<(), Problem> {
     body.limit(upload.size_max() - upload.offset())?;
-    let writer = upload.writer(body.length);
-    let tasks = stream::try_unfold((writer, body), |(mut writer, mut body)| async move {
-        Ok(start_chunk(caller, &mut writer, &mut body).await?.map(|task| (task, (writer, body))))
+    let (writer, keeps_prefix) = (upload.writer(body.length), upload.is_resumable());
+    let mut splitter = Splitter { writer, body, keeps_prefix, interruption: None };
+    let tasks = stream::try_unfold(&mut splitter, |splitter| async move {
+        Ok(splitter.start_chunk(caller).await?.map(|task| (task, splitter)))
     });
     let mut stored = tasks.map_ok(|task| task.map_err(Problem::internal)).try_buffered(CHUNKS_IN_FLIGHT_MAX).boxed();
     while let Some(chunk) = stored.try_next().await? {
         upload.add(chunk?).await?;
     }
-    Ok(())
+    drop(stored);
+    splitter.interruption.map_or(Ok(()), Err)
 }
 
 type ChunkTask = AbortOnDropHandle<Result<StoredChunk, client::Error>>;
 
-/// Reads the next chunk and starts to send it. Returns `None` at the end of the body.
-async fn start_chunk(
-    caller: &Caller,
-    writer: &mut ChunkWriter,
-    body: &mut RequestBody,
-) -> Result<Option<ChunkTask>, Problem> {
-    if !body.has_more().await? {
-        return Ok(None);
+struct Splitter {
+    writer: ChunkWriter,
+    body: RequestBody,
+    keeps_prefix: bool,
+    /// The error to report once the bytes before it are stored.
+    interruption: Option<Problem>,
+}
+
+impl Splitter {
+    /// Reads the next chunk and starts to send it. Returns `None` at the end of the body.
+    async fn start_chunk(&mut self, caller: &Caller) -> Result<Option<ChunkTask>, Problem> {
+        if self.interruption.is_some() || !self.body.has_more().await.or_else(|it| self.defer(it).map(|()| false))? {
+            return Ok(None);
+        }
+        let memory = caller.reserve(self.writer.chunk_bytes()).await?;
+        let mut chunk = self.writer.next_chunk().await?;
+        self.body.read(chunk.room(), |bytes| chunk.extend(bytes)).await.or_else(|problem| self.defer(problem))?;
+        Ok(Some(AbortOnDropHandle::new(tokio::spawn(async move {
+            let _memory = memory;
+            chunk.store().await
+        }))))
     }
-    let memory = caller.reserve(writer.chunk_bytes()).await?;
-    let mut chunk = writer.next_chunk().await?;
-    body.read(chunk.room(), |bytes| chunk.extend(bytes)).await?;
-    Ok(Some(AbortOnDropHandle::new(tokio::spawn(async move {
-        let _memory = memory;
-        chunk.store().await
-    }))))
+
+    fn defer(&mut self, problem: Problem) -> Result<(), Problem> {
+        if !self.keeps_prefix || problem.status == StatusCode::PAYLOAD_TOO_LARGE {
+            return Err(problem);
+        }
+        self.interruption = Some(problem);
+        Ok(())
+    }
 }

@@ -30,15 +30,18 @@ fn upload_finishes_through_another_gateway_after_a_kill() {
     let (other, body) = (site.anonymous(1).with_key(&site.key), content(13 * MIB));
     let upload = create(&site.admin, body.len());
     let mut stream = at(&site.admin, 0).with("content-length", body.len()).begin("PATCH", &upload);
-    stream.write_all(&body[..9 * MIB]).unwrap();
-    until("two stored chunks", || offset_of(&other, &upload) == 8 * MIB);
+    stream.write_all(&body[..8 * MIB + 1000]).unwrap();
+    until("the complete chunks", || offset_of(&other, &upload) == 8 * MIB);
     site.installation.process("gateway-1").kill();
-    at(&other, 8 * MIB).send("PATCH", &upload, &body[8 * MIB..9 * MIB]).expect(204);
+    let mut cut = at(&other, 8 * MIB).with("content-length", 5 * MIB).begin("PATCH", &upload);
+    cut.write_all(&body[8 * MIB..9 * MIB + 5]).unwrap();
+    drop(cut);
+    until("the bytes of the cut request", || offset_of(&other, &upload) == 9 * MIB + 5);
     assert_eq!(site.run("stat /admin/file").code, 3);
 
     site.installation.restart("supernode-1", &[]);
     until("the supernode to return", || other.send("HEAD", &upload, "").status == 200);
-    at(&other, 9 * MIB).send("PATCH", &upload, &body[9 * MIB..]).expect(204);
+    at(&other, 9 * MIB + 5).send("PATCH", &upload, &body[9 * MIB + 5..]).expect(204);
     assert!(site.stored("/admin/file") == body);
     assert_eq!(offset_of(&other, &upload), body.len());
 }
@@ -73,6 +76,6 @@ fn requests_of_any_size_add_up_and_wrong_ones_change_nothing() {
     at(web, 0).send("PATCH", &upload, "ab").expect(204);
     slow.write_all(b"x").unwrap();
     Reply::read(slow).expect(409);
-    at(web, 2).send("PATCH", &upload, "cd").expect(204);
+    at(web, 2).with("x-http-method-override", "PATCH").send("POST", &upload, "cd").expect(204);
     assert_eq!(site.stored("/admin/file"), b"abcd");
 }

@@ -16,7 +16,7 @@ use page::{Block, Command, blocks};
 use shell::Shell;
 
 /// Pages that share the installation that the README starts with `dbfs up`.
-const FOR_USERS: [&str; 3] = ["README.md", "docs/sharing.md", "docs/using.md"];
+const FOR_USERS: [&str; 4] = ["README.md", "docs/http.md", "docs/sharing.md", "docs/using.md"];
 
 /// A page that starts and deletes its own installation.
 const QUICK_START: &str = "docs/quick-start.md";
@@ -81,7 +81,12 @@ const OPEN: [(&str, &str); 7] = [
 #[test]
 fn what_the_pages_for_users_say_works() {
     let mut reader = Reader::new(Shape::FULL.processes(), &[]);
+    let has_curl = std::process::Command::new("curl").arg("--version").output().is_ok();
     for page in FOR_USERS {
+        if page == "docs/http.md" && !has_curl {
+            skip("curl is not installed");
+            continue;
+        }
         reader.follow(page);
     }
 }

@@ -35,7 +35,7 @@ use crate::progress::Progress;
 use saved::Header;
 
 /// The supernodes' limit on the saved chunks of one upload.
-const RESUMABLE_CHUNKS_MAX: u32 = 16_384;
+pub const RESUMABLE_CHUNKS_MAX: u32 = 16_384;
 const PLANS_AHEAD_MAX: usize = 4;
 const OUTCOME_WAIT: Duration = Duration::from_secs(5);
 
@@ -115,6 +115,11 @@ impl ChunkedUpload {
     /// The announced size or, without one, the largest possible size.
     pub fn size_max(&self) -> u64 {
         self.header.options.size.unwrap_or(self.capacity())
+    }
+
+    /// See [`ChunkedOptions::resumable`].
+    pub fn is_resumable(&self) -> bool {
+        self.header.options.resumable
     }
 
     /// See [`ChunkedOptions::label`].
