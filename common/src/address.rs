@@ -147,7 +147,7 @@ pub fn announced(advertise: &str, bound: &str, seeds: &[String]) -> Result<Strin
         [only] => Ok(SocketAddr::new(*only, port).to_string()),
         [] => refuse(
             bound,
-            "is a wildcard address, and there is no route to a seed to derive the local address from: set `advertise`",
+            "is a wildcard address, and the local address is unknown because there is no route to a seed: set `advertise`",
             format!("HOST:{port}"),
         ),
         _ => refuse(

@@ -64,12 +64,11 @@ pub(crate) fn group_failure(error: GroupError) -> Failure {
     explain(&chunkserver::Error::Group(error))
 }
 
-/// Fails if another user owns the disk, because the node could not read the files that this command writes.
+/// Fails if another user owns the directory, because the server would be unable to read the new files.
 pub(crate) fn check_owner(disk: &Path) -> Result<(), Failure> {
     let (own, owner) = (rustix::process::geteuid().as_raw(), disk.metadata().map(|found| found.uid()));
     if owner.is_ok_and(|owner| owner != own) {
-        let message =
-            format!("another user owns {}, and could not read the files that this command writes", disk.display());
+        let message = format!("another user owns {}, and would be unable to read the new files", disk.display());
         return Err(Failure::new(Exit::Denied, ErrorCode::LocalFile, message).hint("run it as the user of the node"));
     }
     Ok(())

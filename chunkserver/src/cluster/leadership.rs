@@ -51,8 +51,8 @@ pub(crate) struct Leadership {
     attempts: Mutex<BTreeMap<UserId, u64>>,
     /// Guards the last report of each node.
     nodes: Mutex<BTreeMap<NodeId, NodeReport>>,
-    /// Guards the nodes whose identity a second process tried to use. The leader refused that process. A node stays
-    /// listed until the leader has told it about the duplicate.
+    /// The nodes for which a second process sent a heartbeat with the same identity. The leader refused that process. A
+    /// node stays listed until the leader has told it about the duplicate.
     rivals: Mutex<BTreeSet<NodeId>>,
     pub(crate) uploads: KnownUploads,
     pub(crate) repairs: Repairs,
@@ -279,7 +279,7 @@ impl Leadership {
             .collect()
     }
 
-    /// The number of nodes that are not among the [`Leadership::candidates`] only because their disks are full.
+    /// The number of nodes that would be [`Leadership::candidates`] if their disks were not full.
     pub(crate) fn full_nodes(&self, topology: &ClusterTopology) -> usize {
         let is_full = |disk: &DiskStatus| disk.capacity_bytes > 0 && disk.free_bytes == 0 && !disk.failing;
         let nodes = self.nodes.lock();
@@ -309,8 +309,8 @@ impl Leadership {
         uses.map(|one| (one.disk, one)).collect()
     }
 
-    /// Whether this leadership has compared the disks of all live nodes with the log, so that no vanished copy is
-    /// counted.
+    /// Whether this leadership has compared the disks of all live nodes with the log. Until then, the log may list
+    /// copies that no longer exist.
     pub(crate) fn is_all_compared(&self, topology: &ClusterTopology) -> bool {
         let nodes = self.nodes.lock();
         let mut live = topology.nodes.values().filter(|node| node.state.may_be_chosen());
@@ -326,7 +326,8 @@ impl Leadership {
             && !others.all(|row| nodes.get(&row.node).is_some_and(|said| said.is_compared))
     }
 
-    /// Records that these disks of `node` were compared with the log. Returns whether they are all of its disks.
+    /// Records that these disks of `node` were compared with the log. Returns false unless `disks` matches the node's
+    /// last report.
     pub(crate) fn compared(&self, node: NodeId, disks: &BTreeSet<DiskId>) -> bool {
         let mut nodes = self.nodes.lock();
         let Some(said) = nodes.get_mut(&node).filter(|said| said.disk_ids() == *disks) else {

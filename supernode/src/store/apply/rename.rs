@@ -89,7 +89,7 @@ fn check_destination(
             Ok(Destination { above, parents: missing, replaced: None })
         }
         PathLookup::BelowFile(file) => Err(Refusal::not_a_directory(&file).into()),
-        PathLookup::File { .. } if !replace => Err(exists().hint("ask for it to be replaced").into()),
+        PathLookup::File { .. } if !replace => Err(exists().hint("set `replace` to overwrite it").into()),
         PathLookup::File { directory, version } => match moved {
             Moved::File(..) => Ok(Destination { above: directory, parents: Vec::new(), replaced: Some(version) }),
             Moved::Directory(_) => Err(Refusal::not_a_directory(to.as_str()).into()),
