@@ -17,6 +17,7 @@ fn console_works_in_a_browser() {
     if !console.join("node_modules/playwright-core").exists() {
         return skip("the browser tests need their packages: run `npm ci` in gateway/console");
     }
+    let _browser_load = dbfs_tests::reserve(10);
     let shape = Shape { supernodes: 1, clusters: 1, nodes: 3 };
     let mut installation = Installation::start_with_gateways(shape, 1, SMALL_SEGMENTS);
     let status = installation.run(["status", "--json"]).ok().json();

@@ -8,6 +8,7 @@ use super::{MIB, Site, content};
 
 #[test]
 fn transfers_beyond_the_budget_take_turns() {
+    let _transfer_load = dbfs_tests::reserve(12);
     let mut site = Site::start(1, &[("DBFS__GATEWAY__LIMITS__MEMORY_BYTES_MAX", "32MiB")]);
     let (web, body) = (&site.admin, &content(4 * MIB));
     web.send("PUT", "/api/v1/files/admin/first", body).expect(201);

@@ -57,6 +57,7 @@ fn route_of(row: &Row) -> String {
 
 #[test]
 fn every_route_permits_exactly_the_callers_with_its_right() {
+    let _request_load = dbfs_tests::reserve(6);
     let team = Team::start();
     let document = team.anonymous.get("/openapi.json").expect(200).json();
     let operations = operations(&document);

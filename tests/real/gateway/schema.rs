@@ -16,6 +16,7 @@ fn generated_requests_get_responses_that_match_the_document() {
     if !Command::new("sh").args(["-c", "command -v schemathesis"]).output().unwrap().status.success() {
         return skip("install schemathesis: `pip install -r tests/real/gateway/schema/requirements.txt`");
     }
+    let _request_load = dbfs_tests::reserve(6);
     let team = Team::start();
     team.put("/team/draft.txt");
     let token = team.token_of("operator");
