@@ -19,6 +19,7 @@ const args = [
   "--disable-quic",
   "--disable-gpu",
   "--no-proxy-server",
+  `--explicitly-allowed-ports=${new URL(site.url).port}`,
   "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost",
 ];
 const browser = await chromium.launch({ executablePath: site.chromium, args });
