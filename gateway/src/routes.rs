@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::State;
-use axum::http::{StatusCode, header};
+use axum::http::{StatusCode, Uri, header};
 use axum::middleware::from_fn_with_state;
 use axum::routing::get;
 use bytes::Bytes;
@@ -26,8 +26,6 @@ pub fn openapi_document() -> serde_json::Value {
 
 pub(crate) fn router(gateway: &Gateway) -> Router {
     let document = ([(header::CONTENT_TYPE, "application/json")], Bytes::from(openapi_document().to_string()));
-    let wrong_method =
-        Problem::new(StatusCode::METHOD_NOT_ALLOWED, ErrorCode::Method, "the route does not support this method");
     Router::from(documented())
         .route("/openapi.json", get(document))
         .route("/", get(console::index))
@@ -39,6 +37,12 @@ pub(crate) fn router(gateway: &Gateway) -> Router {
         .route("/healthz", get("ok\n"))
         .route("/readyz", get(readiness))
         .with_state(Arc::clone(gateway))
+}
+
+async fn wrong_method(uri: Uri) -> Problem {
+    let is_link = uri.path().starts_with("/s/");
+    Problem::new(StatusCode::METHOD_NOT_ALLOWED, ErrorCode::Method, "the route does not support this method")
+        .hint(if is_link { "to upload, add the file's name to the link: `curl -T FILE URL/NAME`" } else { "" })
 }
 
 async fn readiness(State(gateway): State<Gateway>) -> (StatusCode, &'static str) {

@@ -38,6 +38,7 @@ fn links_give_only_what_was_shared_and_end() {
         assert!(!put(name).expect(status).text().contains("/admin"), "{name}");
     }
     web.get(&inbox).expect(403);
+    assert!(web.send("PUT", &inbox, "unnamed").expect(405).text().contains("URL/NAME"));
     assert_eq!([site.stored("/admin/private/new"), site.stored("/admin/private/note.txt")], [&b"sent"[..], b"hello"]);
 
     let (_, brief) = share(&site, "/admin/private/note.txt --expires 2s");
