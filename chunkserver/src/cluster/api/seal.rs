@@ -151,6 +151,7 @@ async fn seal_now(
         Err(need) => return Ok((log::SealedReply { result: Sealed::NeedChunks.into(), need }, None)),
     };
     let content = content(&command)?;
+    leadership.unpublished.remember_trace(&content.sealed);
     // The write quota needs these attempts even if this ticket has no limit, because the user may still have had a
     // quota when the chunks were planned.
     let attempts = command.chunks.iter().filter_map(|chunk| AttemptId::try_from(chunk.attempt.as_ref()).ok());

@@ -54,11 +54,23 @@ struct Lists {
     held: BTreeMap<(Instant, VersionId), Sealed>,
     /// Recorded here, but possibly not yet reported to the names layer.
     recorded: BTreeSet<VersionId>,
+    /// The trace contexts of seals that are not settled yet.
+    traces: BTreeMap<VersionId, TraceParent>,
 }
 
 impl Unpublished {
-    pub(crate) fn add(&self, sealed: Sealed) {
+    /// Call this before committing the seal, because a scan may find the version before the seal's handler adds it.
+    pub(crate) fn remember_trace(&self, sealed: &Sealed) {
+        let traces = &mut self.lists.lock().traces;
+        traces.extend(sealed.trace.map(|trace| (sealed.version, trace)));
+        if traces.len() > KEPT_MAX {
+            traces.pop_first();
+        }
+    }
+
+    pub(crate) fn add(&self, mut sealed: Sealed) {
         let mut lists = self.lists.lock();
+        sealed.trace = sealed.trace.or_else(|| lists.traces.get(&sealed.version).copied());
         if lists.waiting.len() < KEPT_MAX && !lists.under_way.contains(&sealed.version) {
             lists.waiting.insert(sealed.version, sealed);
         }
@@ -82,6 +94,7 @@ impl Unpublished {
         let mut lists = self.lists.lock();
         for version in versions {
             lists.under_way.remove(&version);
+            lists.traces.remove(&version);
         }
     }
 
@@ -159,6 +172,17 @@ mod tests {
         list.settled([VersionId::new(1)]);
         list.add(sealed(1));
         assert_eq!(list.take(9), [sealed(1), sealed(2)]);
+    }
+
+    #[test]
+    fn version_found_by_a_scan_keeps_the_trace_of_its_seal() {
+        let traced = Sealed { trace: Some(TraceParent::new(&common::random::Random::seeded(1))), ..sealed(1) };
+        for additions in [&[sealed(1)][..], &[traced, sealed(1)]] {
+            let list = Unpublished::default();
+            list.remember_trace(&traced);
+            additions.iter().for_each(|added| list.add(*added));
+            assert_eq!(list.take(9), [traced]);
+        }
     }
 
     #[test]
