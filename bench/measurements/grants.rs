@@ -1,4 +1,4 @@
-//! Measures the cost of many grants and groups, as the ratio between two installations that take turns.
+//! Measures the cost of many grants and groups. It measures two installations alternately and prints their ratio.
 
 use std::cell::Cell;
 use std::time::Duration;

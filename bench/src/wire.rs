@@ -167,8 +167,8 @@ async fn accept(listener: &mut dyn Listen, tls: Option<&Arc<ServerConfig>>) -> i
     Ok(Box::new(TlsAcceptor::from(Arc::clone(tls)).accept(connection).await?))
 }
 
-/// Sends `frames` frames and waits until the last hop has read them all. The last hop then closes its side, and the
-/// first hop follows.
+/// Sends `frames` frames and waits until the last hop has read them all. The last hop then closes its connection, which
+/// makes the first hop close too.
 async fn send(stream: Connection, frames: u64) -> io::Result<()> {
     let (mut read, write) = tokio::io::split(stream);
     let mut writer = FrameWriter::new(write);

@@ -61,7 +61,8 @@ impl DescriptorBudget {
         (self.free / 3 / DESCRIPTORS_PER_FILE).max(1)
     }
 
-    /// The data connections that a gateway keeps for logins without a transfer: half of the data connections' share.
+    /// The maximum number of data connections that a gateway keeps open for idle logins: half of the descriptors for
+    /// data connections.
     pub(crate) fn idle_connections_max(self) -> usize {
         (self.free / 3 / 2).min(POOLED_CLUSTERS * CONNECTIONS_MAX)
     }

@@ -68,8 +68,8 @@ impl ClusterLog {
         true
     }
 
-    /// Whether `chunk` is a stored chunk of a small file that this log does not need. An upload in the leader's memory
-    /// may still need the chunk.
+    /// Whether `chunk` is a stored chunk of a small file and is not needed by this log. An upload in the leader's
+    /// memory may still need the chunk.
     pub(crate) fn has_no_use_for(&self, chunk: ChunkId) -> bool {
         let in_flight = self
             .uploads

@@ -28,7 +28,7 @@ enum Broken {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Outcome {
     Open,
-    /// Published, or held in the case of the client's upload.
+    /// The upload is published. The client's upload may instead be held.
     Listed,
     /// Refused, aborted or released. The cluster drops the content when it learns this.
     Dead,
@@ -55,7 +55,7 @@ struct State {
     /// The version was released, or its held upload was aborted.
     released: bool,
     draining: Option<usize>,
-    /// A retired cluster may only have been cut off, and still send requests.
+    /// The failed cluster. It may only be partitioned, so it can still send requests after it is retired.
     failed: Option<usize>,
     destroyed: bool,
     retired: bool,

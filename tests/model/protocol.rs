@@ -36,7 +36,8 @@ pub(crate) struct Protocol {
     pub(crate) writes: Writes,
     pub(crate) nodes: usize,
     pub(crate) crashes_max: u8,
-    /// Crashes of the names leader. If this is not 0, a session is at first only in that leader's memory.
+    /// The number of crashes of the names leader. If it is not 0, a new session exists only in that leader's memory at
+    /// first.
     pub(crate) names_crashes_max: u8,
     pub(crate) restores_max: u8,
     pub(crate) broken: Option<Broken>,

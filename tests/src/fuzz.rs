@@ -197,7 +197,7 @@ fn damaged(inputs: &[Vec<u8>], random: &Random) -> Vec<u8> {
     for _ in 0..=below(4) {
         let length = input.len();
         let start = below(length + 1);
-        // Mostly short, sometimes long.
+        // The damaged range is usually short, and sometimes long.
         let end = length.min(start + below(1 << below(12)));
         let piece = PIECES[below(PIECES.len())];
         let other = &inputs[below(inputs.len())];

@@ -1,4 +1,4 @@
-//! Tests that a machine cannot run.
+//! Skips tests whose prerequisites this machine lacks.
 
 use std::io::Write;
 

@@ -113,7 +113,7 @@ struct DeleteArgs {
     dry_run: bool,
 }
 
-/// Empty allows every name.
+/// The allowed file name extensions. An empty list allows every name.
 #[derive(Clone, Debug)]
 struct Extensions(Vec<String>);
 
@@ -204,7 +204,8 @@ async fn set(console: &Console, client: &Client, args: SetArgs) -> Result<(), Fa
     change.max_file_bytes = args.max_file_size.map(|size| size.0.map(ByteCount::get));
     change.allowed_extensions = args.allowed_extensions.map(|list| list.0);
     let updates = change != BucketChange::default();
-    // The copies and the policy are already validated, so they come last: a refused command changes nothing.
+    // This update runs first, so that a refused command changes nothing. The copies and the policy can come last
+    // because they are already validated.
     if updates {
         client.update_bucket(&name, change).await?;
     }

@@ -157,7 +157,7 @@ async fn find(client: &Client, id: &str) -> Result<AccessKey, Failure> {
             return Ok(key);
         }
     }
-    // The argument is not repeated, because it may be a secret that was given by mistake.
+    // The message omits the argument, because it may be a secret that was given by mistake.
     Err(Failure::of(ErrorCode::AccessKeyNotFound, "there is no access key with this id"))
 }
 

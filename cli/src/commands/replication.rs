@@ -20,7 +20,7 @@ use crate::output::failure::Failure;
 use crate::output::human;
 use crate::output::progress::{ProgressDisplay, Reading};
 
-/// The pause between two requests of `--wait` doubles from the first value to the second.
+/// The first and the longest polling interval of `--wait`. The interval doubles after each request.
 const POLL_FIRST: Duration = Duration::from_millis(50);
 const POLL_MAX: Duration = Duration::from_millis(500);
 /// The lowest limit that the supernodes accept.
@@ -110,7 +110,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
 }
 
-/// Polls from `status` on until `is_done`, and displays the progress. Outlasts outages of the supernodes.
+/// Polls until `is_done` accepts the status, and displays the progress. `status` is the initial status. Keeps polling
+/// while the supernodes are unavailable.
 pub(super) async fn wait_until(
     context: &Context,
     client: &Client,

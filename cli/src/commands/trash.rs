@@ -310,8 +310,8 @@ async fn choose_by_id(
     }
 }
 
-/// Calls `add` with the newest item that was deleted from the path. If there is no such item and the path is a pattern,
-/// calls `add` with the newest item of each matching path.
+/// Calls `add` with the newest item that was deleted at the given path. If there is no such item and the path is a
+/// pattern, calls `add` with the newest item of each matching path.
 async fn choose(
     context: &Context,
     connection: &Connection,

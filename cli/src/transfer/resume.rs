@@ -73,7 +73,7 @@ impl ResumeStates {
 
     /// Returns the state file for uploading `local` to `to`. Returns `None` if there is no state directory, or if
     /// `local` is small and no earlier run left a state. A small file can have a state if it was large during an
-    /// earlier run. That run's upload must still be ended.
+    /// earlier run. The state is then needed to end that run's upload.
     pub(crate) fn of(&self, local: &Path, to: &RemotePath) -> Option<ResumeFile> {
         let place = self.0.as_ref()?;
         // Symbolic links are not resolved, so the earlier upload is found even if a link's target has changed.

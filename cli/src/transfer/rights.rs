@@ -1,7 +1,7 @@
 //! Finds out whether the caller may look at a path before changing it.
 //!
-//! To a caller with only the write or delete right, every path looks missing, and every lookup is a denial in the audit
-//! log. Commands skip their own checks for such a caller, and leave the decision to the servers.
+//! To a caller with only the write or delete right, every path looks missing, and the audit log records every lookup as
+//! denied. Commands skip their own checks for such a caller, and leave the decision to the servers.
 
 use client::Client;
 use client::access::Rights;

@@ -90,7 +90,8 @@ impl Client {
     /// `Denied`, `NotFound`, `Full` if the bucket does not fit into the new owner's limits.
     pub async fn update_bucket(&self, name: &str, change: BucketChange) -> Result<BucketDetails, Error> {
         if change.max_file_bytes.is_some() || change.allowed_extensions.is_some() {
-            // An older supernode would ignore these fields. This call fails unless all supernodes know them.
+            // An older supernode would ignore these fields. Listing shares serves as a feature check: it fails unless
+            // all supernodes support the fields.
             self.list_shares(None).await?;
         }
         let request = wire::UpdateBucketRequest {

@@ -26,7 +26,7 @@ pub struct AccessKey {
     /// The key works only at and below this path.
     #[serde(serialize_with = "json::text")]
     pub path: RemotePath,
-    /// The key has those of these rights that its user currently has.
+    /// The rights given to the key. Each is effective only while the key's user has it too.
     #[serde(serialize_with = "json::rights")]
     pub rights: Rights,
     /// The time of creation.

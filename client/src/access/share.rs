@@ -23,7 +23,7 @@ const LIFETIME_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600);
 pub struct Share {
     /// The public id, which the audit log shows as an access key id.
     pub id: String,
-    /// The creator. The link works only while this user has the rights that it gives.
+    /// The creator. The link works only while this user has the rights that the link gives.
     pub user: String,
     /// The shared file or directory.
     pub path: String,
@@ -48,7 +48,7 @@ pub struct Share {
 pub struct NewShare {
     /// A file or directory. The directory of an upload link need not exist yet.
     pub path: RemotePath,
-    /// A link that is created with an access key expires with that key at the latest.
+    /// The lifetime of the link. A link created with an access key expires no later than that key.
     pub lifetime: Duration,
     /// At least 1, and `None` for an upload link.
     pub max_downloads: Option<u64>,
@@ -79,8 +79,8 @@ pub struct CreatedShare {
 pub struct OpenedShare {
     /// The link, including the download that the call has counted.
     pub share: Share,
-    /// A token that is limited to the link's path and rights. It must stay in the gateway, because downloads with it
-    /// are not counted.
+    /// A token that is limited to the link's path and rights. The gateway must not reveal it, because downloads that
+    /// use the token are not counted.
     pub token: String,
 }
 

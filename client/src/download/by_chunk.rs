@@ -171,7 +171,7 @@ impl ChunkDownload {
         Ok(MissingRange { first: start, last: end - 1 })
     }
 
-    /// If no copy was tried because earlier reads found all of them bad, adds those findings to the error.
+    /// Adds earlier findings about bad copies to the error, if those findings left no copy to try.
     fn explain(&self, error: Error) -> Error {
         match error {
             Error::ChunkNotReadable { path, index, bad } if bad.is_empty() => {

@@ -18,7 +18,8 @@ use crate::routing::Cluster;
 
 /// How long a cluster may take to answer before the next one is asked too.
 const HEDGE_AFTER: Duration = Duration::from_millis(300);
-/// The minimum time between two searches for new holders. It doubles with each search, to spare the supernodes.
+/// The minimum time between two searches for new holders. It doubles with each search, to limit the load on the
+/// supernodes.
 const REFRESH_PAUSE_FIRST: Duration = Duration::from_millis(500);
 const REFRESH_PAUSE_MAX: Duration = Duration::from_secs(16);
 /// How long a search for new holders waits for the supernodes.

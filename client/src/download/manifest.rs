@@ -234,7 +234,7 @@ impl Version {
         if is_unknown(&reply) {
             reply = ask(CallSpec { of_leader: true, ..spec }).await;
         }
-        // After a repair, the cluster stores the version under another id, which only a new ticket names.
+        // After a repair, the cluster stores the version under another id, and only a new ticket contains that id.
         if is_unknown(&reply) && self.resolve_again().await {
             reply = ask(CallSpec { of_leader: true, ..spec }).await;
         }

@@ -53,8 +53,8 @@ pub(super) struct Part {
     direct: Option<DirectWriter>,
 }
 
-/// Deletes the part file on drop unless it can be resumed. The download owns this guard. The last writing task cannot
-/// own it, because the process may exit before that task finishes.
+/// Deletes the part file on drop unless it can be resumed. The download owns this guard, rather than the last writing
+/// task, because the process may exit before that task finishes.
 pub(super) struct PartGuard {
     part: Arc<Part>,
     verdict: Verdict,
@@ -260,7 +260,7 @@ impl Part {
                 space.fill(0);
             } else {
                 self.file.read_exact_at(space, chunk.offset + done).ok()?;
-                // The earlier download may have preallocated these zeros.
+                // Free the blocks of these zeros, because the earlier download may have preallocated them.
                 for run in sparse::runs(chunk.offset + done, space).filter(|run| run.is_zero) {
                     sparse::punch(&self.file, run.offset, run.bytes.len() as u64);
                 }

@@ -1,6 +1,6 @@
 //! Hedged reads of a range of a chunk. Reads from one copy, and also queries the next one if the first is silent for
 //! longer than usual. The first copy to send data wins, and the other reads are cancelled. If all copies have failed,
-//! or the silence lasts, the copies in another cluster join the race.
+//! or all remain silent, the copies in another cluster join the race.
 //!
 //! A slow node is not a stuck node (`docs/internals/decisions.md#timeouts-detect-silence`): a node counts as late only
 //! while no bytes arrive from it. Every byte is verified, and the caller trims bytes that it already has.

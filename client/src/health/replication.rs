@@ -1,4 +1,4 @@
-//! The problems of copies across clusters.
+//! Finds problems with replication between clusters.
 
 use std::time::Duration;
 

@@ -53,7 +53,7 @@ impl Client {
         Ok(self.change("limit replication", request, rpc!(replication.limit_replication)).await?.into())
     }
 
-    /// Admin: returns the progress of replication. It accounts for every acknowledged upload.
+    /// Admin: returns the progress of replication. The figures include every acknowledged upload.
     ///
     /// # Errors
     /// `Denied`.

@@ -146,8 +146,8 @@ impl Client {
     }
 
     /// Permanently deletes the trash items at or below `path`. If `path` was inside a deleted directory, also deletes
-    /// that part of the directory. Returns the number of deleted items and parts. If the caller may not list the
-    /// trash, this includes items that enter it during the call.
+    /// that part of the directory. Returns the number of deleted items and parts. If the caller may not list the trash,
+    /// the call also deletes items that enter the trash while it runs.
     ///
     /// # Errors
     /// `NotFound`, `Denied`.

@@ -24,7 +24,7 @@ pub struct ReplicationStatus {
     /// How long the oldest of these files has waited.
     #[serde(rename = "oldest_age_millis", serialize_with = "json::millis")]
     pub oldest_age: Option<Duration>,
-    /// The number of files that only retired clusters stored. They do not count as behind.
+    /// The number of files that were stored only in retired clusters. They do not count as behind.
     pub files_lost: u64,
     /// The number of files whose surplus copy is kept until the clusters with the other copies report again.
     pub files_surplus: u64,
@@ -36,10 +36,10 @@ pub struct ReplicationStatus {
     /// The rate limit of each receiving cluster.
     #[serde(serialize_with = "json::bytes")]
     pub bytes_per_second_max: Option<ByteCount>,
-    /// The time that the files behind take at the recent rate; `None` if they are not being copied.
+    /// The estimated time to copy the backlog at the recent rate; `None` if it is not being copied.
     #[serde(rename = "eta_millis", serialize_with = "json::millis")]
     pub eta: Option<Duration>,
-    /// The files behind, by source and target.
+    /// The backlog, by source and target cluster.
     pub routes: Vec<Route>,
     /// The names of the clusters that are draining or drained.
     pub draining: Vec<String>,

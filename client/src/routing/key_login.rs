@@ -49,7 +49,8 @@ impl Router {
         })
     }
 
-    /// Stores `token` with an unused renewal, unless another login has replaced `used` meanwhile.
+    /// Stores `token` together with a fresh renewal. Does nothing if another login has already replaced the renewal
+    /// `used`.
     fn replace_renewal(&self, used: &Arc<Renewal>, token: Option<String>) {
         let mut session = self.session.write();
         if session.renewal.as_ref().is_some_and(|current| Arc::ptr_eq(current, used)) {

@@ -1,8 +1,9 @@
-//! The data connections of a gateway. Each login has its own, because a node charges a connection to the first login
-//! that uses it, and closes the connection when that login ends.
+//! The data connections of a gateway. Each login has its own pool, because a node charges a connection to the first
+//! login that uses it, and closes the connection when that login ends.
 //!
-//! Invariant (P10): pools that no transfer uses are limited in number, connections and age. The gateway limits the
-//! transfers. A pool is created only for a cluster that a supernode has named, so invalid tokens evict nothing.
+//! Invariant (P10): the number, connections and age of idle pools are bounded. The gateway limits the number of
+//! transfers, and thus of pools in use. A pool is created only for a cluster that a supernode has named, so invalid
+//! tokens evict nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ type PoolKey = ([u8; 32], ClusterId);
 
 pub(super) struct LoginPools {
     control_tls: Reloadable<ClientConfig>,
-    /// Follows `control_tls`, so that new connections trust a new CA.
+    /// Updated whenever `control_tls` changes, so that new connections trust a new CA.
     pub(super) data_tls: Reloadable<ClientConfig>,
     idle_connections_max: usize,
     /// Guards the pools, each with the time of its last use.

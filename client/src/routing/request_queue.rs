@@ -49,7 +49,7 @@ pub(super) struct RequestQueues {
     pub(super) small_file_bytes_max: AtomicU64,
     /// Whether the supernodes support batched stats, resolves and deletions.
     pub(super) takes_batches: AtomicBool,
-    /// Each call in progress holds a clone, so the reference count tracks them.
+    /// Each call in progress holds a clone, so the reference count gives the number of calls.
     calls: Arc<()>,
 }
 

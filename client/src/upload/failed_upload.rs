@@ -132,7 +132,7 @@ pub(super) fn other_bytes() -> Error {
     Error::NotResumable("an earlier run published it with content that differs from the current source".to_owned())
 }
 
-/// Fails if the upload was published with other content than `content`.
+/// Fails if the published content differs from `content`.
 pub(super) async fn check_published(session: &OpenedUpload, content: Content) -> Result<(), Error> {
     match session.outcome().await? {
         UploadOutcome::Published(entry) if content.is_of(&entry) => Ok(()),

@@ -171,7 +171,7 @@ impl Planner {
                 continue;
             }
             // A new plan is accepted even if it uses a node that should be avoided: the leader had no better choice,
-            // and another request would return the same.
+            // and another request would return the same nodes.
             let plan = self.cache.take(want.index, &[], now);
             // The requester may be gone.
             drop(want.reply.send(plan.ok_or_else(|| refusal.clone())));

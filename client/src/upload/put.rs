@@ -81,8 +81,8 @@ pub(super) async fn put(
 }
 
 /// Returns once a node of the plan hangs. Probes the nodes whenever no bytes have moved for a while, and doubles that
-/// interval after each probe. A probe waits for as long as the attempt has run so far, because restarting the attempt
-/// would cost about that much time.
+/// interval after each probe. A probe's timeout is the time that the attempt has run so far, because restarting the
+/// attempt would cost about that much time.
 async fn hung_node(session: &OpenedUpload, plan: &Plan, connected: &OnceLock<Activity>) -> NodeId {
     let Some(delegate) = &plan.delegate else {
         return std::future::pending().await;

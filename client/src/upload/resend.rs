@@ -66,7 +66,7 @@ pub(super) async fn seal_until_done(
             }
             return Err(Error::protocol("resent chunks that differ from the originals"));
         }
-        // The nodes with the copies may come back.
+        // The nodes with the copies may become reachable again.
         if clock.now().since(waiting_since) >= settings.limits.outcome_wait_max {
             return Err(copies_lost(format!(
                 "{} of the chunks that were sent cannot be read from any node, and a stream cannot be read again",

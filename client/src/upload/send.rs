@@ -148,7 +148,7 @@ impl Sending {
                     continue;
                 }
                 Err(PutError::Data(DataError::Failed(failure))) if failure.code == ErrorCode::OverReservation => {
-                    // The remaining quota is exceeded, so no other node would accept the chunk either.
+                    // The chunk exceeds the remaining quota, so no other node would accept it either.
                     let source = RpcError::new(Kind::Full, ErrorCode::OverReservation, failure.message);
                     return Err(Error::Call { call: "store a chunk", source: Box::new(source) });
                 }

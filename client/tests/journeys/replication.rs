@@ -21,7 +21,7 @@ use crate::fake::world::Fault;
 use crate::{content, path};
 
 const CHUNK: usize = 4 * BLOCK_BYTES;
-/// The client's timeouts. They outlast [`TEST_TIMEOUT`], so only hedging gets past a hung cluster.
+/// The client's timeouts. They exceed [`TEST_TIMEOUT`], so a read from a hung cluster can succeed only by hedging.
 const NEVER: Duration = Duration::from_secs(3600);
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 

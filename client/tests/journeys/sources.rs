@@ -93,7 +93,7 @@ async fn a_file_that_grows_is_read_to_its_end() {
         let mut log = std::fs::File::options().append(true).open(file).unwrap();
         log.write_all(&content(CHUNK, 12)).unwrap();
     };
-    // The second round loses the chunk that grew just before the seal, so the client must send it again.
+    // In the second round, the chunk that grew is lost just before the seal, so the client must send it again.
     for lost in [vec![], vec![1]] {
         let fake = Fake::start(1, 3).await;
         fake.world.state().wipe_before_seal.push_back(lost);

@@ -1,7 +1,7 @@
 //! `dbfs backup restore`: rebuilds stopped groups from a backup.
 //!
 //! Invariant: every group is verified and staged before the first one changes. A group's only voter is written last, so
-//! an interrupted restore leaves the group lost, and can be repeated.
+//! an interrupted restore leaves the group in its lost state, and the restore can be repeated.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

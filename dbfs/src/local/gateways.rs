@@ -10,8 +10,8 @@ use super::{ports, provision};
 
 pub(super) const DEFAULT_COUNT: u32 = 1;
 
-/// Returns `plan` with the `wanted` number of gateways. Without a number, a stopped installation of a release without
-/// gateways gains one. A running one does not, because its old supernodes would refuse the gateway.
+/// Returns `plan` with the `wanted` number of gateways. If `wanted` is `None` and the installation predates gateways,
+/// adds one gateway, but only while the installation is stopped: its old supernodes would refuse the gateway.
 pub(super) fn extend(
     context: &Context,
     home: &InstallationDir,
@@ -39,14 +39,14 @@ fn grow(context: &Context, home: &InstallationDir, plan: &Plan, count: u32) -> R
         let message = format!("the installation already has {}", human::count(existing as u64, "gateway"));
         Failure::of(ErrorCode::Exists, message).hint("start it without --gateways, which can only add gateways")
     })?;
-    // The ports of stopped processes look free, so search for enough ports to skip them.
+    // The ports of stopped processes appear free, so request extra ports. Those that the plan already uses are skipped.
     let candidates = ports::free(plan.addresses().len() as u32 + added * GATEWAY_PORTS, &context.seams.random);
     let grown = plan.with_gateways(added, candidates.into_iter()).ok_or_else(ports::exhausted)?;
     provision::create_gateways(home, &grown, existing)?;
     Ok(grown)
 }
 
-/// Refuses another number of gateways while a `dbfs up` in the foreground supervises the current plan.
+/// Refuses to change the number of gateways while a `dbfs up` in the foreground supervises the current plan.
 pub(super) fn check_unchanged(plan: Option<&Plan>, wanted: Option<u32>) -> Result<(), Failure> {
     if plan.zip(wanted).is_some_and(|(plan, count)| count as usize != plan.gateways().len()) {
         let message = "cannot change the number of gateways while another `dbfs up` runs the installation";

@@ -353,7 +353,7 @@ async fn supervise(
         }
         if home.request().exists() {
             restarts.all_due();
-            // If the file cannot be removed, the processes are only retried again, which is harmless.
+            // If the file cannot be removed, the only effect is another harmless attempt to start the processes.
             let _ = std::fs::remove_file(home.request());
         }
         for (process, kind, founds) in plan.processes() {

@@ -81,7 +81,8 @@ impl<'a> Accounts<'a> {
         Ok(())
     }
 
-    /// Only the empty first bucket of a user of the source may get another owner.
+    /// Fails if the bucket exists in the target with a different owner. The exception is an empty bucket that is named
+    /// after its owner, if that user also exists in the source.
     fn check_owner(&self, name: &str, owner: &str, users: &[UserRow]) -> Result<(), Failure> {
         let Some(BucketDetails { bucket, used, .. }) = self.bucket(name) else {
             return Ok(());
@@ -99,7 +100,7 @@ impl<'a> Accounts<'a> {
     /// Sets the quotas, and creates the groups and grants.
     pub(super) fn finish(&self) -> Result<(), Failure> {
         let client = &self.target.client;
-        // Pre-release tables, which have the column `files`, store no limit as 0.
+        // Pre-release tables, which have the column `files`, use 0 for "no limit".
         let marker = self.names.column_or("users", "files", "NULL");
         let query =
             format!("SELECT name, quota_bytes FROM users WHERE quota_bytes >= ({marker} IS NOT NULL) ORDER BY user_id");

@@ -17,11 +17,11 @@ use common::units::BLOCK_BYTES;
 use super::chunks::Replica;
 use super::report::damaged;
 
-/// How many combinations of differing attempts are considered, and how many of those are read.
+/// The limits on combinations of differing attempts: how many are considered, and how many of those are read.
 const COMBINATIONS_MAX: usize = 4096;
 const TRIALS_MAX: usize = 8;
 
-/// Everything that was found of a file.
+/// The metadata and the data that were found for one file.
 pub(super) struct Content {
     pub(super) size: u64,
     pub(super) digest: Digest,
@@ -38,7 +38,7 @@ struct Chunk {
     replicas: Vec<Replica>,
 }
 
-/// Returns the different contents that were written for each chunk index, those with a digest first.
+/// Returns the distinct contents that were written for each chunk index. Contents with a digest come first.
 fn variants(replicas: &[Replica]) -> BTreeMap<u32, Vec<Chunk>> {
     let mut all: BTreeMap<u32, Vec<Chunk>> = BTreeMap::new();
     let (complete, others): (Vec<_>, Vec<_>) = replicas.iter().partition(|replica| replica.record.digest.is_some());
@@ -58,8 +58,8 @@ fn variants(replicas: &[Replica]) -> BTreeMap<u32, Vec<Chunk>> {
 }
 
 impl Content {
-    /// Describes a file of which no metadata is left. Its block checksums verify it, provided that the last chunk is
-    /// short: after a chunk of full length, further chunks may be missing.
+    /// Describes a file whose metadata is lost. The block checksums verify such a file only if its last chunk is short,
+    /// because a chunk of full length may have been followed by chunks that are now missing.
     pub(super) fn from_records(replicas: Vec<Replica>, shutdown: &Shutdown) -> Result<Self, Failure> {
         let unverifiable = || damaged("its metadata is lost, and its chunks do not show that it is complete");
         let mut chunks = VecDeque::new();
@@ -94,7 +94,8 @@ impl Content {
         self.combination(&variants, 0).map(reader)
     }
 
-    /// Chooses one variant of each chunk, by the digits of `number`. Fails if they cannot be the file.
+    /// Chooses one variant of each chunk, by treating `number` as a mixed-radix number with one digit per chunk. Fails
+    /// if a chunk is missing or the chunks do not match the file's digest.
     fn combination(&self, variants: &BTreeMap<u32, Vec<Chunk>>, mut number: usize) -> Result<VecDeque<Chunk>, Failure> {
         let (mut chunks, mut left, mut index) = (VecDeque::new(), self.size, 0);
         while left > 0 {
@@ -118,7 +119,7 @@ pub(super) struct Reader {
     inline: Option<Vec<u8>>,
     /// The chunks that are not completely read yet.
     chunks: VecDeque<Chunk>,
-    /// The open segments of the first of `chunks`, and its next block.
+    /// The open segments that hold the first chunk in `chunks`. `block` is the next block of that chunk.
     files: Vec<(SegmentFile, Replica)>,
     block: u32,
     hasher: Box<blake3::Hasher>,

@@ -1,8 +1,8 @@
 //! Rebuilds the most recent state of the names group from whichever states and logs of its members are readable.
 //!
-//! Each member's state is a possible starting point, and so is the empty state while some log is complete. The logs of
-//! all members then bring it forward. The first intact result that reaches the last known entry is used. If there is
-//! none, the most recent result is used, so that deleted files and old versions do not reappear.
+//! Each member's state is a possible starting point, and so is the empty state if some log is complete. The logs of all
+//! members are then replayed on each starting point. The first intact result that reaches the last known entry is used.
+//! If there is none, the most recent result is used, so that deleted files and old versions do not reappear.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -42,14 +42,14 @@ impl Names {
         self.tables().table_exists(None, table).unwrap_or(false)
     }
 
-    /// Returns `column` if `table` has it, and otherwise the SQL value `default`. Damage can prevent the conversion of
-    /// pre-release tables.
+    /// Returns `column` if `table` has it, and otherwise the SQL value `default`. A column can be missing if damage
+    /// prevented the conversion of pre-release tables.
     pub(super) fn column_or<'a>(&self, table: &str, column: &'a str, default: &'a str) -> &'a str {
         if self.tables().column_exists(None, table, column).unwrap_or(false) { column } else { default }
     }
 
-    /// Returns the readable rows of `query`, and whether those are all rows. A damaged page ends a scan, so the rest is
-    /// then read from the other end. `query` must end with `ORDER BY` and one key.
+    /// Returns the readable rows of `query`, and whether every row was readable. A damaged page ends a scan, so the
+    /// rest is then read from the other end. `query` must end with `ORDER BY` and one key.
     pub(super) fn readable_rows<R: FromRow>(&self, query: &str, parameters: impl Params + Copy) -> (Vec<R>, bool) {
         let scan = |order: &str, rows: &mut Vec<R>| {
             let mut statement = self.tables().prepare_cached(&format!("{query} {order}"))?;

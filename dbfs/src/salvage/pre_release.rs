@@ -53,7 +53,7 @@ fn has_old_state(member: &Path) -> bool {
         let scratch = Scratch::new().ok()?;
         StateCopy::open(state, &scratch.new_path()).ok().map(|copy| copy.position.format)
     };
-    // Only later builds write `key.pem`, so a normal start copies nothing.
+    // Only later builds write `key.pem`. Checking for it first avoids copying a database at every normal start.
     !member.join("key.pem").exists()
         && entries(member).any(|path| is_state(&path) && format(&path) == Some(STATE_FORMAT))
 }

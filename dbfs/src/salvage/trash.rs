@@ -2,7 +2,8 @@
 //! path and deleted.
 //!
 //! Invariant (P6): only the uploaded item is deleted. The move fails if the path is taken, and the item is then deleted
-//! from the staging directory instead. That directory's metadata records the progress, for a run after a crash.
+//! from the staging directory instead. That directory's metadata records the progress, so that a later run can continue
+//! after a crash.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +16,8 @@ use super::copy::Copier;
 use super::installation::Installation;
 use super::tree::{TrashItem, Tree};
 
-/// Metadata of a staging directory: the [`identify`] value of the completely uploaded item, and the number of its
-/// original parents that the move creates.
+/// Metadata keys of a staging directory. `UPLOADED` holds the [`identify`] value of the item once its upload is
+/// complete. `NEW_PARENTS` holds the number of parent directories that the move to the original path creates.
 const UPLOADED: &str = "uploaded";
 const NEW_PARENTS: &str = "new-parents";
 
@@ -95,7 +96,7 @@ fn identify(entry: &Entry) -> String {
     entry.version().map_or_else(|| format!("created {}", entry.modified.as_millis()), |id| format!("version {id}"))
 }
 
-/// Ignores that a path is missing, taken or not empty.
+/// Ignores errors that say that a path is missing, taken or not empty.
 fn ignore_refusal<T>(result: Result<T, Failure>) -> Result<(), Failure> {
     match result {
         Err(failure) if !matches!(failure.exit, Exit::NotFound | Exit::Conflict | Exit::Usage) => Err(failure),

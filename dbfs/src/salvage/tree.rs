@@ -161,7 +161,7 @@ impl<'a> Tree<'a> {
         visit(Entry { path, metadata, content, modified_millis, is_trash })
     }
 
-    /// The ids under which clusters may store a version. Tables that are damaged or do not exist yet add none.
+    /// The ids under which clusters may store a version. Skips tables that are damaged or do not exist yet.
     pub(super) fn stored_as(&self, id: VersionId) -> BTreeSet<VersionId> {
         let queries = [
             "SELECT upload_id FROM moves WHERE version_id = ?1",

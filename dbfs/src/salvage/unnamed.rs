@@ -48,9 +48,9 @@ pub(super) fn walk(tree: &mut Tree<'_>, sources: &Sources, scratch: &Scratch, vi
         let query = "SELECT state, size, digest FROM versions WHERE version = ?1";
         let rows =
             clusters.iter().filter_map(|copy| row::one::<(State, u64, Digest)>(&copy.tables, query, [sql(id)]).ok());
-        // The codes of states rise during a version's life, so the highest comes from the most recent member.
+        // State codes increase over a version's life, so the highest code comes from the most up-to-date member.
         let sealed = rows.max_by_key(|(state, ..)| state.code());
-        // If neither the names nor a cluster know the version, its upload did not finish.
+        // If neither the names group nor a cluster knows the version, its upload did not finish.
         if sealed.map_or(has_names, |(state, ..)| !state.holds_chunks()) {
             continue;
         }

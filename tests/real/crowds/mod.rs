@@ -259,7 +259,7 @@ pub(crate) fn users(known: &Arc<Known>) -> Vec<Crowd> {
                     trace: None,
                 };
                 drop(connection.get(&request).await);
-                // Nothing is read until the node gives up.
+                // Do not read the reply, so that the node has to time out.
                 Clock::real().sleep(Duration::from_secs(3600)).await;
             })
         }),

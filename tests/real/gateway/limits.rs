@@ -43,7 +43,7 @@ fn stalled_clients_lose_their_memory_to_waiting_ones() {
     web.send("PUT", file, content(48 * MIB)).expect(201);
     let _reader = web.begin("GET", file);
     wait_for_reserved(13);
-    // Enough writers wait that every stalled transfer is in the way.
+    // So many writers wait for memory that the gateway must abort every stalled transfer.
     let first = stall();
     wait_for_reserved(17);
     let others = [(); 12].map(|()| stall());

@@ -35,7 +35,7 @@ fn generated_requests_get_responses_that_match_the_document() {
     }
     println!("{}", Ran::from(command.current_dir(team.installation.scratch()).output().unwrap()).ok().out);
 
-    // A run that is refused with 401 would match the document too.
+    // Check that the run was authenticated, because 401 responses would match the document too.
     team.anonymous.with("authorization", format!("Bearer {token}")).get("/api/v1/session").expect(200);
     assert_ne!(team.get("audit?action=key.create")["items"], json!([]));
 }

@@ -275,7 +275,7 @@ impl Contract {
             (ran.code == 0).then_some(())
         });
         self.succeeded.insert("cluster-retire".to_owned());
-        // With one cluster left, this file stays behind.
+        // With one cluster left, this file cannot be replicated and stays in the backlog.
         self.succeeds("upload", &["upload", "FILE", "/lab/f"]);
         self.succeeds("replication status", &["replication", "status", "--files"]);
         let refused = self.run(&["upload", "FILE", "/docs/f"]);

@@ -53,7 +53,7 @@ fn restoring_one_backup_twice_reuses_no_ids_and_reclaims_nothing_until_confirmed
     let expected = json!({ "affected": [], "unreferenced_versions": 1, "unreferenced_bytes": CHUNKED });
     assert_eq!(report(&installation), expected);
     purge(&installation, "kept");
-    // Without the pause, the replicas would be gone within 15 inventories, which take 5 s.
+    // If reclamation were not paused, the replicas would be deleted within 15 inventories, which take 5 s.
     let inventories = || -> f64 {
         let count = |name: &String| installation.metric_with(name, "dbfs_loop_steps_total", "inventory");
         members(&installation, "alpha").iter().map(count).sum()
@@ -93,7 +93,7 @@ fn a_restored_cluster_finds_chunks_that_have_moved_since_the_backup() {
     assert_intact(&installation, "moved");
     confirm(&installation);
     installation.wait_until_whole();
-    // The cluster has forgotten a release, and must not wait for it.
+    // The restored cluster has lost its record of an earlier release, and must not wait for that release again.
     purge(&installation, "moved");
     wait_for_replicas(&installation, 0);
 }

@@ -24,7 +24,8 @@ fn wait_until_replicated(installation: &Installation, pointer: &str) {
     });
 }
 
-/// Runs members 1 and 2 without the recovered member 3. They must be refused, stop when it returns, and then rejoin.
+/// Runs members 1 and 2 without the recovered member 3. They must be refused. When member 3 returns, they must stop and
+/// then rejoin.
 fn check_fence(installation: &mut Installation, group: &str, refusal: &str) {
     let [first, second, survivor] = [1, 2, 3].map(|number| format!("{group}-{number}"));
     installation.process(&survivor).kill();
@@ -73,7 +74,7 @@ fn a_lagging_supernode_reuses_no_ids_and_fences_the_former_majority() {
     assert!(put(&installation, "new", CHUNKED) > lost_version);
     let expected = json!({ "affected": ["/admin/purged"], "unreferenced_versions": 1, "unreferenced_bytes": CHUNKED });
     assert_eq!(report(&installation), expected);
-    // The cluster has recorded a release that the survivor never saw, and must not skip this one.
+    // The cluster has recorded a release that the survivor never saw, and must still apply the following release.
     purge(&installation, "new");
     wait_for_replicas(&installation, 4);
 

@@ -6,7 +6,7 @@ use super::{Sites, destroy_cluster, other_than, wait_for_copies};
 use crate::fail_points::RECLAIM_SOON;
 use crate::settings::CHUNK;
 
-/// The steps of a copy, each with whether the supernode or the target performs it.
+/// The steps of a copy. The flag is true if the supernode performs the step, and false if the target does.
 const STEPS: [(bool, &str); 8] = [
     (true, "replication.leased"),
     (false, "replication.located"),

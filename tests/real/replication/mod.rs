@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::settings::{CHUNK, Overrides, SMALL_CHUNKS, SMALL_SEGMENTS};
 
-/// Lengths that cover the ways in which a chunk is copied: not at all, pipelined, streamed, and as one of several.
+/// File lengths that cover each way of copying: no chunk, a pipelined chunk, a streamed chunk, and several chunks.
 const LENGTHS: [u64; 4] = [0, 70_000, (1 << 20) + 1, 2 * CHUNK + 5];
 
 /// An installation with one supernode, so that no file is stored inline.

@@ -651,7 +651,8 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
         admin,
         owner,
     ];
-    // The owner's access keys come after the owner and repeat its idempotency keys, which must not give them access.
+    // The owner's access keys run after the owner and reuse the owner's idempotency keys. That reuse must not give them
+    // access.
     (world, [callers, shared, vec![expired]].concat())
 }
 

@@ -93,7 +93,8 @@ impl Sharing {
             let key = self.create_key("owner", "/owner", Rights::ALL.without(missing)).await;
             callers.push(log_in(name, held, key).await);
         }
-        // The path is a textual prefix of most paths in the requests. With `list`, the key would see its ancestor.
+        // The path is a textual prefix of most paths in the requests. The key lacks `list`, because that right would
+        // let it see the parent directory.
         let elsewhere = self.create_key("owner", "/owner/f", Rights::ALL.without(Rights::LIST)).await;
         callers.push(log_in("a key for another directory", &["user"], elsewhere).await);
         let revoked = self.create_key("owner", "/owner", Rights::ALL).await;

@@ -10,10 +10,11 @@ use dbfs_tests::{Installation, until, write_generated};
 use super::actor::Actor;
 use super::{SMALLEST, TINY_CHUNKS};
 
-/// At [`SLOWLY`], this size takes longer than a test waits. A transfer that is refused only at its end fails the test.
+/// At [`SLOWLY`], a transfer of this size takes longer than the test waits. The test therefore fails if the transfer is
+/// refused only at its end.
 const LARGE: u64 = 10 << 20;
 const SLOWLY: &str = "--bwlimit 128KiB";
-/// More than a client and a pipe buffer together.
+/// Larger than the buffers of a client and a pipe together.
 const MEDIUM: u64 = 4 << 20;
 
 #[test]

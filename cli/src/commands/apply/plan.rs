@@ -218,7 +218,8 @@ mod tests {
 
     use super::*;
 
-    /// Plans against the users `ada` and `bob`, the bucket `docs` of 5 bytes, and the group `team`, which may read it.
+    /// Plans against an installation with the users `ada` and `bob`, the 5-byte bucket `docs`, and the group `team`,
+    /// which may read `docs`.
     fn plan_text(text: &str) -> Result<Vec<Step>, Failure> {
         let user = |name: &str| {
             (name.to_owned(), wire::User { name: name.to_owned(), ..Default::default() }.try_into().unwrap())

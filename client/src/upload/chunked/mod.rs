@@ -3,8 +3,8 @@
 //! A resumable upload saves the receipts of its chunks at the supernodes. Another process can then continue it without
 //! the earlier bytes. An incomplete last chunk is stored too, and is later read back, extended and stored again.
 //!
-//! Invariant: the final chunk is never saved as progress. A continued upload has its full size as its offset only if
-//! it is published.
+//! Invariant: the final chunk is never saved as progress. The offset of a continued upload therefore equals its full
+//! size only if the upload is published.
 
 mod saved;
 mod writer;
@@ -227,7 +227,7 @@ impl ChunkedUpload {
     }
 }
 
-/// Returns false if the upload is open, and then keeps it from expiring.
+/// Whether the upload is published. If it is still open, also keeps it from expiring.
 async fn is_published(session: &Arc<OpenedUpload>, outcome: UploadOutcome) -> Result<bool, Error> {
     let reason = match outcome {
         UploadOutcome::Published(_) => return Ok(true),

@@ -50,7 +50,7 @@ impl ChunkedOptions {
     }
 }
 
-/// The request that opens the upload, and that finds it again. Stored as JSON.
+/// The request that opens the upload. Repeating the request finds the same upload. Stored as JSON.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Header {
     pub(super) key: UploadKey,

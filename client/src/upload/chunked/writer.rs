@@ -20,11 +20,11 @@ use crate::upload::source::queue::ChunkJob;
 pub struct ChunkWriter {
     pub(super) sending: Sending,
     pub(super) index: u32,
-    /// The stored beginning of the chunk at `index`.
+    /// The part of the chunk at `index` that is already stored.
     pub(super) incomplete: Option<Stored>,
 }
 
-/// A chunk that is being filled. Only a writer's last chunk may be stored with room left.
+/// A chunk that is being filled. Only a writer's last chunk may be stored before it is full.
 pub struct ChunkBuffer {
     sending: Sending,
     index: u32,

@@ -25,7 +25,7 @@ pub(crate) struct ChunkEnd {
     pub(crate) length: u64,
     /// The BLAKE3 chaining value of the chunk at its offset in the file.
     pub(crate) digest: Digest,
-    /// The digest that the file has if this is its only chunk. Set only for the first chunk.
+    /// The file's digest, assuming that this is its only chunk. Set only for the first chunk.
     pub(crate) single: Option<Digest>,
 }
 
@@ -69,7 +69,7 @@ impl BufferedChunk {
         Self { state, failure, _permit: Some(permit) }
     }
 
-    /// A chunk that has been read completely, and whose memory the caller limits.
+    /// A chunk that has been read completely. The caller bounds the memory of such chunks.
     pub(crate) fn complete(frames: Vec<Bytes>, end: ChunkEnd) -> Self {
         Self { state: watch::channel(Held { frames, end: Some(end) }).1, failure: Failure::default(), _permit: None }
     }

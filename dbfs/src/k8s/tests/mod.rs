@@ -355,7 +355,7 @@ fn check_process(pod: &Pod, pods: &[Pod], all: &[Value]) {
             assert_eq!(*advertise, format!("{domain}.{}.svc:{number}", pod.namespace));
         }
     }
-    // The founder asks all others whether they belong to a group.
+    // The founder asks all other members whether they belong to a group.
     let replicas = pods.iter().filter(|other| other.set == pod.set);
     let members: Vec<String> = replicas.map(|other| address_of(other, all)).collect();
     assert!(own.join == members || own.join.is_empty() && members.len() == 1, "{:?}", own.join);

@@ -20,12 +20,12 @@ fn every_version_of_kubernetes_accepts_all_objects() {
         skip("kubernetes-validate is not installed: pip install kubernetes-validate");
         return;
     };
-    // The validator's version number matches its newest schemas.
+    // The validator's version number is the newest Kubernetes version for which it has schemas.
     let version = String::from_utf8(version.stdout).unwrap();
     let newest: u32 = version.trim().split('.').nth(1).unwrap().parse().unwrap();
     let versions = (OLDEST..=newest).map(|minor| format!("--kubernetes-version=1.{minor}"));
 
-    // Installations have most objects in common.
+    // Most objects occur in several installations, so validate each only once.
     let all = installations().into_iter().flat_map(|(_, all)| all);
     let distinct: BTreeMap<String, Value> = all.map(|object| (object.to_string(), object)).collect();
     let distinct: Vec<Value> = distinct.into_values().collect();

@@ -5,14 +5,14 @@ use serde_json::{Value, json};
 use crate::gateway::team::{Team, call};
 use crate::gateway::web::Web;
 
-/// The column of `alice`, who owns the bucket and the other objects of the requests.
+/// The column for `alice` in `rows.rs`. She owns the bucket and the other objects that the requests use.
 pub(super) const OWNER: usize = 6;
 const USERS: [(&str, usize); 6] =
     [("unrelated", 0), ("lister", 1), ("reader", 2), ("writer", 3), ("alice", OWNER), ("root", 7)];
 
 #[derive(Clone, Copy)]
 pub(super) enum Class {
-    /// The caller's outcomes are in this column of the rows.
+    /// The index of the column in `rows.rs` that holds this caller's expected outcomes.
     Column(usize),
     Unauthenticated,
     /// The owner's cookie alone.
@@ -69,7 +69,8 @@ impl Callers {
     }
 }
 
-/// The credentials are used while they are valid, so that a cache in the gateway would still know them.
+/// Returns callers whose credentials are missing or invalid. Credentials are first used while they are still valid, so
+/// that the test fails if the gateway caches them.
 fn unauthenticated(team: &Team) -> [(&'static str, Web); 6] {
     let [mut key, revoked_key] = [(); 2].map(|()| team.change("POST keys", json!({})));
     let (logged_out, disabled) = (team.log_in("root"), team.log_in("disabled"));

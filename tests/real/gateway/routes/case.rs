@@ -41,7 +41,7 @@ impl Case {
         self
     }
 
-    /// The effect is a change in how often the response to `probe` contains `marker`.
+    /// The request has taken effect if the number of occurrences of `marker` in the response to `probe` changes.
     pub(super) fn seen_by(self, observer: Observer, probe: impl ToString, marker: &str) -> Self {
         Self { probe: Some((observer, probe.to_string())), marker: marker.to_owned(), ..self }
     }

@@ -83,7 +83,7 @@ const LINKS: &[Row] = &[
     ("DELETE shares/{id}", "NNNNNN++", |all, name| {
         change(format!("shares/{}", link(all, &path(name), true).0)).seen_in("shares?user=alice", name)
     }),
-    // Only the link counts, whatever credentials accompany it.
+    // The link alone decides the outcome, whatever other credentials the request carries.
     ("GET /s/{secret}", ALL, |all, name| read(link(all, &file(all, name), false).1, CONTENT)),
     ("GET /s/{secret}", "NNNNNNNN", |all, name| read(link(all, &file(all, name), false).1 + "0", CONTENT)),
     ("GET /s/{secret}", "DDDDDDDD", |all, _| read(link(all, "/team/docs", true).1, CONTENT)),
