@@ -29,7 +29,7 @@ const COMPACT: &str = "compact a segment";
 
 /// A segment is copied once 1/`DROPPED_SHARE` of its bytes are dropped. This bounds the bytes copied per byte freed.
 const DROPPED_SHARE: u64 = 5;
-/// Replaces [`DROPPED_SHARE`] while less than 1/`TIGHT_SHARE` of the disk is free.
+/// Used instead of [`DROPPED_SHARE`] while less than 1/`TIGHT_SHARE` of the disk is free.
 const DROPPED_SHARE_IF_TIGHT: u64 = 32;
 const TIGHT_SHARE: u64 = 5;
 /// An open segment with live records is sealed only if at least this many of its bytes are dropped. A lower limit would
@@ -165,8 +165,8 @@ async fn compact(disk: &StoreDisk, id: SegmentId, mut dropped: DroppedRecords, l
     Ok(())
 }
 
-/// Copies all of `source` except the sorted `dropped` records. Bytes that the index does not know are copied too,
-/// because they may be records ([`super::unindexed`]).
+/// Copies all of `source` except the sorted `dropped` records. Bytes that no index entry covers are copied too, because
+/// they may hold unindexed records ([`super::unindexed`]).
 async fn copy_except(source: &DiskFile, target: &DiskFile, dropped: &[(Extent, ReplicaId)]) -> Result<(), Error> {
     let end = source.length().await?.next_multiple_of(PAGE);
     let mut from = 0;

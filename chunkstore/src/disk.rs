@@ -56,7 +56,7 @@ pub(super) struct StoreDisk {
     idle: Mutex<Option<Vec<OpenSegment>>>,
     read_files: Cache<(SegmentId, bool), DiskFile>,
     next_journal: AtomicU64,
-    /// Set once the file system has refused to punch a hole as unsupported.
+    /// Set once the file system has reported that it does not support hole punching.
     lacks_holes: AtomicBool,
     /// Guards a channel that closes when the running measurement of free space ends.
     measuring: Mutex<Option<watch::Receiver<()>>>,

@@ -40,7 +40,7 @@ impl Mounts {
         self.forget(directory)
     }
 
-    /// Forgets that `directory` has held a disk.
+    /// Deletes the record that `directory` has held a disk.
     pub fn forget(&self, directory: &Path) -> io::Result<()> {
         match self.file(directory).map(std::fs::remove_file) {
             Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => Err(error),

@@ -1,9 +1,9 @@
 //! Reads a segment file of a stopped node, for `dbfs salvage`. It needs no identity, checkpoint or journal, and never
 //! writes.
 //!
-//! Unlike the store, it also reads format 1, whose headers and trailers lack the replica's generation and are otherwise
-//! the same. It reports every record with an intact header or trailer, including torn and dropped ones. The caller must
-//! verify the content against a digest.
+//! Unlike the store, this reader also supports format 1, which differs only in that headers and trailers lack the
+//! replica's generation. The reader reports every record with an intact header or trailer, including torn and dropped
+//! records. The caller must verify the content against a digest.
 
 use std::fs::File;
 use std::io;
@@ -161,7 +161,8 @@ impl SegmentFile {
     }
 }
 
-/// Takes the format version and the layout. Returns the length of a generation in that format.
+/// Consumes the format version and the layout from `body`. Returns the size of the generation field in that format, and
+/// the layout.
 fn take_format(body: &mut &[u8]) -> Option<(usize, Layout)> {
     let generation_bytes = match body.get_u16() {
         1 => 0,

@@ -1,5 +1,5 @@
-//! Reads records in whole blocks. Each block is verified against the checksum that its client stated, and that
-//! checksum is returned with it.
+//! Reads records in whole blocks. Each block is verified against the checksum that the uploading client computed, and
+//! that checksum is returned with it.
 //!
 //! Invariant (P3, P5): no unverified block is returned. A block that fails is read once more from the medium,
 //! bypassing the page cache. If it fails again, the record is marked suspect and reported to the leader. Before that,
@@ -47,7 +47,7 @@ pub struct Reader {
     record: Record,
     next_block: u32,
     end_block: u32,
-    /// The blocks before this index are read one at a time, because one of them is or may be damaged.
+    /// The blocks before this index are read one at a time, because one of them is known or suspected to be damaged.
     singly_until: u32,
     from: ReadFrom,
 }

@@ -29,7 +29,7 @@ pub(super) const PACKED_BYTES_MAX: u64 = BLOCK;
 
 const TRAILER_FIXED_BYTES: usize = 120;
 
-/// The metadata of a chunk that is known before its first byte. Stored in the record's header.
+/// The part of a chunk's metadata that is known before its first byte arrives. Stored in the record's header.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecordMeta {
     pub replica: ReplicaId,
@@ -222,8 +222,8 @@ impl Header {
     }
 }
 
-/// A record's trailer. It repeats what the index needs, so that a record with a damaged header can still be
-/// identified.
+/// A record's trailer. It repeats the header fields that the index needs, so that a record with a damaged header can
+/// still be identified.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Trailer {
     pub(super) layout: Layout,

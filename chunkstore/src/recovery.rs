@@ -49,7 +49,7 @@ pub struct Recovered {
     pub torn: u64,
     /// Damaged records, marked as suspect.
     pub suspects: u64,
-    /// Records that a checkpoint lists but whose segment is missing, although no order dropped them.
+    /// Records that a checkpoint lists but whose segment is missing, although the leader never dropped them.
     pub lost: Vec<ReplicaId>,
     /// Other problems that an operator should know, one sentence each.
     pub problems: Vec<String>,

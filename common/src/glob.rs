@@ -152,8 +152,8 @@ impl Glob {
     }
 }
 
-/// The literal substrings in the file name, longest first. Only text after the last part that can match a slash is sure
-/// to be in the name.
+/// The literal substrings in the file name, longest first. Ignores the pattern up to its last part that can match a
+/// slash, because that text may match a directory instead.
 fn texts_in_name(parts: &[Part]) -> Vec<String> {
     let name = parts.rsplit(|part| matches!(part, Part::Exactly('/') | Part::Across | Part::Directories)).next();
     let letter = |part: &Part| if let Part::Exactly(letter) = part { Some(*letter) } else { None };

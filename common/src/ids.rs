@@ -138,9 +138,8 @@ counter!(
     "node id"
 );
 counter!(
-    /// Identifies one leader's period in office. It is the log index of the `LeaderStarted` entry, which the leader
-    /// commits before it sends any order. Receivers refuse orders whose epoch is lower than the highest they have seen
-    /// (P7).
+    /// Identifies one leadership. The epoch is the log index of the `LeaderStarted` entry, which the leader commits
+    /// before it sends any order. Receivers refuse orders whose epoch is lower than the highest they have seen (P7).
     Epoch,
     "epoch"
 );
@@ -228,7 +227,7 @@ token!(
 );
 
 impl UploadId {
-    /// The version which this upload makes, if it is published.
+    /// The id of the version that this upload creates if it is published.
     pub const fn version(self) -> VersionId {
         VersionId::new(self.0)
     }

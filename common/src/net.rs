@@ -275,7 +275,7 @@ fn descriptors_max() -> u64 {
 }
 
 /// How many connections of one kind to allow. Returns `wanted`, capped at the process's descriptor limit divided by
-/// `each`, and never less than 1. This leaves descriptors for files and for other kinds of connections.
+/// `each`. The result is at least 1. This leaves descriptors for files and for other kinds of connections.
 pub fn limit_by_descriptors(wanted: usize, each: u64) -> usize {
     let most = usize::try_from(descriptors_max() / each.max(1)).unwrap_or(usize::MAX);
     wanted.min(most).max(1)

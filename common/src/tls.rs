@@ -65,7 +65,7 @@ pub fn install_provider() {
 /// A process's own certificate and key, and the authorities that it trusts.
 #[derive(Clone)]
 pub struct Identity {
-    /// Key and certificates as their files hold them.
+    /// The PEM text of the key and the certificates.
     pem: String,
     chain: Vec<CertificateDer<'static>>,
     key: Arc<PrivateKeyDer<'static>>,

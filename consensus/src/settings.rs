@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::status::MemberRecord;
 use crate::transport::MESSAGE_BYTES_MAX;
 
-/// Bytes of a message reserved for everything but commands.
+/// Bytes of a message that are reserved for overhead and cannot hold commands.
 const MESSAGE_OVERHEAD_BYTES: usize = 2 << 20;
 
 /// The arguments of [`crate::Group::open`].

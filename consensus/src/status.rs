@@ -104,7 +104,7 @@ impl From<Condition> for proto::names::v1::MemberState {
     }
 }
 
-/// A member's view of its group. Other members may know newer facts.
+/// A member's view of its group. Other members may have a more recent view.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupStatus {
     /// The id of the group.

@@ -1,4 +1,5 @@
-//! Timelines tell a rebuilt group from its former members (`docs/internals/decisions.md#rebuilding-a-group`).
+//! Timelines distinguish a rebuilt group from members that still have its old history
+//! (`docs/internals/decisions.md#rebuilding-a-group`).
 
 use common::time::WallTime;
 
@@ -7,9 +8,9 @@ const ORIGIN_MILLIS: u64 = 1_577_836_800_000;
 
 /// One history of a group. A group is founded on timeline 0, and each rebuild starts a later one.
 ///
-/// The number is the time of the rebuild in microseconds. It is also the value at which the log index and all id
-/// counters continue. No counter advances by a million per second, so no id of a lost history is assigned again.
-/// Adding a fixed gap would not do: two restores of one backup would assign the same ids.
+/// The timeline's number is the time of the rebuild in microseconds. The log index and all id counters restart from
+/// that number. No counter advances by a million per second, so no id from the lost history is reused. Advancing the
+/// counters by a fixed amount would not work: two restores of one backup would assign the same ids.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Timeline(u64);
 
@@ -32,7 +33,7 @@ impl Timeline {
         self.0
     }
 
-    /// The first Raft term, which allows for one election per second.
+    /// The first Raft term of this timeline. It exceeds all earlier terms if there was at most one election per second.
     pub(crate) const fn first_term(self) -> u64 {
         self.0 / 1_000_000
     }

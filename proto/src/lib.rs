@@ -34,7 +34,7 @@ macro_rules! generated {
     };
 }
 
-/// The name that selects the names group in administrators' orders. No cluster may have this name.
+/// The name by which an administrator's command selects the names group. No cluster may have this name.
 pub const SUPERNODES: &str = "supernodes";
 
 pub mod error;

@@ -10,7 +10,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 
 /// Metadata key of a [`TraceParent`] in a request.
 pub const TRACE_PARENT_HEADER: &str = "traceparent";
-/// Metadata key of the request id in a reply: the id of the trace.
+/// Metadata key of the request id in a reply. The request id is the trace id.
 pub const REQUEST_ID_HEADER: &str = "x-request-id";
 
 tokio::task_local! {

@@ -19,7 +19,7 @@ pub struct FairQueue<H: Ord + Clone>(Arc<Mutex<State<H>>>);
 struct State<H: Ord + Clone> {
     units: u64,
     free: u64,
-    /// The capacity that one holder may have. A holder that has no capacity yet may exceed this share with a single
+    /// The capacity that one holder may have. A holder that currently uses none may exceed this share with a single
     /// request.
     share: u64,
     /// The limits on waiting requests, in total and per holder.
@@ -207,7 +207,7 @@ impl<H: Ord + Clone> State<H> {
     }
 
     /// Evicts the newest waiting request from the longest queue, if that queue has at least two more requests than the
-    /// queue of `holder`. This keeps one holder's flood from taking all waiting places.
+    /// queue of `holder`. This keeps one holder's flood from filling the queue.
     fn make_room(&mut self, holder: &H) -> bool {
         let own = self.waiting.get(holder).map_or(0, VecDeque::len);
         let Some(most) = self.waiting.values_mut().max_by_key(|waiting| waiting.len()) else {

@@ -1,5 +1,4 @@
-//! The connection slots of a listener: how many connections it allows, who holds them, and which one is evicted to
-//! admit a new one.
+//! The connection slots of a listener: the connection limits, the holder of each connection, and the eviction order.
 //!
 //! Invariants (P10):
 //! - Unauthenticated connections, principals (authenticated users) and members of the installation have separate slots,
@@ -252,7 +251,7 @@ impl ConnectionSlots {
     /// separate task, then call `accept` again.
     pub async fn accept(&self, listener: &mut dyn Listen, shutdown: &Shutdown) -> Option<(Connection, ConnectionSlot)> {
         loop {
-            // Let the previous connection read what its peer has sent, so that it is not evicted as silent.
+            // Let the previous connection read its peer's first bytes, so that it is not evicted as silent.
             tokio::task::yield_now().await;
             match shutdown.guard(listener.accept()).await? {
                 Ok((stream, address)) => {
@@ -475,8 +474,8 @@ impl ConnectionSlot {
         let kind = if matches!(holder, Holder::Member(_)) { members } else { principals };
         let own = kind.held_by(&holder);
         let is_open = unauthenticated.open.contains_key(number);
-        // The evicted holder must have more connections than this holder, counting the new one. Otherwise two holders
-        // would keep evicting each other.
+        // The evicted holder must have more connections than this holder would have with the new one. Otherwise two
+        // holders would keep evicting each other.
         if !is_open || own >= kind.share || !(kind.has_room() || inner.evict(kind, own + 2, |_| true)) {
             return false;
         }

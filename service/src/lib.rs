@@ -3,7 +3,7 @@
 //! **Owns**: the lifecycle of a process around its group member, the errors that callers get from a group, Raft
 //! metrics, uploads that are not committed yet, fail points around commands, backups, and the mapping of table rows.
 //!
-//! **Never knows**: a request, a command or a table of the supernodes or of a cluster.
+//! **Never knows**: the requests, commands and tables that are specific to the supernodes or to a cluster.
 //!
 //! Read [`process`] first.
 

@@ -7,12 +7,12 @@ use crate::counter::Counter;
 
 /// The group's timeline.
 pub const TIMELINE: Counter = Counter("timeline");
-/// 1 until an administrator confirms a rebuild. Data that the rebuilt tables do not know is kept meanwhile.
+/// 1 until an administrator confirms a rebuild. Until then, data that the rebuilt tables do not list is kept.
 const UNCONFIRMED: Counter = Counter("recovery_unconfirmed");
-/// 1 from the restore of a backup until its confirmation. Nothing at all is reclaimed meanwhile.
+/// 1 after a backup is restored, until an administrator confirms the restore. Until then, no space is reclaimed.
 const RECLAIM_PAUSED: Counter = Counter("reclaim_paused");
 
-/// Records the rebuild, and raises the counters `ids` above every value of the lost history.
+/// Records the rebuild, and raises the counters in `ids` above every value that the lost history may have used.
 pub fn begin(tables: &Connection, at: &RebuildContext, ids: &[Counter]) -> rusqlite::Result<()> {
     ids.iter().chain([&TIMELINE]).try_for_each(|counter| counter.raise(tables, at.timeline.get()))?;
     if at.from_backup { pause_reclaim(tables) } else { UNCONFIRMED.set(tables, 1) }

@@ -140,7 +140,7 @@ impl<T: Column> ToSql for Parameter<T> {
     }
 }
 
-/// What a query returns for each row: one column, a pair of columns, or a type made by [`row!`](crate::row!).
+/// The type of a query's result rows: one column, a pair of columns, or a type made by [`row!`](crate::row!).
 pub trait FromRow: Sized {
     /// The column list that replaces the first `*` of a query; if empty, the query is not rewritten.
     const COLUMNS: &'static str = "";

@@ -64,7 +64,7 @@ enum PanelKind {
     Chart,
     /// The value at the end of the time range.
     Stat,
-    /// Only the legends of the existing series.
+    /// The name of each existing series, without its value.
     Names,
 }
 

@@ -1,4 +1,4 @@
-//! Crashes at every step. The model is a few maps. After a crash:
+//! Crashes at every step. A few maps model the expected state. After a crash:
 //!
 //! - a replica that was acknowledged and not dropped is present, whole and readable, regardless of the other
 //!   generations of its attempt;

@@ -42,7 +42,7 @@ async fn a_record_that_the_index_lacks_is_found_in_its_segment() {
     // The first record of its segment, one in the middle, and the last.
     let lost = [0, 4, 8];
     lost.into_iter().for_each(|sequence| lose_entry(&store, replica(sequence)));
-    // The next start trusts its checkpoint.
+    // The next start loads this checkpoint and does not rescan the segments that it covers.
     store.checkpoint().await.unwrap();
     let store = lab.after_power_cut().await.0;
     for sequence in lost {

@@ -56,7 +56,7 @@ pub enum Error {
         #[source]
         source: io::Error,
     },
-    /// Anything else the operating system reports.
+    /// Any other operating system error.
     #[error("cannot {operation} {name} on {disk}")]
     Io {
         /// The disk's name.

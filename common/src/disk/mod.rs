@@ -212,7 +212,7 @@ impl Disk {
         let file = file.map_err(|error| health.refused("create", PROBE, error))?;
         if health.shortage() == Some(io::ErrorKind::QuotaExceeded) {
             let allocated = file.allocate(0, QUOTA_PROBE_BYTES).await;
-            // A failed allocation may keep a part of the space.
+            // A failed allocation may leave part of the space allocated.
             let freed = file.truncate(0).await;
             allocated.and(freed).map_err(|error| health.refused("allocate space for", PROBE, error))?;
         }
@@ -376,7 +376,7 @@ impl DiskFile {
         let pending = self.file.sync();
         Box::pin(async move {
             let outcome = pending.await.map_err(|error| this.health.unsynced(&this.name, error));
-            // If another file has failed in the meantime, this successful sync cannot be trusted either.
+            // If the disk was stopped or poisoned in the meantime, this successful sync cannot be trusted either.
             outcome.and_then(|()| this.health.check())
         })
     }
@@ -526,7 +526,7 @@ pub fn write_with(
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(".new");
     let aside = path.with_file_name(name);
-    // A leftover temporary file may have another owner or mode, or be a link. If it cannot be removed, the next line
+    // A leftover temporary file may have another owner or mode, or be a link. If it cannot be removed, the `open` below
     // fails.
     let _ = std::fs::remove_file(&aside);
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&aside)?;

@@ -136,7 +136,7 @@ impl SimulatedDisk {
         self.0.state.lock().calls.len() as u64
     }
 
-    /// The calls from number `first` on; calls count from 1.
+    /// The recorded calls, starting with call number `first`. Calls are numbered from 1.
     pub fn calls_from(&self, first: u64) -> Vec<Call> {
         let skip = usize::try_from(first.saturating_sub(1)).unwrap_or(usize::MAX);
         self.0.state.lock().calls.iter().skip(skip).copied().collect()

@@ -23,7 +23,7 @@ states! {
 }
 
 events! {
-    /// What the cluster log applies to a chunk.
+    /// The events that the cluster log applies to a chunk.
     ChunkEvent moves Chunk {
         /// `Mark` with a deadline.
         Mark: Live -> Marked "chunk.marked",

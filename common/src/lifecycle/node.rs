@@ -31,7 +31,7 @@ states! {
 }
 
 events! {
-    /// What the cluster log applies to a node.
+    /// The events that the cluster log applies to a node.
     NodeEvent moves Node {
         /// The node was reconciled with the log.
         Admit: Joining -> Live "node.admitted",

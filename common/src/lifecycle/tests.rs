@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::*;
 
-/// Checks what all tables have in common.
+/// Checks the properties that all tables share.
 macro_rules! check {
     ($states:ident, $events:ident, codes $codes:expr, moves $moves:expr) => {{
         let codes: Vec<(u8, &str)> = $states::ALL.iter().map(|s| (s.code(), s.word())).collect();

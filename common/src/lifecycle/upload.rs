@@ -17,7 +17,7 @@ states! {
 }
 
 events! {
-    /// What the cluster log applies to an upload.
+    /// The events that the cluster log applies to an upload.
     UploadEvent moves Upload {
         /// `Seal` with a manifest that references no doomed chunk.
         Seal: Open -> Sealed "upload.sealed",

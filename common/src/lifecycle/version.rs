@@ -51,7 +51,7 @@ events! {
     }
 }
 
-/// What an event does to a version's row in the cluster log.
+/// The effect of an event on a version's row in the cluster log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ClusterMove {
     /// The row moves to this state.
@@ -63,8 +63,8 @@ pub enum ClusterMove {
 
 impl Version {
     /// The state of the cluster log's row after `event`. An error means that the two logs contradict each other, for
-    /// example if a published version is refused. An operator must resolve this, and the event causes nothing to be
-    /// reclaimed.
+    /// example if a published version is refused. The event then reclaims nothing, and an operator must resolve the
+    /// conflict.
     pub const fn next_in_cluster(self, event: VersionEvent) -> Result<ClusterMove, IllegalMove> {
         use VersionEvent as On;
         match (self, event) {
@@ -87,7 +87,7 @@ impl Version {
         }
     }
 
-    /// Whether its manifest protects the chunks it references from being doomed.
+    /// Whether the version's manifest keeps its chunks from being doomed.
     pub const fn holds_chunks(self) -> bool {
         match self {
             Self::Sealed | Self::Published | Self::Trashed => true,

@@ -47,7 +47,7 @@ const AUTHORITY_NAME: &str = "DBFS installation CA";
 #[derive(Debug)]
 pub struct Authority {
     directory: PathBuf,
-    /// The certificates in `ca.pem`, without their issuers.
+    /// The installation's own CA certificates in `ca.pem`. Excludes any external CA that issued them.
     trusted: Vec<CertificateDer<'static>>,
     certificate_pem: String,
     /// The keys in `ca.key`.

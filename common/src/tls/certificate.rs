@@ -161,7 +161,7 @@ pub(super) fn write_file(path: &Path, content: &[u8], mode: u32) -> Result<(), E
     write_durably(path, content, mode).map_err(|source| Error::File { path: path.to_owned(), source })
 }
 
-/// What the certificate of a process states.
+/// The role, host names and validity period in the certificate of a process.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CertificateContent {
     /// The role that it proves.

@@ -1,6 +1,7 @@
 //! Stops a running member whose group was rebuilt without it, for example during a partition.
 //!
-//! A leader asks the members that do not follow it. Once it has stopped, its followers ask all members.
+//! To detect a rebuild, a leader with a quorum asks the members that are not up to date for their timeline. If that
+//! leader is fenced, its followers lose their quorum, and each then asks all members.
 
 use std::sync::Arc;
 use std::time::Duration;

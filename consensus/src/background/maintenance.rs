@@ -86,7 +86,8 @@ impl Maintenance {
 
     /// Purges log entries that the durable state machine covers, except the latest entries, which lagging members may
     /// need. If `by_bytes` is set and the log is longer than `keep_bytes`, purges more entries. While a snapshot is
-    /// being sent, keeps the entries after it, unless they exceed the size limit or disk space is short.
+    /// being sent, keeps the entries that follow the snapshot, unless they exceed the size limit or disk space is
+    /// short.
     async fn purge(&self, by_bytes: bool, keep_bytes: u64) {
         let (covered, purged) = {
             let metrics = self.proposer.raft.metrics();

@@ -44,7 +44,7 @@ struct NextPage {
 impl Scrubber {
     /// `step` is the time between two calls of [`Scrubber::step`].
     pub(crate) fn new(state: Arc<Shared>, period: Duration, step: Duration, now: Instant) -> Self {
-        // A pass takes half of the period, so that the deadline is met even if a restart interrupts it.
+        // A pass takes half of the period, so that the deadline is met even if a restart interrupts the pass.
         let steps = (period / 2).as_millis() / step.as_millis().max(1);
         let steps = u64::try_from(steps).unwrap_or(u64::MAX).max(1);
         Self { state, period, steps, begun: now, next: Some(NextPage::default()) }

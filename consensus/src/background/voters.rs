@@ -138,7 +138,7 @@ pub(crate) async fn remove(proposer: &LogProposer, node: u64) -> Result<(), Erro
         let metrics = metrics.borrow_watched();
         metrics.membership_config.membership().clone()
     };
-    // [`run`] may complete the change of voters first, and keep the member as a learner.
+    // This is a loop because [`run`] may complete the change of voters first, which leaves the member as a learner.
     while membership.get_node(&node).is_some() {
         let nodes = BTreeSet::from([node]);
         let change = match membership.voter_ids().any(|voter| voter == node) {

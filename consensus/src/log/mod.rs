@@ -293,7 +293,8 @@ impl RaftLogStorage<Types> for LogStore {
             return Err(io::Error::other(reason));
         }
         let stored = engine::log_id_out(&upto);
-        // Removes the entries from `view` first, then from the file: a reader that misses a row checks `view` again.
+        // Removes the entries from `view` first, then from the file, because a reader that finds a row missing checks
+        // `view` again.
         self.shared.view.lock().purge(upto);
         self.write(|done| Write::Purge { upto: stored, done }).await
     }

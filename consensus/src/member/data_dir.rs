@@ -19,8 +19,8 @@ const MARK: &str = "failed";
 /// The file name prefixes of the log and the state machine.
 const STORES: [&str; 4] = ["log.db", "state", "incoming-", "outgoing-"];
 
-/// The subdirectory with the files of a rebuild: while they are written, once they are committed, and once the old
-/// files are out of their way.
+/// The subdirectory with a rebuild's files is renamed at each stage. It is `STAGING` while the files are written,
+/// `COMMITTED` once the rebuild is committed, and `INSTALLING` once the old files have been moved aside.
 const STAGING: &str = "rebuild.partial";
 const COMMITTED: &str = "rebuild.committed";
 const INSTALLING: &str = "rebuild.installing";
@@ -135,7 +135,8 @@ impl DataDir {
         self.clear_mark()
     }
 
-    /// Moves the log and the state machine, if any, to a subdirectory named after the `timeline` that replaces them.
+    /// Moves the log and the state machine, if any, to a subdirectory. Its name contains `timeline`, the timeline that
+    /// replaces them.
     pub(crate) fn set_stores_aside(&self, timeline: u64) -> io::Result<()> {
         let aside = self.path.join(format!("superseded-{timeline}"));
         for entry in std::fs::read_dir(&self.path)? {

@@ -61,7 +61,7 @@ pub(crate) async fn check_startup(
     check_for_rival(peers, own, last, &found)
 }
 
-/// Decides from the replies `found` whether this process may take part.
+/// Decides from the replies in `found` whether this process may take part in the group.
 fn check_for_rival(
     peers: &Peers,
     own: Digest,

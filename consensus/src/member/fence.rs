@@ -1,7 +1,7 @@
-//! Takes a member out of its timeline once the group was rebuilt without it.
+//! Fences a member whose group was rebuilt without it, so that the member stops working on the old timeline.
 //!
-//! Invariant (P7): the fence is durable in the member's identity. A fenced member never votes or leads with its old log
-//! again, and joins only the later timeline. Only a process with a member's key can trigger the fence.
+//! Invariant (P7): the fence is stored durably in the member's identity file. A fenced member never votes or leads with
+//! its old log again, and joins only the later timeline. Only a process with a member's key can trigger the fence.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,7 +22,8 @@ pub(crate) const REASON: &str = "its group was rebuilt from another member or fr
 /// How long the check may delay a start. `background/fencing.rs` finds members that answer later.
 const STARTUP_WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// The identity with which a member waits to join `timeline`. Without a nonce, older builds also rejoin first.
+/// Returns the identity of a fenced member that must join `timeline`. The nonce is cleared, so that an older build also
+/// rejoins before it takes part in the group.
 pub(crate) fn fenced(identity: Identity, timeline: Timeline) -> Identity {
     Identity { timeline: timeline.get(), superseded: true, nonce: Bytes::new(), ..identity }
 }

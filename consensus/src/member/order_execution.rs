@@ -149,7 +149,7 @@ pub(crate) fn hand_over<'a>(
         }
         let clock = &proposer.clock;
         let begun = clock.now();
-        // A voter whose log lacks an entry ignores the request without a reply, so it is asked again.
+        // A voter whose log lacks an entry silently ignores the request, so the request is repeated.
         while clock.now().since(begun) < HAND_OVER_TIMEOUT {
             let Some(next) = to.or_else(|| voters::next_leader(proposer)) else {
                 return false;

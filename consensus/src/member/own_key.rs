@@ -90,8 +90,9 @@ impl OwnKey {
     }
 
     /// Waits until the group has committed the key of `identity` for this member (`node`), and saves the identity for
-    /// the next start. Returns the identity to use for outgoing calls from now on. This is `identity` if the other
-    /// members have had time to learn its key. Otherwise it is the current identity with the trusted CAs of `identity`.
+    /// the next start. Returns the identity to use for outgoing calls from now on. The result is `identity` if the
+    /// other members have had time to learn its key. Otherwise the result is the current identity with the trusted CAs
+    /// of `identity`.
     pub(crate) async fn adopt(
         &self,
         identity: &Identity,

@@ -176,7 +176,7 @@ async fn join_again(
     let identity = Identity { nonce: Bytes::copy_from_slice(nonce.bytes()), ..identity };
     let joined = join(settings, seed, &identity, record).await?;
     if identity.superseded {
-        // They may hold the only copy of changes that the new timeline lacks.
+        // Keep the old log and tables: they may hold the only copy of changes that the new timeline lacks.
         directory.set_stores_aside(joined.timeline).map_err(|error| refusal(directory.path(), error))?;
     }
     directory.remove_stores().map_err(|error| refusal(directory.path(), error))?;

@@ -25,10 +25,10 @@ use crate::transport::Seed;
 pub use staging::BackupFile;
 use staging::{Source, Staged};
 
-/// How long the other members have to show that they are running.
+/// The timeout for checking whether other members are still running.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// [`staging::stage`] for the tier's machine.
+/// [`staging::stage`], instantiated for the tier's state machine.
 type Stager = fn(&Settings, &DataDir, &Source) -> io::Result<Staged>;
 
 /// A member that is not running. Its directory stays locked.
@@ -56,7 +56,8 @@ impl StoppedMember {
         Ok(Self { settings, directory, identity, owner, stage: staging::stage::<M> })
     }
 
-    /// Takes the member's group and id from the tier's other disks, which may have outlived the directory.
+    /// Sets the member's group and id as the tier's other disks record them. Those disks may have survived the loss of
+    /// the directory.
     ///
     /// # Errors
     /// [`Error::Directory`] if the directory belongs to another member.
@@ -97,8 +98,8 @@ impl StoppedMember {
         }
     }
 
-    /// Writes the files of a new timeline beside the member's own, from `backup` or else from the member's data. Blocks
-    /// the thread while it copies.
+    /// Stages the files of a new timeline next to the member's current files. The source is `backup` if given, and
+    /// otherwise the member's data. Blocks the thread while it copies.
     ///
     /// # Errors
     /// [`Error::Order`] if another member is running. [`Error::Directory`] if the source is unusable.
@@ -126,7 +127,8 @@ impl StoppedMember {
         let settings = &self.settings;
         let seed = Seed::new(settings, &settings.identity)?;
         let mut addresses = fence::addresses(settings, &staged.members);
-        // A process whose directory was deleted holds no lock.
+        // Probe this member's own address too: if its directory was deleted, it may be running without holding the
+        // lock.
         addresses.insert(settings.record.control.clone());
         let found = fence::describe_all(settings, &seed, addresses, ANSWER_WAIT_MAX).await;
         let running = found.into_iter().filter(|(_, said)| said.reply.cluster_id == staged.identity.cluster);
@@ -172,7 +174,7 @@ impl Drop for StoppedMember {
     }
 }
 
-/// A prepared rebuild. Dropping it changes nothing.
+/// A prepared rebuild. Dropping it leaves the member's data unchanged.
 pub struct Rebuild {
     member: StoppedMember,
     staged: Staged,
@@ -184,12 +186,13 @@ impl Rebuild {
         self.member.name()
     }
 
-    /// The term and the index of the last entry that is kept. The survivor with the highest pair loses the least.
+    /// The term and the index of the last entry that is kept. Rebuilding from the survivor with the highest pair loses
+    /// the least data.
     pub const fn last_entry(&self) -> (u64, LogIndex) {
         (self.staged.last.term, LogIndex::new(self.staged.last.index))
     }
 
-    /// The names of the members that lose their place until they rejoin.
+    /// The names of the other members, which are fenced until they rejoin.
     pub fn fenced(&self) -> Vec<String> {
         let others = self.staged.members.iter().filter(|member| member.node != self.staged.identity.node);
         others.map(|member| member.record.name.clone()).collect()

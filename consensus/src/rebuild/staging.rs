@@ -23,8 +23,8 @@ use crate::sqlite::failure;
 use crate::state::{Files, MemberRow, StagedState, with_suffix};
 use crate::timeline::Timeline;
 
-/// Cluster time advances by the age of the source plus this margin, because elections and a survivor's lag put the
-/// lost history further ahead.
+/// A rebuild advances cluster time by the age of the source plus this margin. The margin is needed because the lost
+/// history may have reached a later time: elections advance cluster time, and the survivor may have lagged.
 const TIME_MARGIN: Duration = Duration::from_secs(600);
 
 /// The database of one group in a verified backup.
@@ -40,7 +40,7 @@ pub struct BackupFile {
 
 pub(super) enum Source {
     Survivor(Identity),
-    /// `node` and `known` are the member's id and latest timeline, as far as its disks tell.
+    /// `node` and `known` are the member's id and latest timeline, as recorded on its disks.
     Backup {
         file: BackupFile,
         node: Option<NodeId>,
@@ -129,8 +129,8 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
     sync_file(&target)
 }
 
-/// Applies the whole rest of the survivor's log. An entry may have been acknowledged although this member never learned
-/// that it was committed (P1).
+/// Applies all remaining entries of the survivor's log, even those not known to be committed. The leader may have
+/// acknowledged an entry before this member learned of the commit (P1).
 fn replay_log<M: Machine>(state: &mut StagedState<M>, directory: &DataDir, own: &Identity) -> io::Result<()> {
     let (rows, opened, _connection) = Rows::open(&directory.log_path(), &owner(own), false)?;
     let end = opened.last.map_or(0, |last| last.index() + 1);

@@ -109,7 +109,7 @@ impl<M: Machine> Applier<M> {
                     let outcome = self.install(&meta, *snapshot, shared);
                     finish(outcome, "replaced by a snapshot", done, shared);
                 }
-                // No transaction is open here, because the arrival of this job committed any open transaction.
+                // No transaction is open here: any open transaction was committed when this job arrived.
                 Job::FlushApplied => shared.asked.store(false, Ordering::SeqCst),
                 Job::Idle if shared.health.reason().is_none() => {
                     if let Err(error) = self.tidy(shared) {
@@ -224,7 +224,7 @@ impl<M: Machine> Applier<M> {
         };
         match shared.readers.during(checkpoint) {
             Ok(true) => self.needs_checkpoint = false,
-            // Tried again when the last query ends, after the next commit, or when the member is idle.
+            // The checkpoint is retried when the last query ends, after the next commit, or when the member is idle.
             Ok(false) => {}
             Err(error) => shared.health.fail(format!("the state machine could not be checkpointed: {error}")),
         }

@@ -145,8 +145,8 @@ impl StateMachine {
 
     /// Pins the current state for a snapshot; `None` if nothing was applied yet.
     ///
-    /// Fsyncs the state after pinning it, because openraft purges the log up to any snapshot that it has built or
-    /// received at startup.
+    /// Fsyncs the state after pinning it, because openraft purges the log up to the snapshot. It does so for a snapshot
+    /// that it builds, and for one that it obtains at startup.
     async fn pin(&self) -> io::Result<Option<Arc<Outgoing>>> {
         self.shared.flush_applied().await?;
         let shared = Arc::clone(&self.shared);

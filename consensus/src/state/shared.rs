@@ -57,7 +57,7 @@ pub(crate) struct Applied {
     pub(crate) leadership: Option<Leadership>,
     pub(crate) level: FeatureLevel,
     pub(crate) membership: Arc<StoredMembership>,
-    /// The log index and time since which nothing has changed: only `Tick` entries were applied afterwards.
+    /// The log index and time of the last change. Only `Tick` entries have been applied since.
     pub(crate) changed: (LogIndex, ClusterTime),
 }
 

@@ -22,7 +22,7 @@ use crate::engine::{self, Vote};
 use crate::log::LogStore;
 use crate::transport::peers::Peers;
 
-/// How long the other voters have to respond. The leader's message waits for that long.
+/// The timeout for the other voters' replies. The leader's message is delayed by up to this time.
 const ANSWERED_WITHIN: Duration = Duration::from_millis(300);
 /// Time after which the other voters are asked again about a refused leader.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
@@ -53,7 +53,7 @@ impl Elections {
             || self.elected.lock().as_ref().is_some_and(is_it)
     }
 
-    /// Whether the voter sets `configs` may have elected the leader of `vote`.
+    /// Whether the leader of `vote` could have won a majority in the voter sets `configs`.
     pub(crate) async fn may_lead(&self, vote: &Vote, configs: &[BTreeSet<u64>]) -> bool {
         let is_it = |known: &Vote| known.leader_id == vote.leader_id;
         let now = self.clock.now();

@@ -211,7 +211,7 @@ impl Peers {
         Arc::new(move |public_key| keys.has(node, public_key))
     }
 
-    /// As [`Peers::client`], over a connection of its own, so that a snapshot does not delay the log.
+    /// Like [`Peers::client`], but over a dedicated connection, so that a snapshot does not delay the log.
     pub(crate) fn snapshot_client(&self, node: u64) -> Result<Client, Error> {
         self.seed.client_if(&self.address(node)?, self.check(node))
     }

@@ -1,4 +1,4 @@
-//! Bounds how far the group can have advanced since this member last heard from it.
+//! Bounds how far the group's term and log can have advanced since this member's last contact with the group.
 //!
 //! openraft stores any term that is higher than its own. A group that has stored the maximum term can never elect a
 //! leader again. Terms rise only through elections, and an election takes time, so a term that is too far ahead must be
@@ -19,7 +19,7 @@ const TERMS_AHEAD_MAX: u64 = 1000;
 const TERMS_AHEAD_AT_START_MAX: u64 = 1 << 20;
 /// The highest term that a new member accepts.
 const FIRST_TERM_MAX: u64 = 1 << 48;
-/// More entries than any group appends in a second.
+/// An upper bound on the entries that any group appends per second.
 const ENTRIES_PER_SECOND_MAX: u64 = 100_000;
 /// The maximum number of log entries by which the group may be ahead of a long-absent member. Writing this many takes
 /// decades.
@@ -29,7 +29,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) struct PlausibleProgress {
     pub(crate) log: LogStore,
-    /// The log of a rebuilt group begins at the number of its timeline.
+    /// In a rebuilt group, the first log index is the timeline's number.
     pub(crate) timeline: Timeline,
     pub(crate) timekeeper: Arc<Timekeeper>,
 }

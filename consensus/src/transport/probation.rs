@@ -25,7 +25,7 @@ use crate::transport::peers::Peers;
 
 /// How long probation lasts, in multiples of `election_max`.
 const ELECTIONS_MAX: u32 = 5;
-/// How long the other voters have to answer. Meanwhile the election waits.
+/// The timeout for the other voters' replies. The election is delayed by up to this time.
 const ANSWERED_WITHIN: Duration = Duration::from_millis(300);
 
 pub(crate) struct Probation {

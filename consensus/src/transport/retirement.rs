@@ -1,4 +1,4 @@
-//! Marks and recognizes the error that tells a member that it was retired.
+//! Marks and recognizes the error that a retired member receives.
 //!
 //! The mark is gRPC metadata and not an error code, because older members stop only on the codes that they know.
 

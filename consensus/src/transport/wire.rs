@@ -39,7 +39,7 @@ impl Identity {
         })
     }
 
-    /// Refuses a sender whose log belongs to another history of the group.
+    /// Refuses a sender whose log belongs to another timeline of the group.
     pub(crate) fn check_timeline(&self, envelope: &pb::Envelope) -> Result<(), Status> {
         match envelope.timeline == self.timeline.get() {
             true => Ok(()),

@@ -1,4 +1,5 @@
-//! The ballast: a file that keeps disk space allocated beside a member's databases. CockroachDB has one too.
+//! The ballast: a file that keeps disk space allocated beside a member's databases. CockroachDB uses the same
+//! technique.
 //!
 //! Commands that free space need some space themselves. The group refuses to add data when a disk is nearly full, but
 //! another program may still fill the disk completely. If a database write then fails, the ballast is shrunk and the

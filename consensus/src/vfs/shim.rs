@@ -3,8 +3,8 @@
 //!
 //! Safety, for the whole file: SQLite allocates `szOsFile` bytes per open file, aligned for any type. It passes the
 //! same pointer to every method between a successful `xOpen` and `xClose`, never from two threads at once. In that
-//! memory we place a `ShimFile`, followed by the file structure of the default VFS; [`real`] returns the latter. The
-//! default VFS and ours live for ever. Buffers that SQLite passes are valid for the stated number of bytes.
+//! memory we place a `ShimFile`, followed by the file structure of the default VFS; [`real`] returns the latter.
+//! Neither the default VFS nor ours is ever freed. Buffers that SQLite passes are valid for the stated number of bytes.
 //!
 //! SQLite writes each frame of the write-ahead log in two calls. We buffer the frames of a transaction and write them
 //! in one call (`BufferedFrames`). Buffering never delays data that SQLite relies on. The buffer is flushed before the

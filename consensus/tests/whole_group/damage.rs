@@ -15,7 +15,7 @@ use dbfs_tests::eventually;
 use dbfs_tests::partition::Cuts;
 use proto::raft_log::v1::Membership;
 
-/// Tells each member where all others are, as an installation's configuration does.
+/// Gives each member the addresses of all others, as an installation's configuration does.
 fn introduce(nodes: &mut [Node]) {
     let addresses: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
     for node in nodes {
@@ -343,7 +343,7 @@ async fn a_member_without_its_directory_comes_back_under_its_id() {
     assert_eq!(times(nodes[lost].group(), "k").await, 1);
 }
 
-/// One member alone does not know what the others had acknowledged.
+/// A single member cannot know which entries the others had acknowledged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_member_is_restored_without_its_group() {
     let (_installation, mut nodes) = cluster(3, |_| {}).await;

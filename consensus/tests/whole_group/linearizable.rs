@@ -248,7 +248,7 @@ async fn a_leader_that_is_deposed_answers_no_read_from_what_it_has() {
     }
 }
 
-/// A member gets the read index before it has applied the log up to it.
+/// A slow member receives the read index before it has applied that index.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_waits_until_its_position_is_applied() {
     let (_installation, nodes) = cluster(3, |_| {}).await;

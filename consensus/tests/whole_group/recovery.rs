@@ -179,8 +179,8 @@ async fn a_power_cut_of_all_after_a_purge_loses_nothing_acknowledged() {
     for task in tasks {
         task.await.unwrap();
     }
-    // The logs are fully durable. Each state machine is as old as possible, while the remaining log entries can still
-    // bring it up to date.
+    // The logs are fully durable. Each state machine is the oldest version that the remaining log entries can still
+    // bring up to date.
     let mut old = 0;
     for (node, purged) in nodes.iter_mut().zip(purged) {
         let (from, image) = (node.directory(), image(node));
@@ -424,7 +424,7 @@ async fn one_identity_lives_once() {
     nodes[at].group().propose(set("k")).await.unwrap();
     assert_eq!(times(copy.group(), "k").await, 2);
 
-    // The original starts again. Its log lacks what the copy has stored since, so it is refused.
+    // The original starts again. Its log lacks the entries that the copy has stored since, so it is refused.
     let outcome = nodes[original].try_start().await;
     assert!(matches!(outcome, Err(Error::Refused { .. })), "{outcome:?}");
     assert_eq!(known(&nodes, at), copy.address);

@@ -33,7 +33,7 @@ pub enum Error {
     /// The node did not respond in time.
     #[error("node {node} did not {what} within {limit:?}")]
     Timeout { node: NodeId, what: &'static str, limit: Duration },
-    /// The node, or the delegate behind it, reported that the request failed.
+    /// The node or its delegate reported that the request failed.
     #[error(transparent)]
     Failed(#[from] Failure),
     /// A block from the node does not match its checksum: read it from another copy and report it.
@@ -63,7 +63,7 @@ impl Error {
         }
     }
 
-    /// The node that failed: the one that was asked, or the delegate behind it.
+    /// The node that failed: the node that received the request, or its delegate.
     pub fn node(&self) -> NodeId {
         match self {
             Error::Connect { node, .. }

@@ -299,7 +299,7 @@ impl Body for GetEnd {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("node {node}: {message}")]
 pub struct Failure {
-    /// The node that failed: the one that was asked, or the delegate behind it.
+    /// The node that failed: the node that received the request, or its delegate.
     pub node: NodeId,
     /// What the caller can do.
     pub kind: Kind,

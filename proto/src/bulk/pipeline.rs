@@ -212,7 +212,7 @@ impl PipelineTask {
         };
         let due = !self.pending.is_empty();
         let check_period = tick(self.connection.deadlines.answer);
-        // Once all handles are dropped, only answers are awaited.
+        // Once all handles are dropped, the task waits only for outstanding answers.
         let wants_jobs = room > 0 && !(self.queue.is_closed() && self.queue.is_empty() && due);
         let connection = &mut self.connection;
         tokio::select! {
@@ -311,8 +311,8 @@ impl PipelineTask {
     }
 }
 
-/// Passes `outcome` to the request's caller. If `outcome` is an error, also returns a copy of it to end the connection,
-/// which can no longer be trusted.
+/// Passes `outcome` to the request's caller. If `outcome` is an error, the connection can no longer be trusted, so this
+/// also returns a copy of the error to close it.
 fn finish<T>(done: Done<T>, outcome: Result<T, Error>, node: NodeId) -> Result<(), Error> {
     let ended = outcome.as_ref().map(drop).map_err(|error| copy_error(error, node));
     // The caller may have dropped its future.

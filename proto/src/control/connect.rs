@@ -99,7 +99,7 @@ fn open(
         let reach = reach.clone();
         async move { reach.open().await.map(CoalescingWriter::new).map(TokioIo::new) }
     });
-    // The URI only fills HTTP/2's `:authority`. The connector decides where to connect and whom to trust.
+    // The URI only fills HTTP/2's `:authority`. The connector chooses the address and verifies the certificate.
     Ok(Endpoint::from_static("https://dbfs.internal")
         .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)

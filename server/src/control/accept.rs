@@ -29,10 +29,11 @@ use tonic::transport::server::{Connected, Server};
 use super::peer::Peer;
 use super::routes::Routes;
 
-/// Connections that wait for the server after their handshake.
+/// How many connections may be queued for the gRPC server after their handshake.
 const ACCEPTED_WAITING_MAX: usize = 64;
-/// The connection of a gateway carries the calls of all its users, so it may have as many as this number of other
-/// connections. One user's calls then wait in the server's fair queues, and not in front of the other users' calls.
+/// A gateway's connection carries the calls of all its users, so its limit on concurrent calls is multiplied by this
+/// factor. One user's calls then wait in the server's fair queues, instead of blocking other users' calls at the
+/// gateway.
 const GATEWAY_CALLS_FACTOR: u32 = 32;
 /// Minimum interval between log messages about callers with an untrusted certificate.
 const UNTRUSTED_LOG_PERIOD: Duration = Duration::from_secs(10);

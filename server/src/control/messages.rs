@@ -33,7 +33,7 @@ use super::peer::Peer;
 pub const CLIENT_REQUEST_BYTES_MAX: usize = 64 << 10;
 /// The request that lists all chunks of a file. It has the same size limit as requests from members.
 const SEAL: &str = "/dbfs.files.v1.Files/Seal";
-/// The memory limit of a decoded request is this factor times the limit on its encoded size.
+/// The limit on a request's decoded size, as a multiple of the limit on its encoded size.
 const DECODED_MAX: usize = 4;
 /// Memory overhead of a request, excluding its message.
 const CALL_BYTES: u64 = 8 << 10;

@@ -77,7 +77,7 @@ impl Peer {
         self.forwarded.as_ref().map_or_else(|| self.slot.address(), |caller| &caller.address)
     }
 
-    /// The owner of the connection or the caller of a forwarded request, for request limits.
+    /// The holder that request limits apply to: the connection's owner, or the original caller of a forwarded request.
     pub fn holder(&self) -> Holder {
         let Some(caller) = &self.forwarded else { return self.slot.holder() };
         caller.user.get().map_or_else(|| Holder::Source(network_of(&caller.address)), |user| Holder::Principal(*user))
@@ -85,7 +85,7 @@ impl Peer {
 
     /// Records that a request on the connection carried a valid token or ticket of `user`. Unauthenticated connections
     /// can then no longer evict this connection. If the user already has too many connections, this connection still
-    /// counts as unauthenticated. On the connection of a gateway, only this request belongs to `user`.
+    /// counts as unauthenticated. On a gateway's connection, only this request is attributed to `user`.
     pub fn authenticated(&self, user: UserId) {
         if let Some(caller) = &self.forwarded {
             caller.user.get_or_init(|| user);

@@ -28,8 +28,8 @@ use tonic_prost::ProstCodec;
 
 use super::{Limits, Peer, Routes, serve};
 
-/// Answers every call with the role that the peer's certificate proves. A gateway gets the holder of its request
-/// before and after authentication.
+/// Answers every call with the role that the peer's certificate proves. For a gateway, the answer instead lists the
+/// request's holder before and after authentication.
 #[derive(Clone)]
 struct WhoAmI<const INTERNAL: bool>;
 

@@ -30,7 +30,7 @@ pub struct Description {
 }
 
 impl Description {
-    /// Builds the metric's options. `own` holds the constant labels of every series, with their values.
+    /// Builds the metric's options. `own` holds the names and values of the constant labels that every series gets.
     fn options(&self, own: &[(&str, &str)]) -> Opts {
         let options = Opts::new(self.name, self.help.trim());
         own.iter().fold(options, |options, (label, value)| options.const_label(*label, *value))

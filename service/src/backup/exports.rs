@@ -33,7 +33,8 @@ pub struct Exports(Arc<Mutex<BTreeMap<u64, Export>>>);
 struct Export {
     outcome: watch::Receiver<Option<Outcome>>,
     used: Arc<Notify>,
-    /// The last piece was sent. The copy stays for a retry, but only until the next copy begins.
+    /// Whether the last piece was sent. The copy is then kept in case of a retry, but only until the next export
+    /// begins.
     is_finished: bool,
 }
 

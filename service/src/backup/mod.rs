@@ -1,5 +1,5 @@
-//! Backups of the metadata: a leader serves copies of its database ([`exports`]), and a supernode or an administrator's
-//! command writes them ([`writer`]) in the format of [`stored`].
+//! Metadata backups. Each leader serves a copy of its database ([`exports`]). A supernode or an administrator's command
+//! writes the copies to disk ([`writer`]). [`stored`] defines the format.
 
 pub mod exports;
 pub mod stored;

@@ -39,7 +39,7 @@ impl Error {
         Self::Damaged { path: path.to_owned(), reason: reason.to_string() }
     }
 
-    /// Like [`Error::at`], for a file that every backup has.
+    /// Like [`Error::at`], but reports a missing file as damage. For files that every backup must have.
     fn reading(path: &Path) -> impl Fn(io::Error) -> Self {
         move |error| match error.kind() {
             io::ErrorKind::NotFound => Self::damaged(path, "it is missing"),
@@ -52,7 +52,7 @@ impl Error {
 pub struct Manifest {
     pub(super) format: u32,
     pub created_wall_millis: u64,
-    /// Whether the supernodes made the backup. Retention deletes no others.
+    /// Whether the supernodes made the backup on their schedule. Retention deletes only scheduled backups.
     pub scheduled: bool,
     /// The supernodes come first.
     pub groups: Vec<GroupCopy>,
@@ -100,7 +100,7 @@ impl Backup {
         WallTime::from_millis(self.manifest.created_wall_millis)
     }
 
-    /// The entry for the history, if the backup is stored on `host`.
+    /// This backup's entry in the backup history. `host` is the machine that stores the backup.
     pub fn record(&self, host: &str) -> BackupRecord {
         BackupRecord {
             created_wall_millis: self.manifest.created_wall_millis,
@@ -131,7 +131,7 @@ pub(super) fn database_path(backup: &Path, group: &str) -> Result<PathBuf, Error
     }
 }
 
-/// The backups in `directory`, oldest first, or `directory` itself if it is a backup.
+/// Lists the backups in `directory`, oldest first. If `directory` is itself a backup, lists only that one.
 pub fn find(directory: &Path) -> Result<Vec<PathBuf>, Error> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(directory).map_err(Error::at(directory))? {

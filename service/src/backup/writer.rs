@@ -1,9 +1,10 @@
 //! Writes and deletes the backups in a directory.
 //!
 //! Invariants:
-//! - A backup has its name only while it is complete and durable. Only its owner can read it (P9).
-//! - The supernodes are copied before the clusters. A cluster seals a version before the supernodes publish it, so
-//!   every file in the backup has its manifest there, unless the file was permanently deleted in between.
+//! - A backup appears under its final name only while it is complete and durable. Only its owner can read it (P9).
+//! - The supernodes are copied before the clusters. A cluster seals a version before the supernodes publish it, so the
+//!   backup contains the manifest of every file that it lists, unless the file was permanently deleted between the two
+//!   copies.
 
 use std::fs::{File, TryLockError};
 use std::io::{self, Write};
@@ -46,7 +47,7 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Creates `directory` if necessary, waits for other writers, and removes the files of an interrupted one.
+    /// Creates `directory` if necessary, waits for other writers, and removes the files of an interrupted backup.
     pub async fn open(directory: &Path, clock: Clock, random: Random) -> Result<Self, Error> {
         let directory = std::path::absolute(directory).map_err(Error::at(directory))?;
         let lock = blocking(&directory, |directory| {
@@ -66,7 +67,7 @@ impl Writer {
         Ok(Self { directory, partial, clock, random, _lock: lock })
     }
 
-    /// Writes a backup of the supernodes and `clusters`, whose databases `fetch` reads.
+    /// Writes a backup of the supernodes and `clusters`. Calls `fetch` to read each group's database.
     pub async fn write<E, F: Future<Output = Result<SnapshotPiece, E>>>(
         &self,
         clusters: Vec<String>,
@@ -118,7 +119,8 @@ impl Writer {
         Ok(GroupCopy { name, id: id.to_string(), bytes: last.length, blake3: digest.to_string() })
     }
 
-    /// Deletes the oldest scheduled backups of the installation of `latest`, so that `keep` remain. Returns them.
+    /// Deletes the oldest scheduled backups so that `keep` remain, and returns the deleted ones. Considers only backups
+    /// of the same installation as `latest`.
     pub async fn prune(&self, latest: Backup, keep: usize) -> Result<Vec<Backup>, Error> {
         let partial = self.partial.clone();
         blocking(&self.directory, move |directory| {

@@ -60,7 +60,7 @@ impl RemoteGroup {
         if !known.is_empty() {
             state.members = known.iter().take(MEMBERS_MAX).map(|member| member.control.clone()).collect();
         }
-        // A leader that has answered directly is more reliable than one that another member named.
+        // A direct answer from the leader is more reliable than another member's leader hint.
         if state.leader.is_none() {
             state.leader = known.iter().find(|member| member.leader).map(|leader| leader.control.clone());
         }

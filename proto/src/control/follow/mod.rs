@@ -10,11 +10,11 @@
 //! or if it is silent while its followers still name it as the leader.
 //!
 //! Consecutive calls to one group share the deadline. If the group has no quorum, a caller therefore waits for one
-//! deadline in total, not one per call. A silent process delays a call by at most `FIRST_TRY_MAX` before the next one
-//! is asked. Everything in [`RemoteGroup`] is only a hint.
+//! deadline in total, not one per call. An unresponsive member delays a call by at most `FIRST_TRY_MAX` before the next
+//! member is asked. Everything in [`RemoteGroup`] is only a hint.
 //!
-//! A lost attempt (no answer, or an answer that leaves the outcome open) may have been applied. Requests that change
-//! state are therefore idempotent, or carry a key by which the servers recognise a retry (P4).
+//! A lost attempt (no answer, or an "outcome unknown" answer) may have been applied. Requests that change state are
+//! therefore idempotent, or carry a key by which the servers recognise a retry (P4).
 
 mod group;
 mod retry;
@@ -102,7 +102,7 @@ pub struct Patience {
 }
 
 impl Patience {
-    /// The same limit for everything.
+    /// Uses one duration for all three limits.
     pub const fn of(limit: Duration) -> Self {
         Self { call_timeout: limit, give_up_after: limit, busy_give_up_after: limit }
     }
@@ -254,7 +254,8 @@ impl GroupClient {
         let member = MemberChannel { address: address.to_owned(), channel: pooled.channel.clone(), time_limit };
         match self.clock.timeout(time_limit, send(member)).await {
             Some(Ok(response)) => Ok(response.into_inner()),
-            // The server or the transport may have noticed the request's deadline first.
+            // The server or the transport may report the timeout before the local timer fires. That counts as no answer
+            // too.
             Some(Err(status)) if !matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled) => {
                 Err(Failure::Error(status.into()))
             }

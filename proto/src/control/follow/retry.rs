@@ -142,8 +142,8 @@ impl RetryState {
             // Another member can be asked at once. Only a full round without an answer requires a wait.
             Kind::Retry => error.retry_after.is_zero() && members.iter().any(|other| !self.asked.contains(other)),
             Kind::Busy => false,
-            // Another process has taken over the address. The call fails only once all members have been asked and none
-            // has answered.
+            // An untrusted process now listens at the address. The call fails only once all members have been asked and
+            // none has answered.
             Kind::Denied if error.code == ErrorCode::Untrusted => {
                 self.untrusted.get_or_insert_with(|| error.clone());
                 let is_round_over = members.iter().all(|other| self.asked.contains(other));

@@ -252,7 +252,7 @@ async fn whom_a_call_asks_and_how_it_ends() {
     }
 }
 
-/// Immediately refused connections do not make a caller give up before its deadline.
+/// A caller retries until its deadline, even if every connection is refused at once.
 #[tokio::test(start_paused = true)]
 async fn a_patient_caller_outlasts_a_restart_of_all_members() {
     let restarting = [&[Down; 24][..], &[Yes]].concat();
