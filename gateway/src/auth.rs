@@ -32,7 +32,7 @@ const CREDENTIAL_BYTES_MAX: usize = 1024;
 pub(crate) struct Caller {
     client: Client,
     pub(crate) user: User,
-    /// The holder of the share of connections and memory that the request uses.
+    /// The account to which the request's connection and memory are charged.
     account: UserId,
     pub(crate) exchange: Exchange,
 }
@@ -67,7 +67,7 @@ impl FromRequestParts<Gateway> for Caller {
 }
 
 impl Caller {
-    /// A user's links have their own account, so that their recipients cannot lock the user out.
+    /// A user's share links are charged to a separate account, so that their recipients cannot lock the user out.
     pub(crate) async fn for_link(exchange: Exchange, token: &str) -> Result<Self, Problem> {
         let caller = Self::identify(exchange, token).await?;
         Self { account: UserId::new(!caller.user.id.get()), ..caller }.admit()

@@ -26,7 +26,8 @@ pub(crate) struct Exchange {
     pub(crate) slot: Arc<ConnectionSlot>,
     /// The address of the HTTP client.
     pub(crate) address: IpAddr,
-    /// The trace id of the request's latest client, under which all servers log its calls.
+    /// The trace id of the DBFS client that was last created for this request. All servers log that client's calls
+    /// under this id.
     id: Arc<Mutex<Option<String>>>,
     _active: Arc<GaugeGuard>,
 }
@@ -68,7 +69,7 @@ impl Exchange {
             }
             let begun = gateway.seams.clock.now();
             let done = gateway.seams.clock.timeout(STALL_CHECK_PERIOD, work.as_mut()).await;
-            // Any further delay is the gateway's own.
+            // Count at most one check period. A longer delay is caused by the gateway, not by the HTTP client.
             *waited += gateway.seams.clock.now().since(begun).min(STALL_CHECK_PERIOD);
             if done.is_some() {
                 return done;

@@ -23,7 +23,7 @@ impl<T: DeserializeOwned> FromRequest<Gateway> for Json<T> {
     async fn from_request(request: Request, gateway: &Gateway) -> Result<Self, Problem> {
         let body = RequestBody::from_request(request, gateway).await?.read_all(JSON_BYTES_MAX).await?;
         let text = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body);
-        // serde would also read a struct from an array.
+        // Require a JSON object, because serde would also deserialize a struct from an array.
         if !text.trim_ascii_start().starts_with(b"{") {
             return Err(Problem::invalid("the request body must be a JSON object"));
         }

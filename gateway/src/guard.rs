@@ -1,4 +1,4 @@
-//! The checks before every request, and the headers and metrics of every response.
+//! Checks every request before its handler runs, and adds headers and records metrics for every response.
 
 use std::net::IpAddr;
 
@@ -17,7 +17,7 @@ use crate::exchange::Exchange;
 use crate::problem::{self, Problem};
 use crate::state::Gateway;
 
-/// Headers of every response that does not set them itself.
+/// Default headers, added to every response unless its handler has set them.
 const DEFAULT_HEADERS: [(&str, &str); 6] = [
     ("content-security-policy", "sandbox; default-src 'none'; frame-ancestors 'none'"),
     ("x-content-type-options", "nosniff"),
@@ -32,7 +32,7 @@ pub(crate) async fn handle(exchange: Exchange, request: Request, next: Next) -> 
     // Logs and metrics name the route and not the URL, which may contain a secret.
     let route = request.extensions().get::<MatchedPath>().map_or("unknown", MatchedPath::as_str).to_owned();
     let (method, headers) = (request.method().clone(), request.headers());
-    // A challenge would make a browser open its own login dialog.
+    // A `WWW-Authenticate` challenge would make a browser open its own login dialog.
     let challenges = !headers.contains_key(CSRF_HEADER) && !headers.contains_key("sec-fetch-dest");
     let mut response = match check_origin(&exchange.gateway, &request) {
         Ok(()) => charge_memory(&exchange, next.run(request).await).await.into_response(),

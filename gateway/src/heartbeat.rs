@@ -42,7 +42,7 @@ pub(crate) async fn run(gateway: &Gateway, name: String) {
     seams.shutdown.guard(Box::pin(reporting)).await;
     seams.readiness.set_ready(false);
     report.stopping = true;
-    // If this fails, the supernodes notice the silence.
+    // If deregistration fails, the supernodes notice the missing heartbeats.
     seams.clock.timeout(PERIOD, Box::pin(link().heartbeat(&report))).await;
 }
 

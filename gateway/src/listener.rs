@@ -22,10 +22,10 @@ use crate::state::Gateway;
 use crate::transfer::tus;
 
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
-/// The read buffer of a connection, which also limits the head of a request.
+/// The size of a connection's read buffer, which also limits the size of a request's line and headers.
 const BUFFER_BYTES_MAX: usize = 64 << 10;
-/// How long the rest of a refused request is discarded. Closing at once would reset the connection, and a client that
-/// is still sending would never see the status.
+/// How long the gateway reads and discards the rest of a refused request. Closing at once would reset the connection,
+/// and a client that is still sending would never see the status.
 const LINGER_MAX: Duration = Duration::from_secs(20);
 /// How long running requests may continue after the shutdown signal.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);

@@ -1,8 +1,8 @@
 //! The memory budget of all transfers.
 //!
 //! Invariants (P10): content is buffered only under a [`Reservation`]. Small files have their own part of the budget,
-//! and one user can take at most 75 % of each part. A transfer never needs a second reservation to release its first,
-//! so waiting cannot deadlock.
+//! and one user can take at most 75 % of each part. A transfer can always release a reservation without acquiring
+//! another one, so waiting cannot deadlock.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -26,8 +26,9 @@ pub(crate) struct Shared {
     pub(crate) link: RwLock<GatewayLink>,
     pub(crate) memory: Budget,
     pub(crate) metrics: Metrics,
-    /// The tokens of access keys and their time of issue, by a digest of the key's id and secret.
+    /// Caches the token of each access key with its time of issue, keyed by a digest of the key's id and secret.
     pub(crate) key_tokens: Cache<blake3::Hash, (String, Instant)>,
-    /// Each request that appends to a resumable upload holds a read lock. Correctness does not depend on it.
+    /// One lock per resumable upload. Each appending request holds a read lock, so that HEAD can wait for appends to
+    /// finish. Correctness does not depend on these locks.
     pub(crate) appends: Cache<(UserId, UploadId), Arc<tokio::sync::RwLock<()>>>,
 }

@@ -1,4 +1,4 @@
-//! The parts of a backup that requests and the schedule share: reading the groups' databases, and the status.
+//! Backup code that requests and scheduled backups share: reading the groups' databases, and the backup status.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -50,7 +50,7 @@ impl CopyProgress {
     pub(crate) fn bytes_per_second(&self, now: Instant) -> u64 {
         let mut samples = self.samples.lock();
         samples.retain(|(at, _)| now.since(*at) < RATE_WINDOW);
-        // The first sample holds bytes from the second before it.
+        // Add one period, because the first sample counts the bytes of the second before its timestamp.
         let elapsed = samples.front().map_or(Duration::ZERO, |(at, _)| now.since(*at)) + SAMPLE_PERIOD;
         (samples.iter().map(|(_, bytes)| *bytes as f64).sum::<f64>() / elapsed.as_secs_f64()) as u64
     }

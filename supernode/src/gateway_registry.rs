@@ -63,7 +63,7 @@ impl GatewayRegistry {
     }
 
     /// The URL of the first live gateway.
-    /// Errors: `Busy` if there is none, but a live gateway may not have found this leader yet.
+    /// Errors: `Busy` if no live gateway is known, but this leader is so new that one may not have found it yet.
     pub(crate) fn locate(&self, epoch: Epoch, now: Instant) -> Result<Option<String>, RpcError> {
         let url = self.list(epoch, now).into_iter().find(|gateway| gateway.live).map(|gateway| gateway.url);
         if url.is_none() && now.since(self.current(epoch, now).since) < SILENT_AFTER {
@@ -82,7 +82,7 @@ impl GatewayRegistry {
     }
 }
 
-/// Terminals print the name and the URL, and the console links to the URL.
+/// Validates the name and the URL, because terminals print both and the console links to the URL.
 fn validate(HeartbeatRequest { name, url, .. }: &HeartbeatRequest) -> Result<(), RpcError> {
     let invalid = |message: String| Err(RpcError::new(Kind::Invalid, ErrorCode::Malformed, message));
     if !(1..=NAME_BYTES_MAX).contains(&name.len()) || name.contains(char::is_control) {

@@ -122,7 +122,8 @@ impl LoginLimits {
         let delays = counted.iter().map(|(key, _)| tables.counter(*key, now).until.since(now));
         let delay = delays.max().unwrap_or_default().max(early * 2).min(DELAY_MAX);
         if !delay.is_zero() {
-            // A forwarded login has no connection of its own. The penalty would hit every user at its address.
+            // A login forwarded by a gateway has no connection of its own, so a penalty would affect every user at the
+            // same address.
             if !peer.ends_with(":0") {
                 make_room(&mut tables.retry_deadlines, connection, |until| Some(*until));
                 tables.retry_deadlines.insert(connection, now + delay);

@@ -51,7 +51,7 @@ pub(crate) async fn run(mover: SmallFileMover) {
 impl SmallFileMover {
     async fn move_batch(&self) -> Result<Step, RpcError> {
         let cluster = &self.cluster;
-        // Do not move files to a cluster that may store only one copy. That would weaken the durability that the
+        // Do not move files to a cluster that may store only one copy. Such a move would weaken the durability that the
         // supernodes acknowledged.
         let is_durable = cluster.config.durability.copies_min() >= 2;
         let leadership = cluster.lead().ok().filter(|ours| is_durable && ours.moves_wait.load(Ordering::Relaxed));

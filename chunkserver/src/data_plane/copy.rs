@@ -153,7 +153,7 @@ async fn fetch_small(
     plane.copy_pace().step(plane.clock(), copy.disk, Work::Other, step).await
 }
 
-/// Appends the rest of the chunk to `writer`, over a connection of its own.
+/// Appends the rest of the chunk to `writer`, over a dedicated connection.
 async fn fetch(
     plane: &DataPlane,
     copy: &PlannedCopy,

@@ -66,7 +66,7 @@ impl NamesView {
             }
         }
         if rules.names_timeline != view.timeline {
-            // After a rebuild of the names group, the known time and revocations are void, as above.
+            // A rebuild of the names group invalidates the known time and revocations. Discard them, as above.
             if rules.names_timeline > view.timeline {
                 *view = View { group: view.group.clone(), timeline: rules.names_timeline, ..View::default() };
             }

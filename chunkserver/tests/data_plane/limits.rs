@@ -43,7 +43,7 @@ async fn writes_beyond_the_memory_are_told_to_come_back() {
         let data = content(DATA_BYTES_MAX, attempt);
         let sums = blocks::checksums(begin.attempt, 0, &data);
         let mut outcome = sending.send(&data, &sums).await;
-        // An admitted put reads every frame. A put that waits reads none, so sending blocks until it is refused.
+        // An admitted put reads every frame. A waiting put reads none, so `send` stalls until the put is refused.
         for number in 1..FRAMES {
             if outcome.is_ok() {
                 let sums = blocks::checksums(begin.attempt, number * 16, &data);

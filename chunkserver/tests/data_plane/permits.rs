@@ -120,7 +120,7 @@ async fn a_get_needs_its_own_grant() {
         let error = get(&mut connection, &request).await.unwrap_err();
         assert_eq!(error.kind(), kind, "{grant:?}");
     }
-    // Permitted, but not stored here.
+    // The grant is valid, but this node does not store the chunk.
     let nothing = get(&mut connection, &cluster.get_request(0, 9, 0, 1)).await.unwrap_err();
     assert_eq!(nothing.kind(), Kind::NotFound);
     assert_eq!(get(&mut connection, &good).await.unwrap(), sent);

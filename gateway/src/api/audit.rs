@@ -16,7 +16,7 @@ use crate::auth::Caller;
 use crate::extract::{Json, Query};
 use crate::problem::Problem;
 
-/// Calls for one page. Enough to halve the first window down to one record, so every page makes progress.
+/// Limit on calls for one page. It allows halving the first window down to one record, so every page makes progress.
 const SCANS_MAX: u32 = 32;
 
 /// One request. Fields that are unknown or do not apply are empty. The texts come from other users.
@@ -128,7 +128,7 @@ async fn read_backward(
         if last == 0 || records.len() >= limit {
             break;
         }
-        // A growing window crosses the gaps that trimming leaves in few calls.
+        // Trimming leaves gaps in the sequence numbers. Doubling the window skips a gap in a few calls.
         window *= 2;
     }
     records.truncate(limit);

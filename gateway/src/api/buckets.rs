@@ -1,6 +1,6 @@
 //! Creates, lists, changes and deletes buckets.
 //!
-//! Invariant: a change with an invalid field changes nothing, although it takes up to three commits.
+//! Invariant: a request with an invalid field changes nothing, even though a request may need up to three commits.
 
 use axum::http::StatusCode;
 use client::access::{self, BucketDetails};
@@ -142,7 +142,7 @@ pub(super) async fn change_bucket(
 
     let sets_policy = policy != PolicyChange::default();
     if sets_policy {
-        // A dry run, so that only the first commit can be refused.
+        // Validate the policy with a dry run, so that no commit after the first can be refused.
         caller.set_cluster_policy(&name, policy, true).await?;
     }
     if change != access::BucketChange::default() {

@@ -39,7 +39,7 @@ pub(super) fn parse_path_or_root(text: Option<&str>) -> Result<RemotePath, Probl
     parse_path(text.unwrap_or("/"))
 }
 
-/// Refuses an empty name, which the supernodes would take for the caller's.
+/// Refuses an empty name, because the supernodes would interpret it as the caller's own name.
 pub(super) fn parse_user(name: Option<&str>) -> Result<Option<&str>, Problem> {
     if name == Some("") { Err(Problem::invalid("the user name is empty")) } else { Ok(name) }
 }

@@ -1,8 +1,8 @@
 //! The JSON routes of the REST API, one file per resource.
 //!
-//! Invariant: a handler decides no permission. It calls the supernodes as the caller, who therefore has the same rights
-//! as with the CLI. The documents are types of this module, so that a change in `client` cannot change the API. Their
-//! doc comments appear in `/openapi.json`.
+//! Invariant: a handler decides no permission. It calls the supernodes with the caller's credentials, so the caller has
+//! the same rights as with the CLI. This module defines its own JSON types, so that a change in `client` cannot change
+//! the API. The doc comments of these types appear in `/openapi.json`.
 
 mod input;
 mod output;

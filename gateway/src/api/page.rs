@@ -1,4 +1,4 @@
-//! The document of every list.
+//! The paginated JSON response that all list routes share.
 
 use std::num::NonZeroU32;
 

@@ -132,7 +132,7 @@ pub(super) async fn change_user(
     if let Some(enabled) = change.enabled {
         changed = Some(caller.set_user_enabled(&name, enabled).await?);
     }
-    // The only field that needs no administrator comes last, so a denied request changes nothing.
+    // Change the password last. Only this field needs no administrator, so a denied request changes nothing.
     if let Some(password) = change.password {
         changed = Some(caller.set_password(Some(&name), &password).await?);
     }

@@ -54,7 +54,7 @@ impl Validators {
     /// The requested range, which is empty if it is unsatisfiable. `None` means the whole file: the Range header is
     /// absent or malformed, names several ranges, or refers to another version.
     pub(super) fn range(&self, headers: &HeaderMap, size: u64) -> Option<Range<u64>> {
-        // A date never matches, because two versions can have the same second (P3).
+        // An If-Range date never matches, because two versions can be modified in the same second (P3).
         if headers.contains_key(header::IF_RANGE) && headers.typed_get::<IfRange>()?.is_modified(Some(&self.tag), None)
         {
             return None;
@@ -68,7 +68,7 @@ impl Validators {
     }
 }
 
-/// Translates the preconditions of a change into one that the supernodes check atomically.
+/// Translates the HTTP preconditions of a write into a condition that the supernodes check atomically.
 pub(super) async fn of_change(caller: &Caller, path: &RemotePath, headers: &HeaderMap) -> Result<Condition, Problem> {
     let (must_match, excluded) = (headers.contains_key(header::IF_MATCH), headers.get(header::IF_NONE_MATCH));
     match excluded {
@@ -87,7 +87,7 @@ pub(super) async fn of_change(caller: &Caller, path: &RemotePath, headers: &Head
     if excluded.is_some() && validators.is_cached(headers) { Err(failed()) } else { Ok(Condition::Version(version)) }
 }
 
-/// Gives status 412 to a refusal that a precondition caused.
+/// Sets status 412 if a failed precondition caused the refusal.
 pub(super) fn explain(problem: Problem) -> Problem {
     match problem.code {
         ErrorCode::Exists | ErrorCode::Absent | ErrorCode::Version => {

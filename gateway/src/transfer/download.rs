@@ -19,7 +19,7 @@ use crate::auth::Caller;
 use crate::memory::SMALL_BYTES_MAX;
 use crate::problem::Problem;
 
-/// How often a download starts again because the file was replaced after its lookup.
+/// Limit on how many times a download restarts because the file was replaced after its lookup.
 const RESTARTS_MAX: u32 = 5;
 
 pub(super) async fn respond(
@@ -90,7 +90,7 @@ pub(super) fn window_bytes(caller: &Caller) -> u64 {
     if caller.exchange.gateway.memory.is_plentiful() { 12 << 20 } else { 1 << 20 }
 }
 
-/// Writes the version of `entry`, or a range of it that is not empty.
+/// Writes the content of `entry` to `to`: the whole version, or `range`, which must not be empty.
 pub(super) async fn read(
     caller: &Caller,
     entry: &Entry,

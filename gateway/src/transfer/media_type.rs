@@ -11,7 +11,8 @@ const METADATA_KEY: &str = "content-type";
 const TYPE_BYTES_MAX: usize = 255;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_');
 
-/// Ignores the types that HTTP clients send by default. Also ignores commas, because browsers read them as a list.
+/// Returns `None` for the types that HTTP clients send by default. Also returns `None` for a value with a comma,
+/// because browsers read such a value as a list of types.
 fn parse(text: &str) -> Option<Mime> {
     let is_plain = text.len() <= TYPE_BYTES_MAX && text.bytes().all(|byte| matches!(byte, b' '..=b'~') && byte != b',');
     let defaults = ["application/octet-stream", "application/x-www-form-urlencoded"];
@@ -32,7 +33,8 @@ pub(super) fn of(entry: &Entry) -> Mime {
 }
 
 pub(super) fn headers(entry: &Entry, request: &HeaderMap, is_attachment: bool) -> [(HeaderName, String); 3] {
-    // The console's policy allows scripts and styles of its own origin, which must not include users' files.
+    // Never serve a user's file as a script or style, because the console's content security policy allows all scripts
+    // and styles from its own origin.
     let destination = request.get("sec-fetch-dest").and_then(|value| value.to_str().ok()).unwrap_or_default();
     let is_loaded_as_code = ["script", "style", "worker", "worklet"].iter().any(|kind| destination.ends_with(kind));
     let media_type = if is_loaded_as_code { mime::APPLICATION_OCTET_STREAM } else { of(entry) };
@@ -40,7 +42,7 @@ pub(super) fn headers(entry: &Entry, request: &HeaderMap, is_attachment: bool) -
     let is_media =
         [mime::IMAGE, mime::AUDIO, mime::VIDEO].contains(&media_type.type_()) && media_type.suffix().is_none();
     let is_passive = is_pdf || is_media || media_type.essence_str() == "text/plain";
-    // Browsers refuse to show a PDF in a sandbox. Their viewers run in another origin.
+    // Browsers refuse to show a PDF in a sandbox. A PDF needs none, because PDF viewers run in another origin.
     let sandbox = if is_pdf { "" } else { "sandbox; default-src 'none'; media-src 'self'; " };
     let mode = if is_passive && !is_attachment { "inline" } else { "attachment" };
     [

@@ -20,7 +20,7 @@ use crate::memory::Reservation;
 use crate::problem::Problem;
 
 const PIECE_BYTES_MAX: usize = 128 << 10;
-/// The most memory that the pieces between a task and its socket occupy.
+/// Limit on the memory of the pieces that are queued between a task and its socket.
 pub(super) const BUFFERED_BYTES_MAX: u64 = 8 * PIECE_BYTES_MAX as u64;
 
 /// A writer that sends its bytes to a channel.
@@ -55,7 +55,7 @@ where
     Ok(Body::from_stream(stream::iter(first.map(Ok)).chain(all).map_err(|problem| io::Error::other(problem.detail))))
 }
 
-/// Forwards all pieces but the last, which it returns. Closes the connection if the client stops reading.
+/// Forwards all pieces except the last, and returns the last piece. Closes the connection if the client stops reading.
 async fn relay(
     exchange: &Exchange,
     mut pieces: mpsc::Receiver<Bytes>,

@@ -33,7 +33,8 @@ use crate::state::Gateway;
 
 const VERSION: &str = "1.0.0";
 const METADATA_BYTES_MAX: usize = 8 << 10;
-/// How long HEAD waits for a cut request that is still storing its bytes, whose end would outdate the offset.
+/// How long HEAD waits for an interrupted request that is still storing its bytes. That request will change the offset
+/// when it finishes.
 const APPEND_WAIT_MAX: Duration = Duration::from_secs(2);
 
 pub(super) fn routes() -> OpenApiRouter<Gateway> {
@@ -175,13 +176,13 @@ async fn append_to_upload(
 #[utoipa::path(delete, path = "/api/v1/uploads/{id}", tag = "uploads", params(Upload),
     responses((status = 204, description = "Cancelled")))]
 async fn cancel_upload(caller: Caller, Path(upload): Path<Upload>) -> Result<StatusCode, Problem> {
-    // Only resumable uploads have progress.
+    // Check that the upload is resumable: only resumable uploads have stored progress.
     caller.load_upload_progress(upload.id()?, u32::MAX).await?;
     caller.abort_upload(upload.id()?).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Chunks are small, because a request that starts within a chunk stores that chunk again.
+/// Chunks are small, because a request that resumes in the middle of a chunk must store that chunk again.
 fn chunk_bytes(size: u64) -> u64 {
     (size / 256).clamp(1 << 20, 4 << 20).max(size.div_ceil(RESUMABLE_CHUNKS_MAX.into())).next_power_of_two()
 }

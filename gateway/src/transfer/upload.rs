@@ -29,7 +29,7 @@ use crate::request_body::RequestBody;
 const FILE_BYTES_MAX: u64 = CHUNK_BYTES_MAX * proto::CHUNKS_PER_VERSION_MAX as u64;
 const CHUNKS_IN_FLIGHT_MAX: usize = 4;
 const CHUNK_BYTES_MIN: u64 = 4 << 20;
-/// Larger files get larger chunks, so that they have at most this many.
+/// Larger files get larger chunks, so that a file has at most this many chunks.
 const CHUNKS_WANTED_MAX: u64 = 1024;
 
 /// Any bytes.
@@ -78,7 +78,8 @@ pub(super) async fn put(
     let mut upload = caller.open_chunked_upload(path, options(caller, body.length, condition, metadata)?).await?;
     let mut guard = AbortGuard(Some((caller.clone(), upload.id())));
     if body.length.is_none() {
-        // The supernodes could refuse a file of unknown size only at its end.
+        // Enforce the bucket's size limit here. If the size is unknown, the supernodes can refuse the file only after
+        // the whole upload.
         let bucket =
             caller.list_bucket_details().await?.into_iter().find(|one| path.bucket() == Some(&one.bucket.name));
         body.limit(bucket.and_then(|bucket| bucket.max_file_bytes).unwrap_or(u64::MAX))?;
@@ -117,7 +118,8 @@ impl Drop for AbortGuard {
     }
 }
 
-/// Stores `body` at the upload's offset. If the body is cut or stalls, a resumable upload keeps the received bytes.
+/// Stores `body` at the upload's offset. If the body is truncated or stalls, a resumable upload keeps the received
+/// bytes.
 pub(super) async fn append(caller: &Caller, upload: &mut ChunkedUpload, mut body: RequestBody) -> Result<(), Problem> {
     body.limit(upload.size_max() - upload.offset())?;
     let (writer, keeps_prefix) = (upload.writer(body.length), upload.is_resumable());
@@ -139,7 +141,7 @@ struct Splitter {
     writer: ChunkWriter,
     body: RequestBody,
     keeps_prefix: bool,
-    /// The error to report once the bytes before it are stored.
+    /// An error in reading the body. It is reported once the bytes received before the error are stored.
     interruption: Option<Problem>,
 }
 

@@ -31,7 +31,7 @@ pub(super) async fn respond(caller: &Caller, directory: Entry, method: &Method) 
     let disposition = media_type::disposition("attachment", &format!("{}.zip", root.name().unwrap_or("files")));
     let headers = [(header::CONTENT_TYPE, "application/zip".to_owned()), (header::CONTENT_DISPOSITION, disposition)];
     if method == Method::HEAD {
-        // An empty stream has no length, like the archive.
+        // Use an empty stream, so that HEAD omits Content-Length just as GET does.
         return Ok((headers, Body::from_stream(futures::stream::empty::<std::io::Result<Vec<u8>>>())).into_response());
     }
     let index_bytes = measure_index(caller, &root).await? + SPARE_BYTES;
@@ -98,7 +98,7 @@ async fn write_archive(
 
 fn describe(root: &RemotePath, entry: &Entry) -> ZipEntryBuilder {
     let below: Vec<&str> = entry.path.components().skip(root.components().count()).collect();
-    // Windows reads a backslash as a separator, with which a name could escape from the target directory.
+    // Escape backslashes. Windows reads them as separators, so a name could point outside the target directory.
     let name = below.join("/").replace('\\', "%5C");
     let (name, mode) = match entry.is_file() {
         true if entry.metadata.contains_key(proto::metadata::EXECUTABLE) => (name, 0o100_755),

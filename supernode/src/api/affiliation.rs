@@ -19,7 +19,7 @@ use crate::store::{recovery, schema};
 const ADDRESSES_MAX: usize = 8;
 const ADDRESS_BYTES_MAX: usize = 300;
 
-/// How far a cluster's timeline may lie ahead of this machine's clock. Recording a false timeline would lock the
+/// How far a cluster's timeline number may be ahead of this machine's clock. Recording a false timeline would lock the
 /// cluster out.
 const TIMELINE_AHEAD_MILLIS_MAX: u64 = 600_000;
 
@@ -118,8 +118,8 @@ fn check_names_timeline(context: &Context, said: Option<&Affiliation>) -> Result
     Err(RpcError::new(Kind::Retry, ErrorCode::NamesGroup, message))
 }
 
-/// Refuses the former members of a rebuilt cluster. `position` is the caller's timeline, or an epoch, which is never
-/// below its timeline. Returns the recorded timeline.
+/// Refuses the former members of a rebuilt cluster. `position` is the caller's timeline or its epoch. Either works,
+/// because an epoch is never below its timeline. Returns the recorded timeline.
 pub(super) async fn check_cluster_timeline(
     context: &Context,
     cluster: &Cluster,

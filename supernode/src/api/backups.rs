@@ -11,7 +11,7 @@ use crate::core::refusal::Refusal;
 use crate::names_group::group_error;
 use crate::store::{backup, schema};
 
-/// Limit on the host and the path of a record together.
+/// Limit on the combined length of the host name and the path in a backup record.
 const PLACE_BYTES_MAX: usize = 8192;
 
 /// Checks that the caller is an administrator, and that this is the leader of a group that supports backups.

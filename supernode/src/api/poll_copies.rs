@@ -24,7 +24,7 @@ use crate::store::replication::reconcile::StoredFile;
 use crate::store::{bucket, schema};
 
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// Collects the publications of this period into one check and one command.
+/// Publications within this period are batched into one check and one command.
 const GATHER: Duration = Duration::from_millis(5);
 /// Every reply renews the tickets.
 const TICKET_LIFETIME: Duration = Duration::from_secs(300);
@@ -105,7 +105,7 @@ fn running_copies(
             ..wire::ClusterCopy::default()
         };
         let mut sources = sources(tables, file.locations)?;
-        // A repair reads the intact chunks locally.
+        // Put the target cluster first, so that the repair of a damaged copy reads its intact chunks locally.
         sources.sort_by_key(|source| source.cluster.number != target);
         copies.push((copy, sources));
     }

@@ -1,6 +1,6 @@
 //! Compares the namespace with the clusters after a rebuild, and takes the administrator's confirmation.
 //!
-//! Invariant (P6): the tables are read after the cluster has answered. A cluster is never ahead of them, so a
+//! Invariant (P6): the tables are read after the cluster has answered. A cluster is never ahead of the tables, so a
 //! concurrent upload never looks unreferenced, and a concurrent deletion never looks like a loss.
 
 use std::collections::BTreeSet;
@@ -33,7 +33,7 @@ pub(super) async fn list_affected(
     let (files, places) = call.scan(read_page).await?;
     let next =
         files.last().map(|(id, name, _)| wire::ListAffectedRequest { directory_id: id.get(), name: name.clone() });
-    // Places in retired clusters stay in this set.
+    // Only active clusters are asked below, so locations in retired clusters remain marked as lost.
     let mut lost: BTreeSet<_> = places.into_iter().collect();
     for cluster in context.active_clusters().await? {
         let ids = lost.iter().filter(|place| place.0 == cluster.number).map(|place| place.1.get()).collect();
@@ -62,7 +62,8 @@ pub(super) async fn reconcile(call: Call, request: wire::ReconcileRequest) -> Re
     let stored = context.ask_cluster(&cluster, question).await?.versions;
     next.version_after = stored.last().map_or(next.version_after, |last| last.id);
     let mut surplus = call.scan(move |tables| unreferenced(tables, number, stored)).await?;
-    // Adoption belongs to the examination, because the confirmation must check every location that exists by then.
+    // Adopt copies in the examination pass, before `apply`. The confirmation must check every location, including the
+    // adopted ones.
     if !request.apply && !surplus.is_empty() {
         context.commit_recovery(Some(cluster.id), Step::AdoptCopies(AdoptCopies { versions: surplus.clone() })).await?;
         surplus = call.scan(move |tables| unreferenced(tables, number, surplus)).await?;
@@ -95,7 +96,7 @@ fn unreferenced(
     let (closed, mut found) = (counter::UPLOADS_CLOSED.get(tables)?, Vec::new());
     for version in stored {
         let id = VersionId::new(version.id);
-        // A sealed version still gets its outcome if its session has a row, or may be in the leader's memory.
+        // A sealed version is still awaiting its outcome if its session has a row or may exist in the leader's memory.
         let is_decided = version.published || (version.id <= closed && session::by_id(tables, id.upload())?.is_none());
         if is_decided && !recovery::is_referenced(tables, cluster, id)? {
             found.push(version);

@@ -32,7 +32,7 @@ pub(super) struct Lookup {
 
 impl Lookup {
     pub(super) fn new(call: &Call, session: LoginSession, request: wire::ResolveRequest) -> Self {
-        // At time zero no ticket has expired.
+        // Verify the ticket at time zero, so that an expired ticket is accepted as proof.
         let verify = || call.context.keyring.verify(ClusterTime::default(), &request.earlier_ticket);
         let is_proven = request.may_have_moved
             && verify().is_ok_and(|ticket| {

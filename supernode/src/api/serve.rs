@@ -151,8 +151,8 @@ impl Call {
         }
     }
 
-    /// Makes a gateway's call count against the user of its token. This must precede admission, because the connection
-    /// does not identify the user. It grants nothing: the handler still checks the token.
+    /// Charges a call from a gateway to the user whose token it carries. Call this before admission, because the
+    /// gateway's connection does not identify the user. This grants no rights: the handler still checks the token.
     fn attribute_forwarded(&self) {
         if self.peer.as_ref().is_some_and(Peer::is_gateway)
             && let Ok(token) = BASE64_URL_SAFE_NO_PAD.decode(&self.token)

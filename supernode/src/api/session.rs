@@ -176,7 +176,7 @@ impl LoginSession {
 /// revoked. The token proves that its holder has logged in before.
 pub(super) fn earlier_token<'a>(call: &'a Call, name: &str) -> Option<&'a str> {
     let bytes = BASE64_URL_SAFE_NO_PAD.decode(&call.token).ok()?;
-    // At time zero no token has expired.
+    // Verify the token at time zero, so that an expired token is accepted.
     let body = call.context.keyring.verify(ClusterTime::default(), &bytes).ok()?;
     let is_own = matches!(body.purpose, Some(Purpose::Session(session)) if session.user == name);
     is_own.then_some(&call.token)

@@ -17,7 +17,7 @@ use crate::store::backup;
 /// The longest wait after a failure. Each attempt may copy gigabytes.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(600);
 
-/// Refreshes the metrics. This is a loop of its own, so that a hung backup becomes overdue.
+/// Refreshes the backup metrics. This runs in a separate loop, so that the metrics report a hung backup as overdue.
 pub(super) async fn measure(context: Arc<Context>, _: Epoch) -> Result<Step, RpcError> {
     let status = context.backup_status().await?;
     *context.backups.last_status.lock() = status;
@@ -31,7 +31,7 @@ pub(super) async fn write_if_due(context: Arc<Context>, _: Epoch) -> Result<Step
     }
     let latest = context.read_local(|tables| Ok(backup::LATEST_SCHEDULED.get(tables)?)).await?;
     let is_due = context.now().as_millis().saturating_sub(latest) >= schedule.interval.as_millis();
-    // Until a rebuild is confirmed, the operator may want to restore another backup, so none is added or deleted.
+    // Neither write nor delete backups until a rebuild is confirmed: the operator may want to restore another backup.
     if is_due
         && context.backup_status().await?.is_some_and(|status| status.unconfirmed.is_empty())
         && let Err(error) = write(&context).await

@@ -20,13 +20,14 @@ use crate::store::replication::location;
 const COPYING_LEVEL: FeatureLevel = FeatureLevel::new(4);
 /// Versions per command. The limit is small, so that the command does not delay requests.
 const VERSIONS_PER_STEP: u32 = 500;
-/// A scan pauses while a cluster that counts as reporting has been silent for this long.
+/// A scan pauses if a cluster has been silent for this long but is still recorded as reporting.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 pub(super) async fn plan(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
     let overview = context.read_local(|tables| Ok(Overview::read(tables)?)).await?;
     context.copies.overview.lock().clone_from(&overview);
-    // A cluster that was last recorded as unavailable must not stay so until replication is used again.
+    // Keep running while a cluster is recorded as unavailable, even if replication is idle. Otherwise that record would
+    // stay outdated until replication is used again.
     let has_work = |it: &Overview| it.is_active() || it.clusters.iter().any(|cluster| cluster.weight == 0);
     let Some(overview) = overview.filter(has_work) else {
         return Ok(Step::Idle);
@@ -38,7 +39,8 @@ pub(super) async fn plan(context: Arc<Context>, epoch: Epoch) -> Result<Step, Rp
     for known in &overview.clusters {
         let report = reports.get(&known.id);
         let seen = observe(&context, epoch, known, report).await?;
-        // A scan releases surplus locations, so it needs proof that the other clusters outlived the change (P6).
+        // A scan releases surplus locations. Each cluster that counts as reporting must therefore have sent a report
+        // after the administrator's last change, which proves that the cluster is still alive (P6).
         scans &= seen.damaged.is_empty() && (!seen.reports || report.is_some_and(|report| report.age < age_max));
         let has_other_load = seen.weight.abs_diff(known.weight) > seen.weight.min(known.weight) / 2;
         if seen.reports != known.reports || has_other_load || !seen.damaged.is_empty() {
@@ -69,7 +71,8 @@ async fn observe(
     };
     let since_change = context.clock.now().since(*context.copies.changed_at.lock());
     let weight = match report.refuses_because {
-        // A new cluster raises its level a few seconds after it starts. Uploads wait for that instead of failing.
+        // A new cluster raises its level a few seconds after it starts. Keep its weight meanwhile, so that uploads wait
+        // instead of failing.
         _ if report.level < COPYING_LEVEL && since_change <= context.policy().silence_max => known.weight,
         _ if report.level < COPYING_LEVEL => 0,
         None => (report.strength * 100.0).ceil() as u32,

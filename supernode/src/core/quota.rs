@@ -28,7 +28,7 @@ impl Quota {
         Self { concealed: true, ..self }
     }
 
-    /// The quota with less room.
+    /// Returns whichever quota has less room left.
     pub(crate) fn tighter(self, other: Self) -> Self {
         std::cmp::min_by_key(self, other, |quota| quota.room().unwrap_or(u64::MAX))
     }

@@ -9,7 +9,7 @@ use common::units::ByteCount;
 use proto::error::ErrorCode;
 use proto::rights::Rights;
 
-/// A decision against a request. It leaves the state unchanged.
+/// The rejection of a request. A refusal leaves the state unchanged.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{message}")]
 pub(crate) struct Refusal {

@@ -89,7 +89,7 @@ pub(crate) fn next_step<Id: Copy + Eq>(clusters: &[Candidate<'_, Id>], wanted: u
     if kept.len() < wanted {
         return NextStep::KeepSurplus;
     }
-    // Rotating spreads the remaining files over the clusters.
+    // Start at a pseudo-random cluster, so that the kept locations of different files are spread over the clusters.
     let first = (chance % kept.len() as u64) as usize;
     kept.rotate_left(first);
     while kept.len() > wanted {
@@ -100,8 +100,8 @@ pub(crate) fn next_step<Id: Copy + Eq>(clusters: &[Candidate<'_, Id>], wanted: u
     NextStep::Release(holders().map(|one| one.id).filter(|id| kept.iter().all(|one| one.id != *id)).collect())
 }
 
-/// Prefers an available cluster, then a site without a copy, then a damaged location, whose intact chunks need not
-/// cross the network. Draws by weight among the best.
+/// Prefers an available cluster, then a site without a copy, then a cluster with a damaged copy, because the intact
+/// chunks of that copy need not cross the network. Breaks ties by a weighted random choice.
 fn choose_target<Id: Copy>(clusters: &[Candidate<'_, Id>], counted: &[&Candidate<'_, Id>], chance: u64) -> Option<Id> {
     let rank =
         |one: &Candidate<'_, Id>| (one.weight > 0, counted.iter().all(|held| held.site != one.site), one.content);

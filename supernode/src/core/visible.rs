@@ -42,7 +42,7 @@ impl Visible {
         Some(names)
     }
 
-    /// Like [`Visible::names_in`], but returns the names under which a file is visible, in name order.
+    /// Like [`Visible::names_in`], but returns the names that would be visible if they were files, in name order.
     pub(crate) fn file_names_in(&self, directory: &str) -> Option<Vec<&str>> {
         let mut names = self.names_in(directory)?;
         names.retain(|name| self.0.contains(&format!("{directory}{name}/")));

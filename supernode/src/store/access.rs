@@ -144,7 +144,8 @@ fn subtrees(
     Ok(found)
 }
 
-/// The buckets that have a part in `visible`, a view of `/`, in order of name. Returns `None` if all buckets do.
+/// Returns the buckets that are at least partly visible, in order of name, or `None` if all buckets are visible.
+/// `visible` must be relative to `/`.
 pub(crate) fn buckets_in(tables: &Connection, visible: &Visible) -> rusqlite::Result<Option<Vec<Bucket>>> {
     let find = |mut names: Vec<&str>| {
         names.sort_unstable();

@@ -57,7 +57,7 @@ pub(crate) fn by_id(tables: &Connection, id: AccessKeyId) -> rusqlite::Result<Op
     row::first(tables, "SELECT * FROM access_keys WHERE key_id = ?1", [sql(id)])
 }
 
-/// Like [`by_id`], for any number.
+/// Like [`by_id`], but takes any login id. Returns `None` if the login is not that of an access key.
 pub(crate) fn of_login(tables: &Connection, login: u64) -> rusqlite::Result<Option<AccessKey>> {
     AccessKeyId::of_login(login).map_or(Ok(None), |id| by_id(tables, id))
 }

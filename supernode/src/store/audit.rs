@@ -121,7 +121,7 @@ pub(crate) fn trim(tables: &Connection, bytes_max: u64) -> rusqlite::Result<()> 
     Ok(())
 }
 
-/// Keeps the source of an open upload for the record of its publication.
+/// Stores where the request for an open upload came from, for the audit record of the upload's publication.
 pub(crate) fn keep_source(tables: &Connection, upload: UploadId, source: Option<Source>) -> rusqlite::Result<()> {
     let statement = "INSERT INTO upload_sources (upload_id, source) VALUES (?1, ?2)";
     source.map_or(Ok(()), |source| row::execute(tables, statement, (sql(upload), sql(Encoded(source)))))

@@ -22,7 +22,7 @@ pub(crate) fn record(tables: &Connection, backup: BackupRecord, now: ClusterTime
 }
 
 pub(crate) fn forget(tables: &Connection, backup: BackupRecord) -> rusqlite::Result<()> {
-    // In a shared directory, another host may have written it.
+    // Match by path only, because another host may have written the backup if the directory is shared.
     let mut same = all(tables)?.into_iter().filter(|known| known.path == backup.path);
     same.try_for_each(|known| row::execute(tables, "DELETE FROM backups WHERE record = ?1", [sql(Encoded(known))]))
 }

@@ -25,7 +25,8 @@ pub(crate) const SIGNING_KEY: Counter = Counter("signing_key");
 pub(crate) const REVOCATION: Counter = Counter("revocation");
 /// 1 once the tables of feature level 5 exist.
 pub(crate) const SHARING: Counter = Counter("sharing");
-/// 1 from the rebuild of any group until its confirmation. A recorded location may not exist, so none is surplus (P6).
+/// 1 from the rebuild of any group until the rebuild is confirmed. Meanwhile a recorded location may not exist, so no
+/// location is treated as surplus (P6).
 pub(crate) const LOCATIONS_IN_DOUBT: Counter = Counter("locations_in_doubt");
 /// Sequence numbers of audit records.
 pub(crate) const AUDIT: Counter = Counter("audit");

@@ -11,7 +11,8 @@ use service::row::{self, TableRow, sql};
 use super::group;
 use crate::core::visible::prefixes;
 
-/// From this many grants at one path, it is cheaper to look up each of the user's groups than to check each grant.
+/// If a path has at least this many grants, it is cheaper to look up each of the user's groups than to check each
+/// grant.
 const MANY_GRANTS: u32 = 8;
 
 service::row! {
@@ -80,7 +81,7 @@ pub(crate) fn held_below(
     Ok(found)
 }
 
-/// Up to `limit` grants at or below `prefix`, ordered by prefix and grantee, starting after that pair.
+/// Up to `limit` grants at or below `prefix`, ordered by prefix and grantee, starting after the pair `after`.
 pub(crate) fn below(
     tables: &Connection,
     prefix: &str,

@@ -19,7 +19,8 @@ pub(super) const DIGEST_INDEX: &str = "CREATE INDEX IF NOT EXISTS versions_by_di
 
 pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqlite::Result<()> {
     let first = at.timeline.get();
-    // The lost history may have decided any upload. A cluster that asks again gets a refusal.
+    // Abort all open uploads, because the history lost in the rebuild may have decided any of them. A cluster that asks
+    // about one again gets a refusal.
     for open in session::idle(tables, at.now, u32::MAX)? {
         session::end(tables, &open, &End::Aborted { recorded: true }, at.now)?;
     }
@@ -29,11 +30,11 @@ pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
     service::recovery::begin(tables, at, &ids)?;
     LOCATIONS_IN_DOUBT.set(tables, 1)?;
     for known in cluster::all(tables)? {
-        // Acknowledgements that were lost are not sent again.
+        // Mark all outcomes as recorded, because clusters do not resend acknowledgements that the rebuild lost.
         for upload in session::ended_unrecorded(tables, known.number, u32::MAX)? {
             session::set_recorded(tables, upload)?;
         }
-        // The cluster would skip releases with sequence numbers that it has seen.
+        // Renumber the pending releases, because the cluster would skip sequence numbers that it has already seen.
         let waiting = cluster::releases_waiting(tables, known.number, 0, u32::MAX)?;
         cluster::releases_recorded(tables, known.number, first)?;
         row::execute(
@@ -43,9 +44,9 @@ pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
         )?;
         waiting.into_iter().try_for_each(|(_, version)| cluster::add_release(tables, known.number, version))?;
     }
-    // Only `adopt_copy` needs this index, so publications do not pay for it after the confirmation.
+    // Only `adopt_copy` needs this index. The confirmation drops it, so that it does not slow down later publications.
     tables.execute_batch(DIGEST_INDEX)?;
-    // The gap makes every member rebuild its search index.
+    // Leave a gap in the sequence of name changes, which makes every member rebuild its search index.
     row::execute(tables, "DELETE FROM name_changes WHERE sequence BETWEEN 0 AND ?1", [sql(first)])?;
     row::execute(tables, "INSERT INTO name_changes (sequence, directory_id, name) VALUES (?1, 0, '')", [sql(first)])
 }
@@ -76,7 +77,8 @@ pub(super) fn raise_cluster_timeline(
     row::execute(tables, statement, (sql(cluster), sql(timeline)))
 }
 
-/// The clusters that store `version`, each with the id that it has there. Empty for inline and released versions.
+/// The clusters that store `version`, each with the version's id in that cluster. Empty for inline and released
+/// versions.
 pub(crate) fn places(tables: &Connection, version: VersionId) -> rusqlite::Result<Vec<(ClusterNumber, VersionId)>> {
     let Some(row) = version::by_id(tables, version)?.filter(|row| row.cluster != ClusterNumber::NONE) else {
         return Ok(Vec::new());
@@ -93,8 +95,8 @@ pub(crate) fn is_referenced(tables: &Connection, cluster: ClusterNumber, id: Ver
         || session::by_id(tables, id.upload())?.is_some_and(|upload| upload.state == Session::Open))
 }
 
-/// Adds `stored` as a location of a file with the same content, if there is one. The lost history may have copied the
-/// file to `cluster` and released the location that these tables know (P6).
+/// Adds `stored` as a location of a file with the same content, if there is one. The history lost in the rebuild may
+/// have copied the file to `cluster` and released the location that these tables know (P6).
 pub(super) fn adopt_copy(tables: &Connection, cluster: ClusterNumber, stored: &StoredVersion) -> rusqlite::Result<()> {
     if !stored.published || stored.id > row::NUMBER_MAX || !service::recovery::is_unconfirmed(tables)? {
         return Ok(());

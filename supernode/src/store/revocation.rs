@@ -32,7 +32,8 @@ pub(crate) fn end_all(tables: &Connection, user: UserId) -> rusqlite::Result<()>
         tables,
         "UPDATE users SET token_generation = max(token_generation, ?2) + 1 WHERE user_id = ?1
          RETURNING token_generation",
-        // Tokens of a lost history have generations below the timeline.
+        // Raise the generation above the timeline number. Tokens from the history lost in a rebuild have lower
+        // generations.
         (sql(user), sql(service::recovery::TIMELINE.get(tables)?)),
     )?;
     row::execute(tables, "DELETE FROM revocations WHERE user_id = ?1", [sql(user)])?;

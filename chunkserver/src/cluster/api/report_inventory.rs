@@ -263,7 +263,7 @@ fn evaluate(
             }
             AttemptVerdict::Keep => judged.settled += u64::from(has_chunk),
             AttemptVerdict::Dead if known.is_none() && replica.attempt().epoch() < certain_from => {}
-            // The lost history may have sealed it.
+            // The history that was lost in the rebuild may have sealed this attempt.
             AttemptVerdict::Dead if is_unconfirmed && replica.attempt().epoch().get() < timeline => {}
             AttemptVerdict::Dead => judged.dead.push(*replica),
             AttemptVerdict::NeverPlanned => judged.beyond.push(*replica),

@@ -152,8 +152,8 @@ async fn seal_now(
     };
     let content = content(&command)?;
     leadership.unpublished.remember_trace(&content.sealed);
-    // The write quota needs these attempts even if this ticket has no limit, because the user may still have had a
-    // quota when the chunks were planned.
+    // Pass these attempts to the write quota even if this ticket has no size limit, because the user may still have had
+    // a quota when the chunks were planned.
     let attempts = command.chunks.iter().filter_map(|chunk| AttemptId::try_from(chunk.attempt.as_ref()).ok());
     let named: BTreeSet<AttemptId> = attempts.collect();
     let deficits = deficits_of(&topology, &command);

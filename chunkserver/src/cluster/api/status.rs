@@ -318,7 +318,7 @@ fn total(topology: &ClusterTopology, said: &BTreeMap<NodeId, NodeReport>) -> wir
     }
 }
 
-/// The space of a node's disks, or the node's own total if it does not identify their file systems.
+/// The space of a node's disks. Falls back to the node's total if its report names no file systems.
 fn space_parts(said: &NodeReport) -> Vec<disk_totals::Part> {
     if said.disks.iter().any(|disk| disk.file_system.is_some()) {
         return said.disks.iter().map(disk_totals::of_status).collect();

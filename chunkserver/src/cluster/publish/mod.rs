@@ -146,8 +146,8 @@ struct PublishBatch {
 }
 
 impl PublishBatch {
-    /// Schedules the versions that wait for copies in other clusters, and returns the other outcomes. The wait grows
-    /// with a version's age, because each request is a commit of the names layer.
+    /// Schedules a retry for the versions that wait for copies in other clusters, and returns the outcomes of the other
+    /// versions. The retry delay grows with a version's age, because each request costs the names layer a commit.
     fn without_held(
         &self,
         cluster: &Cluster,
@@ -188,7 +188,8 @@ impl PublishBatch {
                         reason = first.refused_message,
                         "the names layer cannot decide whether to publish sealed versions; they are sent again"
                     );
-                    // The next scan of the tables finds them again. Until then they delay no other version.
+                    // The next scan of the tables finds the undecided versions again. Until then they delay no other
+                    // version.
                     leadership.unpublished.settled(undecided.iter().map(version_of));
                 }
                 for outcome in &outcomes {

@@ -46,7 +46,7 @@ impl Default for Scan {
 }
 
 impl Scan {
-    /// Starts again if the scan is complete and has rested long enough.
+    /// Restarts the scan if it is complete and the pause after it has passed.
     pub(super) fn restart_if_due(&mut self, now: Instant) {
         if self.is_done() && now.since(self.advanced) >= REST_PER_PAGE.saturating_mul(self.pages) {
             *self = Self::default();

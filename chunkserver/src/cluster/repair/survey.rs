@@ -278,8 +278,8 @@ impl Survey {
         findings.examined = examined.map(|(disk, _)| *disk).collect();
     }
 
-    /// Compares the next page of queued chunks with the tables. Otherwise a chunk that no node can lease would still be
-    /// reported after its file was deleted or its copies returned.
+    /// Compares the next page of queued chunks with the tables. Otherwise a chunk that no node can lease would stay in
+    /// the reports even after its file was deleted or its copies returned.
     async fn refresh_queue(
         &mut self,
         cluster: &Cluster,

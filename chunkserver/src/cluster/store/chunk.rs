@@ -109,7 +109,8 @@ pub(crate) fn short(tables: &Connection, after: Option<AttemptId>, limit: u32) -
     row::all(tables, query, params![sql(after.unwrap_or(AttemptId::MIN)), limit])
 }
 
-/// Counts the chunks with too few stored replicas. Obsolete damage is excluded among the first 100 of them.
+/// Counts the chunks with too few stored replicas. Excludes chunks for which `is_obsolete_damage` holds, but checks
+/// only the first 100 chunks for that.
 pub(crate) fn count_short(tables: &Connection) -> rusqlite::Result<u64> {
     let query = "SELECT * FROM chunks WHERE stored < copies AND attempt > ?1 ORDER BY attempt LIMIT ?2";
     let count = counter::SHORT_CHUNKS.get(tables)?;

@@ -15,9 +15,11 @@ use crate::id_list;
 
 pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqlite::Result<()> {
     recovery::begin(tables, at, &[counter::UPLOAD_NUMBER, counter::GENERATION, counter::KEY])?;
-    // The first leader creates a key, so no grant or receipt of the lost history is valid.
+    // Delete all keys, so that no grant or receipt from the history lost in the rebuild stays valid. The first leader
+    // creates a new key.
     row::execute(tables, "DELETE FROM keys", [])?;
-    // Copies in progress may have been completed, and their sources dropped. Inventories report those that are missing.
+    // Mark the copies in progress as stored: they may have been completed, and their sources dropped. Inventories will
+    // report any of these copies that do not exist.
     for attempt in replica::attempts_being_written(tables, u32::MAX)? {
         for copy in replica::of(tables, attempt)?.iter().filter(|copy| copy.state == Replica::Writing) {
             chunk::move_replica(tables, copy, ReplicaEvent::Store)?;
@@ -26,8 +28,8 @@ pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
     Ok(())
 }
 
-/// Records the supernodes' timeline, and skips the releases that they cannot send. The versions of those releases are
-/// released again when an administrator confirms the rebuild.
+/// Records the supernodes' timeline, and skips the releases that the supernodes can no longer send. The affected
+/// versions are released again when an administrator confirms the rebuild.
 pub(super) fn follow_names(tables: &Connection, command: &log::FollowNames) -> rusqlite::Result<()> {
     let known = counter::NAMES_TIMELINE.get(tables)?;
     if command.names_timeline < known || command.names_timeline.max(command.releases_forgotten) > NUMBER_MAX {
@@ -40,7 +42,8 @@ pub(super) fn follow_names(tables: &Connection, command: &log::FollowNames) -> r
     counter::RELEASES_RECORDED.raise(tables, command.releases_forgotten)
 }
 
-/// Records replicas that repair or rebalancing wrote in the lost history. They may be the only ones left.
+/// Records replicas that repair or rebalancing wrote in the history that a rebuild lost. These replicas may be the last
+/// ones of their chunks.
 pub(super) fn adopt_replicas(tables: &Connection, command: &log::AdoptReplicas) -> rusqlite::Result<()> {
     let (node, timeline) = (NodeId::new(command.node_id.min(NUMBER_MAX)), recovery::TIMELINE.get(tables)?);
     let id = DiskId::try_from(command.disk_id.as_ref());
@@ -74,7 +77,7 @@ pub(crate) fn versions_after(tables: &Connection, after: u64, limit: u32) -> rus
     Ok(row::all(tables, query, (sql(after), limit))?.into_iter().map(describe).collect())
 }
 
-/// Those of `versions` that have no manifest, or a chunk without an intact replica.
+/// Returns the ids in `versions` whose version has no manifest, or has a chunk without an intact replica.
 pub(crate) fn unreadable(tables: &Connection, versions: Vec<u64>) -> rusqlite::Result<Vec<u64>> {
     let query = "SELECT EXISTS (SELECT 1 FROM manifest m CROSS JOIN chunks c ON c.attempt = m.attempt
                  WHERE m.version = ?1 AND c.stored = 0)";

@@ -160,7 +160,7 @@ pub(crate) fn create(tables: &Connection) -> rusqlite::Result<()> {
 pub(crate) const SECOND: FeatureLevel = FeatureLevel::new(2);
 /// Adds the command `BindNamesGroup` and its table.
 pub(crate) const THIRD: FeatureLevel = FeatureLevel::new(3);
-/// Adds the commands that follow the rebuild of a group (`recovery.rs`).
+/// Adds the commands that are used after a group is rebuilt (`recovery.rs`).
 pub(crate) const FOURTH: FeatureLevel = FeatureLevel::new(4);
 
 /// The highest feature level that this build knows.

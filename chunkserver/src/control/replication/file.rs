@@ -23,10 +23,10 @@ use super::links::{Links, STREAMS_MAX, failed};
 use super::reader::Located;
 use crate::cluster::api::{abandon::abandon, plan_chunks::plan_chunks, seal::seal};
 
-/// The attempts at one chunk. If they fail, the whole file starts again.
+/// The retry schedule for one chunk. If all attempts fail, the copy of the whole file starts again.
 const ATTEMPTS: Schedule =
     Schedule { first: Duration::from_millis(200), longest: Duration::from_secs(2), tries_max: 5 };
-/// How often chunks are sent again because their nodes failed before the seal.
+/// Limit on how many times chunks are sent again because their nodes failed before the seal.
 const RESENDS_MAX: u32 = 3;
 const OUTCOME_WAIT_MILLIS: u32 = 5000;
 
@@ -39,7 +39,7 @@ struct FileCopy {
     /// The bucket's replication factor, or the source's if that is higher, because the copy may replace the source
     /// (P1).
     copies: u32,
-    /// Guards the replicas of the first chunk until they are used.
+    /// Guards the replica locations of the first chunk, which are cached until that chunk is read.
     first_chunk: Mutex<Option<Located>>,
 }
 
@@ -61,7 +61,8 @@ pub(super) async fn copy(links: Arc<Links>, mut order: watch::Receiver<ClusterCo
     };
     if outcome.is_err() {
         let request = files::AbandonRequest { ticket: Bytes::new(), upload_id };
-        // A sealed upload is published or refused instead. After any other failure, the upload expires.
+        // Ignore errors. A sealed upload cannot be abandoned, and will be published or refused. If the call fails for
+        // another reason, the upload expires.
         let _ = abandon(Arc::clone(&file.links.cluster), request, file.ticket()).await;
     }
     outcome

@@ -24,8 +24,8 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::cluster::Cluster;
 
-/// The number of large chunks in flight. At the lowest bandwidth limit, each still moves a frame before a node's
-/// timeout.
+/// Limit on large chunks in flight. Even at the lowest bandwidth limit, each of these chunks transfers a frame before a
+/// node times out.
 pub(super) const STREAMS_MAX: usize = 4;
 /// The buffer memory of one large chunk: a frame that is being read, and one that is being written.
 const STREAM_BYTES: u64 = 2 << 20;
@@ -40,9 +40,9 @@ pub(super) struct Links {
     control: GroupClient,
     /// Guards the link to each cluster, including this one.
     known: Mutex<BTreeMap<ClusterId, Arc<Link>>>,
-    /// One permit per byte (P10).
+    /// The memory budget of the copies, with one permit per byte (P10).
     memory: Semaphore,
-    /// The same for copies for which a client waits, so that they never queue behind a backlog.
+    /// A separate memory budget for copies that a client is waiting for, so that they never queue behind a backlog.
     urgent_memory: Semaphore,
     bandwidth: Mutex<Bandwidth>,
 }
@@ -57,7 +57,7 @@ pub(super) struct Link {
 #[derive(Default)]
 struct Bandwidth {
     bytes_per_second_max: Option<u64>,
-    /// When the bytes received so far are paid for. Idle time allows no later burst.
+    /// The earliest time at which the bandwidth limit allows more bytes. Idle time earns no credit for a burst.
     free_at: Instant,
 }
 

@@ -34,7 +34,7 @@ pub(super) struct ChunkReader<'a> {
     excess: Vec<u8>,
     /// The clusters that have not been tried since the last progress.
     sources: VecDeque<Arc<Link>>,
-    /// The current cluster, with the replicas that have not failed. The first is being read.
+    /// The current cluster, with the replicas that have not failed. The first replica is being read.
     located: Option<Located>,
     stream: Option<Get<Pooled>>,
     /// The chunk's digest in the source's manifest. It is known after the first frame.
@@ -42,7 +42,7 @@ pub(super) struct ChunkReader<'a> {
 }
 
 impl<'a> ChunkReader<'a> {
-    /// `located` saves the first request for the manifest.
+    /// If `located` is given, the reader skips its first manifest request.
     pub(super) fn new(
         links: &'a Links,
         copy: &'a ClusterCopy,
@@ -60,7 +60,7 @@ impl<'a> ChunkReader<'a> {
         if filled > 0 {
             *frame = std::mem::take(&mut self.excess);
         }
-        // A source sends short runs of blocks before a damaged one.
+        // One read may not fill the frame, because a source sends fewer blocks just before a damaged block.
         while filled < DATA_BYTES_MAX && self.offset < self.length {
             frame.resize(filled + (self.length - self.offset).min(DATA_BYTES_MAX as u64) as usize, 0);
             let received = self.read_from_any(frame.split_at_mut(filled).1).await?;
@@ -70,7 +70,7 @@ impl<'a> ChunkReader<'a> {
         frame.truncate(filled);
         self.excess = frame.split_off(filled.min(DATA_BYTES_MAX));
         if let Some(mut stream) = self.stream.take_if(|_| self.offset == self.length) {
-            // Reading the end of the stream only makes the connection reusable.
+            // Read the end of the stream so that the connection can be reused. A failure here is harmless.
             let _ = stream.next(&mut []).await;
         }
         Ok(())

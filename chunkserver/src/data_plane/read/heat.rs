@@ -2,7 +2,7 @@
 //! leader has them copied to more nodes ([`crate::cluster::repair::hot_copies`]).
 //!
 //! Invariant (P10): the number of chunks counted per window is bounded. A hot chunk is read early in every window, so
-//! it is among those counted.
+//! it is counted before that limit is reached.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -324,7 +324,8 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         }
         self.writer.1 = awaiting.end(frame.data_length, self.plane.clock().now());
         self.plane.counters().received_bytes.inc_by(frame.data_length as u64);
-        // Copies from other clusters must not throttle the copies in the opposite direction.
+        // A copy from another cluster does not count as client load. Otherwise it would throttle the copies in the
+        // opposite direction.
         if self.writer.0 != Principal::NOBODY.user {
             self.plane.copy_pace().record_block_of_user(self.plane.clock().now());
         }

@@ -298,7 +298,7 @@ impl DataPlane {
         small.map_or((self.0.settings.put_buffers_max, BufferSize::Bulk), |size| (1, size))
     }
 
-    /// Waits until a small put may use a connection of its own to a delegate.
+    /// Waits until a small put may use a dedicated connection to a delegate.
     pub(crate) async fn leave_pipeline(&self) -> Option<SemaphorePermit<'_>> {
         self.0.outside_pipelines.acquire().await.ok()
     }

@@ -57,7 +57,7 @@ pub(super) async fn commit(call: &Call, session: LoginSession, change: Change) -
     let Reply::AccessChanged(reply) = session.propose(call, Command::ChangeAccess(command)).await? else {
         return Err(unexpected());
     };
-    // Uploads are opened with lagging reads. After this read, those reads see the change too.
+    // Opening an upload uses `read_lagging`. As a side effect, this read makes the change visible to `read_lagging`.
     context.read_local(|_| Ok(())).await?;
     Ok(reply)
 }

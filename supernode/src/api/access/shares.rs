@@ -108,7 +108,7 @@ async fn committed(call: &Call, id: u64) -> Result<wire::Share, RpcError> {
     call.context.read_local(query).await
 }
 
-/// Returns 0, which no link has, for a malformed id.
+/// Returns 0 for a malformed id. No link has the id 0.
 fn login_of(id: &str) -> u64 {
     AccessKeyId::parse(id).map_or(0, AccessKeyId::login)
 }

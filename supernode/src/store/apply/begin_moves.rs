@@ -42,7 +42,8 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::BeginMoves) -> Result<l
         if excess == 0 || begun.len() == MOVES_PER_COMMAND_MAX {
             return Ok(log::Moves { moves: begun });
         }
-        // The move would be refused again, and must not block the files of other buckets.
+        // Skip a file whose bucket's cluster policy cannot be met. Its move would be refused again, and must not block
+        // the files of other buckets.
         if let Some(file) = version::by_id(at.tables, earlier.version)?
             && !policy::is_attainable(at.tables, policy::of(at.tables, file.bucket)?)?
         {

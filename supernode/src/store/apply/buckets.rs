@@ -121,7 +121,7 @@ pub(crate) fn is_releasing(
 
 /// Whether the bucket or its trash has a file or directory.
 fn has_entries(tables: &Connection, bucket: &Bucket, details: Details) -> rusqlite::Result<bool> {
-    // The metadata of the bucket's own directory counts as its weight minus one.
+    // An empty bucket's entry count is the weight of its root directory minus one, which covers only the metadata.
     Ok(details.entries >= tree::bucket_and_weight(tables, bucket.directory)?.1)
 }
 

@@ -17,7 +17,8 @@ use crate::store::replication::reconcile::Reconciler;
 use crate::store::session::{self, End, UploadSession};
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(500);
-/// The longest backoff is this plus one second per MiB, because a failed copy may have written most of its file.
+/// The maximum backoff is this value plus 1 s per MiB of the file, because a failed copy may have written most of the
+/// file.
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// How often the sessions of running copies are renewed, so that they do not expire.
 const RENEWAL_PERIOD: Duration = Duration::from_secs(10);

@@ -109,7 +109,7 @@ fn publish_item(
         Found::Nothing if version::by_id(at.tables, id.version())?.is_some() => {
             return Ok(published(item.upload_id));
         }
-        // A restored cluster asks again about a copy or a move.
+        // A restored cluster is asking again about a copy or a move that was already published.
         Found::Nothing if at.level >= SIXTH && recovery::is_referenced(at.tables, cluster.number, id.version())? => {
             return Ok(published(item.upload_id));
         }
@@ -164,7 +164,8 @@ fn decide(
     }
 }
 
-/// Leaves a held upload undecided. Its session needs a row, because the end of that row releases the copies.
+/// Leaves a held upload undecided. Inserts its session's row if necessary, because the copies of a failed upload are
+/// released when that row is marked as ended.
 fn keep_open(
     at: ApplyContext<'_>,
     session: &UploadSession,

@@ -16,7 +16,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: log::Recovery) -> Result<log:
         Some(Step::ReleaseUnreferenced(versions)) => {
             let cluster = number()?;
             for id in versions.ids.into_iter().map(VersionId::new) {
-                // The second check (P6).
+                // Check again when the command is applied that nothing references the version (P6).
                 if !recovery::is_referenced(at.tables, cluster, id)? {
                     add_release(at.tables, cluster, id)?;
                 }
@@ -33,7 +33,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: log::Recovery) -> Result<log:
     Ok(log::Done {})
 }
 
-/// The numbers of `step` that reach SQLite.
+/// The integers in `step` that are passed to SQLite.
 pub(super) fn numbers(step: &Option<Step>) -> &[u64] {
     match step {
         Some(Step::ClusterTimeline(timeline)) => std::slice::from_ref(timeline),

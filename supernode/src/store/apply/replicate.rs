@@ -1,7 +1,8 @@
 //! The steps of a publication that concern copies in other clusters.
 //!
-//! Invariant (P1): in a `sync` bucket, an upload stays undecided until all clusters have it. Holding the publication,
-//! and not only the acknowledgement, means that a version in one cluster never replaces a version in two.
+//! Invariant (P1): in a `sync` bucket, an upload stays undecided until all clusters have it. The publication itself is
+//! delayed, not only its acknowledgement. A version stored in one cluster therefore never replaces a version stored in
+//! two.
 use common::ids::{UploadId, VersionId};
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
@@ -85,7 +86,7 @@ pub(super) fn finish_copy(
         if earlier.cluster == session.cluster {
             location::release(at.tables, earlier)?;
         } else {
-            // The first location has no row yet.
+            // Write the row, because a version's first location has none until its first copy is made.
             location::set(at.tables, earlier)?;
         }
     }

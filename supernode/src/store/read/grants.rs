@@ -10,7 +10,7 @@ use crate::store::access::{self, LISTING_GRANTS_MAX};
 use crate::store::apply::ApplyError;
 use crate::store::grant::{self, Grant};
 
-/// Up to `limit` grants at or below `path`, ordered by prefix and grantee, starting after that pair.
+/// Up to `limit` grants at or below `path`, ordered by prefix and grantee, starting after the pair `after`.
 pub(crate) fn list(
     tables: &Connection,
     caller: Caller,
@@ -25,7 +25,7 @@ pub(crate) fn list(
     let base = grant::prefix_of(path);
     let mut found: Vec<Grant> = Vec::new();
     for subtree in access::visible(tables, caller, path, Rights::MANAGE)?.subtrees() {
-        // Subtrees come in order. Continuing after the last grant skips the nested ones.
+        // Subtrees are sorted, so continuing after the last grant found skips any nested subtree that was already read.
         let after = found.last().map_or(after, |last| (&last.prefix, last.grantee));
         found.extend(grant::below(tables, &format!("{base}{subtree}"), after, limit - found.len())?);
     }

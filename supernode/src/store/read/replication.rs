@@ -19,8 +19,8 @@ pub(crate) struct Source {
     pub(crate) stored_as: VersionId,
 }
 
-/// Returns the clusters of `locations`, best first. Among equals the oldest location comes first, which spreads reads
-/// as uploads were spread.
+/// Returns the clusters of `locations`, best first. Among equals the oldest location comes first, so that reads are
+/// distributed over the clusters in the same way as the uploads were.
 pub(crate) fn sources(tables: &Connection, mut locations: Vec<Location>) -> rusqlite::Result<Vec<Source>> {
     if locations.len() > 1 {
         let conditions = condition::all(tables)?;

@@ -110,7 +110,7 @@ fn newest(
     let (mut rows, mut cutoff) = (Vec::new(), None);
     for bucket in buckets {
         let found = items(connection, bucket.id, asked.before, share)?;
-        // The page must end where the first bucket has unread items.
+        // A bucket that filled its share may have older, unread items. End the page before any such item is skipped.
         cutoff = cutoff.max(found.last().filter(|_| found.len() >= share as usize).map(|last| last.id));
         rows.extend(found);
     }

@@ -7,7 +7,8 @@ use service::row::{self, TableRow, sql};
 use super::condition;
 use crate::store::cluster::ClusterNumber;
 
-/// How many files a cluster copies at once. Held uploads have as many slots again, so that they never wait for others.
+/// How many files a cluster copies at once. Held uploads get the same number of extra slots, so that they never wait
+/// for other copies.
 const RUNNING_MAX: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

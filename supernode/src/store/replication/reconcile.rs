@@ -40,7 +40,7 @@ impl StoredFile {
     fn candidate<'a>(&self, cluster: &'a Condition) -> Candidate<'a, ClusterNumber> {
         let content = match self.locations.iter().find(|location| location.cluster == cluster.number) {
             None => Content::Absent,
-            // The locations of a held upload are replaced only after its publication.
+            // A damaged location of a held upload counts as intact, because it is replaced only after publication.
             Some(location) if location.damaged && !self.held => Content::Damaged,
             Some(_) => Content::Intact,
         };
@@ -140,7 +140,8 @@ impl<'a> Reconciler<'a> {
     }
 }
 
-/// A pseudo-random number that is the same on every member. After a failure, it may select another target.
+/// A pseudo-random number that is the same on every member. It changes after each failure, so that a retry may select
+/// another target.
 fn chance(id: VersionId, failures: u32) -> u64 {
     let mut bytes = [0; 8];
     blake3::Hasher::new()

@@ -19,7 +19,7 @@ use crate::replica_sum::ReplicaSum;
 struct Listed {
     node: NodeId,
     disk: DiskId,
-    /// The range that precedes `ranges`.
+    /// The first attempt of the range that precedes `ranges`.
     after: Option<AttemptId>,
     ranges: Vec<(AttemptId, ReplicaSum)>,
 }

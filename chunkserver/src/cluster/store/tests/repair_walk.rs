@@ -184,7 +184,7 @@ impl World {
                 self.disks.insert((node, row.id()), true);
             }
             end(&mut self.log, node, row.id(), is_made && matches!(ending, Ending::Stored));
-            // The answer of the node comes late.
+            // The node's report arrives late.
             end(&mut self.log, node, row.id(), is_made);
         }
     }
