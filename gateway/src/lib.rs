@@ -12,7 +12,6 @@ mod run;
 
 mod heartbeat;
 mod listener;
-mod tls;
 
 mod guard;
 mod openapi;

@@ -8,6 +8,7 @@ use common::tls::{ALPN_CONTROL, Identity, Reloadable};
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use quick_cache::sync::Cache;
+use server::certificate::PublicCertificate;
 use server::metrics::{CertificateState, MetricTable, register_certificate, register_connections};
 use server::seams::Seams;
 use server::slots::ConnectionCounts;
@@ -16,7 +17,6 @@ use crate::config::Config;
 use crate::memory::Budget;
 use crate::metrics::Metrics;
 use crate::state::{Gateway, Shared};
-use crate::tls::WebCertificate;
 use crate::{heartbeat, listener};
 
 const KEY_TOKENS_MAX: usize = 4096;
@@ -53,7 +53,8 @@ async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
     config.validate()?;
     let identity = Identity::load(&config.identity_dir).map_err(|error| Error::Identity(error.into()))?;
     let link = link(&config, &seams, &identity).map_err(Error::Identity)?;
-    let certificate = config.tls.enabled.then(|| WebCertificate::load(&config)).transpose();
+    let load = || PublicCertificate::load(&config.identity_dir, &config.tls.certificate_file, &config.tls.key_file);
+    let certificate = config.tls.enabled.then(load).transpose();
     let certificate = certificate.map_err(|error| Error::Certificate(error.into()))?;
     let (metrics, counts) = (Metrics::create(&[])?, ConnectionCounts::default());
     let expiry = Arc::new(Mutex::new(CertificateState { expires: identity.expires(), failures: 0 }));
@@ -78,7 +79,7 @@ async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
         seams,
     });
     tracing::info!(name, address, url = gateway.url, "gateway started");
-    let tls = certificate.as_ref().map(WebCertificate::config);
+    let tls = certificate.as_ref().map(PublicCertificate::config);
     let reloading = async {
         if let Some(certificate) = certificate {
             certificate.follow(&gateway.seams.clock, || expiry.lock().failures += 1).await;

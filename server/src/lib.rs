@@ -11,6 +11,7 @@ pub mod config;
 pub mod seams;
 pub mod threads;
 
+pub mod certificate;
 pub mod control;
 pub mod slots;
 

@@ -1,4 +1,4 @@
-//! The certificate that the gateway shows to HTTP clients.
+//! The certificate that a server shows to third-party clients, such as browsers and Redis clients.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,32 +9,36 @@ use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use crate::config::Config;
-
 const RELOAD_PERIOD: Duration = Duration::from_secs(5);
 
-pub(crate) struct WebCertificate {
+/// A certificate chain and its key, loaded from PEM files.
+pub struct PublicCertificate {
     chain_file: PathBuf,
     key_file: PathBuf,
     config: Reloadable,
 }
 
-impl WebCertificate {
-    pub(crate) fn load(config: &Config) -> Result<Self, String> {
-        let (chain_file, key_file) = if config.tls.key_file.as_os_str().is_empty() {
-            (config.identity_dir.join("node.pem"), config.identity_dir.join("node.key"))
+impl PublicCertificate {
+    /// Loads `chain_file` and `key_file`. If they are empty, loads the process's certificate from `identity_dir`.
+    ///
+    /// # Errors
+    /// A file is unreadable or malformed, or the key does not match the certificate.
+    pub fn load(identity_dir: &Path, chain_file: &Path, key_file: &Path) -> Result<Self, String> {
+        let (chain_file, key_file) = if key_file.as_os_str().is_empty() {
+            (identity_dir.join("node.pem"), identity_dir.join("node.key"))
         } else {
-            (config.tls.certificate_file.clone(), config.tls.key_file.clone())
+            (chain_file.to_owned(), key_file.to_owned())
         };
         Ok(Self { config: Reloadable::new(server_config(&chain_file, &key_file)?), chain_file, key_file })
     }
 
-    pub(crate) fn config(&self) -> Reloadable {
+    /// The TLS configuration, which [`PublicCertificate::follow`] keeps current.
+    pub fn config(&self) -> Reloadable {
         self.config.clone()
     }
 
     /// Reloads the files whenever they change. Keeps the current certificate if they are unusable.
-    pub(crate) async fn follow(self, clock: &Clock, failed: impl Fn()) {
+    pub async fn follow(self, clock: &Clock, failed: impl Fn()) {
         let mut seen = None;
         loop {
             let content = Some([&self.chain_file, &self.key_file].map(|file| std::fs::read(file).ok()));
@@ -44,7 +48,7 @@ impl WebCertificate {
                     Ok(config) => self.config.replace(config),
                     Err(error) => {
                         failed();
-                        tracing::warn!(error, "cannot reload the certificate for HTTPS; keeping the current one");
+                        tracing::warn!(error, "cannot reload the certificate for clients; keeping the current one");
                     }
                 }
             }
