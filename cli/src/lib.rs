@@ -33,8 +33,8 @@ use std::time::Duration;
 #[cfg(test)]
 use client::names;
 use commands::{
-    apply, audit, bucket, cluster, delete, download, explain, grant, group, heal, key, leader, list, login, mkdir, mv,
-    node, placement, rebalance, replication, scrub, search, share, stat, status, top, trash, update, upload, user,
+    apply, audit, bucket, cluster, delete, download, explain, grant, group, heal, key, kv, leader, list, login, mkdir,
+    mv, node, placement, rebalance, replication, scrub, search, share, stat, status, top, trash, update, upload, user,
 };
 use context::Context;
 use futures::future::BoxFuture;
@@ -65,6 +65,7 @@ pub enum Command {
     Stat(stat::Args),
     Cat(download::CatArgs),
     Placement(placement::Args),
+    Kv(kv::Args),
     Status(status::Args),
     Top(top::Args),
     Leader(leader::Args),
@@ -109,6 +110,7 @@ const fn changes_something(command: &Command) -> bool {
         Command::Group(args) => args.changes_something(),
         Command::Grant(args) => args.changes_something(),
         Command::Key(args) => args.changes_something(),
+        Command::Kv(args) => args.changes_something(),
         Command::Share(args) => args.changes_something(),
         Command::Apply(args) => args.changes_something(),
         Command::Rebalance(args) => args.changes_something(),
@@ -187,6 +189,7 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::Stat(args) => stat::run(context, args).await,
         Command::Cat(args) => download::cat(context, args).await,
         Command::Placement(args) => placement::run(context, args).await,
+        Command::Kv(args) => kv::run(context, args).await,
         Command::Status(args) => status::run(context, args).await,
         Command::Top(args) => top::run(context, args).await,
         Command::Leader(args) => leader::run(context, args).await,

@@ -4,6 +4,7 @@ mod document;
 mod gateways;
 mod replication;
 mod safety;
+mod stores;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use crate::names::{
 };
 
 /// A cluster whose last report is older than this counts as unavailable.
-const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
+pub(crate) const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
 /// The reason for which a draining cluster refuses new files.
 const DRAINING: &str = "it is draining";
 

@@ -35,6 +35,7 @@ pub mod access;
 pub mod backup;
 pub mod download;
 pub mod gateway;
+pub mod kv;
 pub mod names;
 pub mod replication;
 mod routing;

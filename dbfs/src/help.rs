@@ -5,7 +5,7 @@
 //! every command.
 
 /// The heading and the commands of each group, in display order.
-const GROUPS: [(&str, &[&str]); 5] = [
+const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Files",
         &[
@@ -23,6 +23,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
             "placement",
         ],
     ),
+    ("Key-value stores", &["kv"]),
     ("Access", &["login", "logout", "whoami", "user", "group", "bucket", "grant", "key", "share", "audit", "apply"]),
     ("Cluster", &["status", "top", "leader", "node", "cluster", "replication", "heal", "rebalance", "scrub", "backup"]),
     ("Servers", &["up", "down", "supernode", "chunkserver", "gateway", "cert", "config-defaults", "k8s", "monitoring"]),

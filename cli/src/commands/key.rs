@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use client::Client;
 use client::access::{AccessKey, CreatedKey, NewKey, Rights};
+use common::path::RemotePath;
 use common::units::Span;
 use proto::error::ErrorCode;
 use proto::rights::KEYS_PER_USER_MAX;
@@ -61,6 +62,9 @@ struct CreateArgs {
     /// The key works only at and below this path
     #[arg(long, default_value = "/")]
     path: String,
+    /// The key works only in this key-value store, also as the user name and password of a Redis client
+    #[arg(long, value_name = "STORE", value_parser = parse_name, conflicts_with = "path")]
+    kv: Option<String>,
     /// Comma-separated rights: list, read, write, delete, manage
     #[arg(long, default_value = "list,read,write,delete")]
     rights: Rights,
@@ -120,6 +124,9 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     // Without stdout, the secret would be lost.
     console.check_stdout()?;
     let client = context.connection(remote.profile.as_deref()).await?.client;
+    if let Some(store) = &args.kv {
+        new.path = RemotePath::root().join(&client.store_info(store).await?.name)?;
+    }
     let scope = format!("{} on {}, and {}", new.rights, new.path, expiry(new.lifetime));
     if args.dry_run {
         check_new(&client, &new).await?;

@@ -13,6 +13,7 @@ pub(crate) mod grant;
 pub(crate) mod group;
 pub(crate) mod heal;
 pub(crate) mod key;
+pub(crate) mod kv;
 pub(crate) mod leader;
 pub(crate) mod list;
 pub(crate) mod login;

@@ -6,6 +6,7 @@ use common::units::ByteCount;
 use proto::error::ErrorCode;
 
 use crate::certificates;
+use crate::commands::kv;
 use crate::commands::replication::summarize;
 use crate::context::Context;
 use crate::output::console::{Colour, Console};
@@ -120,6 +121,10 @@ fn lines(console: &Console, report: &Report, expiring: &[String]) -> Vec<String>
     for cluster in &installation.clusters {
         lines.push(String::new());
         lines.extend(cluster_lines(console, cluster, report.safety_of(&cluster.name).misplaced_chunks));
+    }
+    if !report.stores.is_empty() {
+        lines.extend([String::new(), console.paint_out(Colour::Bold, "key-value stores")]);
+        lines.extend(kv::show::status_lines(console, &report.stores));
     }
     if !report.gateways.is_empty() {
         lines.extend([String::new(), console.paint_out(Colour::Bold, "gateways")]);

@@ -184,6 +184,20 @@ codes! {
         with --no-resume";
     KeyUnknown, Unavailable, "The server does not know the key that signed the token yet.", "run the command \
         again; if it still fails, log in again";
+    KvBucket, Conflict, "The name belongs to a key-value store. A store holds no files, and bucket commands cannot \
+        delete it.", "use `dbfs kv`, or choose a bucket";
+    KvCondition, Conflict, "The key exists or has another value, so the conditional write changed nothing.",
+        "read the current value with `dbfs kv get`";
+    KvCrossSlot, Usage, "The keys of an atomic batch belong to different hash slots.",
+        "give them the same hash tag, as in {user1}.name and {user1}.mail";
+    KvKeyNotFound, NotFound, "The store has no such key. The key may have expired.", "`dbfs kv scan` shows the keys";
+    KvNotANumber, Usage, "The value cannot be incremented, because it is not a decimal number.",
+        "set it to a number with `dbfs kv put`";
+    KvNotReady, Unavailable, "The key-value store is starting, or too few of its replicas have joined.",
+        "`dbfs kv info` shows the replicas; start the nodes that are down";
+    KvOverflow, Usage, "The result of the increment does not fit into 64 bits. The value is unchanged.", "";
+    KvStoreNotFound, NotFound, "No key-value store has this name, or you have no right in it.",
+        "`dbfs kv list` shows your stores";
     LastAdmin, Conflict, "This is the last enabled administrator. Without one, nobody could manage users.", "create or \
         enable another administrator first";
     Limit, Usage, "The request has a page size of zero, or a replication limit below 1 MiB/s.", "use a larger value";
@@ -271,8 +285,9 @@ codes! {
         quota.", "download the file, upload it to the other bucket, and delete the original";
     OutcomePending, Unavailable, "The file is stored, but its cluster does not know yet whether the \
         supernodes published it.", "run the same command again: it checks the outcome";
-    OutcomeUnknown, Unavailable, "The client could not learn whether the upload was published. The file is \
-        either complete or absent.", "run the same command again: it checks the outcome and does not store the file twice";
+    OutcomeUnknown, Unavailable, "The client could not learn whether an upload was published, or whether a write to a \
+        key-value store was applied. The change is either complete or absent.", "run the same upload again: it checks \
+        the outcome and does not store the file twice; read a key before you write it again";
     Output, Other, "The command cannot write to stdout.", "";
     OutputClosed, Ok, "The process that reads the output, such as `head`, exited first. The command exits silently.", "";
     OverReservation, Full, "The upload sent more bytes than the quota allowed when it began. \

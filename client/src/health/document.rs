@@ -26,6 +26,7 @@ impl Report {
             "backup": self.backup,
             "replication": self.replication,
             "gateways": self.gateways,
+            "stores": self.stores,
         });
         merge(json!(self.installation), extra)
     }

@@ -16,6 +16,7 @@ impl Report {
         if let Some(status) = &self.replication {
             super::replication::check(status, &mut found);
         }
+        self.stores.iter().for_each(|store| super::stores::check(store, &mut found));
         super::gateways::check(&self.gateways, &mut found);
         let remedy = "see \"Group founded twice\" in docs/operate/recovery.md";
         found.extend(

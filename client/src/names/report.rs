@@ -11,6 +11,8 @@ use crate::access::AccessStatus;
 use crate::backup::BackupStatus;
 use crate::client::Client;
 use crate::error::Error;
+use crate::health::REPORT_AGE_MAX;
+use crate::kv::{StoreState, StoreSummary};
 use crate::replication::ReplicationStatus;
 use crate::routing::{CallSpec, rpc};
 
@@ -33,6 +35,8 @@ pub struct Report {
     pub replication: Option<ReplicationStatus>,
     /// The registered gateways, in order of name. Empty while the supernodes have no leader.
     pub gateways: Vec<GatewayStatus>,
+    /// The key-value stores that the clusters report, in order of name. Empty if the caller is not an administrator.
+    pub stores: Vec<StoreSummary>,
 }
 
 /// Details about the safety of one cluster's data. The reasons are empty for users who are not administrators.
@@ -67,6 +71,7 @@ impl From<Installation> for Report {
             access: None,
             replication: None,
             gateways: Vec::new(),
+            stores: Vec::new(),
         }
     }
 }
@@ -80,6 +85,8 @@ impl TryFrom<wire::StatusReply> for Report {
         let backup = wire.backup.take().map(BackupStatus::from);
         let gateways = wire.gateways.drain(..).map(GatewayStatus::from).collect();
         let safety = wire.clusters.iter().map(|cluster| (cluster.name.clone(), Safety::from(cluster))).collect();
+        let mut stores: Vec<StoreSummary> = wire.clusters.iter().flat_map(stores_of).collect();
+        stores.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(Self {
             installation: Installation::try_from(wire)?,
             safety,
@@ -88,8 +95,17 @@ impl TryFrom<wire::StatusReply> for Report {
             access,
             replication,
             gateways,
+            stores,
         })
     }
+}
+
+fn stores_of(cluster: &wire::ClusterStatus) -> impl Iterator<Item = StoreSummary> {
+    let is_recent = cluster.report_age_millis.is_some_and(|age| u128::from(age) <= REPORT_AGE_MAX.as_millis());
+    cluster.stores.iter().map(move |status| {
+        let summary = StoreSummary::new(&cluster.name, status);
+        if is_recent { summary } else { StoreSummary { state: StoreState::Unknown, ..summary } }
+    })
 }
 
 impl From<&wire::ClusterStatus> for Safety {

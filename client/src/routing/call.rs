@@ -15,6 +15,9 @@ use proto::control::{CallError, CallSpec, MemberChannel};
 use proto::error::{ErrorCode, RpcError};
 use proto::files::v1::files_client::FilesClient;
 use proto::gateway::v1::gateways_client::GatewaysClient;
+use proto::kv::MESSAGE_BYTES_MAX;
+use proto::kv::v1::kv_client::KvClient;
+use proto::kv::v1::stores_client::StoresClient;
 use proto::names::v1 as names;
 use proto::names::v1::names_client::NamesClient;
 use proto::replication::v1::replication_client::ReplicationClient;
@@ -45,6 +48,11 @@ macro_rules! rpc {
     (gateways.$call:ident) => {
         |attempt: $crate::routing::Attempt, request| async move {
             attempt.gateways().$call(request).await.map_err($crate::routing::explain_unimplemented)
+        }
+    };
+    (stores.$call:ident) => {
+        |attempt: $crate::routing::Attempt, request| async move {
+            attempt.stores().$call(request).await.map_err($crate::routing::explain_unimplemented)
         }
     };
     ($service:ident.$call:ident) => {
@@ -119,6 +127,14 @@ impl Attempt {
 
     pub(crate) fn trash(&self) -> TrashClient<Channel> {
         TrashClient::new(self.member.channel.clone()).max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX)
+    }
+
+    pub(crate) fn stores(&self) -> StoresClient<Channel> {
+        StoresClient::new(self.member.channel.clone()).max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX)
+    }
+
+    pub(crate) fn kv(&self) -> KvClient<Channel> {
+        KvClient::new(self.member.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     pub(crate) fn files(&self) -> FilesClient<Channel> {

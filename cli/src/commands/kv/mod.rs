@@ -1,0 +1,80 @@
+//! `dbfs kv`: manages key-value stores (`stores`), and reads and writes their keys (`keys`).
+
+mod encoding;
+mod keys;
+pub(crate) mod show;
+mod stores;
+
+use crate::commands::preflight::parse_name;
+use crate::context::Context;
+use crate::output::failure::Failure;
+
+/// Creates key-value stores, and reads and writes their keys.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  dbfs kv create sessions
+  dbfs kv put sessions user:1 alice --ttl 1h
+  dbfs kv get sessions user:1
+  dbfs key create --kv sessions    # credentials for a Redis client
+
+Grants and access keys for the path /STORE apply to a store. Put -- before a key or value that begins with a hyphen.")]
+pub struct Args {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Clone, Debug, clap::Subcommand)]
+enum Verb {
+    /// Creates a store (admin), and waits until it is ready
+    Create(stores::CreateArgs),
+    /// Lists the stores that you can access
+    #[command(visible_alias = "ls")]
+    List,
+    /// Shows the shards of a store, and the addresses for Redis clients
+    Info {
+        /// The name of the store
+        #[arg(value_parser = parse_name)]
+        store: String,
+    },
+    /// Changes the quota of a store (admin)
+    Set(stores::SetArgs),
+    /// Deletes a store with its keys and grants (owner or admin)
+    Drop(stores::DropArgs),
+    /// Sets the value of a key
+    Put(keys::PutArgs),
+    /// Prints the value of a key
+    Get(keys::GetArgs),
+    /// Deletes a key
+    Delete(keys::DeleteArgs),
+    /// Prints keys with their values, in byte order
+    Scan(keys::ScanArgs),
+    /// Adds to a value that is an integer, and prints the sum
+    Increment(keys::IncrementArgs),
+    /// Sets or removes the expiry of a key
+    Expire(keys::ExpireArgs),
+}
+
+impl Args {
+    pub(crate) const fn changes_something(&self) -> bool {
+        !matches!(self.verb, Verb::List | Verb::Info { .. } | Verb::Get(_) | Verb::Scan(_))
+    }
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    match args.verb {
+        Verb::Create(args) => stores::create(context, args).await,
+        Verb::List => show::list(&context.console, &context.connection(None).await?.client.stores().await?),
+        Verb::Info { store } => {
+            show::info(&context.console, &context.connection(None).await?.client.store_info(&store).await?)
+        }
+        Verb::Set(args) => stores::set(context, args).await,
+        Verb::Drop(args) => stores::drop(context, args).await,
+        Verb::Put(args) => keys::put(context, args).await,
+        Verb::Get(args) => keys::get(context, args).await,
+        Verb::Delete(args) => keys::delete(context, args).await,
+        Verb::Scan(args) => keys::scan(context, args).await,
+        Verb::Increment(args) => keys::increment(context, args).await,
+        Verb::Expire(args) => keys::expire(context, args).await,
+    }
+}

@@ -1,0 +1,96 @@
+//! Prints the settings and the status of stores.
+
+use client::kv::{ReplicaInfo, ShardInfo, StoreInfo, StoreState, StoreSummary};
+use common::units::ByteCount;
+
+use crate::output::console::{Colour, Console};
+use crate::output::failure::Failure;
+use crate::output::human;
+
+pub(super) fn list(console: &Console, stores: &[StoreInfo]) -> Result<(), Failure> {
+    if console.is_json() {
+        return stores.iter().try_for_each(|store| console.object(store));
+    }
+    let row = |store: &StoreInfo| {
+        vec![
+            console.name_out(&store.name),
+            state(console, store.state),
+            layout(store.shards.len() as u64, store.replicas),
+            human::count(store.keys, "key"),
+            usage(store),
+            console.name_out(&store.owner),
+            console.name_out(&store.cluster),
+        ]
+    };
+    let header = ["STORE", "STATE", "LAYOUT", "KEYS", "USED", "OWNER", "CLUSTER"];
+    console.table_with_header(&header, &stores.iter().map(row).collect::<Vec<_>>(), &[])
+}
+
+/// Prints a store without its shards.
+pub(super) fn summary(console: &Console, store: &StoreInfo) -> Result<(), Failure> {
+    if console.is_json() {
+        return console.document(store);
+    }
+    let (name, layout) = (console.name_out(&store.name), layout(store.shards.len() as u64, store.replicas));
+    let (state, keys) = (state(console, store.state), human::count(store.keys, "key"));
+    console.line(&format!("{name}  {state}  {layout}  {keys}  {}", usage(store)))
+}
+
+pub(super) fn info(console: &Console, store: &StoreInfo) -> Result<(), Failure> {
+    summary(console, store)?;
+    if console.is_json() {
+        return Ok(());
+    }
+    console.line(&console.name_out(&format!("owner {}, cluster {}", store.owner, store.cluster)))?;
+    if !store.resp.is_empty() {
+        let tls = if store.resp_tls { "TLS" } else { "no TLS" };
+        console.line(&console.name_out(&format!("Redis protocol ({tls}): {}", store.resp.join(" "))))?;
+    }
+    let row = |shard: &ShardInfo| {
+        let replicas: Vec<String> = shard.replicas.iter().map(replica).collect();
+        let (keys, bytes) = (human::count(shard.keys, "key"), ByteCount::new(shard.bytes));
+        vec![format!("shard {}", shard.index), keys, bytes.to_string(), human::plain(&replicas.join(", "))]
+    };
+    let rows: Vec<Vec<String>> = store.shards.iter().map(row).collect();
+    console.table_with_header(&["SHARD", "KEYS", "USED", "REPLICAS"], &rows, &[])
+}
+
+/// The table of stores in `dbfs status`.
+pub(crate) fn status_lines(console: &Console, stores: &[StoreSummary]) -> Vec<String> {
+    let row = |store: &StoreSummary| {
+        vec![
+            format!("  {}", console.name_out(&store.name)),
+            state(console, store.state),
+            layout(store.shards, store.replicas),
+            human::count(store.keys, "key"),
+            ByteCount::new(store.bytes).to_string(),
+            console.name_out(&store.cluster),
+        ]
+    };
+    let header = ["  STORE", "STATE", "LAYOUT", "KEYS", "USED", "CLUSTER"];
+    console.format_table(&header, &stores.iter().map(row).collect::<Vec<_>>(), &[])
+}
+
+pub(super) fn layout(shards: u64, replicas: u32) -> String {
+    format!("{}, {}", human::count(shards, "shard"), human::count(u64::from(replicas), "replica"))
+}
+
+fn state(console: &Console, state: StoreState) -> String {
+    let word = human::word(&state);
+    match state {
+        StoreState::Healthy | StoreState::Starting => word,
+        StoreState::Unavailable => console.paint_out(Colour::Red, &word),
+        _ => console.paint_out(Colour::Yellow, &word),
+    }
+}
+
+fn usage(store: &StoreInfo) -> String {
+    let used = ByteCount::new(store.bytes);
+    store.quota.map_or_else(|| used.to_string(), |quota| format!("{used} of {quota}"))
+}
+
+fn replica(replica: &ReplicaInfo) -> String {
+    let leaving = if replica.leaving { " (leaving)" } else { "" };
+    let error = if replica.error.is_empty() { String::new() } else { format!(" ({})", replica.error) };
+    format!("{} {}{leaving}{error}", replica.node, human::word(&replica.state))
+}

@@ -1,0 +1,151 @@
+//! Creates, lists, changes and drops stores.
+
+use std::time::Duration;
+
+use common::error::Kind;
+use common::units::ByteCount;
+use proto::error::{ErrorCode, RpcError};
+use proto::kv::v1 as wire;
+
+use super::{StoreInfo, StoreState};
+use crate::client::Client;
+use crate::error::Error;
+use crate::routing::{CallSpec, rpc};
+
+const READY_POLL: Duration = Duration::from_millis(100);
+
+/// The settings of a new store. Only the quota can be changed later.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct StoreOptions {
+    /// The number of shards, from 1 to 64.
+    pub shards: u32,
+    /// The number of replicas of each shard: 1, 3 or 5.
+    pub replicas: u32,
+    /// The limit for the size of all keys and values. Each shard gets an equal part.
+    pub quota: Option<ByteCount>,
+    /// `None` for the caller.
+    pub owner: Option<String>,
+    /// `None` lets the supernodes choose.
+    pub cluster: Option<String>,
+}
+
+impl StoreOptions {
+    /// A store without a quota that the caller owns.
+    pub const fn new(shards: u32, replicas: u32) -> Self {
+        Self { shards, replicas, quota: None, owner: None, cluster: None }
+    }
+
+    /// Sets the quota.
+    #[must_use]
+    pub fn quota(self, quota: ByteCount) -> Self {
+        Self { quota: Some(quota), ..self }
+    }
+
+    /// Sets the owner.
+    #[must_use]
+    pub fn owner(self, user: impl Into<String>) -> Self {
+        Self { owner: Some(user.into()), ..self }
+    }
+
+    /// Sets the cluster whose nodes hold the store.
+    #[must_use]
+    pub fn cluster(self, name: impl Into<String>) -> Self {
+        Self { cluster: Some(name.into()), ..self }
+    }
+}
+
+impl Client {
+    /// Admin: creates a store, and waits as [`Client::wait_for_store`] does.
+    ///
+    /// # Errors
+    /// `Denied`, `Invalid`, `Conflict` if a store or a bucket has the name. After `E_KV_NOT_READY` the store exists.
+    pub async fn create_store(&self, name: &str, options: &StoreOptions) -> Result<StoreInfo, Error> {
+        let request = wire::CreateStoreRequest {
+            name: name.to_owned(),
+            owner: options.owner.clone().unwrap_or_default(),
+            cluster: options.cluster.clone().unwrap_or_default(),
+            shards: options.shards,
+            replicas: options.replicas,
+            quota_bytes: options.quota.map(ByteCount::get),
+        };
+        self.change("create store", request, rpc!(stores.create_store)).await?;
+        self.wait_for_store(name).await
+    }
+
+    /// Waits until every shard has a leader and all its replicas, and the addresses for the Redis protocol are known.
+    ///
+    /// # Errors
+    /// `NotFound`, or `E_KV_NOT_READY` after [`crate::Limits::outcome_wait_max`].
+    pub async fn wait_for_store(&self, name: &str) -> Result<StoreInfo, Error> {
+        let (clock, wait_max) = (&self.0.settings.seams.clock, self.0.settings.limits.outcome_wait_max);
+        let begun = clock.now();
+        loop {
+            let reason = match self.store_info(name).await {
+                Ok(info) => match info.state {
+                    StoreState::Healthy if !info.resp.is_empty() => return Ok(info),
+                    StoreState::Healthy => "no node serves the Redis protocol".to_owned(),
+                    StoreState::Unknown => format!("cluster {} has not started it", info.cluster),
+                    _ => "some replicas do not run".to_owned(),
+                },
+                Err(error) if error.kind().is_passing() => common::error::chain(&error),
+                Err(error) => return Err(error),
+            };
+            if clock.now().since(begun) >= wait_max {
+                let message = format!("store '{name}' exists but is not ready: {reason}");
+                let source = Box::new(RpcError::new(Kind::Retry, ErrorCode::KvNotReady, message));
+                return Err(Error::Call { call: "wait for the store", source });
+            }
+            clock.sleep(READY_POLL).await;
+        }
+    }
+
+    /// Lists the stores in which the caller has a right, in order of name.
+    ///
+    /// # Errors
+    /// `Denied` without a valid token.
+    pub async fn stores(&self) -> Result<Vec<StoreInfo>, Error> {
+        self.list_stores("").await
+    }
+
+    /// Returns the settings and the status of a store.
+    ///
+    /// # Errors
+    /// `NotFound` if there is no such store, or if the caller has no right in it.
+    pub async fn store_info(&self, name: &str) -> Result<StoreInfo, Error> {
+        let found = self.list_stores(non_empty(name)?).await?.pop();
+        found.ok_or_else(|| Error::protocol("an empty list for one store"))
+    }
+
+    /// Admin: sets or removes the quota. Existing keys are kept even if they exceed it. The shards learn the new quota
+    /// within a few seconds.
+    ///
+    /// # Errors
+    /// `Denied`, `NotFound`.
+    pub async fn set_store_quota(&self, name: &str, quota: Option<ByteCount>) -> Result<StoreInfo, Error> {
+        let request = wire::UpdateStoreRequest { name: name.to_owned(), quota_bytes: quota.map(ByteCount::get) };
+        self.change("update store", request, rpc!(stores.update_store)).await?.try_into()
+    }
+
+    /// Permanently deletes a store with its keys and grants. The caller must be its owner or an admin.
+    ///
+    /// # Errors
+    /// `Denied`, `NotFound`.
+    pub async fn drop_store(&self, name: &str) -> Result<(), Error> {
+        let request = wire::DropStoreRequest { name: name.to_owned() };
+        self.change("drop store", request, rpc!(stores.drop_store)).await.map(drop)
+    }
+
+    async fn list_stores(&self, name: &str) -> Result<Vec<StoreInfo>, Error> {
+        // Only the leader receives the reports of the clusters.
+        let spec = CallSpec::leader("list stores", self.0.supernodes());
+        let request = wire::ListStoresRequest { name: name.to_owned() };
+        let reply = self.0.ask(spec, request, rpc!(stores.list_stores)).await?;
+        reply.stores.into_iter().map(StoreInfo::try_from).collect()
+    }
+}
+
+/// In a request, an empty name would select all stores or the store of the access key.
+pub(super) fn non_empty(name: &str) -> Result<&str, Error> {
+    if name.is_empty() { Err(Error::Invalid("the name of the store is empty".to_owned())) } else { Ok(name) }
+}

@@ -1,0 +1,231 @@
+//! The settings and the status of stores, and the rule that derives a store's state from its replicas.
+//!
+//! The JSON form of these types is a contract with scripts: see `docs/reference/json.md`.
+
+use common::units::ByteCount;
+use proto::kv::SHARDS_MAX;
+use proto::kv::v1 as wire;
+use serde::Serialize;
+
+use crate::error::Error;
+use crate::json;
+
+/// A store, as of the latest report of its cluster. The usage is 0 for callers without the list right.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct StoreInfo {
+    /// The name, which is also the path `/NAME` of its grants and access keys.
+    pub name: String,
+    /// The user who owns the store.
+    pub owner: String,
+    /// The cluster whose nodes hold the store.
+    pub cluster: String,
+    /// The number of replicas that each shard should have.
+    pub replicas: u32,
+    /// The limit for the size of all keys and values.
+    #[serde(rename = "quota_bytes", serialize_with = "json::bytes")]
+    pub quota: Option<ByteCount>,
+    /// The number of keys, including expired keys that are not removed yet.
+    pub keys: u64,
+    /// The size of all keys and values.
+    pub bytes: u64,
+    /// The state of the worst shard.
+    pub state: StoreState,
+    /// The addresses (`host:port`) at which live nodes serve the Redis protocol.
+    pub resp: Vec<String>,
+    /// Whether these addresses require TLS.
+    pub resp_tls: bool,
+    /// All shards, in order of index.
+    pub shards: Vec<ShardInfo>,
+}
+
+/// One Raft group of a store.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct ShardInfo {
+    /// The position in the store, from 0.
+    pub index: u32,
+    /// The name of the node that leads the shard.
+    pub leader: Option<String>,
+    /// As [`StoreInfo::keys`].
+    pub keys: u64,
+    /// As [`StoreInfo::bytes`].
+    pub bytes: u64,
+    /// Empty if the state of the store is unknown.
+    pub replicas: Vec<ReplicaInfo>,
+}
+
+/// The copy of a shard on one node.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct ReplicaInfo {
+    /// The name of the node.
+    pub node: String,
+    /// Its role in the Raft group.
+    pub state: ReplicaState,
+    /// Whether another replica is replacing it.
+    pub leaving: bool,
+    /// Why it cannot run; may be empty. Only administrators see it.
+    pub error: String,
+}
+
+/// The state of a replica.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum ReplicaState {
+    /// Its node is silent, or the replica has failed.
+    Down,
+    /// It is starting, has no vote yet, lags behind, or has no leader.
+    Joining,
+    /// It votes and is up to date.
+    Follower,
+    /// It serves the shard.
+    Leader,
+}
+
+/// The state of a store.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum StoreState {
+    /// The store is empty and its replicas are still joining. None has failed.
+    Starting,
+    /// Every shard has a leader and all its replicas.
+    Healthy,
+    /// Every shard has a leader, but some shard lacks a replica.
+    Degraded,
+    /// Some shard has no leader, so its keys allow only stale reads.
+    Unavailable,
+    /// The cluster has not reported on the store recently.
+    Unknown,
+}
+
+/// A store in the status of the installation.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct StoreSummary {
+    /// As [`StoreInfo::name`].
+    pub name: String,
+    /// As [`StoreInfo::cluster`].
+    pub cluster: String,
+    /// As [`StoreInfo::state`].
+    pub state: StoreState,
+    /// As [`StoreInfo::keys`].
+    pub keys: u64,
+    /// As [`StoreInfo::bytes`].
+    pub bytes: u64,
+    /// As [`StoreInfo::replicas`].
+    pub replicas: u32,
+    /// The number of shards.
+    pub shards: u64,
+    /// The number of shards that have a leader but lack a replica.
+    pub degraded_shards: u64,
+    /// The number of shards without a leader.
+    pub unavailable_shards: u64,
+}
+
+impl StoreSummary {
+    pub(crate) fn new(cluster: &str, status: &wire::StoreStatus) -> Self {
+        use wire::ReplicaState::{Down, Follower, Leader};
+        let count = |shard: &wire::ShardStatus, state| shard.replicas.iter().filter(|it| it.state() == state).count();
+        let (led, leaderless): (Vec<_>, Vec<_>) = status.shards.iter().partition(|shard| count(shard, Leader) > 0);
+        let degraded = led.iter().filter(|shard| 1 + count(shard, Follower) < status.replicas as usize).count();
+        let keys = status.shards.iter().map(|shard| shard.keys).fold(0, u64::saturating_add);
+        let mut replicas = status.shards.iter().flat_map(|shard| &shard.replicas);
+        let is_new = keys == 0 && replicas.all(|replica| replica.state() != Down && !replica.leaving);
+        let state = match (leaderless.len(), degraded) {
+            (0, 0) if !led.is_empty() => StoreState::Healthy,
+            _ if is_new => StoreState::Starting,
+            (0, _) => StoreState::Degraded,
+            _ => StoreState::Unavailable,
+        };
+        Self {
+            name: status.name.clone(),
+            cluster: cluster.to_owned(),
+            state,
+            keys,
+            bytes: status.shards.iter().map(|shard| shard.bytes).fold(0, u64::saturating_add),
+            replicas: status.replicas,
+            shards: status.shards.len() as u64,
+            degraded_shards: degraded as u64,
+            unavailable_shards: leaderless.len() as u64,
+        }
+    }
+}
+
+impl TryFrom<wire::Store> for StoreInfo {
+    type Error = Error;
+    fn try_from(wire: wire::Store) -> Result<Self, Error> {
+        let definition = checked_definition(wire.definition)?;
+        let summary = wire.status.as_ref().map(|status| StoreSummary::new(&wire.cluster, status));
+        let (state, keys, bytes) = summary.map_or((StoreState::Unknown, 0, 0), |it| (it.state, it.keys, it.bytes));
+        let status = wire.status.unwrap_or_default();
+        let mut reported = status.shards.into_iter();
+        let shards = (0..definition.shards).map(|index| ShardInfo::new(index, reported.next().unwrap_or_default()));
+        Ok(Self {
+            shards: shards.collect(),
+            name: definition.name,
+            owner: wire.owner,
+            cluster: wire.cluster,
+            replicas: definition.replicas,
+            quota: definition.quota_bytes.map(ByteCount::new),
+            keys,
+            bytes,
+            state,
+            resp: status.resp,
+            resp_tls: status.resp_tls,
+        })
+    }
+}
+
+pub(super) fn checked_definition(wire: Option<wire::StoreDefinition>) -> Result<wire::StoreDefinition, Error> {
+    let valid = wire.filter(|definition| (1..=SHARDS_MAX).contains(&definition.shards));
+    valid.ok_or_else(|| Error::protocol("a store without a valid number of shards"))
+}
+
+impl ShardInfo {
+    fn new(index: u32, wire: wire::ShardStatus) -> Self {
+        let replicas: Vec<ReplicaInfo> = wire.replicas.into_iter().map(ReplicaInfo::from).collect();
+        let leader = replicas.iter().find(|replica| replica.state == ReplicaState::Leader);
+        Self { index, leader: leader.map(|leader| leader.node.clone()), keys: wire.keys, bytes: wire.bytes, replicas }
+    }
+}
+
+impl From<wire::ReplicaStatus> for ReplicaInfo {
+    fn from(wire: wire::ReplicaStatus) -> Self {
+        let state = match wire.state() {
+            wire::ReplicaState::Down => ReplicaState::Down,
+            wire::ReplicaState::Joining => ReplicaState::Joining,
+            wire::ReplicaState::Follower => ReplicaState::Follower,
+            wire::ReplicaState::Leader => ReplicaState::Leader,
+        };
+        Self { node: wire.node, state, leaving: wire.leaving, error: wire.error }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::ReplicaState::{Down, Follower, Joining, Leader};
+
+    use super::*;
+
+    fn state(keys: u64, shards: &[[wire::ReplicaState; 3]]) -> StoreState {
+        let replica = |state: wire::ReplicaState| wire::ReplicaStatus { state: state.into(), ..Default::default() };
+        let shards = shards.iter().map(|it| wire::ShardStatus { replicas: it.map(replica).into(), keys, bytes: keys });
+        let status = wire::StoreStatus { replicas: 3, shards: shards.collect(), ..Default::default() };
+        StoreSummary::new("alpha", &status).state
+    }
+
+    #[test]
+    fn worst_shard_decides_the_state_unless_the_store_is_new() {
+        let whole = [Follower, Leader, Follower];
+        assert_eq!(state(0, &[whole, whole]), StoreState::Healthy);
+        assert_eq!(state(0, &[]), StoreState::Starting);
+        assert_eq!(state(0, &[[Joining; 3], [Leader, Joining, Joining]]), StoreState::Starting);
+        assert_eq!(state(1, &[whole, [Leader, Follower, Joining]]), StoreState::Degraded);
+        assert_eq!(state(0, &[whole, [Leader, Follower, Down]]), StoreState::Degraded);
+        assert_eq!(state(1, &[[Leader, Follower, Down], [Joining; 3]]), StoreState::Unavailable);
+        assert_eq!(state(0, &[[Down; 3]]), StoreState::Unavailable);
+    }
+}

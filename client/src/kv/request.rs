@@ -1,0 +1,86 @@
+//! Brings one request to a replica that can answer it.
+//!
+//! The request is tried in short rounds. A single long call would back off to waits of a second, and would notice a new
+//! leader late. Between rounds, the request also picks up a new ticket and new addresses.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::error::Kind;
+use proto::error::ErrorCode;
+use proto::kv::v1::Target;
+use tonic::{Request, Response, Status};
+
+use super::ticket::OpenStore;
+use crate::error::Error;
+use crate::routing::{Attempt, CallSpec};
+
+/// No further attempt of a round begins after this time.
+const ROUND: Duration = Duration::from_millis(150);
+/// The shortest wait between rounds.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+/// The timeout of an attempt allows for this transfer rate.
+const BYTES_PER_MILLI_MIN: u64 = 1000;
+
+#[derive(Clone, Copy)]
+pub(super) struct Route {
+    /// The name of the call, for messages.
+    pub(super) call: &'static str,
+    pub(super) shard: u32,
+    /// Whether any replica may answer.
+    pub(super) stale: bool,
+    /// The size of the request, if it may be large.
+    pub(super) bytes: u64,
+}
+
+impl OpenStore {
+    /// Sends the request that `message` builds until a replica answers or the time is up. `send` makes one attempt.
+    pub(super) async fn request<M, T, A: Future<Output = Result<Response<T>, Status>>>(
+        self: &Arc<Self>,
+        route: Route,
+        message: impl Fn(Target) -> M,
+        send: impl Fn(Attempt, Request<M>) -> A,
+    ) -> Result<T, Error> {
+        let (router, clock) = (&self.client.0, self.clock());
+        let group = self.shards.get(route.shard as usize).expect("the shard was derived from the number of shards");
+        let spec = if route.stale { CallSpec::member(route.call, group) } else { CallSpec::leader(route.call, group) };
+        let (begun, limits) = (clock.now(), &router.settings.limits);
+        let (mut was_refused, mut last_answer) = (false, None);
+        loop {
+            let ticket = self.ticket().await?;
+            // The timeout grows, so that a slow shard eventually has enough time to answer.
+            let extra = clock.now().since(begun) / 2 + Duration::from_millis(route.bytes / BYTES_PER_MILLI_MIN);
+            let round = CallSpec { give_up_after: Some(ROUND), server_wait: extra.min(limits.call_timeout), ..spec };
+            let target = || Target { ticket: ticket.bytes.clone(), stale: route.stale, redirect: true };
+            let error = match router.ask_each(round, |attempt| attempt.request(message(target())), &send).await {
+                Ok(reply) => return Ok(reply),
+                Err(error) => error,
+            };
+            // The ticket may have expired by the node's clock, or may predate a grant.
+            if error.is_denied() && !was_refused {
+                was_refused = true;
+                self.renew(&ticket).await?;
+                continue;
+            }
+            // After a restart, another process may listen at a node's old address.
+            let code = error.error_code();
+            if !error.kind().is_passing() && code != ErrorCode::Untrusted {
+                return Err(error);
+            }
+            let is_busy = error.kind() == Kind::Busy || matches!(code, ErrorCode::TicketKey | ErrorCode::Deadline);
+            let elapsed = clock.now().since(begun);
+            let is_silence = matches!(code, ErrorCode::Transport | ErrorCode::Unreachable | ErrorCode::Untrusted);
+            if elapsed >= if is_busy { limits.patient_give_up_after } else { limits.give_up_after } {
+                return Err(last_answer.filter(|_| is_silence).unwrap_or(error));
+            }
+            if !is_busy {
+                self.renew_in_background(&ticket);
+            }
+            let asked_for = if let Error::Call { source, .. } = &error { source.retry_after } else { Duration::ZERO };
+            if !is_silence {
+                last_answer = Some(error);
+            }
+            clock.sleep(asked_for.max(PAUSE_MIN + elapsed / 32)).await;
+        }
+    }
+}

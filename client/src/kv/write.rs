@@ -1,0 +1,105 @@
+//! Sends a write so that it applies at most once, and reports honestly whether it did.
+//!
+//! Invariant (P4): all attempts of a write carry the same id. If an attempt may have been applied and no later one gets
+//! the shard's answer, the error is `E_OUTCOME_UNKNOWN`.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use common::error::{Kind, chain};
+use prost::Message;
+use proto::error::{ErrorCode, RpcError};
+use proto::kv::v1::operation::Change;
+use proto::kv::v1::{ExecuteReply, ExecuteRequest, Operation};
+use tonic::{ConnectError, Status};
+
+use super::request::Route;
+use super::ticket::OpenStore;
+use crate::error::Error;
+use crate::routing::Attempt;
+
+impl OpenStore {
+    pub(super) async fn write(self: &Arc<Self>, shard: u32, operations: &[Operation]) -> Result<ExecuteReply, Error> {
+        let born_millis = self.ticket().await?.issued_millis;
+        let id = self.sessions.begin(born_millis, &self.client.0.settings.seams.random);
+        let message = |target| ExecuteRequest {
+            target: Some(target),
+            operations: operations.to_vec(),
+            write_id: Some(id.clone()),
+        };
+        // Counted before sending, because an attempt that times out is dropped without a result.
+        let undecided = &AtomicU32::new(0);
+        let send = |attempt: Attempt, request| async move {
+            undecided.fetch_add(1, Ordering::Relaxed);
+            let answer = attempt.kv().execute(request).await;
+            if answer.as_ref().is_err_and(had_no_effect) {
+                undecided.fetch_sub(1, Ordering::Relaxed);
+            }
+            answer
+        };
+        let bytes = operations.iter().map(|operation| operation.encoded_len() as u64).sum();
+        let outcome = self.request(Route { call: "write", shard, stale: false, bytes }, message, send).await;
+        self.sessions.end(id);
+        match outcome {
+            Err(error) if undecided.load(Ordering::Relaxed) > 0 && !is_answer_of_shard(&error) => {
+                Err(self.outcome_unknown(operations, error))
+            }
+            outcome => outcome,
+        }
+    }
+
+    fn outcome_unknown(&self, operations: &[Operation], cause: Error) -> Error {
+        let is_repeatable = |it: &Operation| it.condition.is_none() && !matches!(it.change, Some(Change::Increment(_)));
+        // Callers retry after temporary errors, which would count an increment twice.
+        let kind = if operations.iter().all(is_repeatable) { Kind::Retry } else { Kind::Conflict };
+        let message = format!("the write to store '{}' may or may not have been applied: {}", self.name, chain(&cause));
+        let source =
+            RpcError::new(kind, ErrorCode::OutcomeUnknown, message).hint("read the key before you write it again");
+        Error::Call { call: "write", source: self.client.0.traced(Box::new(source)) }
+    }
+}
+
+/// Whether the attempt that ended with `status` certainly changed nothing.
+fn had_no_effect(status: &Status) -> bool {
+    let mut causes = std::iter::successors(std::error::Error::source(status), |error| error.source());
+    if causes.any(|cause| cause.is::<ConnectError>()) {
+        return true;
+    }
+    let error = RpcError::from(status.clone());
+    match error.error_code() {
+        ErrorCode::OutcomeUnknown | ErrorCode::KeyExpired | ErrorCode::Transport | ErrorCode::Deadline => false,
+        ErrorCode::KvNotReady | ErrorCode::TicketKey => true,
+        _ => matches!(
+            error.kind,
+            Kind::NotLeader | Kind::Busy | Kind::Denied | Kind::NotFound | Kind::Full | Kind::Invalid
+        ),
+    }
+}
+
+/// Whether the shard recorded this refusal for the write's id. If so, every attempt has the same result.
+fn is_answer_of_shard(error: &Error) -> bool {
+    use ErrorCode::{KvNotANumber, KvOverflow, Quota, TooLarge};
+    matches!(error.error_code(), KvNotANumber | KvOverflow | Quota | TooLarge)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_refusals_and_failed_connects_prove_that_an_attempt_had_no_effect() {
+        let refused = std::io::Error::from(std::io::ErrorKind::ConnectionRefused);
+        assert!(had_no_effect(&Status::from_error(Box::new(ConnectError(Box::new(refused))))));
+        assert!(had_no_effect(&RpcError::not_leader(None).into()));
+        assert!(had_no_effect(&RpcError::new(Kind::Retry, ErrorCode::KvNotReady, "").into()));
+        for open in [
+            Status::unavailable("connection reset"),
+            Status::resource_exhausted("from a proxy"),
+            RpcError::outcome_unknown(Kind::Retry).into(),
+            RpcError::new(Kind::Retry, ErrorCode::NoLeader, "").into(),
+            RpcError::new(Kind::Invalid, ErrorCode::KeyExpired, "").into(),
+        ] {
+            assert!(!had_no_effect(&open), "{open}");
+        }
+    }
+}
