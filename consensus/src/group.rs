@@ -25,6 +25,7 @@ use crate::background::{fencing, leadership, levels, publish, ticks, voters};
 use crate::engine::LogId;
 use crate::error::Error;
 use crate::figures::GroupFigures;
+use crate::hosted::{GroupRouter, HostedGroups, HostedMember, Hosting};
 use crate::log::LogStore;
 use crate::machine::{FeatureLevel, Machine, SpaceUse};
 use crate::member::data_dir::{DataDir, refusal};
@@ -438,7 +439,24 @@ impl<M: Machine> Group<M> {
     /// certificate has `settings.role`, and that the caller has the key of the member that it claims to be.
     #[must_use]
     pub fn routes(&self, routes: Routes) -> Routes {
-        mount(routes, &self.inner.service)
+        self.routes_with(routes, HostedGroups::default())
+    }
+
+    /// Like [`Group::routes`], and also serves the groups in `hosted`.
+    #[must_use]
+    pub fn routes_with(&self, routes: Routes, hosted: HostedGroups) -> Routes {
+        mount(routes, GroupRouter { main: self.inner.service.clone(), hosted })
+    }
+
+    /// Makes this member reachable through the port of the process's main group. Use it instead of [`Group::routes`].
+    /// The member's label must contain a slash.
+    pub fn host(&self, hosting: &Hosting) {
+        let group = self.clone();
+        let adopt_key = move |identity| -> BoxFuture<'static, _> {
+            let group = group.clone();
+            Box::pin(async move { group.adopt_key(&identity).await })
+        };
+        hosting.set(Some(HostedMember { service: self.inner.service.clone(), adopt_key: Arc::new(adopt_key) }));
     }
 
     /// Stops this member. If it is the leader, first transfers leadership to another voter, if one exists. Later calls
@@ -484,8 +502,8 @@ fn service(
 
 /// This is a free function, like `hand_over` and `close`, because generic code in [`Group`] is compiled again for every
 /// [`Machine`] type.
-fn mount(routes: Routes, service: &RaftServer<RaftService>) -> Routes {
-    routes.with_internal(service.clone())
+fn mount(routes: Routes, router: GroupRouter) -> Routes {
+    routes.with_internal(router)
 }
 
 /// Stops Raft and closes its files.

@@ -24,6 +24,7 @@ pub mod copied;
 pub mod derived;
 pub mod error;
 pub mod group;
+mod hosted;
 
 mod member;
 
@@ -56,6 +57,7 @@ pub mod rebuild;
 pub use error::Error;
 pub use figures::GroupFigures;
 pub use group::{ExportedState, Group};
+pub use hosted::{HostedGroups, Hosting};
 pub use machine::{CommandContext, FeatureLevel, Machine, RebuildContext, SpaceUse};
 pub use member::restore::{Restored, restore_member};
 pub use membership::order_validation::MemberOrder;

@@ -130,6 +130,8 @@ common::settings! {
         /// Free bytes on this member's disk below which the group refuses commands that add data. Commands that free
         /// space need this reserve.
         pub disk_reserve_bytes: u64 = 256 << 20,
+        /// Limits the file that keeps space allocated for a completely full disk.
+        pub ballast_bytes_max: u64 = u64::MAX,
     }
 }
 

@@ -90,6 +90,8 @@ pub mod gateway {
     generated!(pub, "gateway");
 }
 
+pub mod kv;
+
 /// Client -> cluster.
 pub mod files {
     generated!(pub, "files");
@@ -123,6 +125,11 @@ pub mod raft_log {
 /// Internal: the commands of a cluster's Raft log.
 pub mod cluster_log {
     generated!(pub, "cluster_log");
+}
+
+/// Internal: the commands of a key-value shard's Raft log, and the placement of shards.
+pub mod kv_log {
+    generated!(pub, "kv_log");
 }
 
 /// Internal: the commands of the names group's Raft log.

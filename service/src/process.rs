@@ -19,7 +19,7 @@ use common::reload::follow_identity;
 use common::shutdown::Shutdown;
 use common::time::Clock;
 use common::tls::{self, Identity, Reloadable};
-use consensus::{Group, Machine, MemberRecord, Settings};
+use consensus::{Group, HostedGroups, Machine, MemberRecord, Settings};
 use parking_lot::Mutex;
 use server::control::{Limits, Routes, serve};
 use tokio::runtime::Handle;
@@ -97,6 +97,8 @@ pub fn member_record(control: String, data: String, name: &str, host: &str, zone
 /// A server process whose Raft member is open.
 pub struct Process<M: Machine> {
     pub group: Group<M>,
+    /// Further groups that share the port and the certificate. They must stop by themselves at shutdown.
+    pub hosted: HostedGroups,
     /// Triggered when the parts must stop.
     pub ending: Shutdown,
     role: &'static str,
@@ -130,7 +132,7 @@ impl<M: Machine> Process<M> {
             "{role} started"
         );
         let (parts, threads) = (JoinSet::new(), Threads::default());
-        Ok(Some(Self { group, ending: Shutdown::new(), role, seams, parts, threads }))
+        Ok(Some(Self { group, hosted: HostedGroups::default(), ending: Shutdown::new(), role, seams, parts, threads }))
     }
 
     /// Serves `routes` and the RPCs of the other members. Client requests run on a separate runtime of the same size as
@@ -138,7 +140,7 @@ impl<M: Machine> Process<M> {
     pub fn serve(&mut self, listener: Box<dyn Listen>, tls: Reloadable, routes: Routes) -> Result<(), Error> {
         let limits = Limits::default();
         register_connections(&self.seams.metrics, "control", &limits.counts)?;
-        let (routes, clock) = (self.group.routes(routes), self.seams.clock.clone());
+        let (routes, clock) = (self.group.routes_with(routes, self.hosted.clone()), self.seams.clock.clone());
         let clients = self.threads.start("dbfs-clients", Handle::current().metrics().num_workers());
         let clients = clients.map_err(Error::part("starting threads"))?;
         let serving = serve(listener, tls, routes, clients, self.ending.clone(), clock, limits);
@@ -178,16 +180,19 @@ impl<M: Machine> Process<M> {
         let state = Arc::new(Mutex::new(state));
         register_certificate(&self.seams.metrics, Arc::clone(&state))?;
         let (group, reload, clock) = (self.group.clone(), self.seams.reload.clone(), self.seams.clock.clone());
+        let hosted = self.hosted.clone();
         self.run("certificate reloading", async move {
             let (group, replace, state, clock, others_answer) = (&group, &replace, &state, &clock, &others_answer);
-            let in_use = group.identity();
+            let (hosted, in_use) = (&hosted, group.identity());
             let adopt = |identity: Identity| async move {
+                hosted.adopt_key(&identity).await?;
                 group.adopt_key(&identity).await?;
                 replace(&identity)?;
                 state.lock().expires = identity.expires();
                 if group.identity().public_key() != identity.public_key() {
                     // Keep using the old key for outgoing calls until the others have had time to learn the new one.
                     clock.timeout(KEY_LEARNED_WAIT_MAX, key_is_learned(clock, others_answer)).await;
+                    hosted.adopt_key(&identity).await?;
                     group.adopt_key(&identity).await?;
                     replace(&identity)?;
                 }
@@ -213,7 +218,12 @@ impl<M: Machine> Process<M> {
         // the retirement instead.
         let outcome = outcome.map_err(|error| self.group.retirement().map_or(error, Error::Group));
         self.seams.readiness.set_ready(false);
-        let handing_over = self.group.shutdown();
+        let handing_over = async {
+            self.group.shutdown().await;
+            if self.seams.shutdown.is_triggered() {
+                self.hosted.ended().await;
+            }
+        };
         if self.seams.clock.timeout(HAND_OVER_TIME_MAX, handing_over).await.is_none() {
             tracing::warn!("leadership handover timed out; the {} shuts down without it", self.role);
         }

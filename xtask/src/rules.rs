@@ -11,7 +11,7 @@ const EMPTY_NAMES: [&str; 8] =
     ["utils.rs", "util.rs", "helpers.rs", "helper.rs", "misc.rs", "types.rs", "manager.rs", "common.rs"];
 
 /// The crates of this workspace that each crate may depend on, in layers.
-const EDGES: [(&str, &[&str]); 13] = [
+const EDGES: [(&str, &[&str]); 14] = [
     ("common", &[]),
     ("proto", &["common"]),
     ("server", &["common", "proto"]),
@@ -19,7 +19,8 @@ const EDGES: [(&str, &[&str]); 13] = [
     ("service", &["common", "proto", "server", "consensus"]),
     ("supernode", &["common", "proto", "server", "consensus", "service"]),
     ("chunkstore", &["common"]),
-    ("chunkserver", &["common", "proto", "server", "consensus", "service", "chunkstore"]),
+    ("kv", &["common", "proto", "server", "consensus", "service"]),
+    ("chunkserver", &["common", "proto", "server", "consensus", "service", "chunkstore", "kv"]),
     ("client", &["common", "proto"]),
     ("gateway", &["common", "proto", "server", "client"]),
     ("bench", &["common", "proto", "client"]),

@@ -20,7 +20,7 @@ struct Run {
     repeats: bool,
 }
 
-const RUNS: [Run; 8] = [
+const RUNS: [Run; 9] = [
     Run { name: "torture", arguments: "--test real a_plan_of_ -- --nocapture", environment: &[], repeats: false },
     Run { name: "fuzz", arguments: "--lib --bins fuzz::", environment: &[("DBFS_FUZZ_SECONDS", "10")], repeats: true },
     Run { name: "properties", arguments: "--lib", environment: &[], repeats: true },
@@ -28,6 +28,12 @@ const RUNS: [Run; 8] = [
         name: "linearizability",
         arguments: "--test whole_group histories_under_partitions",
         environment: &[],
+        repeats: true,
+    },
+    Run {
+        name: "kv",
+        arguments: "--test real -- kv::linearizable kv::revival kv::operations",
+        environment: &[("DBFS_KV_ROUNDS", "5")],
         repeats: true,
     },
     Run { name: "model", arguments: "--test model -- --ignored", environment: &[], repeats: false },

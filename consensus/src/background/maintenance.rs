@@ -121,10 +121,10 @@ impl Maintenance {
     /// Returns whether space is tight.
     async fn measure_space(&self) -> bool {
         let directory = self.state.shared.files.directory().to_owned();
-        let reserve_bytes = self.limits.disk_reserve_bytes;
+        let (reserve_bytes, ballast_bytes_max) = (self.limits.disk_reserve_bytes, self.limits.ballast_bytes_max);
         let measuring = move || {
             let free_bytes = common::disk::space_at(&directory)?.available.get();
-            if let Err(error) = ballast::restore(&directory, free_bytes, reserve_bytes) {
+            if let Err(error) = ballast::restore(&directory, free_bytes, reserve_bytes, ballast_bytes_max) {
                 tracing::debug!(%error, "cannot allocate the ballast; trying again");
                 // The file system's free space does not reflect a user's quota.
                 if common::disk::is_full(&error) {

@@ -17,10 +17,12 @@ use proto::raft::v1 as pb;
 use proto::raft::v1::raft_client::RaftClient;
 use rustls::ClientConfig;
 use tokio::sync::watch;
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use crate::error::Error;
+use crate::hosted::LabelHeader;
 use crate::settings::Settings;
 use crate::state::MemberRow;
 use crate::transport::MESSAGE_BYTES_MAX;
@@ -32,7 +34,7 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of cached member connections. Beyond it, one is evicted.
 const CLIENTS_MAX: usize = 256;
 
-pub(crate) type Client = RaftClient<Channel>;
+pub(crate) type Client = RaftClient<InterceptedService<Channel, LabelHeader>>;
 
 /// Calls processes by address. Needs no membership, so it works before this process has joined.
 #[derive(Clone)]
@@ -97,7 +99,7 @@ impl Seed {
     fn client_if(&self, address: &str, check: ServerCheck) -> Result<Client, Error> {
         let tls = self.tls.clone();
         let channel = connect_to_key(&self.network, address, &self.role, tls, check).map_err(settings_error)?;
-        Ok(RaftClient::new(channel)
+        Ok(RaftClient::with_interceptor(channel, LabelHeader::of(&self.label))
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX))
     }

@@ -42,24 +42,24 @@ pub(super) fn release(database: &Path) -> bool {
     length > 0
 }
 
-/// Restores the ballast in `directory` to its full length, if that leaves at least the reserve free.
-pub(crate) fn restore(directory: &Path, free_bytes: u64, reserve_bytes: u64) -> io::Result<()> {
-    restore_with(directory, free_bytes, reserve_bytes, common::disk::extend)
+/// Restores the ballast in `directory` to its full length or `bytes_max`, if that leaves at least the reserve free.
+pub(crate) fn restore(directory: &Path, free_bytes: u64, reserve_bytes: u64, bytes_max: u64) -> io::Result<()> {
+    let wanted = bytes_max.min(reserve_bytes / PART_OF_RESERVE);
+    restore_with(directory, free_bytes.saturating_sub(reserve_bytes), wanted, common::disk::extend)
 }
 
 fn restore_with(
     directory: &Path,
-    free_bytes: u64,
-    reserve_bytes: u64,
+    spare_bytes: u64,
+    wanted: u64,
     preallocate: impl FnOnce(&File, u64) -> io::Result<()>,
 ) -> io::Result<()> {
-    let wanted = reserve_bytes / PART_OF_RESERVE;
     let path = directory.join(NAME);
     let held = match held_bytes(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
         held => held?,
     };
-    if held >= wanted || free_bytes.saturating_sub(reserve_bytes) < wanted - held {
+    if held >= wanted || spare_bytes < wanted - held {
         return Ok(());
     }
     let file = File::options().create(true).truncate(false).write(true).open(&path)?;
@@ -114,7 +114,7 @@ mod tests {
             // A sparse ballast holds no space.
             File::create(&path).unwrap().set_len(RESERVE / 16).unwrap();
             for _ in 0..2 {
-                restore_with(directory.path(), 2 * RESERVE, RESERVE, preallocate).unwrap();
+                restore_with(directory.path(), RESERVE, RESERVE / 16, preallocate).unwrap();
                 let content = std::fs::read(&path).unwrap();
                 let distinct_pages: BTreeSet<&[u8]> = content.chunks(4096).collect();
                 assert_eq!((content.len(), distinct_pages.len()), (2 << 20, 512));

@@ -338,9 +338,9 @@ fn on_a_full_disk_a_database_in_use_takes_space_from_the_ballast() {
     faulty::FULL.set(1);
     assert!(insert(10).is_err(), "there is no ballast");
 
-    ballast::restore(directory.path(), RESERVE, RESERVE).unwrap();
+    ballast::restore(directory.path(), RESERVE, RESERVE, u64::MAX).unwrap();
     assert_eq!(allocated(), 0, "there is no space beside the reserve");
-    ballast::restore(directory.path(), 2 * RESERVE, RESERVE).unwrap();
+    ballast::restore(directory.path(), 2 * RESERVE, RESERVE, u64::MAX).unwrap();
     let whole = allocated();
     assert_eq!(whole, RESERVE / 16);
     faulty::FULL.set(2);
@@ -359,7 +359,7 @@ fn on_a_full_disk_a_database_in_use_takes_space_from_the_ballast() {
     assert!(insert(11).is_err(), "the ballast is used up");
     assert_eq!((allocated(), count(&writer)), (0, Ok(2)));
     insert(11).unwrap();
-    ballast::restore(directory.path(), 2 * RESERVE, RESERVE).unwrap();
+    ballast::restore(directory.path(), 2 * RESERVE, RESERVE, u64::MAX).unwrap();
     assert_eq!(allocated(), whole);
 }
 
@@ -368,7 +368,7 @@ fn an_exceeded_quota_takes_space_from_the_ballast() {
     faulty::install();
     let directory = tempfile::tempdir().unwrap();
     let writer = fill(&directory.path().join("a.db"), 1);
-    ballast::restore(directory.path(), 64 << 20, 32 << 20).unwrap();
+    ballast::restore(directory.path(), 64 << 20, 32 << 20, u64::MAX).unwrap();
     faulty::OVER_QUOTA.set(true);
     writer.execute("INSERT INTO t VALUES (10, zeroblob(700))", []).unwrap();
     assert_eq!(std::fs::metadata(directory.path().join("ballast")).unwrap().len(), 1 << 20);

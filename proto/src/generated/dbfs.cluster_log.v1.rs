@@ -4,7 +4,7 @@
 pub struct Command {
     #[prost(
         oneof = "command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 45, 70, 71, 72"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 45, 70, 71, 72, 24"
     )]
     pub command: ::core::option::Option<command::Command>,
 }
@@ -67,6 +67,9 @@ pub mod command {
         AdoptReplicas(super::AdoptReplicas),
         #[prost(message, tag = "72")]
         ConfirmRecovery(super::ConfirmRecovery),
+        /// Feature level 5. A placement without shards and removed replicas deletes the store's row.
+        #[prost(message, tag = "24")]
+        PlaceStore(super::super::super::kv_log::v1::Placement),
     }
 }
 /// Reserves a block of upload numbers, so that the leader can assign them without a commit per upload.

@@ -953,6 +953,8 @@ pub struct ClusterStatus {
     /// The cluster keeps data until an administrator confirms a rebuild.
     #[prost(bool, tag = "70")]
     pub recovery_unconfirmed: bool,
+    #[prost(message, repeated, tag = "20")]
+    pub stores: ::prost::alloc::vec::Vec<super::super::kv::v1::StoreStatus>,
 }
 /// How evenly the disks of a cluster are filled.
 #[derive(Clone, PartialEq, ::prost::Message)]

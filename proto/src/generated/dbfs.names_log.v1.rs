@@ -13,7 +13,7 @@ pub struct Command {
     pub source: ::core::option::Option<super::super::audit::v1::Source>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -100,6 +100,8 @@ pub mod command {
         /// Since feature level 7.
         #[prost(message, tag = "66")]
         SaveProgress(super::SaveProgress),
+        #[prost(message, tag = "90")]
+        ForgetStores(super::ForgetStores),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -727,7 +729,7 @@ pub struct ChangeAccess {
     pub wall_millis: u64,
     #[prost(
         oneof = "change_access::Change",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25"
     )]
     pub change: ::core::option::Option<change_access::Change>,
 }
@@ -763,6 +765,13 @@ pub mod change_access {
         /// The id of a share link, which is also the caller's login.
         #[prost(uint64, tag = "22")]
         CountDownload(u64),
+        /// Since feature level 8.
+        #[prost(message, tag = "23")]
+        CreateStore(super::CreateStore),
+        #[prost(message, tag = "24")]
+        UpdateStore(super::UpdateStore),
+        #[prost(string, tag = "25")]
+        DropStore(::prost::alloc::string::String),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1009,4 +1018,39 @@ pub struct ProgressPart {
     pub index: u32,
     #[prost(bytes = "bytes", tag = "2")]
     pub content: ::prost::bytes::Bytes,
+}
+/// Creates a key-value store, and the bucket that carries its owner and grants.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateStore {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Empty: the caller.
+    #[prost(string, tag = "2")]
+    pub owner: ::prost::alloc::string::String,
+    /// Chosen by the proposer, as is `cluster_id`. A retry may choose differently.
+    #[prost(uint64, tag = "3")]
+    pub store_id: u64,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "5")]
+    pub shards: u32,
+    #[prost(uint32, tag = "6")]
+    pub replicas: u32,
+    #[prost(uint64, optional, tag = "7")]
+    pub quota_bytes: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateStore {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, optional, tag = "2")]
+    pub quota_bytes: ::core::option::Option<u64>,
+}
+/// Forgets dropped stores once their cluster has committed the drop. Since feature level 8.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForgetStores {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    #[prost(uint64, repeated, tag = "2")]
+    pub store_ids: ::prost::alloc::vec::Vec<u64>,
 }

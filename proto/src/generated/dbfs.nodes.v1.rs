@@ -65,6 +65,9 @@ pub struct HeartbeatRequest {
     /// Chunks that users read far more than the others: attempt ids, at most 64.
     #[prost(bytes = "bytes", repeated, tag = "10")]
     pub hot_attempts: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Absent while the cluster has no key-value store.
+    #[prost(message, optional, tag = "11")]
+    pub kv: ::core::option::Option<KvReport>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DataPlaneKey {
@@ -113,6 +116,9 @@ pub struct HeartbeatReply {
     /// When an administrator last ordered a full scrub (cluster time). 0: never.
     #[prost(uint64, tag = "13")]
     pub scrub_ordered_millis: u64,
+    /// Present if the request had a `kv` report.
+    #[prost(message, optional, tag = "14")]
+    pub kv: ::core::option::Option<KvDirectory>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseCopiesRequest {
@@ -254,6 +260,70 @@ pub struct InventoryReply {
     /// log has no replica between it and the previous range.
     #[prost(uint32, repeated, tag = "6")]
     pub equal_ranges: ::prost::alloc::vec::Vec<u32>,
+}
+/// The key-value replicas of a node.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KvReport {
+    #[prost(message, repeated, tag = "1")]
+    pub replicas: ::prost::alloc::vec::Vec<KvReplicaReport>,
+    /// The ids of removed replicas whose files are deleted.
+    #[prost(uint64, repeated, tag = "2")]
+    pub deleted: ::prost::alloc::vec::Vec<u64>,
+    /// Where the node serves the Redis protocol; may be empty.
+    #[prost(string, tag = "3")]
+    pub resp: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub resp_tls: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KvReplicaReport {
+    #[prost(uint64, tag = "1")]
+    pub replica_id: u64,
+    /// Whether it is a member of its Raft group and has not stopped.
+    #[prost(bool, tag = "2")]
+    pub running: bool,
+    /// Why it stopped; may be empty.
+    #[prost(string, tag = "3")]
+    pub error: ::prost::alloc::string::String,
+    /// The group refuses it permanently.
+    #[prost(bool, tag = "4")]
+    pub retired: bool,
+    #[prost(uint64, tag = "5")]
+    pub keys: u64,
+    #[prost(uint64, tag = "6")]
+    pub bytes: u64,
+    /// The epoch of its leadership; 0 if it does not lead.
+    #[prost(uint64, tag = "7")]
+    pub epoch: u64,
+    /// From a leader: the members of the group.
+    #[prost(message, repeated, tag = "8")]
+    pub members: ::prost::alloc::vec::Vec<KvMember>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KvMember {
+    #[prost(uint64, tag = "1")]
+    pub replica_id: u64,
+    #[prost(bool, tag = "2")]
+    pub voter: bool,
+    #[prost(bool, tag = "3")]
+    pub up_to_date: bool,
+}
+/// Routing hints for key-value requests.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KvDirectory {
+    /// The live nodes that serve the Redis protocol.
+    #[prost(message, repeated, tag = "1")]
+    pub nodes: ::prost::alloc::vec::Vec<KvNode>,
+    /// The ids of the replicas that lead their shards.
+    #[prost(uint64, repeated, tag = "2")]
+    pub leaders: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KvNode {
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    #[prost(string, tag = "2")]
+    pub resp: ::prost::alloc::string::String,
 }
 /// Generated client implementations.
 pub mod nodes_client {

@@ -44,6 +44,9 @@ pub struct HeartbeatRequest {
     /// Addresses at which a supernode of another names group answers.
     #[prost(string, repeated, tag = "46")]
     pub foreign_supernodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The ids from `dropped_stores` whose drop the cluster has committed, or that it never placed.
+    #[prost(uint64, repeated, tag = "9")]
+    pub stores_dropped: ::prost::alloc::vec::Vec<u64>,
 }
 /// An administrator's order to the cluster; repeated until the cluster reports the outcome.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -161,6 +164,12 @@ pub struct HeartbeatReply {
     /// Releases up to this sequence number are never sent again.
     #[prost(uint64, tag = "72")]
     pub releases_forgotten: u64,
+    /// All key-value stores of the cluster.
+    #[prost(message, repeated, tag = "12")]
+    pub stores: ::prost::alloc::vec::Vec<super::super::kv::v1::StoreDefinition>,
+    /// The ids of dropped stores; repeated until the cluster lists them in `stores_dropped`.
+    #[prost(uint64, repeated, tag = "13")]
+    pub dropped_stores: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BeginMovesRequest {

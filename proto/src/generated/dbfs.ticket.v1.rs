@@ -25,7 +25,7 @@ pub struct Body {
     pub token_generation: u64,
     #[prost(uint64, tag = "8")]
     pub login_id: u64,
-    #[prost(oneof = "body::Purpose", tags = "4, 5, 6, 9")]
+    #[prost(oneof = "body::Purpose", tags = "4, 5, 6, 9, 10")]
     pub purpose: ::core::option::Option<body::Purpose>,
 }
 /// Nested message and enum types in `Body`.
@@ -41,6 +41,8 @@ pub mod body {
         /// The token of an access key. It has its own purpose, so that supernodes that cannot limit it reject it.
         #[prost(message, tag = "9")]
         KeySession(super::Session),
+        #[prost(message, tag = "10")]
+        Store(super::Store),
     }
 }
 /// A user's login token for the supernodes.
@@ -95,4 +97,13 @@ pub struct Location {
     pub cluster_id: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "2")]
     pub stored_as: u64,
+}
+/// Using one key-value store.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Store {
+    #[prost(uint64, tag = "1")]
+    pub store_id: u64,
+    /// As in access.proto.
+    #[prost(uint32, tag = "2")]
+    pub rights: u32,
 }

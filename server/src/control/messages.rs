@@ -29,10 +29,12 @@ use tonic::codegen::http::{Request, Response};
 
 use super::peer::Peer;
 
-/// The maximum size of a client request, except for [`SEAL`].
+/// The maximum size of a client request, except for [`SEAL`] and [`KV_EXECUTE`].
 pub const CLIENT_REQUEST_BYTES_MAX: usize = 64 << 10;
 /// The request that lists all chunks of a file. It has the same size limit as requests from members.
 const SEAL: &str = "/dbfs.files.v1.Files/Seal";
+/// The request that carries the values of a key-value store.
+const KV_EXECUTE: &str = "/dbfs.kv.v1.Kv/Execute";
 /// The limit on a request's decoded size, as a multiple of the limit on its encoded size.
 const DECODED_MAX: usize = 4;
 /// Memory overhead of a request, excluding its message.
@@ -85,8 +87,12 @@ async fn exchange(route: &Route, peer: &Peer, request: Request<Body>) -> Result<
     if !is_single(&path) {
         return Ok(route.call(request).await);
     }
-    let bytes_max =
-        if route.for_members || path == SEAL { CONTROL_MESSAGE_BYTES_MAX } else { CLIENT_REQUEST_BYTES_MAX };
+    let bytes_max = match path.as_str() {
+        SEAL => CONTROL_MESSAGE_BYTES_MAX,
+        KV_EXECUTE => proto::kv::MESSAGE_BYTES_MAX,
+        _ if route.for_members => CONTROL_MESSAGE_BYTES_MAX,
+        _ => CLIENT_REQUEST_BYTES_MAX,
+    };
     let mut memory = peer.slot().hold(CALL_BYTES).ok_or_else(|| no_memory(peer))?;
     let (mut head, body) = request.into_parts();
     let message = receive(peer, body, bytes_max, &mut memory).await?;

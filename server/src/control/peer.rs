@@ -58,7 +58,7 @@ impl Peer {
     }
 
     /// Whether the peer may reach internal services, whose handlers then check its role.
-    pub(super) fn is_internal(&self) -> bool {
+    pub fn is_internal(&self) -> bool {
         !self.certificates.is_empty() && !self.is_gateway
     }
 
