@@ -56,6 +56,8 @@ common::settings! {
         pub store: StoreConfig = StoreConfig::default(),
         /// Limits and deadlines of the bulk data plane.
         pub data_plane: DataPlaneSettings = DataPlaneSettings::default(),
+        /// The Redis protocol of key-value stores.
+        pub kv: kv::Config = kv::Config::default(),
         pub timings: Timings = Timings::default(),
         /// Limits (P10).
         pub limits: Limits = Limits::default(),
@@ -200,6 +202,7 @@ impl Config {
         self.store.validate().map_err(|error| SECTION.invalid("store", error.to_string()))?;
         let data_plane = self.data_plane.validate();
         data_plane.map_err(|(key, reason)| SECTION.invalid("data_plane", format!("{key} {reason}")))?;
+        self.kv.validate()?;
         self.timings.validate()?;
         self.limits.validate()
     }

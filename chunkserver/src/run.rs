@@ -4,6 +4,7 @@
 //! because opening them may take a long time. The node receives no data until its disks are open (`run/disks.rs`).
 
 mod disks;
+mod kv_node;
 mod restore;
 
 use std::sync::Arc;
@@ -80,19 +81,21 @@ async fn run_on_control(
     let bound = (listener.address(), data_listener.address());
     let settings = settings(&config, &seams, identity, bound)?;
     let Some(mut process) =
-        Process::open("chunkserver", settings, ClusterMachine, listener.as_mut(), seams.clone()).await?
+        Process::open("chunkserver", settings.clone(), ClusterMachine, listener.as_mut(), seams.clone()).await?
     else {
         return Ok(());
     };
     let credentials = Credentials::of(&process.group.identity())?;
     let cluster = cluster(config, &seams, process.group.clone(), metrics);
     metric_sources::register_cluster(&seams.metrics, &cluster)?;
-    process.serve(listener, credentials.control_server.clone(), routes(&cluster))?;
+    let kv = kv_node::create(&cluster, &process, &settings, &seams)?;
+    process.serve(listener, credentials.control_server.clone(), kv::routes(&kv, routes(&cluster)))?;
     let leading = lead::run(Arc::clone(&cluster), process.ending.clone());
     process.run_on(&Handle::current(), "the leader's loops", leading);
     process.run("the rules for tickets", ticket_rules::run(Arc::clone(&cluster)));
+    kv_node::start(&kv, &cluster, &mut process, &data).await;
 
-    let node = Node { cluster, credentials, disks, seams, data };
+    let node = Node { cluster, kv, credentials, disks, seams, data };
     let (store, started) = match node.start(&mut process, data_listener).await {
         Ok(store) => (store, Ok(())),
         Err(error) => (None, Err(error)),

@@ -103,6 +103,7 @@ async fn order_node(cluster: &Cluster, leadership: &Leadership, order: wire::Nod
         NodeVerb::Lead => return order_member(MemberOrder::Lead).await,
         NodeVerb::Drain => {
             check_drain(leadership, &topology, row, None)?;
+            check_stores_can_move(&topology, row)?;
             NodeMove::Drain
         }
         NodeVerb::Undrain if row.state == Node::Gone => return Err(retired(row)),
@@ -223,6 +224,20 @@ fn check_drain(
     })
 }
 
+/// Checks that enough other nodes remain for each key-value store that has a replica on the node.
+fn check_stores_can_move(topology: &ClusterTopology, row: &NodeRow) -> Result<(), RpcError> {
+    let remains = |other: &&NodeRow| other.node != row.node && other.state == Node::Live && !other.drain_ordered;
+    let others = topology.nodes.values().filter(remains).count();
+    let Some(store) = topology.stores_on(row.node).find(|store| store.replicas as usize > others) else {
+        return Ok(());
+    };
+    let message = format!(
+        "node {} cannot be drained: only {others} live nodes would remain, but store '{}' needs {} replicas",
+        row.name, store.name, store.replicas
+    );
+    Err(RpcError::new(Kind::Conflict, ErrorCode::NodesNeeded, message).hint("add a node first"))
+}
+
 /// Allows retiring a node only if the cluster no longer needs it, or if the administrator accepts the loss.
 fn check_decommission(
     cluster: &Cluster,
@@ -237,7 +252,11 @@ fn check_decommission(
     let duties = duties::of(cluster, topology, row.node);
     match row.state {
         Node::Drained => {}
-        Node::Dead if accept_loss || duties.copies == 0 => {}
+        Node::Dead if accept_loss || (duties.copies == 0 && duties.stores == 0) => {}
+        Node::Dead if duties.copies == 0 => {
+            let why = format!("it is dead, and its replicas of {} key-value stores are not replaced", duties.stores);
+            return Err(needed(&why).hint("add a node, or use --force to accept the loss"));
+        }
         Node::Dead => {
             let why = format!("it is dead, and {} copies on it would be lost", duties.copies);
             return Err(needed(&why).hint("use --force to accept the loss"));

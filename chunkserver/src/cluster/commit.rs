@@ -29,11 +29,17 @@ impl Cluster {
     }
 }
 
-/// Whether `command` can change rows of nodes or disks.
+/// Whether `command` can change rows of nodes, disks or key-value stores.
 const fn changes_topology(command: &C) -> bool {
     matches!(
         command,
-        C::NodeSeen(_) | C::MoveNodes(_) | C::DrainDisk(_) | C::HoldReclaim(_) | C::SetRepair(_) | C::ForgetReplicas(_)
+        C::NodeSeen(_)
+            | C::MoveNodes(_)
+            | C::DrainDisk(_)
+            | C::HoldReclaim(_)
+            | C::SetRepair(_)
+            | C::ForgetReplicas(_)
+            | C::PlaceStore(_)
     )
 }
 
@@ -73,6 +79,7 @@ fn transitions(command: &C) -> Vec<&'static str> {
         | C::FollowNames(_)
         | C::AdoptReplicas(_)
         | C::ConfirmRecovery(_)
+        | C::PlaceStore(_)
         | C::ForgetUploads(_)
         | C::ReserveNumbers(_)
         | C::HoldReclaim(_) => Vec::new(),

@@ -18,6 +18,7 @@ pub(crate) fn of(cluster: &Cluster, topology: &ClusterTopology, node: NodeId) ->
     let can_vote = |member: &Member| !member.voter && topology.may_take(member.node_id);
     Duties {
         copies: topology.wanted_replicas(node),
+        stores: topology.stores_on(node).count(),
         leads: cluster.node_id() == node,
         votes: group.member(node).is_some_and(|member| member.voter),
         has_substitute: others().filter(is_up).any(can_vote),

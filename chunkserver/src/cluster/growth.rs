@@ -27,7 +27,8 @@ pub(super) fn space_use(command: &Command) -> SpaceUse {
         | C::SetRepair(_)
         | C::ForgetUploads(_)
         | C::HoldReclaim(_)
-        // At most one row per replica, node and key.
+        // At most one row per replica, node, key and key-value store.
+        | C::PlaceStore(_)
         | C::SuspectReplicas(_)
         | C::NodeSeen(_)
         | C::MoveNodes(_)

@@ -60,6 +60,8 @@ pub(crate) struct Leadership {
     pub(crate) last_order: Mutex<OrderOutcome>,
     /// Guards the state of the cluster, as last reported to the supernodes.
     pub(crate) last_status: Mutex<ClusterStatus>,
+    /// Guards the ids of the dropped key-value stores that the next heartbeat acknowledges.
+    pub(crate) stores_dropped: Mutex<Vec<u64>>,
     /// Guards the copies that readers could not read.
     pub(crate) reported: Mutex<ReportedCopies>,
     /// Guards the disk space charged to each user.
@@ -85,6 +87,7 @@ pub(crate) struct NodeReport {
     /// Disks with recent writes. Other disks count as fast, so that a disk that was avoided for being slow is tried
     /// again.
     pub(crate) fresh_latencies: BTreeSet<DiskId>,
+    pub(crate) kv: Option<proto::nodes::v1::KvReport>,
 }
 
 impl NodeReport {
@@ -128,6 +131,7 @@ impl NodeReport {
             is_compared: false,
             returned: BTreeSet::new(),
             fresh_latencies: BTreeSet::new(),
+            kv: None,
         }
     }
 }
@@ -148,6 +152,7 @@ impl Leadership {
             reclaimable: Arc::default(),
             moves_wait: AtomicBool::new(false),
             replicates: AtomicBool::new(false),
+            stores_dropped: Mutex::default(),
             attempts: Mutex::default(),
             nodes: Mutex::default(),
             rivals: Mutex::default(),

@@ -17,6 +17,7 @@ mod commit;
 mod duties;
 mod growth;
 mod handle;
+mod kv_stores;
 mod leadership;
 mod open_uploads;
 mod query_cache;

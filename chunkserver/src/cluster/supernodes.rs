@@ -30,7 +30,7 @@ const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The names group, as this cluster knows it.
 pub(crate) struct Supernodes {
     client: GroupClient,
-    group: RemoteGroup,
+    pub(crate) group: RemoteGroup,
     /// Guards the result of the last [`Supernodes::find_foreign`].
     foreign: Mutex<Vec<String>>,
 }

@@ -28,6 +28,7 @@ const RELEASE_AGAIN: Duration = Duration::from_secs(1);
 /// The inputs for starting a node's disks and data plane.
 pub(super) struct Node {
     pub(super) cluster: Arc<Cluster>,
+    pub(super) kv: Arc<kv::Node>,
     pub(super) credentials: Credentials,
     /// The directories that are configured now.
     pub(super) disks: watch::Receiver<StoreConfig>,
@@ -56,7 +57,7 @@ impl Node {
         let tls = self.credentials.data_client.clone();
         let copying = replication::run(Arc::clone(&self.cluster), self.seams.network.clone(), tls, self.data.clone());
         process.run("the copies from other clusters", copying);
-        let Self { cluster, disks, seams, data, .. } = self;
+        let Self { cluster, kv, disks, seams, data, .. } = self;
         process.run("the changes of the disks", follow(store.clone(), disks, cluster.clock.clone()));
         let link = LeaderLink::new(Arc::clone(&cluster), seams.network, cluster.group.client_tls());
         let link = Arc::new(link);
@@ -89,6 +90,7 @@ impl Node {
         let beat = heartbeat::HeartbeatSender {
             cluster: Arc::clone(&cluster),
             link: Arc::clone(&link),
+            kv,
             copies_wait: waiting,
             inventory_wanted: Arc::clone(&wanted),
             store: store.clone(),

@@ -19,12 +19,12 @@ use proto::names::v1 as names;
 use proto::nodes::v1 as wire;
 
 use super::report_copies;
-use crate::cluster::Cluster;
 use crate::cluster::leadership::{Heartbeat, Leadership, NodeReport};
 use crate::cluster::repair::chunk_copies::suspect_copies;
 use crate::cluster::store::drop_order;
 use crate::cluster::store::node::NodeRow;
 use crate::cluster::store::topology::ClusterTopology;
+use crate::cluster::{Cluster, kv_stores};
 use crate::data_plane::read::heat::HOT_CHUNKS_MAX;
 use crate::id_list;
 
@@ -65,7 +65,9 @@ pub(crate) async fn heartbeat(
         record(&cluster, &leadership, &member, &disk_ids).await?;
     }
     report(&cluster, &leadership, &request).await?;
-    reply(&cluster, &leadership, node).await
+    let directory =
+        |_| kv::core::status::directory(&topology.stores, &kv_stores::nodes(&cluster, &leadership, &topology));
+    Ok(wire::HeartbeatReply { kv: request.kv.map(directory), ..reply(&cluster, &leadership, node).await? })
 }
 
 fn rival(node: NodeId) -> RpcError {
@@ -123,6 +125,7 @@ fn read(cluster: &Cluster, request: &wire::HeartbeatRequest) -> NodeReport {
     let mut report =
         NodeReport::new(cluster.clock.now(), incarnation, request.load.unwrap_or_default(), disks.collect());
     let fresh = request.disks.iter().filter(|disk| disk.latency_is_fresh);
+    report.kv.clone_from(&request.kv);
     report.fresh_latencies = fresh.filter_map(|disk| DiskId::try_from(disk.disk_id.as_ref()).ok()).collect();
     report
 }
@@ -250,6 +253,7 @@ async fn reply(cluster: &Cluster, leadership: &Leadership, node: NodeId) -> Resu
         false => timings.heartbeat_period.get(),
     };
     Ok(wire::HeartbeatReply {
+        kv: None,
         cluster_time_millis: cluster.group.now().as_millis(),
         epoch: leadership.epoch.get(),
         keys: overview

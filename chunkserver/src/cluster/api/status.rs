@@ -17,6 +17,7 @@ use super::locations::node_state;
 use crate::cluster::Cluster;
 use crate::cluster::core::durability;
 use crate::cluster::duties;
+use crate::cluster::kv_stores;
 use crate::cluster::leadership::{Leadership, NodeReport};
 use crate::cluster::publish::GENERATION;
 use crate::cluster::repair::chunk_copies::refresh_damage_log;
@@ -85,6 +86,7 @@ pub(crate) async fn of(cluster: &Cluster, leadership: &Leadership) -> Result<wir
         }),
         balance: Some(balance(leadership, &topology, &said)),
         scrub_paused: counted.scrub_paused,
+        stores: kv::core::status::of_stores(&topology.stores, &kv_stores::nodes(cluster, leadership, &topology)),
     })
 }
 

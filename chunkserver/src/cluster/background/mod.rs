@@ -23,6 +23,7 @@ use std::time::Duration;
 use server::background::Loops;
 
 use super::handle::Cluster;
+use super::kv_stores;
 use super::leadership::Leadership;
 use super::publish;
 use super::repair::{drain_obstacles, hot_copies, misplaced, rebalance, survey};
@@ -42,6 +43,7 @@ fn start(cluster: &Arc<Cluster>, leadership: &Arc<Leadership>) -> Loops<(Arc<Clu
     loops.start(every(6 * PERIOD, "foreign_supernodes"), foreign_supernodes::probe);
     loops.start_own(presence::run);
     loops.start(every(PERIOD, "drain"), drain::look);
+    loops.start(every(PERIOD, "kv_stores"), kv_stores::revise);
     loops.start_own(survey::run);
     loops.start(every(2 * PERIOD, "drain_obstacles"), drain_obstacles::find);
     loops.start_own(misplaced::run);

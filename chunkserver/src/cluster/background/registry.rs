@@ -21,6 +21,7 @@ use tracing::{Instrument, Span};
 use crate::cluster::Cluster;
 use crate::cluster::admin_orders;
 use crate::cluster::api::status;
+use crate::cluster::kv_stores;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::upload;
 
@@ -53,6 +54,7 @@ pub(super) async fn round((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)
         status: Some(status),
         feature_level: cluster.group.level().get(),
         releases_recorded,
+        stores_dropped: leadership.stores_dropped.lock().clone(),
         last_order: Some(leadership.last_order.lock().clone()),
         abandoned_uploads: abandoned.iter().map(|upload| upload.get()).collect(),
     };
@@ -71,6 +73,7 @@ pub(super) async fn round((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)
     }
     abort(&cluster, &leadership, reply.aborted_uploads).await?;
     let ordered = execute(&cluster, &leadership, reply.order).await?;
+    kv_stores::follow_supernodes(&cluster, &leadership, &reply.stores, reply.dropped_stores).await?;
     Ok(if released || ordered { Step::More } else { Step::Idle })
 }
 

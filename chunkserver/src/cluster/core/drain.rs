@@ -58,6 +58,8 @@ pub(crate) enum Obstacle {
 pub(crate) struct Duties {
     /// Copies that the log still assigns to the node.
     pub(crate) copies: u64,
+    /// Key-value stores that have a replica on the node.
+    pub(crate) stores: usize,
     pub(crate) leads: bool,
     pub(crate) votes: bool,
     /// Whether another node can replace this node as a voter.
@@ -72,6 +74,9 @@ impl Duties {
     pub(crate) fn needed_because(&self) -> Option<String> {
         if self.copies > 0 {
             return Some(format!("copies still to be moved: {}", self.copies));
+        }
+        if self.stores > 0 {
+            return Some(format!("key-value stores still to be moved: {}", self.stores));
         }
         let hands_over = || (self.votes && self.has_substitute).then(|| "another node takes over its vote".to_owned());
         self.vote_needed_because().or_else(hands_over)
@@ -107,6 +112,7 @@ mod tests {
         assert_eq!(idle.needed_because(), None, "two of three voters are a majority");
         let reason = |duties: Duties| duties.needed_because().unwrap_or_default();
         assert!(reason(Duties { copies: 3, ..idle }).contains("to be moved: 3"));
+        assert!(reason(Duties { stores: 2, ..idle }).contains("stores still to be moved: 2"));
         assert!(reason(Duties { leads: true, ..idle }).contains("leads"));
         assert!(reason(Duties { other_voters_up: 1, ..idle }).contains("1 of the 2"));
         let replaced = Duties { has_substitute: true, ..idle };

@@ -31,6 +31,7 @@ impl Machine for ClusterMachine {
             C::SetRepair(order) if order.scrub_cancel => schema::SECOND,
             C::BindNamesGroup(_) => schema::THIRD,
             C::FollowNames(_) | C::AdoptReplicas(_) | C::ConfirmRecovery(_) => schema::FOURTH,
+            C::PlaceStore(_) => schema::FIFTH,
             C::ReserveNumbers(_)
             | C::OpenUpload(_)
             | C::TouchUploads(_)

@@ -17,6 +17,7 @@ pub(crate) mod chunk;
 pub(crate) mod disk;
 pub(crate) mod drop_order;
 pub(crate) mod key;
+pub(crate) mod kv_placement;
 pub(crate) mod manifest;
 pub(crate) mod names_group;
 pub(crate) mod node;

@@ -162,9 +162,11 @@ pub(crate) const SECOND: FeatureLevel = FeatureLevel::new(2);
 pub(crate) const THIRD: FeatureLevel = FeatureLevel::new(3);
 /// Adds the commands that are used after a group is rebuilt (`recovery.rs`).
 pub(crate) const FOURTH: FeatureLevel = FeatureLevel::new(4);
+/// Adds the placements of key-value stores.
+pub(crate) const FIFTH: FeatureLevel = FeatureLevel::new(5);
 
 /// The highest feature level that this build knows.
-pub(crate) const LATEST: FeatureLevel = FOURTH;
+pub(crate) const LATEST: FeatureLevel = FIFTH;
 
 /// The migration statements for each feature level above the first, in order. A migration should add new tables and
 /// leave existing ones unchanged, because a new build works on the old tables until all members are upgraded.
@@ -175,6 +177,8 @@ const MIGRATIONS: [&str; LATEST.get() as usize - 1] = [
     "CREATE TABLE names_group (group_id BLOB PRIMARY KEY) STRICT, WITHOUT ROWID;",
     // FOURTH
     "",
+    // FIFTH
+    "CREATE TABLE kv_placements (store_id INTEGER PRIMARY KEY, placement BLOB NOT NULL) STRICT;",
 ];
 
 /// Migrates the tables from the level below `to` to the level `to`.

@@ -1,14 +1,17 @@
 //! A snapshot of the cluster's nodes and disks, and the availability of the replicas on them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use common::ids::{DiskId, NodeId};
 use common::lifecycle::Node;
 use common::time::ClusterTime;
+use proto::kv::v1::StoreDefinition;
+use proto::kv_log::v1::Placement;
 use rusqlite::Connection;
 
 use super::disk::{self, DiskRow};
+use super::kv_placement;
 use super::node::{self, NodeRow};
 use super::replica::ReplicaRow;
 use crate::cluster::core::copy_sets::{CopySets, Domain};
@@ -19,6 +22,8 @@ use crate::cluster::core::spread::Domains;
 pub(crate) struct ClusterTopology {
     pub(crate) nodes: BTreeMap<NodeId, NodeRow>,
     pub(crate) disks: BTreeMap<i64, DiskRow>,
+    /// The placements of the key-value stores.
+    pub(crate) stores: Arc<Vec<Placement>>,
     /// Failing or newly returned disks on nodes that are up. Their replicas do not count. This set is not in the log,
     /// so it affects only the leader's planning.
     doubtful: BTreeSet<i64>,
@@ -30,6 +35,7 @@ impl ClusterTopology {
         Self {
             nodes: nodes.into_iter().map(|row| (row.node, row)).collect(),
             disks: disks.into_iter().map(|row| (row.disk, row)).collect(),
+            stores: Arc::default(),
             doubtful: BTreeSet::new(),
             sets: OnceLock::new(),
         }
@@ -38,11 +44,19 @@ impl ClusterTopology {
     /// Returns the same topology with the disks in `doubtful` marked as doubtful.
     pub(crate) fn with_doubtful(&self, doubtful: BTreeSet<i64>) -> Self {
         let same = Self::new(self.nodes.values().cloned().collect(), self.disks.values().copied().collect());
-        Self { doubtful, ..same }
+        Self { doubtful, stores: Arc::clone(&self.stores), ..same }
     }
 
     pub(crate) fn read(tables: &Connection) -> rusqlite::Result<Self> {
-        Ok(Self::new(node::all(tables)?, disk::all(tables)?))
+        Ok(Self { stores: Arc::new(kv_placement::all(tables)?), ..Self::new(node::all(tables)?, disk::all(tables)?) })
+    }
+
+    /// The key-value stores that have a replica on `node`.
+    pub(crate) fn stores_on(&self, node: NodeId) -> impl Iterator<Item = &StoreDefinition> {
+        let is_here = move |placement: &&Placement| {
+            placement.shards.iter().flat_map(|shard| &shard.replicas).any(|replica| replica.node_id == node.get())
+        };
+        self.stores.iter().filter(is_here).filter_map(|placement| placement.definition.as_ref())
     }
 
     /// The availability of replicas on `disk`.

@@ -22,6 +22,7 @@
 //! | DrainDisk | `../disk` | |
 //! | BindNamesGroup | `../names_group` | |
 //! | FollowNames, AdoptReplicas, ConfirmRecovery | `../recovery` | -> replica stored |
+//! | PlaceStore | `../kv_placement` | |
 //! | RotateKeys, HoldReclaim, SetRepair | `rotate_keys` `../node` `../counter` | |
 
 use common::ids::NodeId;
@@ -30,7 +31,7 @@ use proto::cluster_log::v1::command::Command as C;
 use proto::cluster_log::v1::reply::Reply;
 use service::row::unreadable;
 
-use super::{counter, disk, names_group, node, recovery, upload};
+use super::{counter, disk, kv_placement, names_group, node, recovery, upload};
 
 mod context;
 
@@ -90,6 +91,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Command) -> rusqlite::R
         C::FollowNames(it) => done(recovery::follow_names(at.tables, it)?),
         C::AdoptReplicas(it) => done(recovery::adopt_replicas(at.tables, it)?),
         C::ConfirmRecovery(_) => done(service::recovery::confirm(at.tables)?),
+        C::PlaceStore(it) => done(kv_placement::put(at.tables, at.level, it)?),
         C::RotateKeys(it) => done(rotate_keys::apply(at, it)?),
     };
     Ok(log::Reply { reply: Some(reply) })

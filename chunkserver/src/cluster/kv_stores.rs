@@ -1,0 +1,109 @@
+//! The leader's part in key-value stores: it commits the placements that [`kv::core`] plans, and reports on them.
+//!
+//! Invariant (P6): a store is dropped only if the supernodes list it as dropped, never because they omit it.
+
+use std::sync::Arc;
+
+use common::lifecycle::Node;
+use kv::core::nodes::{Availability, NodeView, Nodes};
+use kv::core::placement::Planner;
+use proto::cluster_log::v1::command::Command as C;
+use proto::error::RpcError;
+use proto::kv::v1::StoreDefinition;
+use proto::kv_log::v1::Placement;
+use server::background::Step;
+
+use super::handle::Cluster;
+use super::leadership::Leadership;
+use super::store::node::NodeRow;
+use super::store::schema;
+use super::store::topology::ClusterTopology;
+
+/// The nodes with their recent reports.
+pub(super) fn nodes(cluster: &Cluster, leadership: &Leadership, topology: &ClusterTopology) -> Nodes {
+    if topology.stores.is_empty() {
+        return Nodes::default();
+    }
+    all_nodes(cluster, leadership, topology)
+}
+
+fn all_nodes(cluster: &Cluster, leadership: &Leadership, topology: &ClusterTopology) -> Nodes {
+    let (now, age_max) = (cluster.clock.now(), cluster.config.timings.suspect_after.get());
+    let view = |row: &NodeRow| NodeView {
+        name: row.name.clone(),
+        host: row.host.clone(),
+        zone: row.zone.clone(),
+        availability: match row.state {
+            Node::Gone => Availability::Gone,
+            Node::Dead | Node::Draining | Node::Drained => Availability::Leaving,
+            Node::Live | Node::Joining | Node::Suspect if row.drain_ordered => Availability::Leaving,
+            Node::Joining | Node::Suspect => Availability::Uncertain,
+            Node::Live => Availability::Live,
+        },
+        report: leadership.node_report(row.node).filter(|it| now.since(it.at) <= age_max).and_then(|it| it.kv),
+    };
+    Nodes(topology.nodes.values().map(|row| (row.node.get(), view(row))).collect())
+}
+
+/// Places new stores, updates quotas and drops stores, as the supernodes have ordered.
+pub(super) async fn follow_supernodes(
+    cluster: &Cluster,
+    leadership: &Leadership,
+    wanted: &[StoreDefinition],
+    dropped: Vec<u64>,
+) -> Result<(), RpcError> {
+    if !(wanted.is_empty() && dropped.is_empty()) && cluster.group.level() >= schema::FIFTH {
+        let plan = |planner: &mut Planner<'_>, placements: &[Placement]| {
+            let find = |id: u64| placements.iter().find(|it| store_id(it) == id).cloned();
+            let follow = |definition: &StoreDefinition| match find(definition.id) {
+                Some(placed) => Some(Placement { definition: Some(definition.clone()), ..placed }),
+                None => planner.place(definition),
+            };
+            let mut planned: Vec<Placement> = wanted.iter().filter_map(follow).collect();
+            planned.extend(dropped.iter().filter_map(|id| find(*id)).map(|placed| planner.drop_store(placed)));
+            planned
+        };
+        commit_plan(cluster, leadership, plan).await?;
+    }
+    // A drop has no effect if another change of the placement came first. It is then repeated.
+    let topology = cluster.topology.current().await?;
+    let runs = |id: &u64| topology.stores.iter().any(|it| store_id(it) == *id && !it.shards.is_empty());
+    *leadership.stores_dropped.lock() = dropped.into_iter().filter(|id| !runs(id)).collect();
+    Ok(())
+}
+
+/// The loop that moves replicas and leaders.
+pub(super) async fn revise((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
+    if !cluster.topology.view().await?.stores.is_empty() {
+        let plan = |planner: &mut Planner<'_>, placements: &[Placement]| {
+            placements.iter().map(|placement| planner.revise(placement.clone())).collect()
+        };
+        commit_plan(&cluster, &leadership, plan).await?;
+    }
+    Ok(Step::Idle)
+}
+
+/// Commits the placements that `plan` returns, as far as they differ from the current ones.
+async fn commit_plan(
+    cluster: &Cluster,
+    leadership: &Leadership,
+    plan: impl FnOnce(&mut Planner<'_>, &[Placement]) -> Vec<Placement>,
+) -> Result<(), RpcError> {
+    let topology = cluster.topology.current().await?;
+    let nodes = all_nodes(cluster, leadership, &topology);
+    let delete_after = cluster.group.now() + cluster.config.timings.mark_undo_window.get();
+    let mut new_id = || cluster.random.number().max(1);
+    let planned =
+        plan(&mut Planner::new(&nodes, &topology.stores, delete_after.as_millis(), &mut new_id), &topology.stores);
+    for mut placement in planned.into_iter().filter(|placement| !topology.stores.contains(placement)) {
+        placement.revision += 1;
+        let (store, revision) = (placement.definition.clone().unwrap_or_default().name, placement.revision);
+        cluster.commit(leadership.epoch, C::PlaceStore(placement)).await?;
+        tracing::info!(store, revision, "changed the placement of a key-value store");
+    }
+    Ok(())
+}
+
+fn store_id(placement: &Placement) -> u64 {
+    placement.definition.as_ref().map_or(0, |definition| definition.id)
+}

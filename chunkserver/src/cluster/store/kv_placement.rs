@@ -1,0 +1,63 @@
+//! The placements of key-value stores, one row per store. The table exists from feature level 5.
+
+use proto::kv_log::v1::Placement;
+use rusqlite::Connection;
+use service::row::{self, Encoded, NUMBER_MAX, sql};
+
+use super::schema::FIFTH;
+
+/// All placements, in order of store id.
+pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<Placement>> {
+    let exists = "SELECT EXISTS (SELECT 1 FROM sqlite_schema WHERE name = 'kv_placements')";
+    if !row::one::<bool>(tables, exists, [])? {
+        return Ok(Vec::new());
+    }
+    let rows = row::all::<Encoded<Placement>>(tables, "SELECT placement FROM kv_placements ORDER BY store_id", [])?;
+    Ok(rows.into_iter().map(|row| row.0).collect())
+}
+
+/// Stores `placement` if it is the next revision. A change that was planned on an older revision has no effect.
+pub(super) fn put(tables: &Connection, level: consensus::FeatureLevel, placement: &Placement) -> rusqlite::Result<()> {
+    let Some(id) = placement.definition.as_ref().map(|store| store.id).filter(|id| *id <= NUMBER_MAX && level >= FIFTH)
+    else {
+        return Ok(());
+    };
+    let query = "SELECT placement FROM kv_placements WHERE store_id = ?1";
+    let stored = row::first::<Encoded<Placement>>(tables, query, [sql(id)])?.unwrap_or_default();
+    if placement.revision != stored.0.revision + 1 {
+        return Ok(());
+    }
+    if placement.shards.is_empty() && placement.removed.is_empty() {
+        return row::execute(tables, "DELETE FROM kv_placements WHERE store_id = ?1", [sql(id)]);
+    }
+    let statement = "INSERT OR REPLACE INTO kv_placements (store_id, placement) VALUES (?1, ?2)";
+    row::execute(tables, statement, (sql(id), sql(Encoded(placement.clone()))))
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::kv::v1::StoreDefinition;
+    use proto::kv_log::v1::ShardPlacement;
+
+    use super::*;
+
+    #[test]
+    fn only_the_next_revision_is_stored_and_an_empty_placement_deletes_the_row() {
+        let tables = Connection::open_in_memory().unwrap();
+        super::super::schema::create_latest(&tables).unwrap();
+        let placement = |revision, shards| Placement {
+            definition: Some(StoreDefinition { id: 7, ..StoreDefinition::default() }),
+            revision,
+            shards: vec![ShardPlacement::default(); shards],
+            removed: Vec::new(),
+        };
+        let after = |revision, shards| {
+            put(&tables, FIFTH, &placement(revision, shards)).unwrap();
+            all(&tables).unwrap()
+        };
+        assert_eq!(after(1, 2), [placement(1, 2)]);
+        assert_eq!(after(1, 3), [placement(1, 2)]);
+        assert_eq!(after(3, 0), [placement(1, 2)]);
+        assert_eq!(after(2, 0), []);
+    }
+}

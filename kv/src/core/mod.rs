@@ -1,0 +1,5 @@
+//! The decisions of the cluster's leader about its stores. They are pure functions of placements and node reports.
+
+pub mod nodes;
+pub mod placement;
+pub mod status;

@@ -1,0 +1,159 @@
+//! Decides which nodes hold the replicas of each shard, and which replica should lead.
+//!
+//! A move has three steps. The placement gains a replica and marks the old one as leaving. The shard's own leader then
+//! moves the vote and retires the old member (`upkeep.rs`). Finally the placement removes the old replica.
+//!
+//! Invariant (P6): a replica is removed only after its group has retired it, before its group is founded, or when its
+//! store is dropped.
+
+use std::collections::BTreeMap;
+
+use proto::kv::v1::StoreDefinition;
+use proto::kv_log::v1::{Placement, RemovedReplica, ReplicaPlacement, ShardPlacement};
+
+use super::nodes::{Availability, Nodes};
+
+/// Plans changes of placements. It counts its own decisions, so that consecutive shards go to different nodes.
+pub struct Planner<'a> {
+    nodes: &'a Nodes,
+    /// The number of replicas, and of preferred leaders, on each node.
+    replicas: BTreeMap<u64, usize>,
+    leaders: BTreeMap<u64, usize>,
+    /// The cluster time after which the files of replicas that are removed now may be deleted.
+    delete_after_millis: u64,
+    new_id: &'a mut (dyn FnMut() -> u64 + Send),
+}
+
+impl<'a> Planner<'a> {
+    /// `placements` are those of all stores. `new_id` returns random replica ids.
+    pub fn new(
+        nodes: &'a Nodes,
+        placements: &[Placement],
+        delete_after_millis: u64,
+        new_id: &'a mut (dyn FnMut() -> u64 + Send),
+    ) -> Self {
+        let (mut replicas, mut leaders) = (BTreeMap::new(), BTreeMap::new());
+        for shard in placements.iter().flat_map(|placement| &placement.shards) {
+            for replica in &shard.replicas {
+                *replicas.entry(replica.node_id).or_default() += usize::from(!replica.leaving);
+                *leaders.entry(replica.node_id).or_default() += usize::from(replica.id == shard.preferred_leader);
+            }
+        }
+        Self { nodes, replicas, leaders, delete_after_millis, new_id }
+    }
+
+    /// Places a new store. Returns `None` while too few nodes are live.
+    pub fn place(&mut self, definition: &StoreDefinition) -> Option<Placement> {
+        let live = self.nodes.0.values().filter(|node| node.availability == Availability::Live).count();
+        let shards = vec![ShardPlacement::default(); definition.shards as usize];
+        let empty = Placement { definition: Some(definition.clone()), shards, ..Placement::default() };
+        (live >= definition.replicas as usize).then(|| self.revise(empty))
+    }
+
+    /// Removes all replicas of a store.
+    pub fn drop_store(&self, mut placement: Placement) -> Placement {
+        let replicas = std::mem::take(&mut placement.shards).into_iter().flat_map(|shard| shard.replicas);
+        placement.removed.extend(replicas.map(|replica| self.removal(&replica)));
+        placement
+    }
+
+    /// Returns the placement with all changes that are due.
+    pub fn revise(&mut self, mut placement: Placement) -> Placement {
+        let (nodes, wanted) = (self.nodes, placement.definition.as_ref().map_or(0, |it| it.replicas as usize));
+        for shard in &mut placement.shards {
+            let removed = self.take_removable(shard);
+            placement.removed.extend(removed.iter().map(|replica| self.removal(replica)));
+            // A new replica can only join a group that has a leader.
+            if !shard.founded || nodes.leader_of(shard).is_some() {
+                self.add_replicas(shard, wanted);
+            }
+            self.choose_leader(shard);
+            if !shard.founded {
+                if shard.replicas.iter().all(|replica| replica.id != shard.founder) {
+                    shard.founder = shard.preferred_leader;
+                }
+                shard.founded = nodes.leader_of(shard).is_some_and(|leader| leader.replica_id == shard.founder);
+            }
+        }
+        placement.removed.retain(|removed| {
+            let is_deleted = nodes.report(removed.node_id).is_some_and(|report| report.deleted.contains(&removed.id));
+            !is_deleted && nodes.availability(removed.node_id) != Availability::Gone
+        });
+        placement
+    }
+
+    fn removal(&self, replica: &ReplicaPlacement) -> RemovedReplica {
+        RemovedReplica { id: replica.id, node_id: replica.node_id, delete_after_millis: self.delete_after_millis }
+    }
+
+    fn is_unwanted(&self, replica: &ReplicaPlacement) -> bool {
+        matches!(self.nodes.availability(replica.node_id), Availability::Leaving | Availability::Gone)
+    }
+
+    /// Takes the replicas out of `shard` that its group no longer needs, and marks those of removed nodes as lost.
+    fn take_removable(&self, shard: &mut ShardPlacement) -> Vec<ReplicaPlacement> {
+        let (leader, founded) = (self.nodes.leader_of(shard), shard.founded);
+        let is_removable = |replica: &mut ReplicaPlacement| {
+            if !founded {
+                return self.is_unwanted(replica);
+            }
+            if self.nodes.availability(replica.node_id) == Availability::Gone {
+                (replica.leaving, replica.lost) = (true, true);
+            }
+            let is_outside = leader.is_some_and(|it| it.members.iter().all(|member| member.replica_id != replica.id));
+            is_outside && (replica.leaving || self.nodes.report_of(replica).is_some_and(|report| report.retired))
+        };
+        shard.replicas.extract_if(.., is_removable).collect()
+    }
+
+    /// Fills the shard up to `wanted` replicas, and then replaces unwanted ones, as far as there are spare nodes.
+    fn add_replicas(&mut self, shard: &mut ShardPlacement, wanted: usize) {
+        loop {
+            let is_short = shard.replicas.iter().filter(|replica| !replica.leaving).count() < wanted;
+            let unwanted = shard.replicas.iter().position(|replica| !replica.leaving && self.is_unwanted(replica));
+            let Some(node_id) = (is_short || unwanted.is_some()).then(|| self.spare_node(shard)).flatten() else {
+                return;
+            };
+            if let Some(replaced) = unwanted.filter(|_| !is_short).and_then(|at| shard.replicas.get_mut(at)) {
+                replaced.leaving = true;
+            }
+            *self.replicas.entry(node_id).or_default() += 1;
+            shard.replicas.push(ReplicaPlacement { id: (self.new_id)(), node_id, leaving: false, lost: false });
+        }
+    }
+
+    /// Prefers another host, then another zone, then the node with the fewest replicas.
+    fn spare_node(&self, shard: &ShardPlacement) -> Option<u64> {
+        let staying = shard.replicas.iter().filter(|replica| !replica.leaving && !self.is_unwanted(replica));
+        let neighbors: Vec<_> = staying.filter_map(|replica| self.nodes.0.get(&replica.node_id)).collect();
+        let spare = self.nodes.0.iter().filter(|(id, node)| {
+            node.availability == Availability::Live && shard.replicas.iter().all(|replica| replica.node_id != **id)
+        });
+        let best = spare.min_by_key(|(id, node)| {
+            let on_host = neighbors.iter().filter(|other| other.host == node.host).count();
+            let in_zone = neighbors.iter().filter(|other| other.zone == node.zone).count();
+            (on_host, in_zone, self.replicas.get(id).copied().unwrap_or(0))
+        });
+        best.map(|(id, _)| *id)
+    }
+
+    /// Moves the preference if the preferred replica is leaving, or if the move evens out the nodes.
+    fn choose_leader(&mut self, shard: &mut ShardPlacement) {
+        let led_by = |replica: &ReplicaPlacement| self.leaders.get(&replica.node_id).copied().unwrap_or(0);
+        let candidates = shard.replicas.iter().filter(|it| self.nodes.availability(it.node_id) == Availability::Live);
+        let Some(best) = candidates.filter(|replica| !replica.leaving).min_by_key(|replica| led_by(replica)) else {
+            return;
+        };
+        if let Some(current) = shard.replicas.iter().find(|replica| replica.id == shard.preferred_leader) {
+            if !current.leaving && !self.is_unwanted(current) && led_by(current) <= led_by(best) + 1 {
+                return;
+            }
+            self.leaders.entry(current.node_id).and_modify(|count| *count = count.saturating_sub(1));
+        }
+        *self.leaders.entry(best.node_id).or_default() += 1;
+        shard.preferred_leader = best.id;
+    }
+}
+
+#[cfg(test)]
+mod tests;

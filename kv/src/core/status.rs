@@ -1,0 +1,72 @@
+//! Summarizes the reports of the nodes: as the status of each store, and as routing hints for the nodes.
+
+use proto::kv::v1::{ReplicaState, ReplicaStatus, ShardStatus, StoreStatus};
+use proto::kv_log::v1::{Placement, ReplicaPlacement, ShardPlacement};
+use proto::nodes::v1::{KvDirectory, KvNode, KvReplicaReport, KvReport};
+
+use super::nodes::{Availability, Nodes};
+
+/// The status of all stores that are not dropped.
+pub fn of_stores(placements: &[Placement], nodes: &Nodes) -> Vec<StoreStatus> {
+    let of_store = |placement: &Placement| {
+        let definition = placement.definition.as_ref().filter(|_| !placement.shards.is_empty())?;
+        Some(StoreStatus {
+            store_id: definition.id,
+            name: definition.name.clone(),
+            replicas: definition.replicas,
+            shards: placement.shards.iter().map(|shard| of_shard(shard, nodes)).collect(),
+            resp: resp_nodes(nodes).map(|(_, report)| report.resp.clone()).collect(),
+            resp_tls: resp_nodes(nodes).all(|(_, report)| report.resp_tls),
+        })
+    };
+    placements.iter().filter_map(of_store).collect()
+}
+
+pub fn directory(placements: &[Placement], nodes: &Nodes) -> KvDirectory {
+    let shards = placements.iter().flat_map(|placement| &placement.shards);
+    KvDirectory {
+        nodes: resp_nodes(nodes).map(|(node_id, report)| KvNode { node_id, resp: report.resp.clone() }).collect(),
+        leaders: shards.filter_map(|shard| nodes.leader_of(shard)).map(|leader| leader.replica_id).collect(),
+    }
+}
+
+fn resp_nodes(nodes: &Nodes) -> impl Iterator<Item = (u64, &KvReport)> {
+    nodes.0.iter().filter_map(|(id, node)| Some((*id, node.report.as_ref().filter(|it| !it.resp.is_empty())?)))
+}
+
+fn of_shard(shard: &ShardPlacement, nodes: &Nodes) -> ShardStatus {
+    let leader = nodes.leader_of(shard);
+    let counted =
+        leader.or_else(|| shard.replicas.iter().filter_map(|it| nodes.report_of(it)).max_by_key(|it| it.keys));
+    let of_replica = |replica: &ReplicaPlacement| {
+        let report = nodes.report_of(replica);
+        // A live node reports a new replica only with its next heartbeat.
+        let is_starting = report.is_none() && nodes.availability(replica.node_id) == Availability::Live;
+        ReplicaStatus {
+            node_id: replica.node_id,
+            node: nodes.0.get(&replica.node_id).map(|node| node.name.clone()).unwrap_or_default(),
+            state: if is_starting { ReplicaState::Joining } else { state(report, leader) }.into(),
+            leaving: replica.leaving,
+            error: report.map(|report| report.error.clone()).unwrap_or_default(),
+        }
+    };
+    ShardStatus {
+        replicas: shard.replicas.iter().map(of_replica).collect(),
+        keys: counted.map_or(0, |report| report.keys),
+        bytes: counted.map_or(0, |report| report.bytes),
+    }
+}
+
+fn state(report: Option<&KvReplicaReport>, leader: Option<&KvReplicaReport>) -> ReplicaState {
+    let Some(report) = report.filter(|report| report.error.is_empty()) else {
+        return ReplicaState::Down;
+    };
+    let mut members = leader.iter().flat_map(|leader| &leader.members);
+    if leader.is_some_and(|leader| leader.replica_id == report.replica_id) {
+        ReplicaState::Leader
+    } else if report.running && members.any(|it| it.replica_id == report.replica_id && it.voter && it.up_to_date) {
+        ReplicaState::Follower
+    } else {
+        ReplicaState::Joining
+    }
+}

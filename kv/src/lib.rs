@@ -1,0 +1,33 @@
+//! Key-value stores. A store is split into shards, and each shard is a Raft group whose replicas run inside chunkserver
+//! processes.
+//!
+//! **Owns**: the tables and commands of a shard, the placement rules, the replicas of one node, the routing of
+//! requests, and the Redis protocol.
+//!
+//! **Never knows**: users, grants, files or chunks. Tickets from the supernodes state a caller's rights. The host
+//! process commits the placements, and provides them through [`Cluster`].
+//!
+//! Read `shard/machine.rs` first, then [`core::placement`], then `replica.rs` and `router.rs`.
+
+pub mod core;
+mod shard;
+
+mod cluster;
+mod node;
+mod replica;
+mod supervisor;
+mod upkeep;
+
+mod access;
+mod api;
+mod resp;
+mod router;
+
+pub mod config;
+pub mod metrics;
+
+pub use cluster::Cluster;
+pub use config::Config;
+pub use node::{Node, Parts, ReplicaSettings};
+pub use api::routes;
+pub use supervisor::start;

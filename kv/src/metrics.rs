@@ -1,0 +1,96 @@
+//! The metrics of key-value stores.
+
+use prometheus::{HistogramVec, IntCounter, IntCounterVec, Registry};
+use proto::kv::v1::{ReplicaState, ShardStatus, StoreStatus};
+use proto::nodes::v1::KvReplicaReport;
+use server::metrics::{MetricTable, PrometheusError, ReadGauge, Section, section};
+
+/// The metric tables of this crate.
+pub fn sections() -> Vec<Section> {
+    vec![section::<Metrics>(), section::<ReplicaMetrics>(), section::<StoreMetrics>()]
+}
+
+server::metrics! {
+    /// Chunkservers: key-value requests
+    pub(crate) struct Metrics {
+        /// Requests that the replicas of this node have executed, by store, operation and outcome.
+        requests: IntCounterVec = "dbfs_kv_requests_total" ["store", "operation", "outcome"],
+        /// Time that a replica takes for a request, by operation.
+        request_seconds: HistogramVec = "dbfs_kv_request_seconds" ["operation"],
+        /// Attempts to forward a request to another node.
+        forwarded: IntCounter = "dbfs_kv_forwarded_total",
+    }
+}
+
+server::metrics! {
+    /// Chunkservers: key-value replicas
+    struct ReplicaMetrics {
+        /// Replicas that run on this node.
+        replicas: ReadGauge = "dbfs_kv_replicas" ["store"],
+        /// Shards that this node leads.
+        leaders: ReadGauge = "dbfs_kv_leaders" ["store"],
+    }
+}
+
+server::metrics! {
+    /// Key-value stores, as the leader of a cluster knows them
+    struct StoreMetrics {
+        /// Shards of the store.
+        shards: ReadGauge = "dbfs_kv_shards" ["store"],
+        /// Shards without a leader.
+        unavailable: ReadGauge = "dbfs_kv_shards_unavailable" ["store"],
+        /// Shards that have a leader, but too few up-to-date replicas.
+        degraded: ReadGauge = "dbfs_kv_shards_degraded" ["store"],
+        /// Keys in the store.
+        keys: ReadGauge = "dbfs_kv_keys" ["store"],
+        /// Size of the store's keys and values.
+        bytes: ReadGauge = "dbfs_kv_bytes" ["store"],
+        /// The fraction of its part of the quota that the fullest shard uses. Absent without a quota.
+        fullest: ReadGauge = "dbfs_kv_fullest_shard_ratio" ["store"],
+    }
+}
+
+/// `reports` returns the name of each store with the reports of its local replicas.
+pub(crate) fn register_replicas(
+    registry: &Registry,
+    reports: impl Fn() -> Vec<(String, Vec<KvReplicaReport>)> + Send + Sync + 'static,
+) -> Result<(), PrometheusError> {
+    ReplicaMetrics::read_with(registry, &[], move |metrics| {
+        for (store, reports) in reports() {
+            metrics.replicas.set([&store], reports.iter().filter(|report| report.running).count() as f64);
+            metrics.leaders.set([&store], reports.iter().filter(|report| report.epoch > 0).count() as f64);
+        }
+    })
+}
+
+impl crate::Node {
+    /// Registers the metrics of whole stores. `stores` returns their status if this node leads the cluster.
+    pub fn register_stores(
+        self: &std::sync::Arc<Self>,
+        stores: impl Fn() -> Vec<StoreStatus> + Send + Sync + 'static,
+    ) -> Result<(), PrometheusError> {
+        let node = std::sync::Arc::downgrade(self);
+        StoreMetrics::read_with(&self.seams.metrics, &[], move |metrics| {
+            for status in stores() {
+                let store = node.upgrade().and_then(|node| node.store(status.store_id).ok());
+                show_store(metrics, &status, store.and_then(|store| store.definition.quota_bytes));
+            }
+        })
+    }
+}
+
+fn show_store(metrics: &StoreMetrics, status: &StoreStatus, quota_bytes: Option<u64>) {
+    let (name, shards) = ([status.name.as_str()], &status.shards);
+    let in_state = |shard: &ShardStatus, state| shard.replicas.iter().filter(|it| it.state() == state).count();
+    let led = shards.iter().filter(|shard| in_state(shard, ReplicaState::Leader) > 0);
+    let degraded = led.clone().filter(|shard| in_state(shard, ReplicaState::Follower) + 1 < status.replicas as usize);
+    metrics.shards.set(name, shards.len() as f64);
+    metrics.unavailable.set(name, (shards.len() - led.count()) as f64);
+    metrics.degraded.set(name, degraded.count() as f64);
+    metrics.keys.set(name, shards.iter().map(|shard| shard.keys as f64).sum());
+    metrics.bytes.set(name, shards.iter().map(|shard| shard.bytes as f64).sum());
+    if let Some(quota_bytes) = quota_bytes {
+        let fullest = shards.iter().map(|shard| shard.bytes).max().unwrap_or(0);
+        metrics.fullest.set(name, fullest as f64 * shards.len() as f64 / quota_bytes.max(1) as f64);
+    }
+}

@@ -1,0 +1,200 @@
+//! [`Node`]: the stores as one chunkserver knows them, with its own replicas.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::tls::Role;
+use consensus::HostedGroups;
+use parking_lot::{Mutex, RwLock};
+use proto::control::GroupClient;
+use proto::kv::WriteSessions;
+use proto::kv::v1::StoreDefinition;
+use proto::kv_log::v1::ShardPlacement;
+use proto::nodes::v1::{KvDirectory, KvReport};
+use server::admission::Admission;
+use server::dispatch::Dispatcher;
+use server::metrics::{MetricTable, PrometheusError};
+use server::seams::Seams;
+use service::backup::exports::Exports;
+
+use crate::cluster::Cluster;
+use crate::config::Config;
+use crate::metrics::{self, Metrics};
+use crate::replica::Replica;
+
+/// The components of a [`Node`].
+pub struct Parts {
+    pub config: Config,
+    pub replicas: ReplicaSettings,
+    pub cluster: Arc<dyn Cluster>,
+    pub seams: Seams,
+    /// Calls other nodes and the supernodes with this node's certificate.
+    pub peers: GroupClient,
+    pub hosted: HostedGroups,
+    pub dispatcher: Dispatcher,
+    pub requests_in_flight_max: u32,
+    /// The configured address of the control port.
+    pub control_listen: String,
+    /// The address at which others reach the control port.
+    pub control_announced: String,
+    pub identity_dir: PathBuf,
+}
+
+/// The settings that all replicas of a node share.
+pub struct ReplicaSettings {
+    /// Holds one directory per replica.
+    pub directory: PathBuf,
+    /// The name of the node.
+    pub node: String,
+    /// The timings of the cluster's own group.
+    pub timings: consensus::Timings,
+    pub disk_reserve_bytes: u64,
+}
+
+/// The key-value part of a chunkserver.
+pub struct Node {
+    pub(crate) config: Config,
+    pub(crate) replica_settings: ReplicaSettings,
+    pub(crate) cluster: Arc<dyn Cluster>,
+    pub(crate) seams: Seams,
+    pub(crate) peers: GroupClient,
+    pub(crate) hosted: HostedGroups,
+    pub(crate) dispatcher: Dispatcher,
+    /// Bounds concurrent gRPC calls (P10).
+    pub(crate) requests: Admission,
+    pub(crate) control_listen: String,
+    pub(crate) control_announced: String,
+    pub(crate) identity_dir: PathBuf,
+    pub(crate) metrics: Metrics,
+    pub(crate) exports: Exports,
+    /// For the writes of Redis clients, which have no ids of their own.
+    pub(crate) sessions: WriteSessions,
+    /// Guards the stores, by id. Only `supervisor.rs` replaces them.
+    pub(crate) stores: RwLock<BTreeMap<u64, Arc<Store>>>,
+    /// Guards the ids of the removed replicas whose files are deleted.
+    pub(crate) deleted: Mutex<Vec<u64>>,
+    /// Guards the latest hints from the cluster's leader.
+    pub(crate) directory: RwLock<KvDirectory>,
+    resp_address: Mutex<String>,
+}
+
+pub(crate) struct Store {
+    pub(crate) definition: StoreDefinition,
+    /// Empty if the store is dropped.
+    pub(crate) shards: Vec<ShardView>,
+}
+
+pub(crate) struct ShardView {
+    pub(crate) placement: ShardPlacement,
+    /// The control addresses of the other nodes with a replica, by node id.
+    pub(crate) others: BTreeMap<u64, String>,
+    pub(crate) local: Option<Arc<Replica>>,
+}
+
+/// A node that serves the Redis protocol.
+#[derive(Clone, Debug)]
+pub(crate) struct RespNode {
+    pub(crate) node_id: u64,
+    pub(crate) address: String,
+    pub(crate) is_local: bool,
+}
+
+impl Node {
+    /// Assembles the parts and registers the metrics. Starts nothing.
+    pub fn new(parts: Parts) -> Result<Arc<Self>, PrometheusError> {
+        let node = Arc::new(Self {
+            requests: Admission::shared(parts.requests_in_flight_max, 0, Duration::ZERO, parts.seams.clock.clone()),
+            config: parts.config,
+            replica_settings: parts.replicas,
+            cluster: parts.cluster,
+            seams: parts.seams,
+            peers: parts.peers,
+            hosted: parts.hosted,
+            dispatcher: parts.dispatcher,
+            control_listen: parts.control_listen,
+            control_announced: parts.control_announced,
+            identity_dir: parts.identity_dir,
+            metrics: Metrics::create(&[])?,
+            exports: Exports::default(),
+            sessions: WriteSessions::default(),
+            stores: RwLock::default(),
+            deleted: Mutex::default(),
+            directory: RwLock::default(),
+            resp_address: Mutex::default(),
+        });
+        node.metrics.register(&node.seams.metrics)?;
+        let observed = Arc::downgrade(&node);
+        metrics::register_replicas(&node.seams.metrics, move || {
+            let stores = observed.upgrade().map(|node| node.stores.read().clone()).unwrap_or_default();
+            let of_store = |store: &Arc<Store>| (store.definition.name.clone(), store.local_reports().collect());
+            stores.values().filter(|store| !store.shards.is_empty()).map(of_store).collect()
+        })?;
+        Ok(node)
+    }
+
+    /// The report for the node's heartbeat; `None` while the cluster has no store.
+    pub fn report(&self) -> Option<KvReport> {
+        let stores = self.stores.read();
+        (!stores.is_empty()).then(|| KvReport {
+            replicas: stores.values().flat_map(|store| store.local_reports()).collect(),
+            deleted: self.deleted.lock().clone(),
+            resp: self.resp_address.lock().clone(),
+            resp_tls: self.config.tls,
+        })
+    }
+
+    /// Takes the hints from the reply to a heartbeat.
+    pub fn learn(&self, directory: KvDirectory) {
+        *self.directory.write() = directory;
+    }
+
+    pub(crate) fn role(&self) -> Role {
+        Role::Chunkserver(self.cluster.name().to_owned())
+    }
+
+    pub(crate) fn set_resp_address(&self, address: String) {
+        *self.resp_address.lock() = address;
+    }
+
+    /// The node that probably leads `shard`. A local replica knows this sooner than the cluster's leader does.
+    pub(crate) fn leader_of(&self, shard: &ShardView) -> Option<u64> {
+        let leader = match shard.local.as_ref().filter(|replica| replica.shard().is_some()) {
+            Some(replica) => replica.leader(),
+            None => {
+                let leaders = &self.directory.read().leaders;
+                shard.placement.replicas.iter().map(|replica| replica.id).find(|id| leaders.contains(id))
+            }
+        };
+        shard.placement.replicas.iter().find(|replica| Some(replica.id) == leader).map(|replica| replica.node_id)
+    }
+
+    /// For each shard, the nodes that a cluster-aware client should contact. The first is the leader or, if that is
+    /// unknown, this node.
+    pub(crate) fn routes(&self, store: &Store) -> Vec<Vec<RespNode>> {
+        let own =
+            RespNode { node_id: self.cluster.node_id(), address: self.resp_address.lock().clone(), is_local: true };
+        let live = self.directory.read().nodes.clone();
+        let find = |node_id: u64| match node_id == own.node_id {
+            true => Some(own.clone()),
+            false => live.iter().find(|node| node.node_id == node_id).map(|node| RespNode {
+                node_id,
+                address: node.resp.clone(),
+                is_local: false,
+            }),
+        };
+        let of_shard = |shard: &ShardView| {
+            let first = self.leader_of(shard).and_then(find).unwrap_or_else(|| own.clone());
+            let others = shard.placement.replicas.iter().map(|it| it.node_id).filter(|id| *id != first.node_id);
+            std::iter::once(first.clone()).chain(others.filter_map(find)).collect()
+        };
+        store.shards.iter().map(of_shard).collect()
+    }
+}
+
+impl Store {
+    fn local_reports(&self) -> impl Iterator<Item = proto::nodes::v1::KvReplicaReport> {
+        self.shards.iter().filter_map(|shard| shard.local.as_ref()).map(|replica| replica.report())
+    }
+}

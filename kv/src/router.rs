@@ -1,0 +1,239 @@
+//! Checks a request and brings it to a replica that can answer it: on this node, by a redirect, or by forwarding.
+//!
+//! Invariant (P4): all attempts of a write carry the same id. If an attempt may have been applied and no later one gets
+//! the shard's answer, the error says that the outcome is unknown.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::error::Kind;
+use futures::future::BoxFuture;
+use proto::control::{CallSpec, MemberChannel, Patience, RemoteGroup};
+use proto::error::{ErrorCode, RpcError};
+use proto::kv::v1::kv_client::KvClient;
+use proto::kv::v1::{CountReply, CountRequest, ExecuteReply, ExecuteRequest, ScanReply, ScanRequest, Target, WriteId};
+use proto::kv::{KEY_BYTES_MAX, MESSAGE_BYTES_MAX, check_one_slot, check_operations, check_size, shard_of};
+use proto::kv_log::v1::{Command, Write};
+use proto::rights::Rights;
+use service::row::NUMBER_MAX;
+use tonic::transport::Channel;
+use tonic::{Response, Status};
+
+use crate::access::Access;
+use crate::node::{Node, ShardView};
+use crate::shard::requests::{self, Shard};
+
+/// No further attempt begins after this time.
+const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
+const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1500);
+/// The wait between attempts grows to this value. It is short, so that requests resume soon after an election.
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+
+type Forwarded<R> = BoxFuture<'static, Result<Response<R>, Status>>;
+
+/// A checked request.
+struct Route<'a> {
+    access: &'a Access,
+    target: &'a Target,
+    shard: u32,
+    /// The label in the metrics.
+    operation: &'static str,
+    is_write: bool,
+}
+
+impl Node {
+    /// Executes operations on the keys of one shard. A write without an id gets one from this node.
+    pub(crate) async fn execute(&self, mut request: ExecuteRequest) -> Result<ExecuteReply, RpcError> {
+        let target = request.target.take().unwrap_or_default();
+        let access = self.authorize(&target.ticket)?;
+        check_operations(&request.operations)?;
+        access.require(request.operations.iter().fold(Rights::NONE, |needs, it| needs.union(it.needs())))?;
+        let definition = &access.store.definition;
+        let mut shards = request.operations.iter().map(|operation| shard_of(&operation.key, definition.shards));
+        let shard = shards.next().unwrap_or(0);
+        if shards.any(|other| other != shard) {
+            check_one_slot(&request.operations)?;
+        }
+        let is_write = request.operations.iter().any(|operation| operation.change.is_some());
+        let own_id = (is_write && request.write_id.is_none())
+            .then(|| self.sessions.begin(access.issued_millis, &self.seams.random));
+        request.write_id = request.write_id.or(own_id.clone()).map(|id| checked_id(id, &access)).transpose()?;
+
+        let operation = if is_write { "write" } else { "read" };
+        let route = Route { access: &access, target: &target, shard, operation, is_write };
+        let local = |shard: Shard| {
+            let (operations, id) = (request.operations.clone(), request.write_id.clone());
+            let bytes_max = definition.quota_bytes.map(|quota| quota / u64::from(definition.shards));
+            let (names_millis, stale) = (access.issued_millis, target.stale);
+            async move {
+                if !is_write {
+                    return requests::read(&shard, stale, operations).await;
+                }
+                let command = Command { write: Some(Write { operations, id, bytes_max }), names_millis };
+                requests::write(&shard, definition.replicas, command).await
+            }
+        };
+        let forward = |member: MemberChannel, target| -> Forwarded<_> {
+            let request = member.request(ExecuteRequest { target: Some(target), ..request.clone() });
+            Box::pin(async move { client(member).execute(request).await })
+        };
+        let outcome = self.route(route, local, forward).await;
+        if let Some(id) = own_id {
+            self.sessions.end(id);
+        }
+        let mut reply = outcome?;
+        if !access.rights.contains(Rights::READ) {
+            reply.results.iter_mut().for_each(|result| result.ttl_millis = None);
+        }
+        Ok(reply)
+    }
+
+    pub(crate) async fn scan(&self, mut request: ScanRequest) -> Result<ScanReply, RpcError> {
+        let target = request.target.take().unwrap_or_default();
+        let access = self.authorize(&target.ticket)?;
+        access.require(if request.with_values { Rights::LIST.union(Rights::READ) } else { Rights::LIST })?;
+        check_size("prefix", request.prefix.len(), KEY_BYTES_MAX)?;
+        let route =
+            Route { access: &access, target: &target, shard: request.shard, operation: "scan", is_write: false };
+        let (stale, request) = (target.stale, &request);
+        let local = |shard: Shard| async move { requests::scan(&shard, stale, request.clone()).await };
+        let forward = |member: MemberChannel, target| -> Forwarded<_> {
+            let request = member.request(ScanRequest { target: Some(target), ..request.clone() });
+            Box::pin(async move { client(member).scan(request).await })
+        };
+        self.route(route, local, forward).await
+    }
+
+    pub(crate) async fn count(&self, request: CountRequest) -> Result<CountReply, RpcError> {
+        let (target, shard) = (request.target.unwrap_or_default(), request.shard);
+        let access = self.authorize(&target.ticket)?;
+        access.require(Rights::LIST)?;
+        let route = Route { access: &access, target: &target, shard, operation: "count", is_write: false };
+        let stale = target.stale;
+        let local = |shard: Shard| async move { Ok(CountReply { keys: requests::count(&shard, stale).await? }) };
+        let forward = |member: MemberChannel, target| -> Forwarded<_> {
+            let request = member.request(CountRequest { target: Some(target), shard });
+            Box::pin(async move { client(member).count(request).await })
+        };
+        self.route(route, local, forward).await
+    }
+
+    /// Answers with `local` if this node can. Otherwise redirects the caller, or retries until another node answers.
+    async fn route<R, F: Future<Output = Result<R, RpcError>>>(
+        &self,
+        route: Route<'_>,
+        local: impl Fn(Shard) -> F,
+        forward: impl Fn(MemberChannel, Target) -> Forwarded<R>,
+    ) -> Result<R, RpcError> {
+        let (clock, stale) = (&self.seams.clock, route.target.stale && !route.is_write);
+        let (begun, mut store) = (clock.now(), Arc::clone(&route.access.store));
+        let (mut attempts, mut may_be_applied) = (0, false);
+        loop {
+            let view = store.shard(route.shard)?;
+            let outcome = match (view.local_shard(stale), self.other_node(view, attempts)) {
+                (Some(shard), _) => self.observe(&route, local(shard)).await,
+                (None, Some(address)) if !route.target.redirect => {
+                    let timeout = FIRST_ATTEMPT_TIMEOUT + clock.now().since(begun) / 2;
+                    let target = Target { redirect: true, ..route.target.clone() };
+                    self.forward(address, timeout, |member| forward(member, target.clone())).await
+                }
+                (None, _) => Err(self.redirect(view)),
+            };
+            let error = match outcome {
+                Err(error) if !route.target.redirect => error,
+                outcome => return outcome,
+            };
+            may_be_applied |= route.is_write && leaves_outcome_open(&error);
+            if !error.kind.is_passing() || clock.now().since(begun) >= GIVE_UP_AFTER {
+                let is_unknown = may_be_applied && !is_answer_of_shard(&error);
+                return Err(if is_unknown { RpcError::outcome_unknown(Kind::Conflict) } else { error });
+            }
+            attempts += 1;
+            clock.sleep(PAUSE_MAX.min(Duration::from_millis(10) * attempts)).await;
+            store = self.store(store.definition.id)?;
+        }
+    }
+
+    async fn observe<R>(
+        &self,
+        route: &Route<'_>,
+        work: impl Future<Output = Result<R, RpcError>>,
+    ) -> Result<R, RpcError> {
+        let begun = self.seams.clock.now();
+        let outcome = work.await;
+        let labels = [
+            route.access.store.definition.name.as_str(),
+            route.operation,
+            if outcome.is_ok() { "ok" } else { "error" },
+        ];
+        self.metrics.requests.with_label_values(&labels).inc();
+        let seconds = self.seams.clock.now().since(begun).as_secs_f64();
+        self.metrics.request_seconds.with_label_values(&[route.operation]).observe(seconds);
+        outcome
+    }
+
+    /// Makes one attempt at `address`, and follows its redirects.
+    async fn forward<R>(
+        &self,
+        address: &str,
+        timeout: Duration,
+        send: impl Fn(MemberChannel) -> Forwarded<R>,
+    ) -> Result<R, RpcError> {
+        self.metrics.forwarded.inc();
+        let group = RemoteGroup::new("replicas of the shard", self.role(), vec![address.to_owned()]);
+        let call = CallSpec::leader("key-value request", &group).within(timeout);
+        Ok(self.peers.ask(call, || Patience::of(Duration::ZERO), send).await?)
+    }
+
+    /// The control address for the next attempt. Retries alternate between the presumed leader and the other replicas,
+    /// because the leader may have died.
+    fn other_node<'a>(&self, view: &'a ShardView, attempts: u32) -> Option<&'a str> {
+        let leader =
+            self.leader_of(view).and_then(|node| view.others.get(&node)).filter(|_| attempts.is_multiple_of(2));
+        let next = || view.others.values().nth((attempts as usize / 2).checked_rem(view.others.len())?);
+        leader.or_else(next).map(String::as_str)
+    }
+
+    /// The error that sends a caller to the shard's leader, if this node knows it.
+    pub(crate) fn redirect(&self, view: &ShardView) -> RpcError {
+        RpcError::not_leader(self.leader_of(view).and_then(|node| view.others.get(&node)).cloned())
+    }
+}
+
+impl ShardView {
+    /// The local replica, if it can answer. Only voters answer `stale` reads, because a new learner has no data yet.
+    pub(crate) fn local_shard(&self, stale: bool) -> Option<Shard> {
+        let votes = |shard: &Shard| {
+            let status = shard.status();
+            status.member(status.node_id).is_some_and(|member| member.voter)
+        };
+        self.local.as_ref()?.shard().filter(|shard| shard.epoch().is_some() || (stale && votes(shard)))
+    }
+}
+
+/// Validates a caller's id, so that the shard can store it and will forget it in time.
+fn checked_id(id: WriteId, access: &Access) -> Result<WriteId, RpcError> {
+    if id.session.len() != 16 || id.sequence > NUMBER_MAX {
+        let message = "a write id needs a session of 16 bytes and a sequence number below 2^63";
+        return Err(RpcError::new(Kind::Invalid, ErrorCode::Key, message));
+    }
+    Ok(WriteId { born_millis: id.born_millis.min(access.expires_millis), ..id })
+}
+
+fn leaves_outcome_open(error: &RpcError) -> bool {
+    let code = error.error_code();
+    matches!(code, ErrorCode::OutcomeUnknown | ErrorCode::Transport | ErrorCode::Deadline | ErrorCode::Panic)
+        || (code == ErrorCode::NoLeader && error.kind == Kind::Retry)
+}
+
+/// Whether the state machine gave this refusal. If so, earlier attempts had the same result or were never applied.
+fn is_answer_of_shard(error: &RpcError) -> bool {
+    matches!(
+        error.error_code(),
+        ErrorCode::KvNotANumber | ErrorCode::KvOverflow | ErrorCode::Quota | ErrorCode::TooLarge
+    )
+}
+
+fn client(member: MemberChannel) -> KvClient<Channel> {
+    KvClient::new(member.channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
+}

@@ -1,0 +1,185 @@
+//! Makes the replicas of this node match the committed placements.
+//!
+//! Invariant (P6): the files of a replica are deleted only if a placement lists the replica as removed, the undo window
+//! has passed, and a linearizable read has confirmed both. A directory that no placement mentions is kept.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use common::error::Kind;
+use common::shutdown::Shutdown;
+use consensus::Member;
+use futures::future::{BoxFuture, join_all};
+use proto::error::{ErrorCode, RpcError};
+use proto::kv::v1::StoreDefinition;
+use proto::kv_log::v1::{Placement, ShardPlacement};
+use server::background::{PeriodicLoop, Step};
+use tokio::runtime::Handle;
+
+use crate::node::{Node, ShardView, Store};
+use crate::replica::{Assignment, Replica};
+use crate::resp;
+
+struct Supervisor {
+    node: Arc<Node>,
+    /// By replica id.
+    running: BTreeMap<u64, Arc<Replica>>,
+    /// The inputs of the last step, so that an unchanged cluster costs no work.
+    known: Option<(Arc<Vec<Placement>>, Arc<[Member]>)>,
+}
+
+/// Starts the replicas of `node`. The returned future keeps them current until `ending` is triggered. Once the cluster
+/// has a store, it also serves the Redis protocol on `resp_runtime`.
+pub fn start(
+    node: Arc<Node>,
+    mut pace: PeriodicLoop,
+    resp_runtime: Handle,
+    ending: Shutdown,
+) -> BoxFuture<'static, BoxFuture<'static, ()>> {
+    Box::pin(async move {
+        let mut supervisor = Supervisor { node: Arc::clone(&node), running: BTreeMap::new(), known: None };
+        let mut outcome = supervisor.update_replicas().await;
+        let supervising = async move {
+            let mut resp_runtime = Some(resp_runtime);
+            let steps = async {
+                loop {
+                    if let Some(runtime) = resp_runtime.take_if(|_| !node.stores.read().is_empty()) {
+                        runtime.spawn(resp::run(Arc::clone(&node), ending.clone()));
+                    }
+                    pace.pause(outcome, std::future::pending()).await;
+                    outcome = supervisor.update_replicas().await.and(supervisor.delete_removed().await);
+                }
+            };
+            ending.guard(node.seams.shutdown.guard(steps)).await;
+            join_all(supervisor.running.values().map(|replica| replica.stop())).await;
+            ending.triggered().await;
+        };
+        Box::pin(supervising) as BoxFuture<'static, ()>
+    })
+}
+
+impl Supervisor {
+    async fn update_replicas(&mut self) -> Result<Step, RpcError> {
+        let placements = self.node.cluster.placements().await?;
+        if placements.is_empty() && self.known.is_none() {
+            return Ok(Step::Idle);
+        }
+        let inputs = (placements, self.node.cluster.members());
+        let has_quorums = self.running.values().all(|replica| has_quorum(replica));
+        if has_quorums && self.known.as_ref() == Some(&inputs) {
+            return Ok(Step::Idle);
+        }
+        let mut stores = BTreeMap::new();
+        let mut previous = self.running.clone();
+        for placement in inputs.0.iter() {
+            let definition = placement.definition.clone().unwrap_or_default();
+            let mut shards = Vec::new();
+            for (index, shard) in placement.shards.iter().enumerate() {
+                let others = self.other_nodes(shard, &inputs.1);
+                let mut local = None;
+                if let Some(assignment) = self.assignment(&definition, index, shard, &others) {
+                    previous.remove(&assignment.id);
+                    local = Some(self.run(assignment, shard).await);
+                }
+                shards.push(ShardView { placement: shard.clone(), others, local });
+            }
+            stores.insert(definition.id, Arc::new(Store { definition, shards }));
+        }
+        *self.node.stores.write() = stores;
+        join_all(previous.values().map(|replica| replica.stop())).await;
+        self.running.retain(|id, _| !previous.contains_key(id));
+        self.known = Some(inputs);
+        Ok(Step::Idle)
+    }
+
+    fn other_nodes(&self, shard: &ShardPlacement, members: &[Member]) -> BTreeMap<u64, String> {
+        let holds = |id: u64| id != self.node.cluster.node_id() && shard.replicas.iter().any(|it| it.node_id == id);
+        let holders = members.iter().filter(|member| holds(member.node_id.get()));
+        holders.map(|member| (member.node_id.get(), member.control.clone())).collect()
+    }
+
+    /// The replica of `shard` that should run on this node.
+    fn assignment(
+        &self,
+        store: &StoreDefinition,
+        index: usize,
+        shard: &ShardPlacement,
+        others: &BTreeMap<u64, String>,
+    ) -> Option<Assignment> {
+        let own = shard.replicas.iter().find(|replica| replica.node_id == self.node.cluster.node_id())?;
+        (shard.founded || shard.founder == own.id).then(|| Assignment {
+            id: own.id,
+            directory: self.node.replica_settings.directory.join(format!("{}-{index}-{}", store.id, own.id)),
+            founder: shard.founder,
+            // The only voter cannot replace itself. It must first give its successor a second vote.
+            voters: if store.replicas == 1 && own.leaving { 3 } else { store.replicas as usize },
+            join: others.values().cloned().collect(),
+        })
+    }
+
+    /// Returns the running replica for `assignment`, after starting or restarting it if necessary.
+    async fn run(&mut self, assignment: Assignment, shard: &ShardPlacement) -> Arc<Replica> {
+        if let Some(replica) = self.running.get(&assignment.id) {
+            let current = &replica.assignment;
+            // A member that has a quorum learns new addresses from its group.
+            let knows_addresses = current.join == assignment.join || has_quorum(replica);
+            if knows_addresses && current.voters == assignment.voters && current.founder == assignment.founder {
+                *replica.placement.lock() = shard.clone();
+                return Arc::clone(replica);
+            }
+        }
+        // A group has one member in a process, so an earlier replica of the same shard must stop first.
+        let is_rival =
+            |it: &&Arc<Replica>| it.assignment.id == assignment.id || it.assignment.founder == assignment.founder;
+        join_all(self.running.values().filter(is_rival).map(|replica| replica.stop())).await;
+        let replica = Replica::start(&self.node, assignment, shard.clone());
+        self.running.insert(replica.assignment.id, Arc::clone(&replica));
+        replica
+    }
+
+    async fn delete_removed(&self) -> Result<Step, RpcError> {
+        let Some((placements, _)) = &self.known else {
+            return Ok(Step::Idle);
+        };
+        if self.due_for_deletion(placements) == *self.node.deleted.lock() {
+            return Ok(Step::Idle);
+        }
+        let due = self.due_for_deletion(&self.node.cluster.confirmed_placements().await?);
+        let (directory, ids) = (self.node.replica_settings.directory.clone(), due.clone());
+        let deleting = tokio::task::spawn_blocking(move || delete_directories(&directory, &ids));
+        deleting.await.map_err(io::Error::other).and_then(|outcome| outcome).map_err(|error| {
+            RpcError::new(Kind::Fatal, ErrorCode::DataDir, format!("cannot delete a key-value replica: {error}"))
+        })?;
+        *self.node.deleted.lock() = due;
+        Ok(Step::Idle)
+    }
+
+    fn due_for_deletion(&self, placements: &[Placement]) -> Vec<u64> {
+        let (own, now) = (self.node.cluster.node_id(), self.node.cluster.now().as_millis());
+        let removed = placements.iter().flat_map(|placement| &placement.removed);
+        let due = removed.filter(|it| it.node_id == own && it.delete_after_millis <= now).map(|it| it.id);
+        due.filter(|id| !self.running.contains_key(id)).collect()
+    }
+}
+
+fn has_quorum(replica: &Replica) -> bool {
+    replica.shard().is_some_and(|shard| shard.sees_quorum())
+}
+
+/// Deletes the directories of the replicas `ids`.
+fn delete_directories(parent: &Path, ids: &[u64]) -> io::Result<()> {
+    if !parent.try_exists()? {
+        return Ok(());
+    }
+    for entry in std::fs::read_dir(parent)? {
+        let path = entry?.path();
+        let id = path.file_name().and_then(|name| name.to_str()?.rsplit_once('-')?.1.parse().ok());
+        if id.is_some_and(|id| ids.contains(&id)) {
+            std::fs::remove_dir_all(&path)?;
+            tracing::info!(directory = %path.display(), "deleted a removed key-value replica");
+        }
+    }
+    common::disk::sync_directory(parent)
+}

@@ -1,0 +1,142 @@
+//! The periodic work of a running replica. Every replica updates its report. The leader also retires the members that
+//! the placement replaces, hands leadership to the preferred replica, and removes expired keys.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use common::ids::{LogIndex, NodeId};
+use consensus::{Condition, Error, GroupStatus, Member, MemberOrder};
+use proto::kv_log::v1::ShardPlacement;
+use proto::nodes::v1::{KvMember, KvReplicaReport};
+
+use crate::node::Node;
+use crate::replica::{Replica, replica_of};
+use crate::shard::requests::{self, Shard};
+use crate::shard::tables::{self, Totals};
+
+const PERIOD: Duration = Duration::from_millis(500);
+/// The minimum time between an election or a handover and the next handover.
+const HANDOVER_INTERVAL: Duration = Duration::from_secs(5);
+/// The wait before a failed change of the member's key is tried again.
+const ADOPT_AGAIN: Duration = Duration::from_secs(1);
+
+/// The state of the tables at one revision.
+#[derive(Clone, Copy, Default)]
+struct Summary {
+    revision: Option<LogIndex>,
+    totals: Totals,
+    next_expiry: Option<u64>,
+}
+
+/// Runs until the member fails, and returns the failure.
+pub(crate) async fn run(node: &Node, replica: &Replica, shard: &Shard) -> Error {
+    let adopting = async {
+        adopt_node_key(node, shard).await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        failure = maintain(node, replica, shard) => failure,
+        failure = adopting => failure,
+    }
+}
+
+/// If the node's key has changed while the replica was stopped, the other replicas must learn the new key.
+async fn adopt_node_key(node: &Node, shard: &Shard) {
+    while shard.identity().public_key() != node.cluster.identity().public_key() {
+        if shard.adopt_key(&node.cluster.identity()).await.is_ok() {
+            return;
+        }
+        node.seams.clock.sleep(ADOPT_AGAIN).await;
+    }
+}
+
+async fn maintain(node: &Node, replica: &Replica, shard: &Shard) -> Error {
+    let clock = &node.seams.clock;
+    let (mut summary, mut last_handover) = (Summary::default(), clock.now());
+    loop {
+        summary = summarize(shard, summary).await.unwrap_or(summary);
+        let status = shard.status();
+        if let Some(reason) = status.fatal {
+            return Error::Fatal { reason };
+        }
+        let members = if status.epoch.is_some() { members(shard, &status) } else { Vec::new() };
+        let placement = replica.placement.lock().clone();
+        let preferred = members.iter().find(|(_, member)| member.replica_id == placement.preferred_leader);
+        let successor = preferred.filter(|(id, it)| *id != status.node_id && it.voter && it.up_to_date).map(|it| it.0);
+        *replica.report.lock() = KvReplicaReport {
+            replica_id: replica.assignment.id,
+            running: true,
+            keys: summary.totals.keys,
+            bytes: summary.totals.bytes,
+            epoch: status.epoch.map_or(0, |epoch| epoch.get()),
+            members: members.into_iter().map(|(_, member)| member).collect(),
+            ..KvReplicaReport::default()
+        };
+        let (leaving, retired) = departures(&status.members, &placement);
+        shard.set_departures(&leaving, &retired);
+        match successor {
+            Some(successor) if clock.now().since(last_handover) >= HANDOVER_INTERVAL => {
+                last_handover = clock.now();
+                if let Err(error) = shard.order_member(successor, MemberOrder::Lead, false).await {
+                    tracing::debug!(%error, "could not hand a shard to its preferred leader; retrying");
+                }
+            }
+            Some(_) => {}
+            None => last_handover = clock.now(),
+        }
+        let has_expired = status.epoch.is_some() && summary.next_expiry.is_some_and(|at| at <= status.now.as_millis());
+        // A full removal is followed by the next one at once.
+        let is_full_removal = has_expired && requests::remove_expired(shard).await.is_ok() && {
+            let before = summary.totals.keys;
+            summary = summarize(shard, summary).await.unwrap_or(summary);
+            before.saturating_sub(summary.totals.keys) >= tables::EXPIRED_PER_COMMAND_MAX / 2
+        };
+        if !is_full_removal {
+            clock.tick(PERIOD).await;
+        }
+    }
+}
+
+/// Reads the tables only if they have changed since `known`.
+async fn summarize(shard: &Shard, known: Summary) -> Result<Summary, Error> {
+    let revision = Some(shard.revision());
+    if revision == known.revision {
+        return Ok(known);
+    }
+    let read = move |it: &_| Ok(Summary { revision, totals: Totals::read(it)?, next_expiry: tables::next_expiry(it)? });
+    shard.read_local(read).await
+}
+
+/// The current member of each replica, as the leader sees it.
+fn members(shard: &Shard, status: &GroupStatus) -> Vec<(NodeId, KvMember)> {
+    let reach = shard.reach();
+    let describe = |member: &Member| {
+        let up_to_date = reach.get(&member.node_id).is_some_and(|reach| reach.condition == Condition::UpToDate);
+        Some((member.node_id, KvMember { replica_id: replica_of(member)?, voter: member.voter, up_to_date }))
+    };
+    status.members.iter().filter(|member| !is_superseded(member, &status.members)).filter_map(describe).collect()
+}
+
+/// A replica that has lost its directory joins again as a new member, which has a higher id.
+fn is_superseded(member: &Member, members: &[Member]) -> bool {
+    members.iter().any(|other| other.node_id > member.node_id && replica_of(other) == replica_of(member))
+}
+
+/// Returns the members that should give up their vote, and those that should be removed.
+///
+/// A voter is removed only after another member has taken its vote, unless its node is lost. A member that is missing
+/// from the placement is not removed either, because this node's placement may be outdated.
+fn departures(members: &[Member], placement: &ShardPlacement) -> (BTreeSet<NodeId>, BTreeSet<NodeId>) {
+    let (mut leaving, mut retired) = (BTreeSet::new(), BTreeSet::new());
+    for member in members {
+        let placed = placement.replicas.iter().find(|replica| Some(replica.id) == replica_of(member));
+        let is_replaced = placed.is_some_and(|replica| replica.leaving) || is_superseded(member, members);
+        if is_replaced || placed.is_none() {
+            leaving.insert(member.node_id);
+        }
+        if (is_replaced && !member.voter) || placed.is_some_and(|replica| replica.lost) {
+            retired.insert(member.node_id);
+        }
+    }
+    (leaving, retired)
+}
