@@ -69,6 +69,8 @@ struct Report {
     epoch: Epoch,
     level: FeatureLevel,
     received: Instant,
+    /// When the first report of the cluster's current leader arrived.
+    first_received: Instant,
     /// When the cluster last said that it accepts files, or else when this epoch began.
     accepted: Instant,
     status: Arc<ClusterStatus>,
@@ -85,6 +87,8 @@ pub(crate) struct ReportView {
     /// As the cluster sent it.
     pub(crate) status: Arc<ClusterStatus>,
     pub(crate) age: Duration,
+    /// The time since the first report of the cluster's current leader.
+    pub(crate) reporting_for: Duration,
     /// The feature level in force in the cluster. A cluster that reports none counts as being at the first level.
     pub(crate) level: FeatureLevel,
     /// Why the cluster receives no new files; `None` if it does.
@@ -116,7 +120,9 @@ impl ClusterReports {
         let mut current = self.current(ours);
         current.check_epoch(id, epoch, received)?;
         let accepted_before = current.reports.get(&id).map_or(current.since, |last| last.accepted);
+        let same_leader = current.reports.get(&id).filter(|last| last.epoch == epoch);
         let report = Report {
+            first_received: same_leader.map_or(received, |last| last.first_received),
             accepted: if status.accepts_files { received } else { accepted_before },
             epoch,
             level,
@@ -194,6 +200,7 @@ impl ClusterReports {
                 strength: report.candidate(*id, now).strength(),
                 status: Arc::clone(&report.status),
                 age: now.since(report.received),
+                reporting_for: now.since(report.first_received),
                 refuses_because: reason.map(|reason| if use_own { own.to_owned() } else { reason }),
             };
             (*id, shown)

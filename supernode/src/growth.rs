@@ -35,6 +35,7 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         // It changes only a counter.
         | Command::ReserveUploads(_)
         | Command::Forget(_)
+        | Command::ForgetStores(_)
         | Command::Recovery(_)
         | Command::TrimAudit(_)
         | Command::Delete(_)
@@ -59,11 +60,17 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
 /// Revoking access must not wait for disk space.
 fn of_access_change(change: &Change) -> SpaceUse {
     let adds = match change {
-        Change::CreateBucket(_) | Change::CreateGroup(_) | Change::CreateKey(_) | Change::CreateShare(_) => true,
+        Change::CreateBucket(_)
+        | Change::CreateGroup(_)
+        | Change::CreateKey(_)
+        | Change::CreateShare(_)
+        | Change::CreateStore(_) => true,
         Change::Members(members) => !members.add.is_empty(),
         Change::Grant(grant) => grant.add != 0,
         Change::UpdateBucket(_)
         | Change::DeleteBucket(_)
+        | Change::UpdateStore(_)
+        | Change::DropStore(_)
         | Change::RemoveUser(_)
         | Change::DeleteGroup(_)
         | Change::RevokeKey(_)

@@ -14,6 +14,7 @@ use proto::audit::v1::audit_server::AuditServer;
 use proto::backup::v1::backups_server::BackupsServer;
 use proto::control::GroupClient;
 use proto::gateway::v1::gateways_server::GatewaysServer;
+use proto::kv::v1::stores_server::StoresServer;
 use proto::names::v1::names_server::NamesServer;
 use proto::registry::v1::registry_server::RegistryServer;
 use proto::replication::v1::replication_server::ReplicationServer;
@@ -29,7 +30,7 @@ use service::process::{Error, Process, bind, member_record};
 
 use crate::active_users::ActiveUsers;
 use crate::api::{AccessService, AuditService, NamesService, RegistryService, ReplicationService, TrashService};
-use crate::api::{BackupsService, GatewaysService};
+use crate::api::{BackupsService, GatewaysService, StoresService};
 use crate::audit_queue::AuditQueue;
 use crate::background;
 use crate::backup_state::BackupState;
@@ -200,6 +201,9 @@ fn routes(context: &Arc<Context>) -> Routes {
     let access = AccessServer::new(AccessService(Arc::clone(context)))
         .max_decoding_message_size(CLIENT_REQUEST_BYTES_MAX)
         .max_encoding_message_size(CONTROL_MESSAGE_BYTES_MAX);
+    let stores = StoresServer::new(StoresService(Arc::clone(context)))
+        .max_decoding_message_size(CLIENT_REQUEST_BYTES_MAX)
+        .max_encoding_message_size(CONTROL_MESSAGE_BYTES_MAX);
     let audit = AuditServer::new(AuditService(Arc::clone(context)));
     let inspect = InspectService {
         group: context.group.clone(),
@@ -212,6 +216,7 @@ fn routes(context: &Arc<Context>) -> Routes {
         .with(BackupsServer::new(BackupsService(Arc::clone(context))))
         .with(access)
         .with(replication)
+        .with(stores)
         .with(GatewaysServer::new(GatewaysService(Arc::clone(context))))
         .with(ServerServer::new(inspect))
         .with_internal(registry)

@@ -1,5 +1,5 @@
 //! Handles a cluster's heartbeat. The leader keeps liveness and load in memory, and commits all other changes. The
-//! reply carries releases and aborted uploads.
+//! reply carries releases, aborted uploads and key-value stores.
 //!
 //! Invariant: the supernode acknowledges a report only after committing it. It resends releases and aborted uploads
 //! until the cluster reports that it has committed them. If the recorded releases or the abandoned uploads cannot be
@@ -17,7 +17,7 @@ use proto::registry::v1 as wire;
 use rusqlite::Connection;
 
 use super::serve::Call;
-use super::{affiliation, show};
+use super::{affiliation, show, stores};
 use crate::core::refusal::Refusal;
 use crate::names_group::unexpected;
 use crate::store::apply::ApplyError;
@@ -75,8 +75,9 @@ pub(super) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
             Vec::new()
         }
     };
+    let (stores, dropped_stores) = stores::heartbeat::exchange(context, id, &request.stores_dropped).await?;
     let order = context.cluster_orders.next(id, request.last_order.unwrap_or_default());
-    Ok(wire::HeartbeatReply { order, replicates, ..reply(&call, id, abandoned).await? })
+    Ok(wire::HeartbeatReply { order, replicates, stores, dropped_stores, ..reply(&call, id, abandoned).await? })
 }
 
 /// Registers the cluster, or commits changes to its registration. Returns its row.
@@ -192,6 +193,8 @@ async fn reply(call: &Call, id: ClusterId, abandoned: Vec<u64>) -> Result<wire::
         releases_forgotten: unrecorded.releases_forgotten,
         reclaim_paused: unrecorded.reclaim_paused,
         replicates: false,
+        stores: Vec::new(),
+        dropped_stores: Vec::new(),
         names_group_id: affiliation::own_group(&call.context).bytes().to_vec().into(),
         moves_wait: call.context.has_moves_for(id).await?,
     })

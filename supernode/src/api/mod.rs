@@ -15,6 +15,8 @@ use proto::backup::v1 as backup;
 use proto::backup::v1::backups_server::Backups;
 use proto::gateway::v1 as gateway;
 use proto::gateway::v1::gateways_server::Gateways;
+use proto::kv::v1 as kv;
+use proto::kv::v1::stores_server::Stores;
 use proto::names::v1 as wire;
 use proto::names::v1::names_server::Names;
 use proto::registry::v1 as registry;
@@ -37,6 +39,7 @@ mod trail;
 mod weight;
 
 mod access;
+mod stores;
 
 mod hello;
 mod login;
@@ -116,6 +119,10 @@ pub(crate) struct BackupsService(pub(crate) Arc<Context>);
 /// Requests about the registry of gateways.
 #[derive(Clone, Debug)]
 pub(crate) struct GatewaysService(pub(crate) Arc<Context>);
+
+/// Requests about key-value stores, from clients and from chunkservers that serve Redis clients.
+#[derive(Clone, Debug)]
+pub(crate) struct StoresService(pub(crate) Arc<Context>);
 
 /// Requests of the other supernodes.
 #[derive(Clone, Debug)]
@@ -244,6 +251,16 @@ calls! {
             = "LoadUploadProgress" access::progress::load in clients;
         read_audit(sharing::ReadAuditRequest) -> sharing::ReadAuditReply
             = "ReadAudit" access::audit_log::read in clients;
+    }
+}
+
+calls! {
+    Stores for StoresService {
+        create_store(kv::CreateStoreRequest) -> kv::Store = "CreateStore" stores::change::create in changes;
+        update_store(kv::UpdateStoreRequest) -> kv::Store = "UpdateStore" stores::change::update in changes;
+        drop_store(kv::DropStoreRequest) -> kv::DropStoreReply = "DropStore" stores::change::delete in changes;
+        list_stores(kv::ListStoresRequest) -> kv::ListStoresReply = "ListStores" stores::list::handle in clients;
+        open_store(kv::OpenStoreRequest) -> kv::OpenStoreReply = "OpenStore" stores::open::handle in lookups;
     }
 }
 

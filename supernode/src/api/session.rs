@@ -75,7 +75,7 @@ impl LoginSession {
                 context.changes.set_contended(context.active_users.record(session.user_id(), context.clock.now()));
                 Ok(session)
             }
-            Some(Purpose::Upload(_) | Purpose::Read(_)) | None => {
+            Some(Purpose::Upload(_) | Purpose::Read(_) | Purpose::Store(_)) | None => {
                 Err(unauthenticated("the ticket is not a login token"))
             }
         }

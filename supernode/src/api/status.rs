@@ -159,6 +159,7 @@ fn show(cluster: &Cluster, reports: &mut BTreeMap<ClusterId, ReportView>, sees_a
     if !sees_all {
         (status.load, status.chunks, status.uploads_open) = (None, 0, 0);
         (status.repair, status.balance) = (None, None);
+        status.stores.clear();
         // Reveal only whether under-replicated or misplaced chunks exist, not how many.
         status.under_replicated_chunks = status.under_replicated_chunks.min(1);
         status.misplaced_chunks = status.misplaced_chunks.map(|chunks| chunks.min(1));

@@ -16,6 +16,7 @@ pub(crate) mod fingerprint;
 pub(crate) mod placement;
 pub(crate) mod quota;
 pub(crate) mod replication;
+pub(crate) mod store_placement;
 
 pub(crate) mod metadata;
 pub(crate) mod page;

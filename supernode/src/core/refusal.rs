@@ -137,6 +137,17 @@ impl Refusal {
         Self::new(Kind::NotFound, ErrorCode::BucketNotFound, format!("there is no bucket '{name}'"))
     }
 
+    /// The store does not exist, or the caller has no right in it (P9).
+    pub(crate) fn no_store(name: &str) -> Self {
+        Self::new(Kind::NotFound, ErrorCode::KvStoreNotFound, format!("there is no key-value store '{name}'"))
+    }
+
+    /// The request needs a bucket for files, and `name` is the bucket of a store.
+    pub(crate) fn store_bucket(name: &str) -> Self {
+        Self::new(Kind::Conflict, ErrorCode::KvBucket, format!("'{name}' is a key-value store, which holds no files"))
+            .hint("use it with `dbfs kv`, or name another bucket")
+    }
+
     pub(crate) fn no_group(name: &str) -> Self {
         Self::new(Kind::NotFound, ErrorCode::GroupNotFound, format!("there is no group '{name}'"))
     }

@@ -41,3 +41,5 @@ pub(crate) const VERSION_SCAN: Counter = Counter("version_scan");
 pub(crate) const BACKLOG_SCAN: Counter = Counter("backlog_scan");
 /// 1 once the tables of feature level 7 exist.
 pub(crate) const GATEWAY: Counter = Counter("gateway");
+/// 1 once the tables of feature level 8 exist.
+pub(crate) const STORES: Counter = Counter("stores");

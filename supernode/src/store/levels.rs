@@ -5,12 +5,17 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
 
-use super::schema::{FIFTH, FOURTH, SECOND, SEVENTH, SIXTH, THIRD};
+use super::schema::{EIGHTH, FIFTH, FOURTH, SECOND, SEVENTH, SIXTH, THIRD};
 
 /// The lowest level at which `command` may be proposed. The match has no wildcard, so that every new command must be
 /// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
 pub(super) fn level_of(command: &Command) -> FeatureLevel {
     match command {
+        Command::ForgetStores(_)
+        | Command::ChangeAccess(log::ChangeAccess {
+            change: Some(Change::CreateStore(_) | Change::UpdateStore(_) | Change::DropStore(_)),
+            ..
+        }) => EIGHTH,
         Command::SaveProgress(_) => SEVENTH,
         Command::ChangeAccess(command) if command.change.as_ref().is_some_and(needs_gateway_tables) => SEVENTH,
         Command::ChangeReplication(_) | Command::PlanCopies(_) | Command::LeaseCopies(_) => SIXTH,

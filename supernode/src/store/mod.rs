@@ -24,6 +24,7 @@ pub(crate) mod content;
 pub(crate) mod grant;
 pub(crate) mod group;
 pub(crate) mod key;
+pub(crate) mod kv_store;
 pub(crate) mod lost;
 pub(crate) mod moves;
 pub(crate) mod name_change;

@@ -13,10 +13,19 @@ use super::apply::fixture::{ALPHA, KEEP_MILLIS, TestGroup, WINDOW_MILLIS, user_c
 use super::schema;
 use crate::core::fingerprint;
 
-/// Tables that may be scanned: those with one row per cluster, key or counter, and the ancestors of a directory. The
-/// inverted index `documents` is listed because its query plans say `SCAN` for every lookup.
-const SMALL: [&str; 8] =
-    ["clusters", "backlog_totals", "signing_keys", "counters", "names_schema", "up", "position", "documents"];
+/// Tables that may be scanned: those with one row per cluster, store, key or counter, and the ancestors of a directory.
+/// The inverted index `documents` is listed because its query plans say `SCAN` for every lookup.
+const SMALL: [&str; 9] = [
+    "clusters",
+    "kv_stores",
+    "backlog_totals",
+    "signing_keys",
+    "counters",
+    "names_schema",
+    "up",
+    "position",
+    "documents",
+];
 /// Statements for status reports, metrics and limits. They read a bounded number of rows per user or group, which is
 /// acceptable because only administrators create those.
 const OF_ALL_USERS: [&str; 11] = [

@@ -6,6 +6,7 @@ use proto::error::ErrorCode;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
+use super::kv_store;
 use super::schema::has_gateway_tables;
 use crate::core::refusal::Refusal;
 
@@ -14,6 +15,8 @@ pub(crate) struct Restrictions {
     pub(crate) max_file_bytes: Option<u64>,
     /// Normalized by [`proto::extensions`]. Empty allows every name.
     pub(crate) allowed_extensions: Vec<String>,
+    /// The bucket of a key-value store accepts no files.
+    is_store: bool,
 }
 
 impl Restrictions {
@@ -27,6 +30,9 @@ impl Restrictions {
 
     /// Checks the target of a move or restore. The size is not checked, because the bucket already stores the file.
     pub(crate) fn check_name(&self, path: &RemotePath) -> Result<(), Refusal> {
+        if self.is_store {
+            return Err(Refusal::store_bucket(path.bucket().unwrap_or_default()));
+        }
         let name = path.name().unwrap_or_default();
         if proto::extensions::allow(&self.allowed_extensions, name) {
             return Ok(());
@@ -42,8 +48,12 @@ pub(crate) fn of(tables: &Connection, bucket: BucketId) -> rusqlite::Result<Rest
         return Ok(Restrictions::default());
     }
     let query = "SELECT max_file_bytes, allowed_extensions FROM bucket_restrictions WHERE bucket_id = ?1";
-    let (max_file_bytes, list): (Option<u64>, String) = row::first(tables, query, [sql(bucket)])?.unwrap_or_default();
-    Ok(Restrictions { max_file_bytes, allowed_extensions: list.split_terminator(',').map(str::to_owned).collect() })
+    // The bucket of a store always has a row, so uploads to unrestricted buckets need no query for stores.
+    let Some((max_file_bytes, list)) = row::first::<(Option<u64>, String)>(tables, query, [sql(bucket)])? else {
+        return Ok(Restrictions::default());
+    };
+    let allowed_extensions = list.split_terminator(',').map(str::to_owned).collect();
+    Ok(Restrictions { max_file_bytes, allowed_extensions, is_store: kv_store::is_store(tables, bucket)? })
 }
 
 pub(crate) fn set(tables: &Connection, bucket: BucketId, restrictions: &Restrictions) -> rusqlite::Result<()> {

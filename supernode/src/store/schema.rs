@@ -285,8 +285,11 @@ pub(crate) const SIXTH: FeatureLevel = FeatureLevel::new(6);
 /// From this feature level on, there are share links, bucket restrictions and stored progress of uploads.
 pub(crate) const SEVENTH: FeatureLevel = FeatureLevel::new(7);
 
+/// From this feature level on, there are key-value stores.
+pub(crate) const EIGHTH: FeatureLevel = FeatureLevel::new(8);
+
 /// The highest feature level that this build knows.
-pub(crate) const LATEST: FeatureLevel = SEVENTH;
+pub(crate) const LATEST: FeatureLevel = EIGHTH;
 
 /// Whether the tables of [`FIFTH`] exist. Unlike `consensus::level_of_tables`, this also works inside a command.
 pub(crate) fn has_sharing(connection: &Connection) -> rusqlite::Result<bool> {
@@ -303,6 +306,11 @@ pub(crate) fn has_gateway_tables(connection: &Connection) -> rusqlite::Result<bo
     Ok(super::counter::GATEWAY.get(connection)? > 0)
 }
 
+/// Whether the tables of [`EIGHTH`] exist.
+pub(crate) fn has_stores(connection: &Connection) -> rusqlite::Result<bool> {
+    Ok(super::counter::STORES.get(connection)? > 0)
+}
+
 /// Migrates the tables from the previous level to `to`.
 pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Result<()> {
     match to {
@@ -313,6 +321,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
         SIXTH => connection
             .execute_batch(concat!(include_str!("schema_replication.sql"), include_str!("schema_backups.sql"))),
         SEVENTH => connection.execute_batch(include_str!("schema_gateway.sql")),
+        EIGHTH => connection.execute_batch(include_str!("schema_stores.sql")),
         _ => Ok(()),
     }
 }

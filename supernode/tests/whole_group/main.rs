@@ -9,4 +9,5 @@ mod groups;
 mod hostile;
 mod old_clients;
 mod requests;
+mod stores;
 mod support;

@@ -46,7 +46,11 @@ pub(super) async fn require_gateway_level(call: &Call) -> Result<(), RpcError> {
     Err(Refusal::invalid(ErrorCode::FeatureLevel, message).hint("upgrade all supernodes").into())
 }
 
-pub(super) async fn commit(call: &Call, session: LoginSession, change: Change) -> Result<log::AccessChanged, RpcError> {
+pub(in crate::api) async fn commit(
+    call: &Call,
+    session: LoginSession,
+    change: Change,
+) -> Result<log::AccessChanged, RpcError> {
     let context = &call.context;
     context.leading()?;
     let command = log::ChangeAccess {

@@ -1,10 +1,9 @@
 //! The calls of `access.proto` and `audit.proto`, one file per kind of object. Changes are checked when their command
 //! is applied, so most handlers only convert the request.
 
-mod change;
-
 pub(super) mod audit_log;
 pub(super) mod buckets;
+pub(super) mod change;
 pub(super) mod grants;
 pub(super) mod groups;
 pub(super) mod keys;

@@ -12,7 +12,7 @@ use service::row::{self, TableRow};
 use zeroize::Zeroizing;
 
 use super::context::{ApplyContext, ApplyError};
-use super::grants::{parse_path, parse_rights};
+use super::grants::{check_scope, parse_path, parse_rights};
 use crate::core::key_id::AccessKeyId;
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
@@ -37,7 +37,8 @@ pub(super) fn create(
     if !path.is_root() {
         // A key that could not be used anywhere is probably a mistake.
         let is_usable = access::has_any_below(at.tables, user.without_key(), &path, Rights::ALL)?;
-        access::authorize(at.tables, user.without_key(), &path, if is_usable { Rights::NONE } else { rights })?;
+        let needs = if is_usable { Rights::NONE } else { rights };
+        check_scope(at, &access::authorize(at.tables, user.without_key(), &path, needs)?.bucket, &path)?;
     }
     if access_key::of_user(at.tables, user.id)?.len() as u64 >= KEYS_PER_USER_MAX {
         let message = format!("user '{}' already has {KEYS_PER_USER_MAX} access keys", user.name);

@@ -66,6 +66,7 @@ pub(super) fn describe(
         | Command::AbandonedUploads(_)
         | Command::ExpireSessions(_)
         | Command::Forget(_)
+        | Command::ForgetStores(_)
         | Command::CloseUploads(_)
         | Command::ReserveUploads(_)
         | Command::RecordUploads(_)
@@ -164,6 +165,16 @@ fn of_change(change: &Change) -> Record {
             )
         }
         Change::DeleteBucket(name) => of_bucket("bucket.delete", name, ""),
+        Change::CreateStore(it) => {
+            let layout = format!("shards={} replicas={}", it.shards, it.replicas);
+            of_bucket(
+                "kv.create",
+                &it.name,
+                &words([pair("owner", &it.owner), Some(layout), Some(quota(it.quota_bytes))]),
+            )
+        }
+        Change::UpdateStore(it) => of_bucket("kv.set", &it.name, &quota(it.quota_bytes)),
+        Change::DropStore(name) => of_bucket("kv.drop", name, ""),
         Change::RemoveUser(name) => event("user.remove", "", &format!("user:{name}"), ""),
         Change::CreateGroup(name) => of_group("group.create", name, ""),
         Change::DeleteGroup(name) => of_group("group.delete", name, ""),

@@ -23,7 +23,7 @@ use crate::store::restrictions::{self, Restrictions};
 use crate::store::schema::ROOT;
 use crate::store::subtree_totals::SubtreeTotals;
 use crate::store::user::{self, Change, User};
-use crate::store::{counter, grant, trash, tree};
+use crate::store::{counter, grant, kv_store, trash, tree};
 
 pub(super) fn create(
     at: ApplyContext<'_>,
@@ -33,15 +33,20 @@ pub(super) fn create(
 ) -> Result<(), ApplyError> {
     let (owner, name) = (user::account(at.tables, caller, &command.owner)?, &command.name);
     check_name_of("bucket", name).map_err(|message| Refusal::invalid(ErrorCode::BucketName, message))?;
+    check_new(at, caller, name, &owner)?;
+    let id = insert(at, name, owner.id, wall_millis)?;
+    Ok(set_details(at, id, command.quota_bytes, false)?)
+}
+
+/// Checks that `name` is free, and that `owner` may have another bucket.
+pub(super) fn check_new(at: ApplyContext<'_>, caller: Caller, name: &str, owner: &User) -> Result<(), ApplyError> {
     // A user's name stays reserved for them, so that nobody else receives files that are meant for that user.
     let is_reserved = !caller.admin && user::by_name(at.tables, name)?.is_some_and(|user| user.id != owner.id);
     if is_reserved || bucket::by_name(at.tables, name)?.is_some() {
         let message = format!("the bucket name '{name}' is already in use");
         return Err(Refusal::new(Kind::Conflict, ErrorCode::BucketExists, message).into());
     }
-    check_bucket_count(at, &owner)?;
-    let id = insert(at, name, owner.id, wall_millis)?;
-    Ok(set_details(at, id, command.quota_bytes, false)?)
+    check_bucket_count(at, owner)
 }
 
 /// Inserts the rows of an empty bucket.
@@ -57,6 +62,13 @@ pub(super) fn update(at: ApplyContext<'_>, caller: Caller, command: &log::Update
     check(caller, Action::Administer("change buckets"))?;
     let (bucket, details) = find(at.tables, caller, &command.name)?;
     let restricted = new_restrictions(at, bucket.id, command)?;
+    let affects_files = command.quota_bytes.is_some()
+        || command.audit_reads == Some(true)
+        || restricted.as_ref().is_some_and(|new| new.max_file_bytes.is_some() || !new.allowed_extensions.is_empty());
+    if affects_files && kv_store::is_store(at.tables, bucket.id)? {
+        let hint = "only its owner can be changed here; set its quota with `dbfs kv set`";
+        return Err(Refusal::store_bucket(&bucket.name).hint(hint).into());
+    }
     let owner = command.owner.as_ref().map(|name| user::named(at.tables, name)).transpose()?;
     if let Some(owner) = owner.filter(|owner| owner.id != bucket.owner) {
         check_bucket_count(at, &owner)?;
@@ -95,15 +107,25 @@ fn new_restrictions(
 
 pub(super) fn delete(at: ApplyContext<'_>, caller: Caller, name: &str) -> Result<(), ApplyError> {
     let (bucket, details) = find(at.tables, caller, name)?;
+    if kv_store::is_store(at.tables, bucket.id)? {
+        return Err(Refusal::store_bucket(name)
+            .hint(format!("delete it and its keys with `dbfs kv drop {name}`"))
+            .into());
+    }
     if has_entries(at.tables, &bucket, details)? {
         let place = if tree::is_empty(at.tables, bucket.directory)? { "the trash of bucket" } else { "bucket" };
         let refusal = Refusal::new(Kind::Conflict, ErrorCode::NotEmpty, format!("{place} '{name}' is not empty"));
         return Err(refusal.hint("`dbfs bucket delete --force` deletes its content and its trash permanently").into());
     }
+    Ok(remove(at, &bucket, details)?)
+}
+
+/// Deletes the rows and the grants of an empty bucket.
+pub(super) fn remove(at: ApplyContext<'_>, bucket: &Bucket, details: Details) -> rusqlite::Result<()> {
     charge(at, bucket.owner, details, -1)?;
     row::execute(at.tables, "DELETE FROM buckets WHERE bucket_id = ?1", [sql(bucket.id)])?;
     row::execute(at.tables, "DELETE FROM directories WHERE directory_id = ?1", [sql(bucket.directory)])?;
-    Ok(grant::remove_below(at.tables, &format!("/{name}/"))?)
+    grant::remove_below(at.tables, &format!("/{}/", bucket.name))
 }
 
 /// Whether the bucket holds only expired trash, so that it can be deleted as soon as that is released.
@@ -125,7 +147,7 @@ fn has_entries(tables: &Connection, bucket: &Bucket, details: Details) -> rusqli
     Ok(details.entries >= tree::bucket_and_weight(tables, bucket.directory)?.1)
 }
 
-fn find(tables: &Connection, caller: Caller, name: &str) -> Result<(Bucket, Details), ApplyError> {
+pub(super) fn find(tables: &Connection, caller: Caller, name: &str) -> Result<(Bucket, Details), ApplyError> {
     let (found, missing) = (bucket::by_name(tables, name)?, Refusal::no_bucket(name));
     check(caller, Action::Own { owner: found.as_ref().map(|bucket| bucket.owner), missing: &missing })?;
     let bucket = found.ok_or(missing)?;

@@ -1,11 +1,11 @@
-//! Dispatches the changes of buckets, users, groups, grants, access keys and share links.
+//! Dispatches the changes of buckets, users, groups, grants, access keys, share links and key-value stores.
 
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 
 use super::context::{ApplyContext, ApplyError};
-use super::{access_keys, buckets, fields, grants, groups, remove_user, shares};
+use super::{access_keys, buckets, fields, grants, groups, kv_stores, remove_user, shares};
 use crate::core::refusal::Refusal;
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::ChangeAccess) -> Result<log::AccessChanged, ApplyError> {
@@ -28,6 +28,9 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::ChangeAccess) -> Result
         }
         Change::RevokeShare(id) => shares::revoke(at, caller, *id)?,
         Change::CountDownload(id) => shares::count_download(at, *id)?,
+        Change::CreateStore(store) => kv_stores::create(at, caller, store, command.wall_millis)?,
+        Change::UpdateStore(store) => kv_stores::update(at, caller, store)?,
+        Change::DropStore(name) => kv_stores::delete(at, caller, name)?,
         Change::RevokeKey(id) => access_keys::revoke(at, caller, *id)?,
     }
     Ok(reply)

@@ -14,7 +14,7 @@ use crate::core::replication::ClusterPolicy;
 use crate::store::cluster::{self, ClusterNumber};
 use crate::store::replication::condition::{self, Condition};
 use crate::store::replication::{backlog, policy, scan};
-use crate::store::{bucket, counter};
+use crate::store::{bucket, counter, kv_store};
 
 /// Below this rate, nodes would consider the transfers stalled.
 const BYTES_PER_SECOND_MIN: u64 = 1 << 20;
@@ -69,6 +69,7 @@ pub(crate) fn validate(tables: &Connection, change: &Change) -> Result<Validated
         }
         Change::RetireDrained(name) => {
             let found = named(name)?;
+            kv_store::require_none_in(tables, found.number, name)?;
             let has_files =
                 scan::is_running(tables)? || backlog::totals(tables)?.iter().any(|total| total.draining > 0);
             if !found.draining || has_files {
@@ -92,6 +93,9 @@ fn validate_policy(
     let bucket = bucket::by_name(tables, &wanted.bucket)?.ok_or_else(|| Refusal::no_bucket(&wanted.bucket))?;
     let current = policy::of(tables, bucket.id)?;
     let (clusters, most) = (wanted.clusters.unwrap_or(current.clusters), staying.max(1));
+    if clusters > 1 {
+        kv_store::require_file_bucket(tables, &bucket)?;
+    }
     if clusters != current.clusters && !(1..=most).contains(&(clusters as usize)) {
         let message = format!("cannot keep files in {clusters} clusters: the number must be from 1 to {most}");
         let hint = "`dbfs status` lists the clusters; draining clusters do not count";
@@ -101,6 +105,7 @@ fn validate_policy(
 }
 
 fn validate_drain(tables: &Connection, cluster: Condition, remaining: usize) -> Result<Validated, ApplyError> {
+    kv_store::require_none_in(tables, cluster.number, &cluster.name)?;
     let (why, hint) = match policy::widest(tables)? {
         _ if remaining == 0 => ("no other cluster can take its files".to_owned(), "add a cluster first"),
         Some((bucket, needed)) if remaining < needed as usize => (

@@ -9,9 +9,10 @@ use super::context::{ApplyContext, ApplyError};
 use super::{fields, groups};
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
+use crate::store::bucket::Bucket;
 use crate::store::grant::{self, Grant};
 use crate::store::tree::{self, PathLookup};
-use crate::store::{access, bucket, user};
+use crate::store::{access, bucket, kv_store, user};
 
 /// Returns whether the grant has changed.
 pub(super) fn change(at: ApplyContext<'_>, caller: Caller, command: &log::ChangeGrant) -> Result<bool, ApplyError> {
@@ -29,6 +30,7 @@ pub(super) fn change(at: ApplyContext<'_>, caller: Caller, command: &log::Change
     let before = grant::find(at.tables, &prefix, grantee)?.map_or(Rights::NONE, |grant| grant.rights);
     let rights = before.without(affected).union(added);
     if before.is_empty() && !rights.is_empty() {
+        check_scope(at, &bucket, &path)?;
         if matches!(tree::lookup(at.tables, &bucket, &path)?, PathLookup::File { .. } | PathLookup::BelowFile(_)) {
             let refusal = Refusal::invalid(ErrorCode::Path, format!("{path} is not a directory"));
             return Err(refusal.hint("grant the rights on a bucket or directory").into());
@@ -40,6 +42,15 @@ pub(super) fn change(at: ApplyContext<'_>, caller: Caller, command: &log::Change
     }
     grant::set(at.tables, &Grant { prefix, grantee, bucket: bucket.id, rights })?;
     Ok(rights != before)
+}
+
+/// Refuses a grant or access key below the root of a store, where it would have no effect.
+pub(super) fn check_scope(at: ApplyContext<'_>, bucket: &Bucket, path: &RemotePath) -> Result<(), ApplyError> {
+    if path.components().count() > 1 && kv_store::is_store(at.tables, bucket.id)? {
+        let hint = format!("rights apply to the whole store: use the path /{}", bucket.name);
+        return Err(Refusal::store_bucket(&bucket.name).hint(hint).into());
+    }
+    Ok(())
 }
 
 /// Parses the path of a grant or access key.

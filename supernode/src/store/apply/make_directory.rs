@@ -9,10 +9,12 @@ use super::{ApplyContext, ApplyError, authorized_path, check_entries};
 use crate::core::metadata::entry_weight;
 use crate::core::refusal::Refusal;
 use crate::store::access::Permit;
+use crate::store::kv_store;
 use crate::store::tree::{self, PathLookup};
 
 pub(super) fn apply(at: ApplyContext<'_>, command: log::MakeDirectory) -> Result<log::Done, ApplyError> {
     let (path, Permit { bucket, .. }) = authorized_path(at, command.caller, &command.path, Rights::WRITE)?;
+    kv_store::require_file_bucket(at.tables, &bucket)?;
     let metadata = log::MetadataList { entries: command.metadata };
     let weight = entry_weight(metadata.encoded_len() as u64);
     let directory = match tree::lookup(at.tables, &bucket, &path)? {

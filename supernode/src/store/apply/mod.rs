@@ -9,6 +9,7 @@
 //! | CreateUser, SetPassword, SetUserEnabled, Logout | `create_user` `set_password` `set_user_enabled` `logout` | |
 //! | SetQuota, SetBucket | `set_quota` `set_bucket` | |
 //! | ChangeAccess | `change_access` `buckets` `remove_user` `groups` `grants` `access_keys` `shares` | |
+//! | ChangeAccess for stores, ForgetStores | `kv_stores` | |
 //! | SaveProgress | `save_progress` | |
 //! | Recovery | `recovery` | |
 //! | AppendAudit, TrimAudit | `../audit` | |
@@ -58,6 +59,7 @@ mod finish_move;
 mod forget;
 mod grants;
 mod groups;
+mod kv_stores;
 mod lease_copies;
 mod logout;
 mod make_directory;
@@ -92,6 +94,7 @@ pub(crate) use buckets::is_releasing as bucket_is_releasing;
 pub(crate) use change_replication::validate as validate_replication_change;
 pub(crate) use context::{ApplyContext, ApplyError, decode_refusal};
 pub(crate) use forget::may_be_forgotten;
+pub(crate) use kv_stores::validate as validate_store;
 pub(crate) use lease_copies::is_needed as needs_lease;
 pub(crate) use open_upload::precheck as precheck_upload;
 pub(crate) use requests::{kept_reply, keys_refused_before, replies_before};
@@ -171,6 +174,7 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::Recovery(command) => Reply::Done(recovery::apply(at, command)?),
         Command::SettleRetired(command) => Reply::Worked(retire_cluster::clear(at, &command)?),
         Command::ChangeAccess(command) => Reply::AccessChanged(change_access::apply(at, &command)?),
+        Command::ForgetStores(command) => Reply::Done(kv_stores::forget(at, &command)?),
         Command::AppendAudit(command) => {
             command.records.into_iter().try_for_each(|record| audit::append(at.tables, record))?;
             Reply::Done(log::Done {})

@@ -132,6 +132,7 @@ impl Largest {
             }
             Command::ReserveUploads(log::ReserveUploads { count: _, closed_up_to }) => self.see(None, &[*closed_up_to]),
             Command::ChangeAccess(command) => self.access(command),
+            Command::ForgetStores(log::ForgetStores { cluster_id: _, store_ids }) => self.see(None, store_ids),
             // `change_replication.rs` checks the limit, and `location.rs` the ids of damaged files.
             Command::ChangeReplication(log::ChangeReplication { caller, change: _ }) => self.see(*caller, &[]),
             Command::PlanCopies(log::PlanCopies { conditions: _, scan_limit: _ })
@@ -185,7 +186,18 @@ impl Largest {
             // `access_keys.rs` checks the id and caps the expiry.
             Change::CreateKey(_) | Change::RevokeKey(_) | Change::RevokeShare(_) | Change::CountDownload(_) => None,
             Change::CreateShare(share) => share.max_downloads,
+            Change::CreateStore(log::CreateStore {
+                name: _,
+                owner: _,
+                store_id,
+                cluster_id: _,
+                shards: _,
+                replicas: _,
+                quota_bytes,
+            }) => Some(*store_id).max(*quota_bytes),
+            Change::UpdateStore(log::UpdateStore { name: _, quota_bytes }) => *quota_bytes,
             Change::DeleteBucket(_)
+            | Change::DropStore(_)
             | Change::RemoveUser(_)
             | Change::CreateGroup(_)
             | Change::DeleteGroup(_)

@@ -14,6 +14,7 @@ use super::{ApplyContext, ApplyError, caller, check_entries, path};
 use crate::core::refusal::Refusal;
 use crate::store::access;
 use crate::store::bucket::Bucket;
+use crate::store::kv_store;
 use crate::store::restrictions;
 use crate::store::subtree_totals;
 use crate::store::trash::{self, Origin, TrashRetention};
@@ -26,6 +27,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Rename) -> Result<log::
     let bucket = access::authorize(at.tables, caller, &from, Rights::READ.union(Rights::DELETE))?.bucket;
     let target = access::authorize(at.tables, caller, &to, Rights::WRITE)?.bucket;
     if bucket.id != target.id {
+        kv_store::require_file_bucket(at.tables, &target)?;
         return Err(Refusal::invalid(ErrorCode::OtherBucket, format!("{from} and {to} are in different buckets"))
             .hint("copy it and delete the original")
             .into());

@@ -17,7 +17,7 @@ use crate::store::restrictions;
 use crate::store::trash::{self, Content};
 use crate::store::trash_merge::{self, Merge};
 use crate::store::tree::{self, PathLookup};
-use crate::store::{schema, subtree_totals, trash_part, version};
+use crate::store::{kv_store, schema, subtree_totals, trash_part, version};
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result<log::Restored, ApplyError> {
     let caller = caller(at, command.caller)?;
@@ -37,6 +37,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result
         access::authorize(at.tables, caller, &path(from)?, Rights::READ.union(Rights::DELETE))?;
     }
     if bucket.id != item.bucket {
+        kv_store::require_file_bucket(at.tables, &bucket)?;
         let message = format!("{} was in another bucket than {to}", item.path);
         return Err(Refusal::invalid(ErrorCode::OtherBucket, message).into());
     }

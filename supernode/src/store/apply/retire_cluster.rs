@@ -1,7 +1,7 @@
 //! Retires a permanently lost cluster, and drops its pending releases and outcomes in bounded steps (P8).
 //!
 //! Releases and outcomes that the cluster has not acknowledged are treated as acknowledged, because the cluster is now
-//! fenced and cannot ask again.
+//! fenced and cannot ask again. Its key-value stores keep their names and grants until they are dropped.
 
 use proto::names_log::v1 as log;
 

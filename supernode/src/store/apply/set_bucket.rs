@@ -10,7 +10,7 @@ use proto::names_log::v1 as log;
 use super::{ApplyContext, ApplyError, caller};
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
-use crate::store::bucket;
+use crate::store::{bucket, kv_store};
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::SetBucket) -> Result<log::Done, ApplyError> {
     check(caller(at, command.caller)?, Action::Administer("change buckets"))?;
@@ -19,6 +19,9 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::SetBucket) -> Result<lo
         return Err(Refusal::invalid(ErrorCode::Copies, message).into());
     }
     let bucket = bucket::by_name(at.tables, &command.name)?.ok_or_else(|| Refusal::no_bucket(&command.name))?;
+    if command.copies != bucket.copies {
+        kv_store::require_file_bucket(at.tables, &bucket)?;
+    }
     bucket::set_copies(at.tables, bucket.id, command.copies)?;
     Ok(log::Done {})
 }

@@ -17,7 +17,7 @@ use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::store::share::{self, ShareRow};
 use crate::store::tree::{self, PathLookup};
-use crate::store::{access, access_key};
+use crate::store::{access, access_key, kv_store};
 
 pub(super) fn create(
     at: ApplyContext<'_>,
@@ -67,6 +67,7 @@ fn authorize(at: ApplyContext<'_>, caller: Caller, command: &log::CreateShare) -
     }
     let rights = if command.upload { Rights::WRITE } else { Rights::READ };
     let bucket = access::authorize(at.tables, caller, &path, rights)?.bucket;
+    kv_store::require_file_bucket(at.tables, &bucket)?;
     match (tree::lookup(at.tables, &bucket, &path)?, command.upload) {
         (PathLookup::Directory(_) | PathLookup::Nothing { .. }, true) | (PathLookup::File { .. }, false) => Ok(rights),
         (PathLookup::File { .. }, true) => Err(Refusal::not_a_directory(path.as_str()).into()),

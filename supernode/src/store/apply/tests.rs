@@ -7,6 +7,7 @@ mod census;
 mod clusters;
 mod damage;
 mod directories;
+mod kv_stores;
 mod model;
 mod moves;
 mod openings;

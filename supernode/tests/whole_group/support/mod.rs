@@ -78,7 +78,7 @@ impl Installation {
     }
 
     /// A channel to a supernode for a node with `identity`.
-    fn node_channel(&self, address: &str, identity: &Identity) -> Channel {
+    pub fn node_channel(&self, address: &str, identity: &Identity) -> Channel {
         let config = identity.client_config(ALPN_CONTROL).unwrap();
         let network = Network::tcp(None);
         proto::control::connect(&network, address, &Role::Supernode, Arc::new(config)).unwrap()
@@ -166,7 +166,7 @@ pub struct Client {
 
 pub type Outcome<T> = Result<T, RpcError>;
 
-fn opened<T>(answer: Result<Response<T>, Status>) -> Outcome<T> {
+pub fn opened<T>(answer: Result<Response<T>, Status>) -> Outcome<T> {
     answer.map(Response::into_inner).map_err(RpcError::from)
 }
 

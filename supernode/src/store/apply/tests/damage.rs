@@ -21,12 +21,13 @@ use crate::store::read::walk::Budget;
 use crate::store::replication::reconcile::StoredFile;
 use crate::store::replication::{backlog, policy};
 use crate::store::{
-    access_key, audit, backup, bucket, cluster, content, grant, key, lost, moves, progress, recovery, restrictions,
-    revocation, session, share, subtree_totals, trash, user, version,
+    access_key, audit, backup, bucket, cluster, content, grant, key, kv_store, lost, moves, progress, recovery,
+    restrictions, revocation, session, share, subtree_totals, trash, user, version,
 };
 
 /// Columns that identify rows. Changing their value makes a query find a different row or none, rather than fail.
-const NAMES_OF_ROWS: [&str; 19] = [
+const NAMES_OF_ROWS: [&str; 20] = [
+    "store_id",
     "number",
     "group_id",
     "grantee",
@@ -59,6 +60,7 @@ fn full() -> TestGroup {
     fill_gateway_tables(&mut bench, open);
     bench.grant("ada", "/ada/d", "bob", Rights::LIST);
     bench.create_key("ada", "/", Rights::READ).unwrap();
+    bench.change("root", log::change_access::Change::CreateStore(super::kv_stores::store("db", 7)));
     bench.put("ada", "/ada/d/y");
     bench.put_small("ada", "/ada/d/small", b"small");
     bench
@@ -115,6 +117,7 @@ fn full() -> TestGroup {
         .unwrap();
     bench.tables.execute_batch("UPDATE users SET quota_bytes = 1000000; UPDATE uploads SET if_version = 1").unwrap();
     bench.tables.execute_batch("UPDATE bucket_details SET quota_bytes = 1000000").unwrap();
+    bench.tables.execute_batch("UPDATE bucket_restrictions SET max_file_bytes = 1000").unwrap();
     bench
 }
 
@@ -165,6 +168,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
     }
     read_gateway_tables(tables)?;
     key::all(tables)?;
+    kv_store::all(tables)?;
     backup::all(tables)?;
     recovery::cluster_timeline(tables, ClusterNumber::new(1))?;
     Overview::read(tables)?;

@@ -1,0 +1,68 @@
+//! Creates, changes and drops stores.
+
+use common::error::Kind;
+use proto::error::{ErrorCode, RpcError};
+use proto::kv::v1 as wire;
+use proto::names_log::v1 as log;
+use proto::names_log::v1::change_access::Change;
+use service::row::NUMBER_MAX;
+
+use super::{list, placement};
+use crate::api::access::change::commit;
+use crate::api::serve::Call;
+use crate::api::session::LoginSession;
+use crate::context::Context;
+use crate::core::refusal::Refusal;
+use crate::names_group::unexpected;
+use crate::store::apply::validate_store;
+use crate::store::{bucket, schema};
+
+pub(in crate::api) async fn create(call: Call, request: wire::CreateStoreRequest) -> Result<wire::Store, RpcError> {
+    let (session, context) = (LoginSession::of(&call).await?, &call.context);
+    session.require_admin(context, "create key-value stores").await?;
+    let wire::CreateStoreRequest { name, owner, cluster, shards, replicas, quota_bytes } = request;
+    let store_id = (context.random.number() & NUMBER_MAX).max(1);
+    let mut command =
+        log::CreateStore { name: name.clone(), owner, store_id, shards, replicas, quota_bytes, ..Default::default() };
+    validate_store(&command)?;
+    require_level(context)?;
+    // If the name is in use, the command is refused or is a retry. A retry must get its stored reply even if no cluster
+    // has room for another store.
+    let wanted = name.clone();
+    if context.read_local(move |tables| Ok(bucket::by_name(tables, &wanted)?)).await?.is_none() {
+        command.cluster_id = placement::choose(context, cluster, shards, replicas).await?.bytes().to_vec().into();
+    }
+    commit(&call, session, Change::CreateStore(command)).await?;
+    list::read(&call, session, name).await?.pop().ok_or_else(unexpected)
+}
+
+pub(in crate::api) async fn update(call: Call, request: wire::UpdateStoreRequest) -> Result<wire::Store, RpcError> {
+    let (session, wire::UpdateStoreRequest { name, quota_bytes }) = (LoginSession::of(&call).await?, request);
+    require_level(&call.context)?;
+    commit(&call, session, Change::UpdateStore(log::UpdateStore { name: name.clone(), quota_bytes })).await?;
+    list::read(&call, session, name).await?.pop().ok_or_else(unexpected)
+}
+
+pub(in crate::api) async fn delete(
+    call: Call,
+    request: wire::DropStoreRequest,
+) -> Result<wire::DropStoreReply, RpcError> {
+    let session = LoginSession::of(&call).await?;
+    require_level(&call.context)?;
+    commit(&call, session, Change::DropStore(request.name)).await?;
+    Ok(wire::DropStoreReply {})
+}
+
+/// Checks that this supernode leads a group that has stores. The error is retryable if the group is about to raise its
+/// feature level.
+fn require_level(context: &Context) -> Result<(), RpcError> {
+    context.leading()?;
+    if context.group.level() >= schema::EIGHTH {
+        return Ok(());
+    }
+    let members = context.group.status().members;
+    let is_due = members.iter().all(|member| !member.active || member.record.level >= schema::EIGHTH);
+    let kind = if is_due { Kind::Retry } else { Kind::Invalid };
+    let refusal = Refusal::new(kind, ErrorCode::FeatureLevel, "key-value stores need feature level 8");
+    Err(refusal.hint("upgrade all supernodes").into())
+}

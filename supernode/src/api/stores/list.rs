@@ -1,0 +1,69 @@
+//! Lists stores with their status. Only the leader answers, because only it has the reports of the clusters.
+
+use proto::error::RpcError;
+use proto::kv::v1 as wire;
+use proto::rights::Rights;
+use rusqlite::Connection;
+
+use crate::api::serve::Call;
+use crate::api::session::LoginSession;
+use crate::core::permission::Caller;
+use crate::store::apply::ApplyError;
+use crate::store::kv_store::{self, KvStore};
+use crate::store::{cluster, user};
+
+pub(in crate::api) async fn handle(
+    call: Call,
+    request: wire::ListStoresRequest,
+) -> Result<wire::ListStoresReply, RpcError> {
+    let session = LoginSession::of(&call).await?;
+    call.context.leading()?;
+    Ok(wire::ListStoresReply { stores: read(&call, session, request.name).await? })
+}
+
+/// The store `name`, or all visible stores if the name is empty.
+pub(super) async fn read(call: &Call, session: LoginSession, name: String) -> Result<Vec<wire::Store>, RpcError> {
+    let policy = call.context.policy();
+    let mut reports = call.context.reports.all(policy);
+    reports.retain(|_, report| report.age <= policy.silence_max);
+    let query = move |tables: &Connection| {
+        let caller = session.caller(tables)?;
+        let show = |(store, rights): (KvStore, Rights)| {
+            let reported = reports.get(&store.cluster_id).into_iter().flat_map(|report| &report.status.stores);
+            let mut status = reported.filter(|status| status.store_id == store.id).cloned();
+            Ok(wire::Store {
+                definition: Some(store.definition()),
+                owner: user::by_id(tables, store.owner)?.map(|owner| owner.name).unwrap_or_default(),
+                cluster: cluster::by_number(tables, store.cluster)?.map(|cluster| cluster.name).unwrap_or_default(),
+                status: status.next().map(|status| conceal(status, caller, rights)),
+            })
+        };
+        visible(tables, caller, &name)?.into_iter().map(show).collect()
+    };
+    call.read(query).await
+}
+
+fn visible(tables: &Connection, caller: Caller, name: &str) -> Result<Vec<(KvStore, Rights)>, ApplyError> {
+    if !name.is_empty() {
+        return Ok(vec![super::find(tables, caller, name)?]);
+    }
+    let mut found = Vec::new();
+    for store in kv_store::all(tables)? {
+        let rights = super::rights(tables, caller, &store)?;
+        found.extend((!rights.is_empty()).then_some((store, rights)));
+    }
+    Ok(found)
+}
+
+/// Hides the usage from callers who may not list the keys, and the errors of nodes from non-administrators.
+fn conceal(mut status: wire::StoreStatus, caller: Caller, rights: Rights) -> wire::StoreStatus {
+    for shard in &mut status.shards {
+        if !rights.contains(Rights::LIST) {
+            (shard.keys, shard.bytes) = (0, 0);
+        }
+        if !caller.admin || caller.key.is_some() {
+            shard.replicas.iter_mut().for_each(|replica| replica.error.clear());
+        }
+    }
+    status
+}

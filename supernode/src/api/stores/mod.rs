@@ -1,0 +1,40 @@
+//! The `Stores` service of `kv.proto`.
+
+pub(super) mod change;
+pub(super) mod heartbeat;
+pub(super) mod list;
+pub(super) mod open;
+
+mod placement;
+
+use common::path::RemotePath;
+use proto::rights::Rights;
+use rusqlite::Connection;
+use service::row::unreadable;
+
+use crate::core::permission::Caller;
+use crate::core::refusal::Refusal;
+use crate::store::apply::ApplyError;
+use crate::store::kv_store::{self, KvStore};
+use crate::store::{access, share};
+
+/// The effective rights of `caller` in `store`.
+fn rights(tables: &Connection, caller: Caller, store: &KvStore) -> rusqlite::Result<Rights> {
+    // A share link may be left over from a deleted bucket of the same name.
+    if caller.key.map(|key| share::of_login(tables, key.login())).transpose()?.flatten().is_some() {
+        return Ok(Rights::NONE);
+    }
+    access::rights(tables, caller, &RemotePath::root().join(&store.name).map_err(unreadable)?)
+}
+
+/// The store `name`, and the rights of `caller` in it. A store without rights looks missing (P9).
+fn find(tables: &Connection, caller: Caller, name: &str) -> Result<(KvStore, Rights), ApplyError> {
+    if let Some(store) = kv_store::by_name(tables, name)? {
+        let rights = rights(tables, caller, &store)?;
+        if !rights.is_empty() {
+            return Ok((store, rights));
+        }
+    }
+    let (missing, sees_all) = (Refusal::no_store(name), caller.admin && caller.key.is_none());
+    Err(if sees_all { missing } else { missing.denial(&format!("/{name}")) }.into())
+}
