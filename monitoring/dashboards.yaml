@@ -220,3 +220,30 @@
         - {title: Process CPU, unit: percentunit, queries: {'{{node}}': 'rate(process_cpu_seconds_total{@, cluster="gateways"}[5m])'}}
         - {title: Process memory, unit: bytes, queries: {'{{node}}': 'process_resident_memory_bytes{@, cluster="gateways"}'}}
         - {title: Connections, unit: short, queries: {'{{node}} {{kind}}': 'dbfs_connections{@, cluster="gateways"}'}}
+
+- file: kv
+  title: DBFS / 7 Key-value stores
+  variables: [namespace, cluster]
+  rows:
+    - row: Health
+      panels:
+        - {type: stat, title: Stores, unit: short, queries: {stores: 'count(max by (namespace, store) (dbfs_kv_shards{@}))'}}
+        - {type: stat, title: Shards, unit: short, queries: {shards: 'sum(max by (namespace, store) (dbfs_kv_shards{@}))'}}
+        - {type: stat, title: Unavailable shards, unit: short, bad_from: 1, queries: {shards: 'sum(max by (namespace, store) (dbfs_kv_shards_unavailable{@}))'}}
+        - {type: stat, title: Degraded shards, unit: short, bad_from: 1, queries: {shards: 'sum(max by (namespace, store) (dbfs_kv_shards_degraded{@}))'}}
+    - row: Requests
+      panels:
+        - {title: Requests by store, unit: reqps, queries: {'{{store}} {{operation}}': 'sum by (store, operation) (rate(dbfs_kv_requests_total{@}[5m]))'}}
+        - {title: Requests by outcome, unit: reqps, queries: {'{{outcome}}': 'sum by (outcome) (rate(dbfs_kv_requests_total{@}[5m]))'}}
+        - {title: Latency, unit: s, queries: {'{{operation}} p50': 'histogram_quantile(0.5, sum by (operation, le) (rate(dbfs_kv_request_seconds_bucket{@}[5m])))', '{{operation}} p99': 'histogram_quantile(0.99, sum by (operation, le) (rate(dbfs_kv_request_seconds_bucket{@}[5m])))'}}
+        - {title: Forwarded requests, unit: reqps, queries: {'{{node}}': 'rate(dbfs_kv_forwarded_total{@}[5m])'}}
+    - row: Size
+      panels:
+        - {title: Keys, unit: short, queries: {'{{store}}': 'max by (namespace, store) (dbfs_kv_keys{@})'}}
+        - {title: Size of keys and values, unit: bytes, queries: {'{{store}}': 'max by (namespace, store) (dbfs_kv_bytes{@})'}}
+        - {title: Quota used by the fullest shard, unit: percentunit, queries: {'{{store}}': 'max by (namespace, store) (dbfs_kv_fullest_shard_ratio{@})'}}
+    - row: Placement
+      panels:
+        - {title: Replicas per node, unit: short, queries: {'{{node}}': 'sum by (cluster, node) (dbfs_kv_replicas{@})'}}
+        - {title: Leaders per node, unit: short, queries: {'{{node}}': 'sum by (cluster, node) (dbfs_kv_leaders{@})'}}
+        - {title: Shards with problems, unit: short, queries: {'{{store}} unavailable': 'max by (namespace, store) (dbfs_kv_shards_unavailable{@})', '{{store}} degraded': 'max by (namespace, store) (dbfs_kv_shards_degraded{@})'}}

@@ -17,6 +17,8 @@ chunkserver:
   data_dir: /var/lib/dbfs/data
   identity_dir: /var/lib/dbfs/identity
   listen: {control: "0.0.0.0:7101", data: "0.0.0.0:7102"}
+  # The Redis protocol. The port opens once the cluster has a key-value store.
+  kv: {listen: "0.0.0.0:7103"}
   supernodes: ["10.77.7.11:7001", "10.77.7.12:7001", "10.77.7.13:7001"]
   store:
     directories: [{path: /var/lib/dbfs/chunks}]

@@ -16,9 +16,9 @@ dbfs() {
 for n in 1 2 3; do
   dbfs cert issue --ca-dir /installation/ca --supernode "/installation/supernode-$n/identity"
   cp installation/admin.password "installation/supernode-$n/"
-  for cluster in alpha beta; do
-    dbfs cert issue --ca-dir /installation/ca --chunkserver "$cluster" "/installation/$cluster-$n/identity"
-  done
+  # Redis clients verify the address of a node.
+  dbfs cert issue --ca-dir /installation/ca --chunkserver alpha --host "10.77.7.2$n" "/installation/alpha-$n/identity"
+  dbfs cert issue --ca-dir /installation/ca --chunkserver beta --host "10.77.7.3$n" "/installation/beta-$n/identity"
 done
 dbfs cert issue --ca-dir /installation/ca --gateway --host 10.77.7.41 /installation/gateway/identity
 echo "DBFS_USER=$user" > .env

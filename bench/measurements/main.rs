@@ -8,6 +8,7 @@
 mod cache;
 mod gateway;
 mod grants;
+mod kv;
 mod latency;
 mod records;
 mod replication;
@@ -37,8 +38,9 @@ mod shared_cache;
 
 use std::process::ExitCode;
 
-const MEASUREMENTS: [(&str, fn()); 14] = [
+const MEASUREMENTS: [(&str, fn()); 15] = [
     ("gateway", gateway::measure_rate_and_memory),
+    (kv::NAME, kv::compare_with_etcd_and_valkey),
     ("cluster-copies", replication::measure_copies_and_failover),
     ("repair-time", servers::how_long_lost_redundancy_takes_to_return),
     ("small-record-repair", servers::how_fast_small_records_are_copied),
@@ -56,8 +58,11 @@ const MEASUREMENTS: [(&str, fn()); 14] = [
 
 fn main() -> ExitCode {
     let find = |name: String| MEASUREMENTS.into_iter().find(|(known, _)| *known == name);
-    let selected: Option<Vec<_>> =
-        std::env::args().skip(1).filter(|argument| argument != "--bench").map(find).collect();
+    let arguments = std::env::args().skip(1).filter(|argument| argument != "--bench");
+    // Only `kv` has options. They follow the names.
+    let has_options = std::env::args().any(|argument| argument == kv::NAME);
+    let names = arguments.take_while(|argument| !(has_options && argument.starts_with("--")));
+    let selected: Option<Vec<_>> = names.map(find).collect();
     if selected.as_ref().is_none_or(Vec::is_empty) {
         eprintln!("name one or more measurements: {}", MEASUREMENTS.map(|(name, _)| name).join(", "));
     }

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use proto::backup::v1 as wire;
+use proto::error::ErrorCode;
+use proto::kv::v1::ListStoresRequest;
 use serde::Serialize;
 
 use crate::client::Client;
@@ -33,6 +35,21 @@ impl From<wire::BackupStatus> for BackupStatus {
             interval_millis: wire.interval_millis,
             overdue: wire.overdue,
             unconfirmed: wire.unconfirmed,
+        }
+    }
+}
+
+impl Client {
+    /// The name and the number of shards of each key-value store; none if the supernodes predate stores.
+    #[doc(hidden)]
+    pub async fn stores_to_back_up(&self) -> Result<Vec<(String, u32)>, Error> {
+        let spec = CallSpec::leader("backup", self.0.supernodes());
+        match Box::pin(self.0.ask(spec, ListStoresRequest::default(), rpc!(stores.list_stores))).await {
+            Err(error) if error.error_code() == ErrorCode::FeatureLevel => Ok(Vec::new()),
+            reply => {
+                let definitions = reply?.stores.into_iter().filter_map(|store| store.definition);
+                Ok(definitions.map(|store| (store.name, store.shards)).collect())
+            }
         }
     }
 }

@@ -44,7 +44,7 @@ impl Directories {
     pub(crate) fn of_node(config: &chunkserver::config::Config) -> Self {
         Self {
             disks: config.store.directories.iter().map(|directory| directory.path.clone()).collect(),
-            metadata: vec![config.mounts_dir(), config.data_dir.join("group")],
+            metadata: vec![config.mounts_dir(), config.data_dir.join("kv"), config.data_dir.join("group")],
         }
     }
 

@@ -17,6 +17,8 @@ chunkserver:
   data_dir: /var/lib/dbfs/metadata/node
   identity_dir: /run/dbfs/identity
   listen: {control: "0.0.0.0:7101", data: "0.0.0.0:7102"}
+  # The Redis protocol. The port opens once the cluster has a key-value store.
+  kv: {listen: "0.0.0.0:7103"}
   supernodes: ["supernode-0.supernodes:7001", "supernode-1.supernodes:7001", "supernode-2.supernodes:7001"]
   voters: 3
   store:

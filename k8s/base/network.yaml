@@ -19,6 +19,7 @@ spec:
         - {port: 7080}
         - {port: 7101}
         - {port: 7102}
+        - {port: 7103}
     - from:
         - namespaceSelector:
             matchLabels: {kubernetes.io/metadata.name: monitoring}

@@ -183,3 +183,31 @@ groups:
         annotations:
           summary: "Transfers on gateway {{ $labels.node }} are waiting for memory"
           runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsgatewayoverloaded"
+      - alert: DbfsKvShardUnavailable
+        expr: max by (namespace, cluster, store) (dbfs_kv_shards_unavailable) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Store {{ $labels.store }} has shards without a leader"
+          runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfskvshardunavailable"
+      - alert: DbfsKvShardDegraded
+        expr: max by (namespace, cluster, store) (dbfs_kv_shards_degraded) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Store {{ $labels.store }} has shards with too few up-to-date replicas"
+          runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfskvsharddegraded"
+      - alert: DbfsKvQuotaNearFull
+        expr: max by (namespace, cluster, store) (dbfs_kv_fullest_shard_ratio) > 0.9
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A shard of store {{ $labels.store }} uses {{ $value | humanizePercentage }} of its quota"
+          runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfskvquotanearfull"
+      - alert: DbfsBackupIncomplete
+        # The range exceeds the default interval between backups.
+        expr: sum by (namespace, cluster) (increase(dbfs_backup_missing_stores_total[7h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A recent scheduled backup lacks a key-value store"
+          runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsbackupincomplete"

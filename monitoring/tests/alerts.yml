@@ -309,3 +309,54 @@ tests:
           - exp_labels: {cluster: 'gateways', node: 'g1', severity: 'warning'}
             exp_annotations: {summary: "Transfers on gateway g1 are waiting for memory", runbook_url: docs/operate/alerts.md#dbfsgatewayoverloaded}
       - {eval_time: 30m, alertname: DbfsGatewayOverloaded}
+  - name: DbfsKvShardUnavailable
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_kv_shards_unavailable{cluster="c1", node="a1", store="cache"}', values: '0x3 2x20 0x10'}
+      - {series: 'dbfs_kv_shards_unavailable{cluster="c1", node="a1", store="other"}', values: '0x35'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: DbfsKvShardUnavailable}
+      - eval_time: 20m
+        alertname: DbfsKvShardUnavailable
+        exp_alerts:
+          - exp_labels: {cluster: 'c1', store: 'cache', severity: 'critical'}
+            exp_annotations: {summary: "Store cache has shards without a leader", runbook_url: docs/operate/alerts.md#dbfskvshardunavailable}
+      - {eval_time: 30m, alertname: DbfsKvShardUnavailable}
+  - name: DbfsKvShardDegraded
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_kv_shards_degraded{cluster="c1", node="a1", store="cache"}', values: '0x3 1x20 0x10'}
+      - {series: 'dbfs_kv_shards_degraded{cluster="c1", node="a1", store="other"}', values: '0x35'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: DbfsKvShardDegraded}
+      - eval_time: 20m
+        alertname: DbfsKvShardDegraded
+        exp_alerts:
+          - exp_labels: {cluster: 'c1', store: 'cache', severity: 'warning'}
+            exp_annotations: {summary: "Store cache has shards with too few up-to-date replicas", runbook_url: docs/operate/alerts.md#dbfskvsharddegraded}
+      - {eval_time: 30m, alertname: DbfsKvShardDegraded}
+  - name: DbfsKvQuotaNearFull
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_kv_fullest_shard_ratio{cluster="c1", node="a1", store="cache"}', values: '0.5x3 0.95x20 0.9x10'}
+      - {series: 'dbfs_kv_fullest_shard_ratio{cluster="c1", node="a1", store="other"}', values: '0x35'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: DbfsKvQuotaNearFull}
+      - eval_time: 20m
+        alertname: DbfsKvQuotaNearFull
+        exp_alerts:
+          - exp_labels: {cluster: 'c1', store: 'cache', severity: 'warning'}
+            exp_annotations: {summary: "A shard of store cache uses 95% of its quota", runbook_url: docs/operate/alerts.md#dbfskvquotanearfull}
+      - {eval_time: 30m, alertname: DbfsKvQuotaNearFull}
+  - name: DbfsBackupIncomplete
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_backup_missing_stores_total{cluster="supernodes", node="s1"}', values: '0x3 1x440'}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: DbfsBackupIncomplete}
+      - eval_time: 6h
+        alertname: DbfsBackupIncomplete
+        exp_alerts:
+          - exp_labels: {cluster: 'supernodes', severity: 'warning'}
+            exp_annotations: {summary: "A recent scheduled backup lacks a key-value store", runbook_url: docs/operate/alerts.md#dbfsbackupincomplete}
+      - {eval_time: 430m, alertname: DbfsBackupIncomplete}

@@ -5,6 +5,8 @@ chunkserver:
   cluster: alpha
   node: chunkserver
   listen: {control: "127.0.0.1:7101", data: "127.0.0.1:7102"}
+  # The Redis protocol. The port opens once the cluster has a key-value store.
+  kv: {listen: "127.0.0.1:7103"}
   supernodes: ["127.0.0.1:7001"]
   found: true
   voters: 1

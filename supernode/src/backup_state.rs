@@ -14,6 +14,8 @@ pub(crate) struct BackupState {
     pub(crate) exports: Exports,
     /// Guards the last known leader of each cluster.
     pub(crate) clusters: Mutex<BTreeMap<ClusterId, Arc<RemoteGroup>>>,
+    /// Guards the last known leader of each shard, by store id and index.
+    pub(crate) shards: Mutex<BTreeMap<(u64, u32), Arc<RemoteGroup>>>,
     /// Guards the status that the metrics show.
     pub(crate) last_status: Mutex<Option<BackupStatus>>,
 }

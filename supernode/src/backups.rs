@@ -11,14 +11,18 @@ use proto::backup::v1::cluster_request::Question;
 use proto::backup::v1::{BackupStatus, ClusterReply, ClusterRequest, ReadSnapshotRequest, SnapshotPiece};
 use proto::control::{CallSpec, MemberChannel, Patience, RemoteGroup};
 use proto::error::{ErrorCode, RpcError};
+use proto::kv::v1::ReadShardRequest;
+use proto::kv::v1::shards_client::ShardsClient;
 use proto::names::v1::Endpoint;
 use proto::names_log::v1::{self as log, command::Body as Command, recovery::Step};
+use service::backup::stored::parse_shard_group;
 
 use crate::context::Context;
 use crate::core::refusal::Refusal;
 use crate::names_group::unexpected;
 use crate::store::cluster::{self, Cluster};
 use crate::store::counter::LOCATIONS_IN_DOUBT;
+use crate::store::kv_store::{self, KvStore};
 use crate::store::{backup, recovery, schema};
 
 const PATIENCE: Patience = Patience::of(Duration::from_secs(5));
@@ -28,8 +32,51 @@ impl Context {
         if request.group == proto::SUPERNODES {
             return self.backups.exports.read(&self.group, &self.clock, &request).await;
         }
+        if let Some((store, shard)) = parse_shard_group(&request.group) {
+            return self.read_shard(store, shard, &request).await;
+        }
         let cluster = self.active_cluster(&request.group).await?;
         self.ask_cluster(&cluster, Question::Snapshot(request)).await?.piece.ok_or_else(unexpected)
+    }
+
+    pub(crate) async fn kv_stores(&self) -> Result<Vec<KvStore>, RpcError> {
+        self.read_local(|tables| Ok(kv_store::all(tables)?)).await
+    }
+
+    /// Asks the leader of a shard. An unavailable shard is a final error, so that the backup continues without it.
+    async fn read_shard(
+        &self,
+        name: &str,
+        shard: u32,
+        snapshot: &ReadSnapshotRequest,
+    ) -> Result<SnapshotPiece, RpcError> {
+        let stores = self.kv_stores().await?;
+        let store = stores.iter().find(|store| store.name == name && shard < store.shards).ok_or_else(|| {
+            RpcError::new(
+                Kind::NotFound,
+                ErrorCode::KvStoreNotFound,
+                format!("there is no shard {shard} of store {name}"),
+            )
+        })?;
+        let unavailable = |reason: &str| {
+            let message = format!("cannot read shard {shard} of store {name}: {reason}");
+            RpcError::new(Kind::Conflict, ErrorCode::KvNotReady, message)
+        };
+        let cluster = self.active_clusters().await?.into_iter().find(|cluster| cluster.id == store.cluster_id);
+        let cluster = cluster.ok_or_else(|| unavailable("its cluster is retired"))?;
+        let group = {
+            let mut known = self.backups.shards.lock();
+            known.retain(|(id, _), _| stores.iter().any(|store| store.id == *id));
+            Arc::clone(known.entry((store.id, shard)).or_insert_with(|| remote_group(&cluster)))
+        };
+        group.learn(&endpoints(&cluster));
+        let request = ReadShardRequest { store_id: store.id, shard, snapshot: Some(snapshot.clone()) };
+        let send = |member: MemberChannel| {
+            let request = member.request(request.clone());
+            async move { ShardsClient::new(member.channel).read_shard(request).await }
+        };
+        let answer = Box::pin(self.peers.ask(CallSpec::leader("read shard", &group), || PATIENCE, send)).await;
+        answer.map_err(|error| unavailable(&RpcError::from(error).message))
     }
 
     /// The clusters that are not retired.
@@ -51,10 +98,8 @@ impl Context {
             cluster_timeline: self.read_local(move |tables| Ok(recovery::cluster_timeline(tables, number)?)).await?,
             question: Some(question),
         };
-        let new = || Arc::new(RemoteGroup::new(name, Role::Chunkserver(name.clone()), Vec::new()));
-        let group = Arc::clone(self.backups.clusters.lock().entry(cluster.id).or_insert_with(new));
-        let endpoint = |member: &log::Member| Endpoint { control: member.control.clone(), ..Endpoint::default() };
-        group.learn(&cluster.members.0.members.iter().map(endpoint).collect::<Vec<_>>());
+        let group = Arc::clone(self.backups.clusters.lock().entry(cluster.id).or_insert_with(|| remote_group(cluster)));
+        group.learn(&endpoints(cluster));
         let send = |member: MemberChannel| {
             let request = member.request(request.clone());
             async move { ClusterMetadataClient::new(member.channel).ask(request).await }
@@ -96,4 +141,13 @@ impl Context {
         let overdue = interval_millis.is_some_and(|interval| age / 2 > interval);
         Ok(Some(BackupStatus { age_millis: (latest > 0).then_some(age), interval_millis, overdue, unconfirmed }))
     }
+}
+
+fn remote_group(cluster: &Cluster) -> Arc<RemoteGroup> {
+    Arc::new(RemoteGroup::new(&cluster.name, Role::Chunkserver(cluster.name.clone()), Vec::new()))
+}
+
+fn endpoints(cluster: &Cluster) -> Vec<Endpoint> {
+    let endpoint = |member: &log::Member| Endpoint { control: member.control.clone(), ..Endpoint::default() };
+    cluster.members.0.members.iter().map(endpoint).collect()
 }

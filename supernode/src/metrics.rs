@@ -33,6 +33,8 @@ server::metrics! {
         versions_released: IntCounter = "dbfs_versions_released_total",
         /// Scheduled backups that failed.
         backup_failures: IntCounter = "dbfs_backup_failures_total",
+        /// Key-value stores that a scheduled backup could not copy.
+        backup_missing_stores: IntCounter = "dbfs_backup_missing_stores_total",
         /// 1 while searches use the search index, 0 while it is being built.
         search_index_ready: IntGauge = "dbfs_search_index_ready",
     }

@@ -17,7 +17,7 @@ pub(crate) struct SmallDisk(PathBuf);
 
 impl SmallDisk {
     /// Mounts a tmpfs of `size` at the directory `at`. Returns `None` if this process may not mount.
-    fn mount(at: PathBuf, size: &str) -> Option<Self> {
+    pub(crate) fn mount(at: PathBuf, size: &str) -> Option<Self> {
         let options = format!("size={size},mode=700");
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(&at).status();
         if !mounted.is_ok_and(|status| status.success()) {

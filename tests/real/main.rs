@@ -25,6 +25,7 @@ mod gateway;
 mod hot_files;
 mod join;
 mod json;
+mod kv;
 mod large;
 mod many_names;
 mod monitoring;

@@ -190,6 +190,8 @@ fn use_everything(installation: &Installation, source: &str) {
     }
     installation.run(["upload", source, "/bob/f"]).ok();
     installation.run(["list", "/admin"]).ok();
+    installation.run(["kv", "create", "cache", "--shards", "1", "--quota", "1MiB"]).ok();
+    installation.run(["kv", "put", "cache", "greeting", "hello"]).ok();
     Web::new(&installation.gateway_url(0)).get("/").expect(200);
 }
 

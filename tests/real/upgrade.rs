@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use dbfs_tests::{Installation, Ran, Shape, dbfs_binary, digest_of, signal, until, write_generated};
+use dbfs_tests::{Caller, Installation, Ran, Shape, dbfs_binary, digest_of, signal, until, write_generated};
 
 use crate::replication::wait_for_copies;
 use crate::restart::move_to_own_ports;
@@ -29,6 +29,10 @@ pub(crate) const MINIMAL: [&str; 2] = ["level-1.tar.gz", "0.1.0.tar.gz"];
 const KEY_FILE: &str = "key.env";
 /// A file in the fixtures from feature level 7 on. It holds the URL of a share link.
 const LINK_FILE: &str = "link.txt";
+/// A file in the fixtures from feature level 8 on. It holds an access key that may read the key-value store `table`.
+const STORE_KEY_FILE: &str = "store.env";
+/// The content of that store, in both of its shards. The key `expiring` has a time to live.
+const STORE_ENTRIES: [(&str, &str); 4] = [("bar", "first"), ("counter", "42"), ("expiring", "later"), ("foo", "last")];
 pub(crate) const PASSWORD: &str = "password of the fixture";
 
 /// The fixture that only `dbfs salvage` reads.
@@ -115,11 +119,41 @@ fn write_the_data_of_this_release() {
         std::fs::write(data.join(LINK_FILE), link.out).unwrap();
         caller.run(["bucket", "set", "reader", "--max-file-size", "1KiB", "--allowed-extensions", "pdf"]).ok();
     }
+    // Earlier releases have no key-value stores.
+    if caller.run(["kv", "create", "table", "--shards", "2", "--replicas", "3", "--quota", "1MiB"]).code == 0 {
+        write_store(&caller, &data);
+    }
     let place = data.to_str().unwrap();
     installation.run(["down", "--data", place]).ok();
     until("all processes to end", || installation.processes.iter().all(|process| !process.is_running()).then_some(()));
     replace(&data, place, PLACE);
     tar(&["-C", place, "--exclude=ballast", "--exclude=logs", "-czf", archive.to_str().unwrap(), "."]);
+}
+
+fn write_store(caller: &Caller, data: &Path) {
+    for (key, value) in STORE_ENTRIES.into_iter().chain([("deleted", "gone")]) {
+        match key {
+            "counter" => caller.run(["kv", "increment", "table", key, value]).ok(),
+            "expiring" => caller.run(["kv", "put", "table", key, value, "--ttl", "36500d"]).ok(),
+            _ => caller.run(["kv", "put", "table", key, value]).ok(),
+        };
+    }
+    caller.run(["kv", "delete", "table", "deleted"]).ok();
+    let key = caller.run(["key", "create", "--kv", "table", "--rights", "read"]).ok();
+    std::fs::write(data.join(STORE_KEY_FILE), key.out).unwrap();
+}
+
+fn check_store(installation: &Installation, access_key: &str) {
+    until("the store", || installation.try_run(["kv", "put", "table", "new", "value"]));
+    let get = |key| {
+        let mut get = installation.caller().command();
+        get.envs(access_key.lines().filter_map(|line| line.split_once('='))).args(["kv", "get", "table", key]);
+        Ran::from(get.output().unwrap())
+    };
+    for (key, value) in STORE_ENTRIES {
+        assert_eq!(until(key, || Some(get(key)).filter(|ran| ran.code == 0)).out.trim_end(), value);
+    }
+    assert!(get("deleted").err.contains("E_KV_KEY_NOT_FOUND"));
 }
 
 #[test]
@@ -170,6 +204,9 @@ fn read_fixture(archive: &Path) {
         assert!(
             installation.run(["upload", source.to_str().unwrap(), "/reader/a.pdf"]).err.contains("E_FILE_TOO_LARGE")
         );
+    }
+    if let Ok(key) = std::fs::read_to_string(data.join(STORE_KEY_FILE)) {
+        check_store(&installation, &key);
     }
     if !MINIMAL.iter().any(|name| archive.ends_with(name)) {
         for number in 0..SMALL_FILES {

@@ -13,6 +13,8 @@ use crate::error::Error;
 use crate::routing::{CallSpec, rpc};
 
 const READY_POLL: Duration = Duration::from_millis(100);
+/// How long a healthy store may take to report an address for the Redis protocol.
+const RESP_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The settings of a new store. Only the quota can be changed later.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -74,17 +76,24 @@ impl Client {
     }
 
     /// Waits until every shard has a leader and all its replicas, and the addresses for the Redis protocol are known.
+    /// The store also works without that protocol, so [`StoreInfo::resp`] is empty if no node can serve it.
     ///
     /// # Errors
     /// `NotFound`, or `E_KV_NOT_READY` after [`crate::Limits::outcome_wait_max`].
     pub async fn wait_for_store(&self, name: &str) -> Result<StoreInfo, Error> {
         let (clock, wait_max) = (&self.0.settings.seams.clock, self.0.settings.limits.outcome_wait_max);
-        let begun = clock.now();
+        let (begun, mut healthy_since) = (clock.now(), None);
         loop {
             let reason = match self.store_info(name).await {
                 Ok(info) => match info.state {
                     StoreState::Healthy if !info.resp.is_empty() => return Ok(info),
-                    StoreState::Healthy => "no node serves the Redis protocol".to_owned(),
+                    StoreState::Healthy => {
+                        let since = *healthy_since.get_or_insert(clock.now());
+                        if clock.now().since(since) >= RESP_WAIT_MAX {
+                            return Ok(info);
+                        }
+                        "no node serves the Redis protocol yet".to_owned()
+                    }
                     StoreState::Unknown => format!("cluster {} has not started it", info.cluster),
                     _ => "some replicas do not run".to_owned(),
                 },

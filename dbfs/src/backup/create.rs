@@ -6,7 +6,9 @@ use cli::context::Context;
 use cli::output::failure::Failure;
 use common::units::ByteCount;
 use proto::backup::v1::{ListBackupsRequest, RecordBackupRequest};
+use proto::error::ErrorCode;
 use serde_json::json;
+use service::backup::stored::MissingStore;
 use service::backup::writer::{WriteError, Writer};
 
 use super::failure::explain;
@@ -17,22 +19,43 @@ pub(super) async fn run(context: &Context, directory: &Path, dry_run: bool) -> R
     let client = &context.connection(None).await?.client;
     let clusters = client.list_backups(ListBackupsRequest {}).await?.clusters;
     let groups = [vec![proto::SUPERNODES.to_owned()], clusters.clone()].concat();
+    let stores = client.stores_to_back_up().await?;
     if dry_run {
-        let path = directory.display().to_string();
-        let json = json!({ "path": path, "groups": groups, "size": null, "dry_run": true });
-        return console.answer(&json, || format!("would back up {} into {path}", groups.join(", ")));
+        let (path, stores) =
+            (directory.display().to_string(), Vec::from_iter(stores.into_iter().map(|(name, _)| name)));
+        let json = json!({ "path": path, "groups": groups, "stores": stores, "size": null, "dry_run": true });
+        return console.answer(&json, || format!("would back up {} into {path}", contents(&groups, &stores)));
     }
     let writer = Writer::open(directory, seams.clock.clone(), seams.random.clone()).await.map_err(explain)?;
-    let record = match writer.write(clusters, false, |request| client.read_snapshot(request)).await {
-        Ok(backup) => backup.record(&host()),
+    let backup = match writer.write(clusters, stores, false, |request| client.read_snapshot(request)).await {
+        Ok(backup) => backup,
         Err(WriteError::Fetch(error)) => return Err(error.into()),
         Err(WriteError::Store(error)) => return Err(explain(error)),
     };
+    let record = backup.record(&host());
     if let Err(error) = client.record_backup(RecordBackupRequest { backup: Some(record.clone()) }).await {
-        console.warn(&format!("the backup is complete, but the supernodes have not recorded it: {error}"));
+        console.warn(&format!("the backup is written, but the supernodes have not recorded it: {error}"));
     }
-    let json = json!({ "path": record.path, "groups": groups, "size": record.bytes, "dry_run": false });
+    let stores = Vec::from_iter(backup.manifest.stores.into_iter().map(|store| store.name));
+    let json =
+        json!({ "path": record.path, "groups": groups, "stores": stores, "size": record.bytes, "dry_run": false });
     console.answer(&json, || {
-        format!("backed up {} to {} ({})", groups.join(", "), record.path, ByteCount::new(record.bytes))
-    })
+        format!("backed up {} to {} ({})", contents(&groups, &stores), record.path, ByteCount::new(record.bytes))
+    })?;
+    let mut missing = Vec::new();
+    for MissingStore { name, reason } in backup.manifest.missing_stores {
+        console.warn(&console.name(&format!("store {name} is not backed up: {reason}")));
+        missing.push(name);
+    }
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let message = format!("the backup has all metadata, but lacks these key-value stores: {}", missing.join(", "));
+    let hint = "keep the older backups, and repeat this one when `dbfs kv list` shows that the stores are available";
+    Err(Failure::of(ErrorCode::Partial, message).hint(hint).sides(stores, missing))
+}
+
+fn contents(groups: &[String], stores: &[String]) -> String {
+    let stores = stores.iter().map(|name| format!("store {name}"));
+    Vec::from_iter(groups.iter().cloned().chain(stores)).join(", ")
 }

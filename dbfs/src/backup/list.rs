@@ -9,13 +9,18 @@ use common::time::WallTime;
 use common::units::ByteCount;
 use proto::backup::v1::{BackupRecord, ListBackupsRequest};
 use serde_json::{Value, json};
-use service::backup::stored::{self, Backup};
+use service::backup::stored::{self, Backup, Manifest};
 
 use super::failure::explain;
 use crate::config::host;
 
-/// A backup, and the reason why it cannot be restored.
-type Listed = (BackupRecord, Option<Failure>);
+struct Listed {
+    record: BackupRecord,
+    /// `None` for an entry of the history, and if the manifest is damaged.
+    manifest: Option<Manifest>,
+    /// Why the backup cannot be restored.
+    damage: Option<Failure>,
+}
 
 pub(super) async fn run(context: &Context, directory: Option<PathBuf>) -> Result<(), Failure> {
     let console = &context.console;
@@ -23,13 +28,13 @@ pub(super) async fn run(context: &Context, directory: Option<PathBuf>) -> Result
         Some(directory) => stored::find(&directory).map_err(explain)?.iter().map(|path| verify(path)).collect(),
         None => {
             let history = context.connection(None).await?.client.list_backups(ListBackupsRequest {}).await?;
-            history.backups.into_iter().map(|record| (record, None)).collect()
+            history.backups.into_iter().map(|record| Listed { record, manifest: None, damage: None }).collect()
         }
     };
     if console.is_json() {
         console.document(&json!({ "backups": all.iter().map(to_json).collect::<Vec<_>>() }))?;
     } else {
-        let row = |(record, damage): &Listed| {
+        let row = |Listed { record, damage, .. }: &Listed| {
             let kind = if record.scheduled { "scheduled" } else { "manual" };
             vec![
                 human::date(WallTime::from_millis(record.created_wall_millis)),
@@ -46,25 +51,34 @@ pub(super) async fn run(context: &Context, directory: Option<PathBuf>) -> Result
             &[false, true, false, false, false],
         )?;
     }
-    all.into_iter().find_map(|(_, damage)| damage).map_or(Ok(()), Err)
+    for Listed { record, manifest, .. } in &all {
+        for store in manifest.iter().flat_map(|manifest| &manifest.missing_stores) {
+            console.warn(&console.name(&format!("{} lacks store {}: {}", record.path, store.name, store.reason)));
+        }
+    }
+    all.into_iter().find_map(|listed| listed.damage).map_or(Ok(()), Err)
 }
 
 fn verify(path: &Path) -> Listed {
     match Backup::open(path) {
         Ok(backup) => {
-            let damage = backup.manifest.groups.iter().find_map(|group| backup.verify(group).err());
-            (backup.record(&host()), damage.map(explain))
+            let damage = backup.manifest.databases().find_map(|group| backup.verify(group).err());
+            Listed { record: backup.record(&host()), manifest: Some(backup.manifest), damage: damage.map(explain) }
         }
-        Err(error) => (
-            BackupRecord { host: host(), path: path.display().to_string(), ..BackupRecord::default() },
-            Some(explain(error)),
-        ),
+        Err(error) => Listed {
+            record: BackupRecord { host: host(), path: path.display().to_string(), ..BackupRecord::default() },
+            manifest: None,
+            damage: Some(explain(error)),
+        },
     }
 }
 
-fn to_json((record, damage): &Listed) -> Value {
+fn to_json(Listed { record, manifest, damage }: &Listed) -> Value {
+    let stores = manifest.as_ref().map(|it| Vec::from_iter(it.stores.iter().map(|store| &store.name)));
+    let missing = manifest.as_ref().map(|it| Vec::from_iter(it.missing_stores.iter().map(|store| &store.name)));
     json!({
         "path": record.path, "host": record.host, "created_millis": record.created_wall_millis, "size": record.bytes,
         "scheduled": record.scheduled, "damage": damage.as_ref().map(|failure| &failure.message),
+        "stores": stores, "missing_stores": missing,
     })
 }

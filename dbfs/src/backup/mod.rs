@@ -1,17 +1,19 @@
-//! `dbfs backup`: writes, lists and restores backups of the metadata, and concludes a restore or a recovery.
+//! `dbfs backup`: writes, lists and restores backups, and concludes a restore or a recovery.
 
 mod create;
 mod failure;
 mod list;
 mod report;
 mod restore;
+mod restore_store;
+mod shard_file;
 
 use std::path::PathBuf;
 
 use cli::context::Context;
 use cli::output::failure::Failure;
 
-/// Backs up and restores the metadata of all groups (admin).
+/// Backs up and restores metadata and key-value stores (admin).
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -20,7 +22,7 @@ pub(crate) struct Args {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Verb {
-    /// Writes a backup of all metadata and inline files, without chunks. It contains secrets
+    /// Writes a backup of all metadata, inline files and key-value stores, without chunks. It contains secrets
     Create {
         /// The local directory in which the backup gets its own subdirectory
         #[arg(value_name = "DIR")]

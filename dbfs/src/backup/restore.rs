@@ -15,17 +15,22 @@ use serde_json::json;
 use service::backup::stored::{self, Backup};
 
 use super::failure::explain;
+use super::restore_store::{self, Request};
 use crate::local::layout::{Kind, installation_dir};
 use crate::stopped::{Server, group_failure};
 
-/// Rebuilds the groups that have lost their metadata, around the existing chunk disks
+/// Rebuilds the groups that have lost their metadata, or restores the keys of a key-value store
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Stop all members of a lost group. Then run this on the machine of one member, as the user that runs the server. Without \
 --config, it restores the installation of `dbfs up`. Nothing is reclaimed until `dbfs backup confirm`.
 
-Example:
-  dbfs backup restore /mnt/backups --config /etc/dbfs/config.yaml")]
+With --kv, the installation must be running. The keys are written into an existing store, which may have any number \
+of shards.
+
+Examples:
+  dbfs backup restore /mnt/backups --config /etc/dbfs/config.yaml
+  dbfs backup restore /mnt/backups --kv sessions --into sessions2")]
 pub(crate) struct Args {
     /// A backup, or a directory of backups to take the latest from
     #[arg(value_name = "DIR")]
@@ -39,7 +44,13 @@ pub(crate) struct Args {
     /// Restore only this group: `supernodes` or a cluster (repeatable)
     #[arg(long, value_name = "NAME")]
     group: Vec<String>,
-    /// Also roll back groups that still have metadata
+    /// Restore the keys of this key-value store, from the latest backup that has it
+    #[arg(long, value_name = "STORE", conflicts_with_all = ["config", "data", "group", "set"])]
+    kv: Option<String>,
+    /// The store that receives the keys. Default: the store named by --kv
+    #[arg(long, value_name = "STORE", requires = "kv", conflicts_with_all = ["config", "data", "group", "set"])]
+    into: Option<String>,
+    /// Also roll back groups that still have metadata. With --kv: write into a store that has keys
     #[arg(long)]
     force: bool,
     /// Override a configuration key (repeatable)
@@ -57,6 +68,11 @@ struct Planned {
 }
 
 pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    if let Some(store) = &args.kv {
+        let into = args.into.as_ref().unwrap_or(store);
+        let request = Request { directory: &args.directory, store, into, force: args.force, dry_run: args.dry_run };
+        return restore_store::run(context, &request).await;
+    }
     let console = &context.console;
     let latest = stored::find(&args.directory).map_err(explain)?.pop().ok_or_else(|| {
         Failure::of(ErrorCode::NotFound, format!("{} holds no backup", args.directory.display()))
@@ -68,6 +84,9 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         plan.iter().map(|one| format!("{} on {}", one.group, one.rebuild.name())).collect::<Vec<_>>().join(", ");
     let groups: Vec<_> = plan.iter().map(|one| json!({ "group": one.group, "node": one.rebuild.name() })).collect();
     console.warn(&format!("changes to these groups after {} will be lost", human::date(backup.created())));
+    if !backup.manifest.stores.is_empty() {
+        console.message("Key-value stores keep their files. If a store is lost too, restore it afterwards with --kv.");
+    }
     if !args.dry_run {
         context.confirm(format!("Restore {names} from {}?", latest.display())).await?;
         for Planned { rebuild, followers, .. } in plan {

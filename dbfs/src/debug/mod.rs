@@ -199,6 +199,7 @@ async fn add_installation(context: &Context, archive: &mut Archive, redactor: &m
         let users = client.list_users().await.into_iter().flatten().map(|user| user.name);
         // Keep "admin", the usual first administrator: it is also a configuration key.
         redactor.users.extend(users.filter(|user| user != "admin"));
+        redactor.users.extend(client.stores().await.into_iter().flatten().map(|store| store.name));
         let report = client.report().await?;
         let (health, problems) = report.assess();
         Ok::<_, Failure>(json!({ "health": health, "problems": problems, "installation": report.installation }))

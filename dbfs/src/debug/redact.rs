@@ -22,7 +22,7 @@ pub(super) struct Redactor {
     pub(super) secrets: Vec<String>,
     /// Whether user names and file names are kept.
     pub(super) keeps_names: bool,
-    /// The user names visible to the current user.
+    /// The names of users and key-value stores that are visible to the current user.
     pub(super) users: Vec<String>,
     /// Local directories of the installation. Any other absolute path in a log may name a stored file.
     pub(super) directories: Vec<String>,
@@ -57,7 +57,9 @@ impl Redactor {
             let begin = key.rfind(|c: char| !c.is_alphanumeric() && c != '_' && c != '-').map_or(0, |at| at + 1);
             let key = key.get(begin..).unwrap_or_default().to_ascii_lowercase();
             let is_secret = SECRET_KEYS.iter().any(|secret| key.ends_with(secret));
-            let is_name = !self.keeps_names && NAME_KEYS.contains(&key.as_str());
+            // In a configuration, `store:` is the section of the chunk disks.
+            let is_store = key == "store" && before.ends_with('=');
+            let is_name = !self.keeps_names && (is_store || NAME_KEYS.contains(&key.as_str()));
             if is_secret || is_name {
                 // Without quotes, a secret after a colon may have spaces.
                 let ends_with_line = is_secret && before.ends_with(':');
@@ -191,6 +193,7 @@ mod tests {
         for line in [
             "  admin: {password_file: /var/lib/dbfs/admin.password}",
             "2026-12-24T10:00:00Z INFO dbfs_supernode: leader elected term=3 node=alpha-1",
+            "  store: {directories: []}",
             "dbfs_requests_total{call=\"OpenUpload\"} 12",
             "digest 0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef",
             "reads 3 MiB/s from https://10.0.0.1:7001 and /var/lib/dbfs/a1/disk",
@@ -203,8 +206,7 @@ mod tests {
     fn names_are_left_only_where_they_are_wanted() {
         let users = vec!["ada".to_owned()];
         let mut redactor = Redactor { users, ..Redactor::default() };
-        let text =
-            "created user=ada\nstored{user=\"ada\"} 5\nthere is no user 'ada'\nno file /ada/my file\npath=\"/x/ada\"\n";
+        let text = "created user=ada store=ada\nstored{user=\"ada\"} 5\nthere is no user 'ada'\nno file /ada/my file\npath=\"/x/ada\"\n";
         let clean = redactor.clean_log(text);
         assert!(!clean.contains("ada") && !clean.contains("file\n") && clean.lines().count() == 5, "{clean}");
         redactor.keeps_names = true;

@@ -6,6 +6,7 @@
 //! Read `scenario.rs` first, then `environment.rs` for the installation that it runs on.
 
 mod environment;
+mod key_value;
 mod material;
 mod scenario;
 mod web;
@@ -20,7 +21,7 @@ use environment::DemoEnvironment;
 
 const SIZE: Size = Size { supernodes: 3, clusters: 2, nodes: 3 };
 
-/// Stores files, kills a node, a leader and a whole cluster, and verifies every byte.
+/// Stores files and keys, kills a node, a leader and a whole cluster, and verifies every byte.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Starts ten processes on loopback in a temporary directory, and removes them afterwards. Takes less than a minute. \

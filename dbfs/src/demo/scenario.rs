@@ -1,5 +1,6 @@
-//! The steps of the demonstration: store files, list and search them, kill a node during an upload, kill a leader, wait
-//! until redundancy is back, verify every byte, update, delete, share, use HTTP, kill a whole cluster.
+//! The steps of the demonstration: store files, list and search them, kill a node during an upload, kill a leader while
+//! it holds a key-value store, wait until redundancy is back, verify every byte, update, delete, share, use HTTP, kill
+//! a whole cluster.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::FileExt;
@@ -19,7 +20,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::environment::DemoEnvironment;
 use super::material::{self, LEFT_OUT, SampleFiles};
-use super::web;
+use super::{key_value, web};
 
 const POLL: Duration = Duration::from_millis(20);
 /// How long each recovery may take.
@@ -54,15 +55,21 @@ pub(super) async fn run(demo: &mut DemoEnvironment, size: ByteCount) -> Result<(
     store(demo, &client, &material, &large[0]).await?;
     read_names(demo, &client, &material).await?;
     let dead = kill_node(demo, &client, &large[1], digests[1]).await?;
-    let deposed = kill_leader(demo, &client, &dead.cluster).await?;
+    let other = demo.plan.clusters.iter().map(|cluster| &cluster.name).find(|name| **name != dead.cluster).cloned();
+    let other = other.ok_or_else(|| wrong("there is no other cluster".to_owned()))?;
+    demo.print_step("5. Create a key-value store in the other cluster, and write keys")?;
+    key_value::write(demo, &other).await?;
+    let deposed = kill_leader(demo, &client, &other).await?;
+    demo.print_step("7. Increment and read the keys with one replica dead")?;
+    key_value::read_back(demo, &client).await?;
     let killed = [dead.name, deposed];
     await_repair(demo, &client, &killed).await?;
     verify(demo, &material, &digests).await?;
     change(demo, &client).await?;
     share(demo).await?;
-    demo.print_step("10. Upload and download a file over HTTP, through the gateway")?;
+    demo.print_step("12. Upload and download a file over HTTP, through the gateway")?;
     web::round_trip(demo, &client).await?;
-    demo.print_step("11. The status shows the dead nodes")?;
+    demo.print_step("13. The status shows the dead nodes")?;
     demo.dbfs(&["status"], Exit::Ok).await?;
     kill_cluster(demo, &client, &killed).await
 }
@@ -179,15 +186,15 @@ async fn first_primary(
     }
 }
 
-async fn kill_leader(demo: &mut DemoEnvironment, client: &Client, not_in: &str) -> Result<String, Failure> {
-    demo.print_step("5. Kill the leader of the other cluster")?;
+async fn kill_leader(demo: &mut DemoEnvironment, client: &Client, name: &str) -> Result<String, Failure> {
+    demo.print_step("6. Kill the leader of that cluster")?;
     let clock = demo.context.seams.clock.clone();
     let status = client.status().await?;
     let cluster = status
         .clusters
         .iter()
-        .find(|cluster| cluster.name != not_in)
-        .ok_or_else(|| wrong("there is no other cluster".to_owned()))?;
+        .find(|cluster| cluster.name == name)
+        .ok_or_else(|| wrong(format!("status does not know cluster {name}")))?;
     let (cluster, leader, term) = (&cluster.name, cluster.leader.as_ref(), cluster.term);
     let leader = leader.ok_or_else(|| wrong(format!("cluster {cluster} has no leader")))?;
     let began = clock.now();
@@ -214,7 +221,7 @@ async fn kill_leader(demo: &mut DemoEnvironment, client: &Client, not_in: &str) 
 
 /// Waits until the killed nodes are declared dead and every chunk has two copies on other nodes.
 async fn await_repair(demo: &DemoEnvironment, client: &Client, killed: &[String]) -> Result<(), Failure> {
-    demo.print_step("6. Wait for automatic repair")?;
+    demo.print_step("8. Wait for automatic repair")?;
     let clock = &demo.context.seams.clock;
     let began = clock.now();
     let mut died = None;
@@ -239,7 +246,7 @@ async fn await_repair(demo: &DemoEnvironment, client: &Client, killed: &[String]
 }
 
 async fn verify(demo: &DemoEnvironment, material: &SampleFiles, large: &[Digest; 2]) -> Result<(), Failure> {
-    demo.print_step("7. Read everything back with two nodes dead, and compare every byte")?;
+    demo.print_step("9. Read everything back with two nodes dead, and compare every byte")?;
     let back = demo.place("back");
     let to = format!("{}/", back.display());
     demo.dbfs(&["download", "-r", TREE, FIRST, SECOND, &to], Exit::Ok).await?;
@@ -254,7 +261,7 @@ async fn verify(demo: &DemoEnvironment, material: &SampleFiles, large: &[Digest;
 }
 
 async fn change(demo: &DemoEnvironment, client: &Client) -> Result<(), Failure> {
-    demo.print_step("8. Update a file, read it, delete it")?;
+    demo.print_step("10. Update a file, read it, delete it")?;
     let (old, new) = (demo.place("note.txt"), demo.place("note-2.txt"));
     let write = |path: &Path, text: &str| {
         std::fs::write(path, text).map_err(|error| Failure::local("cannot write", path, &error))
@@ -277,7 +284,7 @@ async fn change(demo: &DemoEnvironment, client: &Client) -> Result<(), Failure> 
 }
 
 async fn share(demo: &DemoEnvironment) -> Result<(), Failure> {
-    demo.print_step("9. Share a directory: a second user is denied, is granted access, and reads")?;
+    demo.print_step("11. Share a directory: a second user is denied, is granted access, and reads")?;
     let (source, copy) = (demo.place("plan.txt"), demo.place("plan-of-bob.txt"));
     std::fs::write(&source, "the shared plan\n").map_err(|error| Failure::local("cannot write", &source, &error))?;
     let (directory, file) = ("/admin/shared", "/admin/shared/plan.txt");
@@ -297,7 +304,7 @@ async fn share(demo: &DemoEnvironment) -> Result<(), Failure> {
 
 /// `dead` lists the nodes that earlier steps have killed.
 async fn kill_cluster(demo: &mut DemoEnvironment, client: &Client, dead: &[String]) -> Result<(), Failure> {
-    demo.print_step("12. Replicate a bucket, kill a whole cluster, and read every file of the bucket")?;
+    demo.print_step("14. Replicate a bucket, kill a whole cluster, and read every file of the bucket")?;
     let (source, back, remote) = (demo.place("records"), demo.place("records-back"), "/vault/records");
     std::fs::create_dir(&source).map_err(|error| Failure::local("cannot create", &source, &error))?;
     let name = |number: u64| format!("{number}.bin");

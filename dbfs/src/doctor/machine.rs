@@ -77,8 +77,12 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
         let valid = chunkserver.validate().map_err(|error| chain(&error));
         findings.extend([judge_config("chunkserver", valid), judge_identity(&chunkserver.identity_dir)]);
         let (control, data) = (&chunkserver.listen.control, &chunkserver.listen.data);
-        let own =
-            vec![port("listen.control", control), port("listen.data", data), port("metrics.listen", &metrics.listen)];
+        let own = vec![
+            port("listen.control", control),
+            port("listen.data", data),
+            port("kv.listen", &chunkserver.kv.listen),
+            port("metrics.listen", &metrics.listen),
+        ];
         servers.push((own, chunkserver.data_dir.join("group")));
         places.push(ServerDirectory {
             key: "data_dir",

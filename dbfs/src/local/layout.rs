@@ -87,6 +87,9 @@ pub(crate) struct Process {
     /// The URL of a gateway.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) web: String,
+    /// `host:port` at which a node serves the Redis protocol. Empty in the plan of a release without stores.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) resp: String,
 }
 
 impl Process {
@@ -104,9 +107,9 @@ pub(crate) struct Size {
 }
 
 impl Size {
-    /// The number of ports: two per supernode, three per node (one more for the data plane).
+    /// The number of ports: two per supernode, and four per node (also the data plane and the Redis protocol).
     pub(crate) const fn ports(self) -> u32 {
-        2 * self.supernodes + 3 * self.clusters * self.nodes
+        2 * self.supernodes + 4 * self.clusters * self.nodes
     }
 
     /// Checks the numbers, and that these processes can provide `durability`.
@@ -155,9 +158,8 @@ impl Plan {
             supernodes.push(Process {
                 name: format!("supernode-{at}"),
                 control: address()?,
-                data: String::new(),
                 metrics: address()?,
-                web: String::new(),
+                ..Process::default()
             });
         }
         let mut clusters = Vec::new();
@@ -170,7 +172,7 @@ impl Plan {
                     control: address()?,
                     data: address()?,
                     metrics: address()?,
-                    web: String::new(),
+                    ..Process::default()
                 });
             }
             clusters.push(Cluster { name, nodes });
@@ -178,10 +180,25 @@ impl Plan {
         Some(Self { format: FORMAT, supernodes, clusters, gateways: None, durability, founded: false })
     }
 
+    /// The addresses of those `ports` that the plan does not use yet.
+    fn unused(&self, ports: impl Iterator<Item = u16>) -> impl Iterator<Item = String> {
+        let used = self.addresses();
+        ports.map(|port| format!("127.0.0.1:{port}")).filter(move |one| !used.contains(&one.as_str()))
+    }
+
+    /// Gives each node one of the unused `ports` for the Redis protocol; `None` if there are too few. This is the last
+    /// step, because scripts may rely on the distance of the other ports from `--first-port`.
+    pub(crate) fn with_resp(&self, ports: impl Iterator<Item = u16>) -> Option<Self> {
+        let (mut plan, mut free) = (self.clone(), self.unused(ports));
+        for node in plan.clusters.iter_mut().flat_map(|cluster| &mut cluster.nodes) {
+            node.resp = free.next()?;
+        }
+        Some(plan)
+    }
+
     /// Adds `count` gateways on those `ports` that the plan does not use yet; `None` if there are too few.
     pub(crate) fn with_gateways(&self, count: u32, ports: impl Iterator<Item = u16>) -> Option<Self> {
-        let used = self.addresses();
-        let mut free = ports.map(|port| format!("127.0.0.1:{port}")).filter(|one| !used.contains(&one.as_str()));
+        let mut free = self.unused(ports);
         let mut gateways = self.gateways().to_vec();
         for _ in 0..count {
             let (name, web) = (format!("gateway-{}", gateways.len() + 1), format!("http://{}", free.next()?));
@@ -200,7 +217,8 @@ impl Plan {
 
     /// Every address that a process binds.
     pub(crate) fn addresses(&self) -> Vec<&str> {
-        let all = self.processes().into_iter().flat_map(|(one, ..)| [one.address(), &one.data, &one.metrics]);
+        let all =
+            self.processes().into_iter().flat_map(|(one, ..)| [one.address(), &one.data, &one.metrics, &one.resp]);
         all.filter(|address| !address.is_empty()).collect()
     }
 
@@ -398,7 +416,7 @@ mod tests {
 
     #[test]
     fn a_plan_has_all_addresses_and_survives() {
-        let plan = Plan::new(SIZE, Durability::Full, 20_000..).unwrap();
+        let plan = Plan::new(SIZE, Durability::Full, 20_000..).unwrap().with_resp(20_000..).unwrap();
         assert_eq!(plan.size(), SIZE);
         let all = plan.processes();
         assert_eq!(all.len(), 9);
@@ -406,14 +424,14 @@ mod tests {
         assert!(all.iter().skip(3).all(|(_, _, founds)| !*founds));
         let mut addresses: Vec<_> = all
             .iter()
-            .flat_map(|(process, _, _)| [&process.control, &process.data, &process.metrics])
+            .flat_map(|(process, _, _)| [&process.control, &process.data, &process.metrics, &process.resp])
             .filter(|address| !address.is_empty())
             .collect();
         let count = addresses.len();
         addresses.sort();
         addresses.dedup();
-        assert_eq!((addresses.len(), count), (24, 24));
-        assert_eq!(SIZE.ports(), 24);
+        assert_eq!((addresses.len(), count), (30, 30));
+        assert_eq!(SIZE.ports(), 30);
         assert!(plan.begins_at(20_000) && !plan.begins_at(20_001));
         let directory = tempfile::tempdir().unwrap();
         let home = InstallationDir::new(directory.path().to_owned());
@@ -445,6 +463,9 @@ mod tests {
         let urls: Vec<_> = plan.gateways().iter().map(|one| &one.web).collect();
         assert_eq!(urls, ["http://127.0.0.1:20024", "http://127.0.0.1:20026"]);
         assert_eq!(plan.repeated(), None);
+        let grown = plan.with_resp(20_000..).unwrap().with_gateways(1, 20_000..).unwrap();
+        assert_eq!(grown.clusters[0].nodes[0].resp, "127.0.0.1:20028");
+        assert_eq!(grown.gateways()[2].web, "http://127.0.0.1:20034");
         assert!(old.predates_gateways() && !old.with_gateways(0, 0..0).unwrap().predates_gateways());
     }
 

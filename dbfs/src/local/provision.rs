@@ -163,6 +163,7 @@ fn chunkserver(
     own.identity_dir = home.identity(&process.name);
     own.listen.control.clone_from(&process.control);
     own.listen.data.clone_from(&process.data);
+    own.kv.listen.clone_from(&process.resp);
     own.join = others(&cluster.nodes, process);
     own.voters = plan.size().voters();
     let threads = threads_each();
@@ -234,6 +235,7 @@ mod tests {
         let home = InstallationDir::new(directory.path().join("local"));
         let size = Size { supernodes: 3, clusters: 1, nodes: 3 };
         let plan = Plan::new(size, Durability::Full, 20_000..).unwrap().with_gateways(1, 20_000..).unwrap();
+        let plan = plan.with_resp(20_000..).unwrap();
         create_files(&home, &plan, &Random::seeded(1), |_| ()).unwrap();
         let password = std::fs::read_to_string(home.password_file()).unwrap();
         assert_eq!(password.trim().len(), 24);
@@ -247,6 +249,7 @@ mod tests {
                 Kind::Chunkserver(_) | Kind::Gateway => "supernode:",
             };
             assert!(!text.contains(other) && !text.contains("timings"), "{text}");
+            assert_eq!(config.chunkserver.kv.listen, process.resp);
             match kind {
                 Kind::Supernode => assert_eq!(config.supernode.join.len(), 2),
                 Kind::Chunkserver(_) => assert_eq!(config.chunkserver.validate(), Ok(())),

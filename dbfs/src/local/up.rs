@@ -195,8 +195,10 @@ pub(crate) fn create(
         Some(first) => ports::from(first, count)?,
         None => ports::free(count, &context.seams.random),
     };
-    let plan = Plan::new(size, durability, ports.iter().copied());
-    let plan = plan.and_then(|plan| plan.with_gateways(gateways, ports.into_iter())).ok_or_else(ports::exhausted)?;
+    let plan = Plan::new(size, durability, ports.iter().copied())
+        .and_then(|plan| plan.with_gateways(gateways, ports.iter().copied()))
+        .and_then(|plan| plan.with_resp(ports.iter().copied()))
+        .ok_or_else(ports::exhausted)?;
     provision::create_files(home, &plan, &context.seams.random, tune)?;
     Ok(plan)
 }

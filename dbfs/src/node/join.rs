@@ -21,6 +21,7 @@ use crate::local::provision::{create_for_server, write_config};
 const SUPERNODE_PORT: u16 = 7001;
 const CONTROL_PORT: u16 = 7101;
 const DATA_PORT: u16 = 7102;
+const RESP_PORT: u16 = 7103;
 
 /// Writes the identity and configuration for a new node or supernode.
 #[derive(Clone, Debug, clap::Args)]
@@ -140,6 +141,10 @@ fn configure_node(args: &Args, directory: &Path, installation: &Installation) ->
         control: address(&args.host, args.control.unwrap_or(CONTROL_PORT)),
         data: address(&args.host, args.data.unwrap_or(DATA_PORT)),
     };
+    // Other ports suggest that several nodes share the machine. The node then takes any free port.
+    if args.control.is_none() && args.data.is_none() {
+        own.kv.listen = address(&args.host, RESP_PORT);
+    }
     own.join = cluster.nodes.iter().map(|node| node.member.control.clone()).collect();
     own.supernodes = installation.names.members.iter().map(|member| member.control.clone()).collect();
     own.voters = cluster.voters_wanted;

@@ -32,13 +32,15 @@ pub(super) struct Accounts<'a> {
     /// The target's users and buckets before the salvage.
     users: Vec<User>,
     buckets: Vec<BucketDetails>,
+    /// The source's key-value stores. Their buckets are left out, so that the stores can be created in the target.
+    stores: Vec<String>,
 }
 
 impl<'a> Accounts<'a> {
     pub(super) fn read(names: &'a Names, target: &'a Installation, report: &'a Report) -> Result<Self, Failure> {
         let (users, buckets) =
             (target.wait(target.client.list_users())?, target.wait(target.client.list_bucket_details())?);
-        Ok(Self { names, target, report, users, buckets })
+        Ok(Self { names, target, report, users, buckets, stores: names.stores() })
     }
 
     /// Creates the users and buckets.
@@ -50,7 +52,8 @@ impl<'a> Accounts<'a> {
         let query = format!(
             "SELECT b.name, u.name, {copies} FROM buckets b JOIN users u ON user_id = owner ORDER BY bucket_id"
         );
-        let buckets: Vec<(String, String, u32)> = self.rows("buckets", &query)?;
+        let mut buckets: Vec<(String, String, u32)> = self.rows("buckets", &query)?;
+        buckets.retain(|(name, ..)| !self.is_store(name));
         buckets.iter().try_for_each(|(name, owner, _)| self.check_owner(name, owner, &users))?;
         for UserRow { name, password_hash, admin, enabled } in &users {
             let subject = format!("user {name}");
@@ -167,11 +170,18 @@ impl<'a> Accounts<'a> {
                 "SELECT rtrim(prefix, '/'), name, rights FROM grants JOIN {grantees} = grantee ORDER BY prefix"
             );
             for (path, name, rights) in self.rows::<(String, String, Rights)>("grants", &query)? {
+                if path.split('/').find(|part| !part.is_empty()).is_some_and(|bucket| self.is_store(bucket)) {
+                    continue;
+                }
                 let subject = format!("grant on {path}");
                 self.change(&subject, client.change_grant(&path.parse()?, &grantee(name), rights, Rights::NONE))?;
             }
         }
         Ok(())
+    }
+
+    fn is_store(&self, bucket: &str) -> bool {
+        self.stores.iter().any(|store| store == bucket)
     }
 
     fn user(&self, name: &str) -> Option<&User> {
@@ -192,6 +202,9 @@ impl<'a> Accounts<'a> {
     }
 
     fn update_bucket(&self, name: &str, fill: impl FnOnce(&mut BucketChange)) -> Result<(), Failure> {
+        if self.is_store(name) {
+            return Ok(());
+        }
         let mut change = BucketChange::default();
         fill(&mut change);
         self.change(&format!("bucket {name}"), self.target.client.update_bucket(name, change))

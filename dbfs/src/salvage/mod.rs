@@ -100,6 +100,12 @@ async fn open_target(context: &Context, to: &Path, sources: &Sources) -> Result<
 fn salvage(sources: &Sources, target: &Target, report: &Report, with_trash: bool) -> Result<(), Failure> {
     let scratch = sources::Scratch::new()?;
     let names = names::load(sources, &scratch, report)?;
+    for store in names.stores() {
+        report.console.warn(&format!(
+            "key-value store {} is not salvaged; restore it with `dbfs backup restore --kv`",
+            report.console.name(&store)
+        ));
+    }
     let index = ChunkIndex::build(&sources.segments, &scratch, report)?;
     let mut tree = Tree::new(&names, &index, report);
     let copier = Copier { target, report };

@@ -42,6 +42,11 @@ impl Names {
         self.tables().table_exists(None, table).unwrap_or(false)
     }
 
+    /// The names of the key-value stores. Each is also a bucket without files.
+    pub(super) fn stores(&self) -> Vec<String> {
+        self.readable_rows("SELECT name FROM kv_stores JOIN buckets USING (bucket_id) ORDER BY store_id", ()).0
+    }
+
     /// Returns `column` if `table` has it, and otherwise the SQL value `default`. A column can be missing if damage
     /// prevented the conversion of pre-release tables.
     pub(super) fn column_or<'a>(&self, table: &str, column: &'a str, default: &'a str) -> &'a str {

@@ -56,6 +56,7 @@ impl Sources {
     fn add(&mut self, path: &Path) {
         let files = match path {
             _ if is_segment(path) => &mut self.segments,
+            _ if is_in_shard(path) => return,
             _ if is_state(path) => &mut self.states,
             _ if path.ends_with("log.db") => &mut self.logs,
             _ => return,
@@ -74,6 +75,14 @@ impl Sources {
         }
         Ok(())
     }
+}
+
+/// Whether `path` is in `kv/STORE-SHARD-REPLICA`, the directory of a replica of a key-value store.
+fn is_in_shard(path: &Path) -> bool {
+    let directory = parent(path);
+    let name = directory.file_name().unwrap_or_default().to_string_lossy();
+    let is_numbered = name.split('-').map(|part| part.parse::<u64>().is_ok()).eq([true; 3]);
+    is_numbered && parent(directory).ends_with("kv")
 }
 
 /// Whether `path` has the name of a state machine's file.

@@ -110,7 +110,12 @@ impl<'a> Tree<'a> {
                 self.visit_file(VersionId::new(version), path, is_trash, visit)?;
             }
             let directories = "SELECT directory_id, name FROM directories WHERE parent_id = ?1 ORDER BY name";
-            pending.extend(self.children(directories, id, &path, is_trash)?.into_iter().rev());
+            let mut children = self.children(directories, id, &path, is_trash)?;
+            if id == ROOT {
+                let stores = self.names.stores();
+                children.retain(|(_, path)| !stores.iter().any(|store| path.as_str() == format!("/{store}")));
+            }
+            pending.extend(children.into_iter().rev());
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ import { keysPage } from "./access/keys.js";
 import { usersPage } from "./access/users.js";
 import { folderUrl } from "./api/paths.js";
 import { clusterPage } from "./cluster/page.js";
+import { storesPage } from "./cluster/stores.js";
 import { folderPage, uploadTo } from "./files/folder.js";
 import { searchPage } from "./files/search.js";
 import { sharesPage } from "./files/shares.js";
@@ -38,6 +39,7 @@ export const SECTIONS = {
     { id: "shares", label: "Share links", symbol: "link", render: sharesPage },
     { id: "trash", label: "Trash", symbol: "trash", render: trashPage },
     { id: "buckets", label: "Buckets", symbol: "bucket", render: bucketsPage },
+    { id: "stores", label: "Key-value stores", symbol: "database", render: storesPage },
   ],
   System: [{ id: "cluster", label: "Cluster", symbol: "server", render: clusterPage }],
   Access: [

@@ -26,6 +26,14 @@ scenario("the nodes of a cluster that has stopped reporting are not shown as liv
   assert.equal(await page.locator(".server.bad", { hasText: "No report" }).count(), 3);
 });
 
+scenario("a key-value store shows its usage, its replicas and its addresses", async (page) => {
+  const [store] = (await (await api(page, "GET", "stores")).json()).items;
+  await visit(page, "stores");
+  const card = page.locator("section", { has: page.getByRole("heading", { name: "cache" }) });
+  for (const text of ["Healthy", "1 key · 8 B · quota 1 MiB", store.resp[0], site.victim.name, "Leader", "Follower"])
+    await see(card, text);
+});
+
 scenario("a killed node turns red", async (page) => {
   await visit(page, "cluster");
   const tile = page.locator(".server", { has: page.getByRole("heading", { name: site.victim.name, exact: true }) });

@@ -18,6 +18,7 @@ mod keys;
 mod placement;
 mod shares;
 mod status;
+mod stores;
 mod trash;
 mod users;
 
@@ -51,4 +52,5 @@ pub(crate) fn routes() -> OpenApiRouter<Gateway> {
         .routes(routes!(shares::revoke_share))
         .routes(routes!(audit::read_audit))
         .routes(routes!(status::get_status))
+        .routes(routes!(stores::list_stores))
 }

@@ -102,6 +102,8 @@ spec:
               value: $(POD).$(CLUSTER)-nodes.$(NAMESPACE).svc:7101
             - name: DBFS__CHUNKSERVER__ADVERTISE__DATA
               value: $(POD).$(CLUSTER)-nodes.$(NAMESPACE).svc:7102
+            - name: DBFS__CHUNKSERVER__KV__ADVERTISE
+              value: $(POD).$(CLUSTER)-nodes.$(NAMESPACE).svc:7103
             - name: DBFS__CHUNKSERVER__HOST
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
             # Kubernetes copies this label from the host to the pod since version 1.35. Empty: the host is its own zone.
@@ -113,6 +115,7 @@ spec:
           ports:
             - {name: control, containerPort: 7101}
             - {name: data, containerPort: 7102}
+            - {name: resp, containerPort: 7103}
             - {name: metrics, containerPort: 9100}
           # A pod counts as started once its group has a quorum, so evictions wait for that before the next pod.
           # The probe waits up to a day, because restarting this pod would not bring the other members back.
@@ -149,6 +152,7 @@ spec:
         - name: tmp
           emptyDir: {sizeLimit: 1Gi}
   volumeClaimTemplates:
+    # Also holds the replicas of key-value stores.
     - metadata:
         name: metadata
         labels: *labels
@@ -179,6 +183,7 @@ spec:
   ports:
     - {name: control, port: 7101, targetPort: control}
     - {name: data, port: 7102, targetPort: data}
+    - {name: resp, port: 7103, targetPort: resp}
     - {name: metrics, port: 9100, targetPort: metrics}
 ---
 # Evict one pod at a time, to keep a quorum and a copy of each chunk.

@@ -5,6 +5,7 @@ kind: Component
 resources:
   - cluster.yaml
   - gateways.yaml
+  - kv.yaml
   - node.yaml
   - overview.yaml
   - supernodes.yaml

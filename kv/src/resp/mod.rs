@@ -1,2 +1,108 @@
-// Temporary placeholder: the "resp" developer overwrites this file.
-pub(crate) async fn run(_: std::sync::Arc<crate::Node>, _: common::shutdown::Shutdown) {}
+//! Serves the Redis protocol (RESP2 and RESP3) for all stores of the cluster. A connection's access key selects its
+//! store. Requests for other nodes are forwarded, so clients never see `MOVED`.
+//!
+//! Read `connection.rs` first, then `session.rs` and `operations.rs`.
+
+mod connection;
+mod parser;
+mod reply;
+
+mod login;
+mod session;
+mod table;
+
+mod cluster;
+mod operations;
+mod pattern;
+mod scan;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::address;
+use common::net::Listen;
+use common::shutdown::Shutdown;
+use server::admission::Admission;
+use server::metrics::register_connections;
+use server::public_certificate::PublicCertificate;
+use server::slots::{ConnectionCounts, ConnectionLimits, ConnectionSlots};
+
+use crate::node::Node;
+
+const BIND_AGAIN: Duration = Duration::from_secs(1);
+/// Limits the load that unauthenticated clients can put on the supernodes (P10).
+const LOGINS_MAX: u32 = 16;
+const LOGINS_WAITING_MAX: u32 = 512;
+const LOGIN_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// Accepts connections until `shutdown`.
+pub(crate) async fn run(node: Arc<Node>, shutdown: Shutdown) {
+    let Some((mut listener, certificate)) = shutdown.guard(listen_when_possible(&node)).await else {
+        return;
+    };
+    let (clock, counts) = (&node.seams.clock, ConnectionCounts::default());
+    if let Err(error) = register_connections(&node.seams.metrics, "resp", &counts) {
+        tracing::warn!(%error, "cannot register the metrics of Redis connections");
+    }
+    let limits = ConnectionLimits {
+        unauthenticated_max: 256,
+        principals_max: node.config.connections_max,
+        principal_share_percent: 75,
+        members_max: 1,
+        held_bytes_max: node.config.memory_bytes_max.get(),
+    };
+    let slots = ConnectionSlots::new("resp", limits, counts, clock.clone());
+    let logins = Admission::shared(LOGINS_MAX, LOGINS_WAITING_MAX, LOGIN_WAIT_MAX, clock.clone());
+    let tls = certificate.as_ref().map(PublicCertificate::config);
+    if let Some(certificate) = certificate {
+        let (clock, shutdown) = (clock.clone(), shutdown.clone());
+        tokio::spawn(async move { shutdown.guard(certificate.follow(&clock, || ())).await });
+    }
+    let mut connections = 0;
+    while let Some((stream, slot)) = slots.accept(listener.as_mut(), &shutdown).await {
+        connections += 1;
+        let session = session::Session::new(Arc::clone(&node), Arc::new(slot), logins.clone(), connections);
+        tokio::spawn(connection::serve(stream, tls.clone(), session));
+    }
+    slots.close();
+}
+
+/// A busy port or a bad certificate must not stop the node, so this function logs the problem and retries.
+async fn listen_when_possible(node: &Node) -> (Box<dyn Listen>, Option<PublicCertificate>) {
+    let mut logged = String::new();
+    loop {
+        match listen(node).await {
+            Ok(listening) => return listening,
+            Err(error) if error != logged => {
+                tracing::error!(error, "cannot serve the Redis protocol; retrying");
+                logged = error;
+            }
+            Err(_) => {}
+        }
+        node.seams.clock.sleep(BIND_AGAIN).await;
+    }
+}
+
+async fn listen(node: &Node) -> Result<(Box<dyn Listen>, Option<PublicCertificate>), String> {
+    let config = &node.config;
+    let load = || PublicCertificate::load(&node.identity_dir, &config.certificate_file, &config.key_file);
+    let certificate = config.tls.then(load).transpose()?;
+    let split = |text| address::parse(text).map_err(|error| error.advice());
+    let wanted = match config.listen.is_empty() {
+        true => format!("{}:0", split(&node.control_listen)?.0),
+        false => config.listen.clone(),
+    };
+    let listener = node.seams.network.bind(&wanted).await;
+    let listener = listener.map_err(|error| format!("cannot listen on {wanted}: {error}"))?;
+    let bound = listener.address();
+    let announced = if !config.advertise.is_empty() {
+        config.advertise.clone()
+    } else if config.listen.is_empty() || address::check_reachable(&bound).is_err() {
+        format!("{}:{}", split(&node.control_announced)?.0, split(&bound)?.1)
+    } else {
+        bound.clone()
+    };
+    tracing::info!(address = announced, tls = config.tls, "serving the Redis protocol");
+    node.set_resp_address(announced);
+    Ok((listener, certificate))
+}

@@ -1,11 +1,15 @@
 //! The format of a backup on disk.
 //!
 //! ```text
-//! DIR/backup-MILLIS/manifest.json   the format, the time, each group's id, length and digest, and a checksum
-//! DIR/backup-MILLIS/GROUP.db        the database of `supernodes` or of a cluster
-//! DIR/.dbfs-partial/                the backup being written or deleted
-//! DIR/.dbfs-lock                    locked by the writer
+//! DIR/backup-MILLIS/manifest.json       the format, the time, each group's id, length and digest, and a checksum
+//! DIR/backup-MILLIS/GROUP.db            the database of `supernodes` or of a cluster
+//! DIR/backup-MILLIS/kv.STORE.SHARD.db   the database of a shard of a key-value store
+//! DIR/.dbfs-partial/                    the backup being written or deleted
+//! DIR/.dbfs-lock                        locked by the writer
 //! ```
+//!
+//! Format 2 adds key-value stores to the manifest. A backup of an installation without stores has format 1, so earlier
+//! releases can read it.
 
 use std::fs::File;
 use std::io;
@@ -16,7 +20,8 @@ use consensus::rebuild::BackupFile;
 use proto::backup::v1::BackupRecord;
 use serde::{Deserialize, Serialize};
 
-pub(super) const FORMAT: u32 = 1;
+pub(super) const FORMAT_WITHOUT_STORES: u32 = 1;
+pub(super) const FORMAT: u32 = 2;
 pub(super) const MANIFEST: &str = "manifest.json";
 pub(super) const PREFIX: &str = "backup-";
 
@@ -26,7 +31,7 @@ pub enum Error {
     Io { path: PathBuf, source: io::Error },
     #[error("the backup is damaged: {path}: {reason}")]
     Damaged { path: PathBuf, reason: String },
-    #[error("{path} has backup format {format}, but this build reads only format {FORMAT}")]
+    #[error("{path} has backup format {format}, but this build reads only formats up to {FORMAT}")]
     Format { path: PathBuf, format: u32 },
 }
 
@@ -56,6 +61,12 @@ pub struct Manifest {
     pub scheduled: bool,
     /// The supernodes come first.
     pub groups: Vec<GroupCopy>,
+    /// The key-value stores of which the backup has every shard.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stores: Vec<StoreCopy>,
+    /// The key-value stores that could not be copied.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_stores: Vec<MissingStore>,
     pub(super) blake3: String,
 }
 
@@ -67,7 +78,40 @@ pub struct GroupCopy {
     pub blake3: String,
 }
 
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct StoreCopy {
+    pub name: String,
+    /// In order of index.
+    pub shards: Vec<GroupCopy>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct MissingStore {
+    pub name: String,
+    pub reason: String,
+}
+
+/// The group name of a shard in a snapshot request and in a backup.
+pub(super) fn shard_group(store: &str, shard: u32) -> String {
+    format!("kv.{store}.{shard}")
+}
+
+/// The store and the shard that a group name refers to, if it names a shard.
+pub fn parse_shard_group(group: &str) -> Option<(&str, u32)> {
+    let (store, shard) = group.strip_prefix("kv.")?.rsplit_once('.')?;
+    Some((store, shard.parse().ok()?))
+}
+
 impl Manifest {
+    /// The copies of all groups and shards.
+    pub fn databases(&self) -> impl Iterator<Item = &GroupCopy> {
+        self.groups.iter().chain(self.stores.iter().flat_map(|store| &store.shards))
+    }
+
+    pub fn store(&self, name: &str) -> Option<&StoreCopy> {
+        self.stores.iter().find(|store| store.name == name)
+    }
+
     /// The digest of the manifest as compact JSON, with an empty `blake3`.
     pub(super) fn digest(&self) -> String {
         let text = serde_json::to_vec(&Self { blake3: String::new(), ..self.clone() });
@@ -87,7 +131,7 @@ impl Backup {
         let path = directory.join(MANIFEST);
         let text = std::fs::read(&path).map_err(Error::reading(&path))?;
         let manifest: Manifest = serde_json::from_slice(&text).map_err(|error| Error::damaged(&path, error))?;
-        if manifest.format != FORMAT {
+        if !(FORMAT_WITHOUT_STORES..=FORMAT).contains(&manifest.format) {
             return Err(Error::Format { path, format: manifest.format });
         }
         if manifest.digest() != manifest.blake3 {
@@ -106,7 +150,7 @@ impl Backup {
             created_wall_millis: self.manifest.created_wall_millis,
             host: host.to_owned(),
             path: self.path.display().to_string(),
-            bytes: self.manifest.groups.iter().map(|group| group.bytes).fold(0, u64::saturating_add),
+            bytes: self.manifest.databases().map(|group| group.bytes).fold(0, u64::saturating_add),
             scheduled: self.manifest.scheduled,
         }
     }

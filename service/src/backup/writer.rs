@@ -5,7 +5,10 @@
 //! - The supernodes are copied before the clusters. A cluster seals a version before the supernodes publish it, so the
 //!   backup contains the manifest of every file that it lists, unless the file was permanently deleted between the two
 //!   copies.
+//! - A backup has all shards of a key-value store or none. A store that cannot be copied is listed as missing, and does
+//!   not fail the backup. Pruning keeps the latest backup that has such a store.
 
+use std::fmt::Display;
 use std::fs::{File, TryLockError};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -14,12 +17,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::disk::{create_directories, rename_durably, sync_file, write_durably};
+use common::error::chain;
 use common::ids::ClusterId;
 use common::random::Random;
 use common::time::Clock;
 use proto::backup::v1::{ReadSnapshotRequest, SnapshotPiece};
 
-use super::stored::{self, Backup, Error, FORMAT, GroupCopy, MANIFEST, Manifest, PREFIX, database_path};
+use super::stored::{
+    self, Backup, Error, FORMAT, FORMAT_WITHOUT_STORES, GroupCopy, MANIFEST, Manifest, MissingStore, PREFIX, StoreCopy,
+    database_path, shard_group,
+};
 
 const LOCK_POLL_PERIOD: Duration = Duration::from_millis(100);
 
@@ -67,10 +74,12 @@ impl Writer {
         Ok(Self { directory, partial, clock, random, _lock: lock })
     }
 
-    /// Writes a backup of the supernodes and `clusters`. Calls `fetch` to read each group's database.
-    pub async fn write<E, F: Future<Output = Result<SnapshotPiece, E>>>(
+    /// Writes a backup of the supernodes, `clusters` and `stores`, which are given by name and number of shards. Calls
+    /// `fetch` to read each group's database.
+    pub async fn write<E: Display, F: Future<Output = Result<SnapshotPiece, E>>>(
         &self,
         clusters: Vec<String>,
+        stores: Vec<(String, u32)>,
         scheduled: bool,
         fetch: impl Fn(ReadSnapshotRequest) -> F,
     ) -> Result<Backup, WriteError<E>> {
@@ -81,7 +90,21 @@ impl Writer {
             groups.push(self.copy_group(name, &fetch).await?);
             common::fail::point("backup.copied");
         }
-        let mut manifest = Manifest { format: FORMAT, created_wall_millis, scheduled, groups, blake3: String::new() };
+        let mut manifest = Manifest {
+            format: if stores.is_empty() { FORMAT_WITHOUT_STORES } else { FORMAT },
+            created_wall_millis,
+            scheduled,
+            groups,
+            stores: Vec::new(),
+            missing_stores: Vec::new(),
+            blake3: String::new(),
+        };
+        for (name, shards) in stores {
+            match self.copy_store(&name, shards, &fetch).await? {
+                Ok(shards) => manifest.stores.push(StoreCopy { name, shards }),
+                Err(reason) => manifest.missing_stores.push(MissingStore { name, reason }),
+            }
+        }
         manifest.blake3 = manifest.digest();
         let path = self.directory.join(format!("{PREFIX}{created_wall_millis}"));
         let publish = move |partial: &Path| {
@@ -90,6 +113,45 @@ impl Writer {
             Ok(Backup { path, manifest })
         };
         Ok(blocking(&self.partial, publish).await?)
+    }
+
+    /// Copies all shards of a store. `Ok(Err(..))` says why that failed; the store's files are then removed.
+    async fn copy_store<E: Display, F: Future<Output = Result<SnapshotPiece, E>>>(
+        &self,
+        store: &str,
+        shards: u32,
+        fetch: &impl Fn(ReadSnapshotRequest) -> F,
+    ) -> Result<Result<Vec<GroupCopy>, String>, Error> {
+        let mut copies = Vec::new();
+        for name in (0..shards).map(|shard| shard_group(store, shard)) {
+            let mut copied = self.copy_group(name.clone(), fetch).await;
+            // A change of the shard's leader ends a copy in progress, so start it once more.
+            if matches!(copied, Err(WriteError::Fetch(_))) && self.discard(&name).await? > 0 {
+                copied = self.copy_group(name.clone(), fetch).await;
+            }
+            let reason = match copied {
+                Ok(copy) => {
+                    copies.push(copy);
+                    continue;
+                }
+                Err(WriteError::Fetch(error)) => error.to_string(),
+                Err(WriteError::Store(error)) => chain(&error),
+            };
+            for group in copies.into_iter().map(|copy| copy.name).chain([name]) {
+                self.discard(&group).await?;
+            }
+            return Ok(Err(reason));
+        }
+        Ok(Ok(copies))
+    }
+
+    /// Removes the file of `group` if it exists, and returns its length.
+    async fn discard(&self, group: &str) -> Result<u64, Error> {
+        blocking(&database_path(&self.partial, group)?, |path| match path.metadata() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
+            found => std::fs::remove_file(path).and(found).map(|file| file.len()),
+        })
+        .await
     }
 
     async fn copy_group<E, F: Future<Output = Result<SnapshotPiece, E>>>(
@@ -120,7 +182,8 @@ impl Writer {
     }
 
     /// Deletes the oldest scheduled backups so that `keep` remain, and returns the deleted ones. Considers only backups
-    /// of the same installation as `latest`.
+    /// of the same installation as `latest`. For each store that is missing from `latest`, the most recent scheduled
+    /// backup that has the store also remains.
     pub async fn prune(&self, latest: Backup, keep: usize) -> Result<Vec<Backup>, Error> {
         let partial = self.partial.clone();
         blocking(&self.directory, move |directory| {
@@ -128,7 +191,11 @@ impl Writer {
             let found = stored::find(directory).map_err(io::Error::other)?;
             let mut old: Vec<Backup> = found.iter().filter_map(|path| Backup::open(path).ok()).collect();
             old.retain(|one| one.manifest.scheduled && one.path != latest.path && owner(one) == owner(&latest));
+            let last_with = |store: &MissingStore| old.iter().rfind(|one| one.manifest.store(&store.name).is_some());
+            let needed: Vec<PathBuf> =
+                latest.manifest.missing_stores.iter().filter_map(last_with).map(|one| one.path.clone()).collect();
             old.truncate((old.len() + 1).saturating_sub(keep));
+            old.retain(|one| !needed.contains(&one.path));
             for backup in &old {
                 rename_durably(&backup.path, &partial)?;
                 remove_tree(&partial)?;
@@ -163,3 +230,6 @@ async fn blocking<T: Send + 'static>(
     let done = tokio::task::spawn_blocking(move || work(&own)).await;
     done.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(Error::at(path))
 }
+
+#[cfg(test)]
+mod tests;

@@ -4,6 +4,7 @@ use proto::audit::v1::Record;
 use proto::backup::v1 as wire;
 use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1::recovery::Step;
+use service::backup::stored::parse_shard_group;
 
 use super::serve::Call;
 use super::session::LoginSession;
@@ -25,7 +26,11 @@ pub(super) async fn read(call: Call, request: wire::ReadSnapshotRequest) -> Resu
     admit(&call).await?;
     let piece = call.context.read_snapshot(request.clone()).await?;
     if request.offset == 0 && piece.length > 0 {
-        call.trail.record(Record { target: format!("cluster:{}", request.group), ..Record::default() });
+        let (target, detail) = match parse_shard_group(&request.group) {
+            Some((store, shard)) => (format!("/{store}"), format!("shard {shard}")),
+            None => (format!("cluster:{}", request.group), String::new()),
+        };
+        call.trail.record(Record { target, detail, ..Record::default() });
     }
     Ok(piece)
 }

@@ -47,14 +47,19 @@ async fn write(context: &Context) -> Result<(), RpcError> {
     let (schedule, host) = (&context.config.backup, &context.config.host);
     let local = |error: stored::Error| RpcError::new(Kind::Fatal, ErrorCode::LocalFile, chain(&error));
     let clusters = context.active_clusters().await?.into_iter().map(|cluster| cluster.name).collect();
+    let stores = context.kv_stores().await?.into_iter().map(|store| (store.name, store.shards)).collect();
     let writer =
         Writer::open(&schedule.directory, context.clock.clone(), context.random.clone()).await.map_err(local)?;
-    let backup = match writer.write(clusters, true, |request| context.read_snapshot(request)).await {
+    let backup = match writer.write(clusters, stores, true, |request| context.read_snapshot(request)).await {
         Ok(backup) => backup,
         Err(WriteError::Fetch(error)) => return Err(error),
         Err(WriteError::Store(error)) => return Err(local(error)),
     };
     tracing::info!(path = %backup.path.display(), "wrote a backup");
+    for missing in &backup.manifest.missing_stores {
+        context.metrics.backup_missing_stores.inc();
+        tracing::error!(store = missing.name, reason = missing.reason, "the scheduled backup lacks a key-value store");
+    }
     context.commit_recovery(None, RecordBackup(backup.record(host))).await?;
     for deleted in writer.prune(backup, schedule.keep as usize).await.map_err(local)? {
         context.commit_recovery(None, ForgetBackup(deleted.record(host))).await?;

@@ -20,6 +20,8 @@ fn console_works_in_a_browser() {
     let _browser_load = dbfs_tests::reserve(10);
     let shape = Shape { supernodes: 1, clusters: 1, nodes: 3 };
     let mut installation = Installation::start_with_gateways(shape, 1, SMALL_SEGMENTS);
+    installation.run(["kv", "create", "cache", "--shards", "1", "--quota", "1MiB"]).ok();
+    installation.run(["kv", "put", "cache", "key", "value"]).ok();
     let status = installation.run(["status", "--json"]).ok().json();
     let victim = status["clusters"][0]["nodes"][2]["name"].as_str().unwrap();
     let site = json!({

@@ -18,6 +18,8 @@ pub(crate) struct Caller {
     /// The caller's rights, as named in `docs/reference/permissions.md`, plus `grants`.
     pub(crate) rights: &'static [&'static str],
     pub(crate) token: String,
+    /// For an access key that is limited to the bucket `owner`: the token of an equal key for the store.
+    pub(crate) store_token: Option<String>,
     pub(crate) upload_ticket: Vec<u8>,
     pub(crate) read_ticket: Vec<u8>,
     pub(crate) write_grant: Vec<u8>,
@@ -93,6 +95,7 @@ impl Caller {
             name,
             rights,
             token: String::new(),
+            store_token: None,
             upload_ticket: none(),
             read_ticket: none(),
             write_grant: none(),

@@ -47,6 +47,7 @@ use tonic::transport::Channel;
 
 use super::callers::Caller;
 use super::sharing::Sharing;
+use super::stores::Stores;
 
 pub(crate) const PASSWORD: &str = "a password that is long enough";
 
@@ -72,6 +73,7 @@ pub(crate) struct World {
     key: DataPlaneKey,
     epoch: Epoch,
     sharing: Sharing,
+    stores: Stores,
 }
 
 /// Calls `method`, whose name has the form `package.Service/Method`.
@@ -90,6 +92,9 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
     }
     if let Some(method) = method.strip_prefix("dbfs.access.v1.Access/") {
         return world.sharing.call(caller, to, method).await;
+    }
+    if let Some(method) = method.strip_prefix("dbfs.kv.v1.") {
+        return world.stores.call(caller, to, method).await;
     }
     let path = || "/owner/file".to_owned();
     // The directory is not empty, so the deletion fails after the permission check.
@@ -557,9 +562,11 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
     let (supernode, node) = (installation.processes[0].control.clone(), installation.processes[1].control.clone());
     let nobody = Caller::client(installation, "nobody", &[]);
     let mut to_names = NamesClient::new(nobody.channel(&supernode, &Role::Supernode));
-    let mut to_files = FilesClient::new(nobody.channel(&node, &Role::Chunkserver("alpha".to_owned())));
+    let to_node = nobody.channel(&node, &Role::Chunkserver("alpha".to_owned()));
+    let mut to_files = FilesClient::new(to_node.clone());
     let time = to_names.hello(hello()).await.unwrap().into_inner().names_time_millis;
     let [admin, mut owner, mut other, revoked] = accounts(installation, &mut to_names).await;
+    let stores = Stores::prepare(nobody.channel(&supernode, &Role::Supernode), to_node, &admin).await;
 
     let source = installation.scratch().join("source");
     write_generated(&source, 5000, 1);
@@ -620,6 +627,7 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
         version,
         trash,
         planned: AttemptId::try_from(plans[0].attempt.as_ref()).unwrap(),
+        stores,
         stored,
         supernode,
         node,

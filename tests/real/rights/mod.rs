@@ -4,6 +4,7 @@
 pub(crate) mod callers;
 pub(crate) mod calls;
 mod sharing;
+mod stores;
 mod table;
 
 use common::error::Kind;

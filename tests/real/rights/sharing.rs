@@ -13,6 +13,7 @@ use tonic::transport::Channel;
 
 use super::callers::Caller;
 use super::calls::{add_user, hello, open};
+use super::stores::STORE;
 
 /// Rights as named in `docs/reference/permissions.md`.
 type Held = &'static [&'static str];
@@ -76,22 +77,29 @@ impl Sharing {
         };
         for (name, right, held) in GRANTEES {
             callers.push(user(name, held).await);
-            self.client().change_grant(self.admin.request(grant(name, false, right))).await.unwrap();
+            self.grant_in_bucket_and_store(grant(name, false, right)).await;
         }
         callers.push(user("member", &["user", "login", "list", "read", "write", "delete", "manage"]).await);
         self.client().change_members(self.admin.request(add_member())).await.unwrap();
-        self.client().change_grant(self.admin.request(grant("team", true, Rights::ALL))).await.unwrap();
+        self.grant_in_bucket_and_store(grant("team", true, Rights::ALL)).await;
 
         let log_in = async |name, held, key: access::LoginWithKeyRequest| {
             let token = self.client().login_with_key(key).await.unwrap().into_inner().token;
             Caller { token, ..Caller::client(installation, name, held) }
         };
+        let with_key = async |name, held, user, path: &str, rights| {
+            let mut caller = log_in(name, held, self.create_key(user, path, rights).await).await;
+            if path == "/owner" {
+                let key = self.create_key(user, &format!("/{STORE}"), rights).await;
+                caller.store_token = Some(log_in(name, held, key).await.token);
+            }
+            caller
+        };
         for (name, user, path, held) in FULL_KEYS {
-            callers.push(log_in(name, held, self.create_key(user, path, Rights::ALL).await).await);
+            callers.push(with_key(name, held, user, path, Rights::ALL).await);
         }
         for (name, missing, held) in KEYS_WITHOUT {
-            let key = self.create_key("owner", "/owner", Rights::ALL.without(missing)).await;
-            callers.push(log_in(name, held, key).await);
+            callers.push(with_key(name, held, "owner", "/owner", Rights::ALL.without(missing)).await);
         }
         // The path is a textual prefix of most paths in the requests. The key lacks `list`, because that right would
         // let it see the parent directory.
@@ -164,6 +172,12 @@ impl Sharing {
 
     fn client(&self) -> AccessClient<Channel> {
         AccessClient::new(self.supernode.clone())
+    }
+
+    async fn grant_in_bucket_and_store(&self, grant: access::ChangeGrantRequest) {
+        for request in [access::ChangeGrantRequest { path: format!("/{STORE}"), ..grant.clone() }, grant] {
+            self.client().change_grant(self.admin.request(request)).await.unwrap();
+        }
     }
 
     async fn create_group(&self, name: &str) {

@@ -93,6 +93,9 @@ pub(super) async fn create(context: &Context, args: CreateArgs) -> Result<(), Fa
         }
         Err(_) => client.create_store(name, &options).await?,
     };
+    if store.state == StoreState::Healthy && store.resp.is_empty() {
+        console.warn("no node serves the Redis protocol: check `chunkserver.kv.listen` and the logs of the nodes");
+    }
     show::summary(console, &store)
 }
 

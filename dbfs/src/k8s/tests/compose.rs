@@ -46,6 +46,7 @@ fn member(name: &str, service: &Value, file: &Path) -> Member {
     let mut own = config.chunkserver;
     (own.advertise.control, own.advertise.data) = (announced(&own.listen.control), announced(&own.listen.data));
     own.validate().unwrap();
+    assert_eq!(own.kv.listen, "0.0.0.0:7103");
     assert!(own.node == name && own.data_dir.starts_with("/var/lib/dbfs"));
     Member { group: own.cluster, address: own.advertise.control, join: own.join, supernodes: own.supernodes, founds }
 }

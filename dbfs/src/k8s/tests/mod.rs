@@ -330,6 +330,7 @@ fn process(pod: &Pod, all: &[Value]) -> Process {
                 ports: vec![
                     ("control", own.listen.control, own.advertise.control),
                     ("data", own.listen.data, own.advertise.data),
+                    ("resp", own.kv.listen, own.kv.advertise),
                     metrics,
                 ],
                 join: own.join,

@@ -172,4 +172,35 @@
  * @property {{source: string, target: string | null, files: number, problem: string}[]} routes
  */
 
+/**
+ * @typedef {object} Store
+ * @property {string} name
+ * @property {string} owner
+ * @property {string} cluster
+ * @property {number | null} quota_bytes
+ * @property {number} keys
+ * @property {number} bytes
+ * @property {"starting" | "healthy" | "degraded" | "unavailable" | "unknown"} state
+ * @property {string[]} resp
+ * @property {boolean} resp_tls
+ * @property {Shard[]} shards
+ */
+
+/**
+ * @typedef {object} Shard
+ * @property {number} index
+ * @property {string | null} leader
+ * @property {number} keys
+ * @property {number} bytes
+ * @property {ShardReplica[]} replicas
+ */
+
+/**
+ * @typedef {object} ShardReplica
+ * @property {string} node
+ * @property {"down" | "joining" | "follower" | "leader"} state
+ * @property {boolean} leaving
+ * @property {string} error
+ */
+
 export {};

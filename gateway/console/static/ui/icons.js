@@ -13,6 +13,7 @@ const PATHS = {
   bucket: "M4 6c0-4 16-4 16 0S4 10 4 6l2 13c1 2.7 11 2.7 12 0l2-13",
   clock: `${circle(12, 12, 9)}M12 7v5l3 2`,
   close: "M6 6l12 12M18 6L6 18",
+  database: "M4 6c0-4 16-4 16 0S4 10 4 6v12c0 4 16 4 16 0V6M4 12c0 4 16 4 16 0",
   down: "M6 9l6 6 6-6",
   download: "M12 4v11M7 10l5 5 5-5M4 17v3h16v-3",
   edit: "M4 20l1-5L16 4l4 4L9 19zM13.5 6.5l4 4",

@@ -128,6 +128,11 @@ const ACCOUNTS: &[Row] = &[
     }),
     ("GET audit", ADMIN, |_, _| read("audit?limit=1", "sequence")),
     ("GET status", "fffffff+", |_, _| read("status", "audit_bytes")),
+    ("GET stores", "ffffff++", |callers, name| {
+        let create = ["kv", "create", name, "--shards", "1", "--replicas", "1", "--owner", "alice"];
+        callers.team.installation.run(create).ok();
+        read("stores", name)
+    }),
 ];
 
 const SHARING: &[Row] = &[

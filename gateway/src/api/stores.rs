@@ -1,0 +1,122 @@
+//! Key-value stores. The gateway lists them, but does not serve their keys.
+
+use client::kv::{self, ReplicaInfo, ShardInfo, StoreInfo};
+use common::units::ByteCount;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::page::Page;
+use crate::auth::Caller;
+use crate::extract::Json;
+use crate::problem::Problem;
+
+#[derive(Serialize, ToSchema)]
+pub(super) struct Store {
+    name: String,
+    owner: String,
+    cluster: String,
+    /// The number of replicas that each shard should have.
+    replicas: u32,
+    /// Null if there is no limit.
+    quota_bytes: Option<u64>,
+    /// 0 without the list right.
+    keys: u64,
+    /// The size of the keys and values; 0 without the list right.
+    bytes: u64,
+    state: StoreState,
+    /// The addresses (`host:port`) for Redis clients.
+    resp: Vec<String>,
+    /// Whether these addresses require TLS.
+    resp_tls: bool,
+    shards: Vec<Shard>,
+}
+
+/// A store is degraded if a shard lacks a replica, and unavailable if a shard has no leader.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum StoreState {
+    Starting,
+    Healthy,
+    Degraded,
+    Unavailable,
+    Unknown,
+}
+
+#[derive(Serialize, ToSchema)]
+struct Shard {
+    index: u32,
+    /// The name of a node; null if the shard has no leader.
+    leader: Option<String>,
+    keys: u64,
+    bytes: u64,
+    replicas: Vec<ShardReplica>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct ShardReplica {
+    node: String,
+    state: ShardReplicaState,
+    /// Whether another replica is replacing it.
+    leaving: bool,
+    /// Why it cannot run; may be empty. Only administrators see it.
+    error: String,
+}
+
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum ShardReplicaState {
+    Down,
+    Joining,
+    Follower,
+    Leader,
+}
+
+impl From<StoreInfo> for Store {
+    fn from(store: StoreInfo) -> Self {
+        Self {
+            name: store.name,
+            owner: store.owner,
+            cluster: store.cluster,
+            replicas: store.replicas,
+            quota_bytes: store.quota.map(ByteCount::get),
+            keys: store.keys,
+            bytes: store.bytes,
+            state: match store.state {
+                kv::StoreState::Starting => StoreState::Starting,
+                kv::StoreState::Healthy => StoreState::Healthy,
+                kv::StoreState::Degraded => StoreState::Degraded,
+                kv::StoreState::Unavailable => StoreState::Unavailable,
+                _ => StoreState::Unknown,
+            },
+            resp: store.resp,
+            resp_tls: store.resp_tls,
+            shards: store.shards.into_iter().map(Shard::from).collect(),
+        }
+    }
+}
+
+impl From<ShardInfo> for Shard {
+    fn from(shard: ShardInfo) -> Self {
+        let replicas = shard.replicas.into_iter().map(ShardReplica::from).collect();
+        Self { index: shard.index, leader: shard.leader, keys: shard.keys, bytes: shard.bytes, replicas }
+    }
+}
+
+impl From<ReplicaInfo> for ShardReplica {
+    fn from(replica: ReplicaInfo) -> Self {
+        let state = match replica.state {
+            kv::ReplicaState::Leader => ShardReplicaState::Leader,
+            kv::ReplicaState::Follower => ShardReplicaState::Follower,
+            kv::ReplicaState::Joining => ShardReplicaState::Joining,
+            _ => ShardReplicaState::Down,
+        };
+        Self { node: replica.node, state, leaving: replica.leaving, error: replica.error }
+    }
+}
+
+/// Lists the key-value stores in which the caller has a right, with their status.
+#[utoipa::path(get, path = "/api/v1/stores", tag = "cluster",
+    responses((status = OK, description = "The stores", body = Page<Store>)))]
+pub(super) async fn list_stores(caller: Caller) -> Result<Json<Page<Store>>, Problem> {
+    Ok(Json(Page::new(caller.stores().await?, None)))
+}

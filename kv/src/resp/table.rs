@@ -1,0 +1,70 @@
+//! The supported commands, as `COMMAND` describes them to cluster-aware clients.
+
+use super::reply::Reply;
+
+pub(super) struct Command {
+    pub(super) name: &'static str,
+    /// The number of arguments, including the name. A negative number is a minimum.
+    arity: i64,
+    /// `readonly` or `write` for commands that take keys; otherwise empty.
+    access: &'static str,
+    /// The position of the last key (-1: the last argument), and the distance between keys. The first is at 1.
+    keys: (i64, i64),
+}
+
+const fn keyless(name: &'static str, arity: i64) -> Command {
+    Command { name, arity, access: "", keys: (0, 0) }
+}
+
+const fn read(name: &'static str, arity: i64) -> Command {
+    Command { name, arity, access: "readonly", keys: (1, 1) }
+}
+
+const fn write(name: &'static str, arity: i64) -> Command {
+    Command { name, arity, access: "write", keys: (1, 1) }
+}
+
+/// A command with any number of keys, `step` arguments apart.
+const fn many(command: Command, step: i64) -> Command {
+    Command { keys: (-1, step), ..command }
+}
+
+#[rustfmt::skip]
+pub(super) const COMMANDS: &[Command] = &[
+    read("get", 2), read("strlen", 2), read("type", 2), many(read("mget", -2), 1), many(read("exists", -2), 1),
+    read("ttl", 2), read("pttl", 2), read("expiretime", 2), read("pexpiretime", 2),
+    write("set", -3), write("setnx", 3), write("setex", 4), write("psetex", 4), write("getset", 3), write("getdel", 2),
+    many(write("del", -2), 1), many(write("unlink", -2), 1), many(write("mset", -3), 2), many(write("msetnx", -3), 2),
+    write("incr", 2), write("decr", 2), write("incrby", 3), write("decrby", 3), write("incrbyfloat", 3),
+    write("expire", -3), write("pexpire", -3), write("expireat", -3), write("pexpireat", -3), write("persist", 2),
+    keyless("scan", -2), keyless("dbsize", 1), keyless("multi", 1), keyless("exec", 1), keyless("discard", 1),
+    keyless("auth", -2), keyless("hello", -1), keyless("ping", -1), keyless("echo", 2), keyless("quit", -1),
+    keyless("select", 2), keyless("client", -2), keyless("info", -1), keyless("command", -1), keyless("config", -2),
+    keyless("cluster", -2), keyless("readonly", 1), keyless("readwrite", 1), keyless("asking", 1),
+];
+
+pub(super) fn find(name: &[u8]) -> Option<&'static Command> {
+    COMMANDS.iter().find(|command| name.eq_ignore_ascii_case(command.name.as_bytes()))
+}
+
+impl Command {
+    /// Whether the command can have `count` arguments, including its name.
+    pub(super) fn accepts(&self, count: usize) -> bool {
+        let count = i64::try_from(count).unwrap_or(i64::MAX);
+        let has_whole_pairs = self.keys.1 != 2 || count % 2 == 1;
+        count == self.arity || (self.arity < 0 && count >= -self.arity && has_whole_pairs)
+    }
+
+    pub(super) fn takes_keys(&self) -> bool {
+        !self.access.is_empty()
+    }
+
+    pub(super) fn describe(&self) -> Reply {
+        let flags = Reply::Array(self.takes_keys().then_some(Reply::Status(self.access)).into_iter().collect());
+        let mut fields = vec![Reply::text(self.name), Reply::Integer(self.arity), flags];
+        fields.extend([i64::from(self.takes_keys()), self.keys.0, self.keys.1].map(Reply::Integer));
+        // ACL categories, tips, key specifications and subcommands.
+        fields.extend(vec![Reply::Array(Vec::new()); 4]);
+        Reply::Array(fields)
+    }
+}

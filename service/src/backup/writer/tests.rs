@@ -1,0 +1,67 @@
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use super::*;
+
+/// Serves the group's name as its database, in pieces of four bytes.
+fn piece(request: &ReadSnapshotRequest) -> SnapshotPiece {
+    let content = request.group.as_bytes();
+    SnapshotPiece {
+        length: content.len() as u64,
+        digest: blake3::hash(content).as_bytes().to_vec().into(),
+        group_id: vec![7; 16].into(),
+        data: content.iter().skip(request.offset as usize).take(4).copied().collect(),
+    }
+}
+
+/// Writes a scheduled backup of `stores`, which have two shards each. Requests fail if `fails` returns true.
+async fn write(writer: &Writer, stores: &[&str], fails: impl Fn(&ReadSnapshotRequest) -> bool) -> Backup {
+    // A backup is named after its millisecond.
+    writer.clock.sleep(Duration::from_millis(2)).await;
+    let fetch = |request| std::future::ready(if fails(&request) { Err("no leader") } else { Ok(piece(&request)) });
+    let stores = stores.iter().map(|name| ((*name).to_owned(), 2)).collect();
+    Backup::open(&writer.write(Vec::new(), stores, true, fetch).await.unwrap().path).unwrap()
+}
+
+async fn open(directory: &Path) -> Writer {
+    Writer::open(directory, Clock::real(), Random::seeded(1)).await.unwrap()
+}
+
+#[tokio::test]
+async fn unavailable_store_is_left_out_and_its_last_backup_survives_pruning() {
+    let directory = tempfile::tempdir().unwrap();
+    let writer = open(directory.path()).await;
+    write(&writer, &["a", "b"], |_| false).await;
+    let last_complete = write(&writer, &["a", "b"], |_| false).await;
+    for _ in 0..2 {
+        let partial = write(&writer, &["a", "b"], |request| request.group == "kv.a.1").await;
+        let names = Vec::from_iter(partial.manifest.databases().map(|copy| copy.name.as_str()));
+        assert_eq!(names, ["supernodes", "kv.b.0", "kv.b.1"]);
+        assert_eq!(std::fs::read_dir(&partial.path).unwrap().count(), names.len() + 1);
+        assert_eq!(partial.manifest.missing_stores[0].reason, "no leader");
+        writer.prune(partial.clone(), 1).await.unwrap();
+        assert_eq!(stored::find(directory.path()).unwrap(), [last_complete.path.clone(), partial.path]);
+    }
+    let complete = write(&writer, &["a", "b"], |_| false).await;
+    writer.prune(complete.clone(), 1).await.unwrap();
+    assert_eq!(stored::find(directory.path()).unwrap(), [complete.path]);
+}
+
+#[tokio::test]
+async fn interrupted_copy_of_a_shard_starts_again() {
+    let (directory, has_failed) = (tempfile::tempdir().unwrap(), AtomicBool::new(false));
+    let fails_once = |request: &ReadSnapshotRequest| {
+        request.group == "kv.a.b.1" && request.offset > 0 && !has_failed.swap(true, Ordering::Relaxed)
+    };
+    let backup = write(&open(directory.path()).await, &["a.b"], fails_once).await;
+    let shard = &backup.manifest.store("a.b").unwrap().shards[1];
+    assert!(has_failed.into_inner() && backup.verify(shard).is_ok());
+    assert_eq!(stored::parse_shard_group(&shard.name), Some(("a.b", 1)));
+}
+
+#[tokio::test]
+async fn backup_without_stores_has_the_first_format() {
+    let directory = tempfile::tempdir().unwrap();
+    let backup = write(&open(directory.path()).await, &[], |_| false).await;
+    let text = std::fs::read_to_string(backup.path.join(MANIFEST)).unwrap();
+    assert!(text.contains("\"format\": 1") && !text.contains("stores"), "{text}");
+}

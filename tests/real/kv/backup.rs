@@ -1,0 +1,91 @@
+//! Backups of stores, their restore, and the other tools that read a node's files.
+
+use std::path::Path;
+use std::time::Duration;
+
+use client::kv::Store;
+use dbfs_tests::{Installation, Ran};
+use futures::TryStreamExt;
+use futures::future::try_join_all;
+use serde_json::json;
+
+use super::setup::{create_store, leader_of, start};
+use crate::clients::connect;
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// The key and the value of each entry, and whether it expires.
+async fn contents(store: &Store) -> Vec<(Vec<u8>, Vec<u8>, bool)> {
+    let entries = store.scan("").map_ok(|entry| (entry.key.to_vec(), entry.value.to_vec(), entry.ttl.is_some()));
+    entries.try_collect().await.unwrap()
+}
+
+fn restore(installation: &Installation, directory: &str, flags: &[&str]) -> Ran {
+    installation.run([&["backup", "restore", directory, "--json", "--kv", "source"], flags].concat())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lost_store_is_restored_from_its_last_backup_into_another_number_of_shards() {
+    let mut installation = start(3, &[]);
+    create_store(&installation, "source", 2, 1);
+    create_store(&installation, "target", 1, 3);
+    let client = connect(&installation).await;
+    let (source, target) = (client.open_store("source").await.unwrap(), client.open_store("target").await.unwrap());
+    try_join_all((0..100).map(|number| source.put(format!("key{number}"), format!("value{number}")))).await.unwrap();
+    source.put([0, 255], []).await.unwrap();
+    source.put_with_ttl("expiring", "soon", HOUR).await.unwrap();
+    let expected = contents(&source).await;
+
+    let directory = &installation.scratch().join("backups").display().to_string();
+    let complete = installation.run(["backup", "create", "--json", directory]).ok().json();
+    assert_eq!(complete["stores"], json!(["source", "target"]));
+    source.put("late", "lost").await.unwrap();
+
+    // The only replica of a shard is lost. The next backup has everything else.
+    let holder = leader_of(&installation, "source", 1);
+    installation.process(&holder).kill();
+    leader_of(&installation, "target", 0);
+    let partial = installation.run(["backup", "create", directory]);
+    assert!(partial.code == 9 && partial.err.contains("store source is not backed up"), "{partial:?}");
+    let listed = installation.run(["backup", "list", "--json", directory]).ok().json();
+    let latest = &listed["backups"][1];
+    assert_eq!((&latest["stores"], &latest["missing_stores"]), (&json!(["target"]), &json!(["source"])));
+
+    let shard = Path::new(complete["path"].as_str().unwrap()).join("kv.source.1.db");
+    let intact = std::fs::read(&shard).unwrap();
+    std::fs::write(&shard, &intact[..intact.len() - 1]).unwrap();
+    assert_eq!(installation.run(["backup", "list", directory]).code, 8);
+    assert_eq!(restore(&installation, directory, &["--into", "target"]).code, 8);
+    std::fs::write(&shard, intact).unwrap();
+    assert_eq!(restore(&installation, directory, &["--into", "absent"]).code, 3);
+    assert_eq!(restore(&installation, directory, &["--into", "target", "-n"]).ok().json()["keys"], 102);
+    assert_eq!(target.count().await.unwrap(), 0);
+
+    let restored = restore(&installation, directory, &["--into", "target"]).ok().json();
+    assert_eq!((&restored["path"], &restored["keys"]), (&complete["path"], &json!(102)));
+    assert_eq!(contents(&target).await, expected);
+    let ttl = target.ttl("expiring").await.unwrap().flatten().unwrap();
+    assert!(HOUR / 2 < ttl && ttl <= HOUR, "{ttl:?}");
+
+    // An interrupted restore leaves some of the keys.
+    target.delete("key7").await.unwrap();
+    assert_eq!(restore(&installation, directory, &["--into", "target"]).code, 6);
+    restore(&installation, directory, &["--into", "target", "--force", "--yes"]).ok();
+    assert_eq!(contents(&target).await, expected);
+
+    check_offline_tools(&mut installation, directory);
+}
+
+/// A salvage reports the stores. Restoring the metadata leaves their files alone.
+fn check_offline_tools(installation: &mut Installation, directory: &str) {
+    installation.kill_all();
+    let (data, rescued) = (installation.data(), installation.scratch().join("rescued"));
+    let salvaged = installation.run(["salvage", data.to_str().unwrap(), "--to", rescued.to_str().unwrap()]).ok();
+    assert!(salvaged.err.contains("store source is not salvaged"), "{salvaged:?}");
+    assert!(rescued.join("admin").exists() && !rescued.join("source").exists());
+
+    installation.run(["backup", "restore", directory, "--force", "--yes", "--data", data.to_str().unwrap()]).ok();
+    installation.start_missing();
+    let late = dbfs_tests::until("the store", || installation.try_run(["kv", "get", "source", "late"]));
+    assert_eq!(late.out.trim(), "lost");
+}

@@ -1,0 +1,39 @@
+//! A store that fills the disk of one replica refuses writes, and accepts them again after its keys are deleted.
+
+use dbfs_tests::eventually;
+
+use super::setup::{create_store, kv_directory, open_store, start, wait_until_healthy};
+use crate::full_disk::SmallDisk;
+
+const VALUE: &[u8] = &[1; 128 << 10];
+/// More values than the disk can hold.
+const VALUES_MAX: usize = 512;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_disk_refuses_writes_and_allows_deletes() {
+    let installation = start(3, &[("DBFS__CHUNKSERVER__LIMITS__DISK_RESERVE_BYTES", "40MiB")]);
+    let directory = kv_directory(&installation, "alpha-3");
+    std::fs::create_dir_all(&directory).unwrap();
+    let Some(_disk) = SmallDisk::mount(directory, "64m") else {
+        return;
+    };
+    create_store(&installation, "data", 1, 3);
+    let store = open_store(&installation, "data").await;
+    let mut stored = 0;
+    let refusal = loop {
+        match store.put(stored.to_string(), VALUE).await {
+            Ok(()) => stored += 1,
+            Err(error) => break error,
+        }
+        assert!(stored < VALUES_MAX, "no write was refused");
+    };
+    assert_eq!(refusal.code(), "E_NO_SPACE", "{refusal:?}");
+    assert!(stored > 0);
+    assert_eq!(store.count().await.unwrap(), stored as u64);
+    for key in (0..stored).map(|number| number.to_string()) {
+        assert!(store.get(&key).await.unwrap().unwrap() == VALUE);
+        assert!(store.delete(&key).await.unwrap());
+    }
+    eventually("writes to work again", async || store.put("again", VALUE).await).await;
+    wait_until_healthy(&installation, "data");
+}

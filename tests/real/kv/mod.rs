@@ -1,0 +1,13 @@
+//! Key-value stores on real processes.
+
+mod backup;
+mod commands;
+mod contents;
+mod direct;
+mod full_disk;
+mod history;
+mod linearizable;
+mod moves;
+mod operations;
+mod revival;
+pub(crate) mod setup;

@@ -1,0 +1,113 @@
+//! The requests of `kv.proto`. Every caller has the same rights in the store [`STORE`] as in the bucket `owner`.
+
+use common::random::Random;
+use dbfs_tests::eventually;
+use proto::backup::v1::ReadSnapshotRequest;
+use proto::error::RpcError;
+use proto::kv::v1 as kv;
+use proto::kv::v1::kv_client::KvClient;
+use proto::kv::v1::operation::{Change, Condition};
+use proto::kv::v1::shards_client::ShardsClient;
+use proto::kv::v1::stores_client::StoresClient;
+use tonic::Status;
+use tonic::transport::Channel;
+
+use super::callers::Caller;
+
+pub(super) const STORE: &str = "store";
+/// A second store, which is created again whenever a request has dropped it.
+const DOOMED: &str = "doomed";
+
+pub(super) struct Stores {
+    supernode: Channel,
+    admin: Caller,
+    id: u64,
+}
+
+impl Stores {
+    /// Creates the stores, and waits until `node` serves [`STORE`].
+    pub(super) async fn prepare(supernode: Channel, node: Channel, admin: &Caller) -> Self {
+        let mut stores = Self { supernode, admin: admin.clone(), id: 0 };
+        stores.id = stores.create(STORE).await;
+        stores.create(DOOMED).await;
+        eventually("the store", async || stores.call(admin, node.clone(), "Kv/Count").await).await;
+        stores
+    }
+
+    /// Calls `method`, whose name has the form `Service/Method`.
+    pub(super) async fn call(&self, caller: &Caller, to: Channel, method: &str) -> Result<(), Status> {
+        let token = caller.store_token.as_ref().unwrap_or(&caller.token).clone();
+        let caller = &Caller { token, ..caller.clone() };
+        macro_rules! ask {
+            ($client:ident.$call:ident($message:expr)) => {
+                $client::new(to).$call(caller.request($message)).await.map(drop)
+            };
+        }
+        let name = STORE.to_owned();
+        match method {
+            // Without a name, the request fails after the permission check.
+            "Stores/CreateStore" => ask!(StoresClient.create_store(kv::CreateStoreRequest::default())),
+            "Stores/UpdateStore" => ask!(StoresClient.update_store(kv::UpdateStoreRequest { name, quota_bytes: None })),
+            "Stores/DropStore" => {
+                ask!(StoresClient.drop_store(kv::DropStoreRequest { name: DOOMED.to_owned() }))?;
+                self.create(DOOMED).await;
+                Ok(())
+            }
+            "Stores/ListStores" => ask!(StoresClient.list_stores(kv::ListStoresRequest::default())),
+            "Stores/ListStores for one store" => ask!(StoresClient.list_stores(kv::ListStoresRequest { name })),
+            "Stores/OpenStore" => ask!(StoresClient.open_store(kv::OpenStoreRequest { name })),
+            "Shards/ReadShard" => {
+                let group = format!("kv.{STORE}.0");
+                let snapshot = Some(ReadSnapshotRequest { group, snapshot_id: 1, ..Default::default() });
+                ask!(ShardsClient.read_shard(kv::ReadShardRequest { store_id: self.id, shard: 0, snapshot }))
+            }
+            "Kv/Count" => ask!(KvClient.count(kv::CountRequest { target: self.open(caller).await?.0, shard: 0 })),
+            "Kv/Scan" | "Kv/Scan with values" => {
+                let (target, with_values) = (self.open(caller).await?.0, method.ends_with("values"));
+                ask!(KvClient.scan(kv::ScanRequest { target, with_values, ..Default::default() }))
+            }
+            _ => {
+                let (target, born_millis) = self.open(caller).await?;
+                let session = Random::system().bytes::<16>().to_vec().into();
+                let write_id = Some(kv::WriteId { session, sequence: 1, born_millis });
+                ask!(KvClient.execute(kv::ExecuteRequest { target, operations: vec![operation(method)], write_id }))
+            }
+        }
+    }
+
+    /// A new ticket of `caller`, and the time of its issue. A caller who gets none presents their ticket for a file.
+    async fn open(&self, caller: &Caller) -> Result<(Option<kv::Target>, u64), Status> {
+        let request = caller.request(kv::OpenStoreRequest { name: STORE.to_owned() });
+        let (ticket, issued_millis) = match StoresClient::new(self.supernode.clone()).open_store(request).await {
+            Ok(reply) => (reply.get_ref().ticket.clone(), reply.get_ref().issued_millis),
+            Err(status) if RpcError::from(status.clone()).kind.is_passing() => return Err(status),
+            Err(_) => (caller.read_ticket.clone().into(), 0),
+        };
+        Ok((Some(kv::Target { ticket, ..Default::default() }), issued_millis))
+    }
+
+    async fn create(&self, name: &str) -> u64 {
+        let (name, owner) = (name.to_owned(), "owner".to_owned());
+        let request = kv::CreateStoreRequest { name, owner, shards: 1, replicas: 1, ..Default::default() };
+        let create =
+            async || StoresClient::new(self.supernode.clone()).create_store(self.admin.request(request.clone())).await;
+        eventually("a new store", create).await.into_inner().definition.unwrap().id
+    }
+}
+
+fn operation(method: &str) -> kv::Operation {
+    let get = kv::Operation { key: "key".into(), ..Default::default() };
+    let changing = |change| kv::Operation { change: Some(change), ..get.clone() };
+    let put = changing(Change::Put(kv::Put { value: "1".into(), ..Default::default() }));
+    let delete = changing(Change::Delete(kv::Delete {}));
+    match method {
+        "Kv/Execute to read" => get,
+        "Kv/Execute to put" => put,
+        "Kv/Execute to set an expiry" => changing(Change::Expire(kv::Expire::default())),
+        "Kv/Execute to delete" => delete,
+        "Kv/Execute to increment" => changing(Change::Increment(1)),
+        "Kv/Execute to compare and set" => kv::Operation { condition: Some(Condition::IfValue("1".into())), ..put },
+        "Kv/Execute to delete and return the value" => kv::Operation { return_value: true, ..delete },
+        _ => panic!("write a request for {method} here, so that its callers are checked"),
+    }
+}
