@@ -19,6 +19,8 @@ server::metrics! {
         request_seconds: HistogramVec = "dbfs_kv_request_seconds" ["operation"],
         /// Attempts to forward a request to another node.
         forwarded: IntCounter = "dbfs_kv_forwarded_total",
+        /// Commands of Redis clients, by name and outcome.
+        resp_commands: IntCounterVec = "dbfs_kv_resp_commands_total" ["command", "outcome"],
     }
 }
 

@@ -12,6 +12,7 @@ mod session;
 mod table;
 
 mod cluster;
+mod execution;
 mod operations;
 mod pattern;
 mod scan;
@@ -24,7 +25,7 @@ use common::net::Listen;
 use common::shutdown::Shutdown;
 use server::admission::Admission;
 use server::metrics::register_connections;
-use server::public_certificate::PublicCertificate;
+use server::certificate::PublicCertificate;
 use server::slots::{ConnectionCounts, ConnectionLimits, ConnectionSlots};
 
 use crate::node::Node;

@@ -1,0 +1,97 @@
+//! Executes plans: single commands, which may span shards, and transactions, which may not.
+
+use std::collections::BTreeMap;
+
+use proto::error::ErrorCode;
+use proto::kv::v1::{ExecuteReply, ExecuteRequest, Operation, OperationResult, Target};
+use proto::kv::{BATCH_BYTES_MAX, OPERATIONS_MAX, check_one_slot, check_operations, check_size, shard_of};
+use server::slots::HeldBytes;
+
+use super::operations::{Answer, Plan, not_a_float};
+use super::reply::{Outcome, Reply};
+use crate::node::Node;
+
+/// The commands between `MULTI` and `EXEC`.
+#[derive(Default)]
+pub(super) struct Transaction {
+    operations: Vec<Operation>,
+    /// For each command: its number of operations, its answer and its memory.
+    commands: Vec<(usize, Answer, HeldBytes)>,
+    /// A command was refused, so `EXEC` applies nothing.
+    pub(super) is_aborted: bool,
+}
+
+/// Executes one command. Its operations are atomic within each shard.
+pub(super) async fn run(node: &Node, target: Target, shards: u32, plan: Plan) -> Outcome {
+    let Plan { operations, answer } = plan;
+    if operations.len() == 1 || answer == Answer::Applied {
+        return match atomically(node, target, shards, operations).await {
+            Err(error) if answer == Answer::Float && error.code == ErrorCode::KvNotANumber => Err(not_a_float()),
+            executed => Ok(answer.reply(executed?)),
+        };
+    }
+    // An invalid operation must be found before the first shard changes.
+    check_operations(&operations)?;
+    let mut results = vec![OperationResult::default(); operations.len()];
+    let mut by_shard: BTreeMap<u32, (Vec<&mut OperationResult>, Vec<Operation>)> = BTreeMap::new();
+    for (operation, result) in operations.into_iter().zip(&mut results) {
+        let (places, operations) = by_shard.entry(shard_of(&operation.key, shards)).or_default();
+        places.push(result);
+        operations.push(operation);
+    }
+    let mut bytes = 0;
+    for (places, operations) in by_shard.into_values() {
+        let executed = node.execute(ExecuteRequest { target: Some(target.clone()), operations, write_id: None }).await?;
+        for (place, result) in places.into_iter().zip(executed.results) {
+            bytes = check_size("reply", bytes + result.value.len(), BATCH_BYTES_MAX)?;
+            *place = result;
+        }
+    }
+    Ok(answer.reply(ExecuteReply { results, condition_failed: false }))
+}
+
+/// Requires one hash slot, so that success does not depend on which keys happen to share a shard.
+async fn atomically(
+    node: &Node,
+    target: Target,
+    shards: u32,
+    operations: Vec<Operation>,
+) -> Result<ExecuteReply, proto::error::RpcError> {
+    if shards > 1 {
+        check_one_slot(&operations)?;
+    }
+    node.execute(ExecuteRequest { target: Some(target), operations, write_id: None }).await
+}
+
+impl Transaction {
+    pub(super) fn queue(&mut self, plan: Plan, memory: HeldBytes) -> Outcome {
+        // A failed condition would cancel the whole batch, but in Redis it affects only its own command.
+        if plan.operations.iter().any(|operation| operation.condition.is_some()) {
+            return Err(Reply::error("conditional writes are not supported inside MULTI"));
+        }
+        if self.operations.len() + plan.operations.len() > OPERATIONS_MAX {
+            return Err(Reply::error(format!("a transaction may have at most {OPERATIONS_MAX} operations")));
+        }
+        self.commands.push((plan.operations.len(), plan.answer, memory));
+        self.operations.extend(plan.operations);
+        Ok(Reply::Status("QUEUED"))
+    }
+
+    pub(super) async fn run(self, node: &Node, target: Target, shards: u32) -> Outcome {
+        if self.is_aborted {
+            return Err(Reply::Error("EXECABORT Transaction discarded because of previous errors.".to_owned()));
+        }
+        if self.operations.is_empty() {
+            return Ok(Reply::Array(Vec::new()));
+        }
+        let executed = atomically(node, target, shards, self.operations).await.map_err(|error| {
+            let is_cross_slot = error.code == ErrorCode::KvCrossSlot;
+            if is_cross_slot { error.hint("use a hash tag, or a pipeline without a transaction") } else { error }
+        })?;
+        let mut results = executed.results.into_iter();
+        let reply = |(count, answer, _): &(usize, Answer, HeldBytes)| {
+            answer.reply(ExecuteReply { results: results.by_ref().take(*count).collect(), condition_failed: false })
+        };
+        Ok(Reply::Array(self.commands.iter().map(reply).collect()))
+    }
+}
