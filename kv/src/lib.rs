@@ -26,8 +26,8 @@ mod router;
 pub mod config;
 pub mod metrics;
 
+pub use api::routes;
 pub use cluster::Cluster;
 pub use config::Config;
 pub use node::{Node, Parts, ReplicaSettings};
-pub use api::routes;
 pub use supervisor::start;

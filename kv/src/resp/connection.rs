@@ -67,7 +67,11 @@ async fn exchange(stream: impl AsyncRead + AsyncWrite, mut session: Session) {
 }
 
 /// Returns once the connection must close.
-async fn answer_commands(input: &mut (impl AsyncBufRead + Unpin), session: &mut Session, outbox: &Outbox) -> Option<()> {
+async fn answer_commands(
+    input: &mut (impl AsyncBufRead + Unpin),
+    session: &mut Session,
+    outbox: &Outbox,
+) -> Option<()> {
     let slot = Arc::clone(&session.slot);
     let (clock, opened) = (slot.clock(), slot.clock().now());
     while !session.has_quit {
@@ -122,7 +126,11 @@ impl Outbox {
 }
 
 /// Returns `None` if the peer has gone or stopped reading.
-async fn write_replies(output: impl AsyncWrite + Unpin, mut queued: mpsc::Receiver<QueuedReply>, clock: &Clock) -> Option<()> {
+async fn write_replies(
+    output: impl AsyncWrite + Unpin,
+    mut queued: mpsc::Receiver<QueuedReply>,
+    clock: &Clock,
+) -> Option<()> {
     let mut output = BufWriter::new(output);
     while let Some(reply) = queued.recv().await {
         let writing = async {

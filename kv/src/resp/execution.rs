@@ -41,7 +41,8 @@ pub(super) async fn run(node: &Node, target: Target, shards: u32, plan: Plan) ->
     }
     let mut bytes = 0;
     for (places, operations) in by_shard.into_values() {
-        let executed = node.execute(ExecuteRequest { target: Some(target.clone()), operations, write_id: None }).await?;
+        let executed =
+            node.execute(ExecuteRequest { target: Some(target.clone()), operations, write_id: None }).await?;
         for (place, result) in places.into_iter().zip(executed.results) {
             bytes = check_size("reply", bytes + result.value.len(), BATCH_BYTES_MAX)?;
             *place = result;

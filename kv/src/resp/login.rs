@@ -36,7 +36,8 @@ impl Login {
         let (id, store) = user.split_once('@').unwrap_or((user, ""));
         let key = LoginWithKeyRequest { access_key_id: id.to_owned(), secret_access_key: secret.to_owned() };
         let token = fetch_token(node, &key).await?;
-        let mut login = Self { key, store: store.to_owned(), token, ticket: Bytes::new(), renew_at: Instant::default() };
+        let mut login =
+            Self { key, store: store.to_owned(), token, ticket: Bytes::new(), renew_at: Instant::default() };
         login.renew(node).await.map(|()| login)
     }
 

@@ -24,8 +24,8 @@ use common::address;
 use common::net::Listen;
 use common::shutdown::Shutdown;
 use server::admission::Admission;
-use server::metrics::register_connections;
 use server::certificate::PublicCertificate;
+use server::metrics::register_connections;
 use server::slots::{ConnectionCounts, ConnectionLimits, ConnectionSlots};
 
 use crate::node::Node;

@@ -29,7 +29,10 @@ pub(super) enum Answer {
     Length,
     Type,
     /// The expiry in this unit of milliseconds, after adding `base_millis` to the remaining lifetime.
-    Expiry { unit: u64, base_millis: u64 },
+    Expiry {
+        unit: u64,
+        base_millis: u64,
+    },
 }
 
 /// `arguments` exclude the name, and their number is valid. Absolute times are relative to the clock `wall_millis`.

@@ -23,7 +23,8 @@ pub(super) struct Limits {
 
 impl Limits {
     /// Enough for `HELLO 3 AUTH ID SECRET SETNAME NAME`.
-    pub(super) const UNAUTHENTICATED: Self = Self { arguments_max: 10, argument_bytes_max: 1024, command_bytes_max: 4096 };
+    pub(super) const UNAUTHENTICATED: Self =
+        Self { arguments_max: 10, argument_bytes_max: 1024, command_bytes_max: 4096 };
     pub(super) const AUTHENTICATED: Self = Self {
         arguments_max: 1 + 2 * OPERATIONS_MAX as u64,
         argument_bytes_max: VALUE_BYTES_MAX as u64,
@@ -80,7 +81,10 @@ pub(super) async fn read_command(
         let length = read_header(input).await?;
         let refuse = |reason| Failure::Refused { reason, unread: Unread { bytes: Some(length), arguments: remaining } };
         if length > limits.argument_bytes_max {
-            return Err(refuse(format!("an argument has {length} bytes, and the limit is {}", limits.argument_bytes_max)));
+            return Err(refuse(format!(
+                "an argument has {length} bytes, and the limit is {}",
+                limits.argument_bytes_max
+            )));
         }
         total += length;
         if total > limits.command_bytes_max {
@@ -154,7 +158,8 @@ mod tests {
     #[test]
     fn an_oversized_command_is_refused_at_its_header_and_the_next_one_is_read() {
         let value = "*".repeat(2000);
-        let text = format!("*3\r\n$1\r\na\r\n$2000\r\n{value}\r\n$1\r\nb\r\n*11\r\n{}get  k\n", "$0\r\n\r\n".repeat(11));
+        let text =
+            format!("*3\r\n$1\r\na\r\n$2000\r\n{value}\r\n$1\r\nb\r\n*11\r\n{}get  k\n", "$0\r\n\r\n".repeat(11));
         let mut input = text.as_bytes();
         for charged_before in [1 + ARGUMENT_OVERHEAD_BYTES, 0] {
             let (Err(Failure::Refused { unread, .. }), charged) = next(&mut input) else { panic!("it was accepted") };

@@ -57,7 +57,11 @@ impl Reply {
                 items.iter().for_each(|item| item.encode(is_resp3, out));
             }
             Self::Map(pairs) => {
-                if is_resp3 { line('%', &pairs.len()) } else { line('*', &(2 * pairs.len())) }
+                if is_resp3 {
+                    line('%', &pairs.len())
+                } else {
+                    line('*', &(2 * pairs.len()))
+                }
                 for (name, value) in pairs {
                     Self::text(*name).encode(is_resp3, out);
                     value.encode(is_resp3, out);

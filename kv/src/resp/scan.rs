@@ -26,11 +26,13 @@ pub(super) async fn scan(node: &Node, target: Target, shards: u32, cursor: &[u8]
             _ => return Err(Reply::syntax_error()),
         }
     }
-    let pattern = Some(pattern).filter(|text| text.len() <= KEY_BYTES_MAX).and_then(Pattern::parse).ok_or_else(|| {
-        Reply::error(format!("a pattern may have {KEY_BYTES_MAX} bytes, and {TOKENS_MAX} after its first wildcard"))
-    })?;
+    let pattern =
+        Some(pattern).filter(|text| text.len() <= KEY_BYTES_MAX).and_then(Pattern::parse).ok_or_else(|| {
+            Reply::error(format!("a pattern may have {KEY_BYTES_MAX} bytes, and {TOKENS_MAX} after its first wildcard"))
+        })?;
     let (prefix, position) = (pattern.prefix.clone().into(), Some(Position::AfterRow(row)));
-    let page = node.scan(ScanRequest { target: Some(target), shard, prefix, position, limit, with_values: false }).await?;
+    let page =
+        node.scan(ScanRequest { target: Some(target), shard, prefix, position, limit, with_values: false }).await?;
     let next = match page.more {
         true => page.last_row * u64::from(SHARDS_MAX) + u64::from(shard),
         false => u64::from((shard + 1) % shards),

@@ -129,7 +129,9 @@ impl Session {
                  # Persistence\r\nloading:0\r\n\r\n# Replication\r\nrole:master\r\n\r\n# Cluster\r\ncluster_enabled:1\r\n"
             ))),
             ("command", []) => Ok(Reply::Array(COMMANDS.iter().map(Command::describe).collect())),
-            ("command" | "client" | "config", [subcommand, rest @ ..]) => self.answer_subcommand(name, subcommand, rest),
+            ("command" | "client" | "config", [subcommand, rest @ ..]) => {
+                self.answer_subcommand(name, subcommand, rest)
+            }
             _ => Err(Reply::error(format!("wrong number of arguments for '{name}' command"))),
         }
     }
