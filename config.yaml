@@ -245,6 +245,23 @@ chunkserver:
     hot_bytes_per_second_min: 32 MiB
     # Cache memory for hot chunks. 0: they are read through the page cache like other chunks.
     hot_cache_bytes_max: 128 MiB
+  # The port that serves key-value stores through the Redis protocol.
+  kv:
+    # host:port, bound once the cluster has a store. Empty: any free port on the host of listen.control.
+    listen: ""
+    # The address that clients connect to. Empty: the bound one, or for a wildcard address, the bound port on the host
+    # of the announced control address.
+    advertise: ""
+    # Without TLS, access keys and data cross the network unencrypted.
+    tls: true
+    # A PEM certificate chain for clients. Empty: the node's certificate.
+    certificate_file: ""
+    # The private key of that certificate.
+    key_file: ""
+    # Authenticated connections. One user may have 75 % of them.
+    connections_max: 4096
+    # The memory for requests and replies. One user may have 75 % of it.
+    memory_bytes_max: 256 MiB
   # Periods and deadlines.
   timings:
     # How often the Raft leader sends heartbeats to its members.

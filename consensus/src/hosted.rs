@@ -12,17 +12,13 @@ use common::tls::Identity;
 use futures::future::{BoxFuture, try_join_all};
 use proto::raft::v1::raft_server::RaftServer;
 use tokio::sync::watch;
+use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
-use tonic::metadata::AsciiMetadataValue;
 use tonic::server::NamedService;
-use tonic::service::Interceptor;
-use tonic::{Request, Status};
 
 use crate::error::Error;
-use crate::transport::RaftService;
-
-const LABEL_HEADER: &str = "dbfs-group";
+use crate::transport::{LABEL_HEADER, RaftService};
 
 /// The hosted groups of a process, by label. A group that is still opening has no member yet. Cloning is cheap.
 #[derive(Clone, Default)]
@@ -78,25 +74,6 @@ impl Hosting {
 impl Drop for Hosting {
     fn drop(&mut self) {
         self.groups.0.send_modify(|groups| drop(groups.remove(&self.label)));
-    }
-}
-
-/// Adds the label of a hosted group to each outgoing call.
-#[derive(Clone)]
-pub(crate) struct LabelHeader(Option<AsciiMetadataValue>);
-
-impl LabelHeader {
-    pub(crate) fn of(label: &str) -> Self {
-        Self(label.parse().ok().filter(|_| label.contains('/')))
-    }
-}
-
-impl Interceptor for LabelHeader {
-    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(label) = &self.0 {
-            request.metadata_mut().insert(LABEL_HEADER, label.clone());
-        }
-        Ok(request)
     }
 }
 

@@ -7,12 +7,13 @@
 //! **Never knows**: users, grants, files or chunks. Tickets from the supernodes state a caller's rights. The host
 //! process commits the placements, and provides them through [`Cluster`].
 //!
-//! Read `shard/machine.rs` first, then [`core::placement`], then `replica.rs` and `router.rs`.
+//! Read `shard/machine.rs` first, then [`core::placement`], then `lifecycle.rs` and `router.rs`.
 
 pub mod core;
 mod shard;
 
 mod cluster;
+mod lifecycle;
 mod node;
 mod replica;
 mod supervisor;

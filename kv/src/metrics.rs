@@ -65,20 +65,14 @@ pub(crate) fn register_replicas(
     })
 }
 
-impl crate::Node {
-    /// Registers the metrics of whole stores. `stores` returns their status if this node leads the cluster.
-    pub fn register_stores(
-        self: &std::sync::Arc<Self>,
-        stores: impl Fn() -> Vec<StoreStatus> + Send + Sync + 'static,
-    ) -> Result<(), PrometheusError> {
-        let node = std::sync::Arc::downgrade(self);
-        StoreMetrics::read_with(&self.seams.metrics, &[], move |metrics| {
-            for status in stores() {
-                let store = node.upgrade().and_then(|node| node.store(status.store_id).ok());
-                show_store(metrics, &status, store.and_then(|store| store.definition.quota_bytes));
-            }
-        })
-    }
+/// `stores` returns the status and the quota of each store.
+pub(crate) fn register_stores(
+    registry: &Registry,
+    stores: impl Fn() -> Vec<(StoreStatus, Option<u64>)> + Send + Sync + 'static,
+) -> Result<(), PrometheusError> {
+    StoreMetrics::read_with(registry, &[], move |metrics| {
+        stores().iter().for_each(|(status, quota_bytes)| show_store(metrics, status, *quota_bytes));
+    })
 }
 
 fn show_store(metrics: &StoreMetrics, status: &StoreStatus, quota_bytes: Option<u64>) {

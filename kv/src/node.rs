@@ -10,7 +10,7 @@ use consensus::HostedGroups;
 use parking_lot::{Mutex, RwLock};
 use proto::control::GroupClient;
 use proto::kv::WriteSessions;
-use proto::kv::v1::StoreDefinition;
+use proto::kv::v1::{StoreDefinition, StoreStatus};
 use proto::kv_log::v1::ShardPlacement;
 use proto::nodes::v1::{KvDirectory, KvReport};
 use server::admission::Admission;
@@ -132,6 +132,18 @@ impl Node {
             stores.values().filter(|store| !store.shards.is_empty()).map(of_store).collect()
         })?;
         Ok(node)
+    }
+
+    /// Registers the metrics of whole stores. `stores` returns their status if this node leads the cluster.
+    pub fn register_stores(
+        self: &Arc<Self>,
+        stores: impl Fn() -> Vec<StoreStatus> + Send + Sync + 'static,
+    ) -> Result<(), PrometheusError> {
+        let node = Arc::downgrade(self);
+        let quota_of = move |id| node.upgrade()?.store(id).ok()?.definition.quota_bytes;
+        metrics::register_stores(&self.seams.metrics, move || {
+            stores().into_iter().map(|status| (status.clone(), quota_of(status.store_id))).collect()
+        })
     }
 
     /// The report for the node's heartbeat; `None` while the cluster has no store.

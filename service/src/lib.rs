@@ -1,6 +1,6 @@
 //! The parts that Raft-backed servers add to the `server` crate.
 //!
-//! **Owns**: the lifecycle of a process around its group member, the errors that callers get from a group, Raft
+//! **Owns**: the lifecycle of a process that hosts a group member, the errors that callers get from a group, Raft
 //! metrics, uploads that are not committed yet, fail points around commands, backups, and the mapping of table rows.
 //!
 //! **Never knows**: the requests, commands and tables that are specific to the supernodes or to a cluster.

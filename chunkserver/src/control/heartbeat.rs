@@ -43,7 +43,8 @@ pub(crate) struct HeartbeatSender {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) link: Arc<LeaderLink>,
     pub(crate) store: Store,
-    pub(crate) kv: Arc<kv::Node>,
+    /// `None` sends no reports about key-value stores.
+    pub(crate) kv: Option<Arc<kv::Node>>,
     pub(crate) orders: OrderExecutor,
     /// Notified when the leader has copies to make.
     pub(crate) copies_wait: Arc<Notify>,
@@ -143,7 +144,9 @@ async fn one(beat: &HeartbeatSender, unreported: &mut Unreported, pace: &mut Per
         unreported.counted = std::mem::take(&mut unreported.said);
     }
     learn(beat, epoch, &reply);
-    beat.kv.learn(reply.kv.unwrap_or_default());
+    if let Some(kv) = &beat.kv {
+        kv.learn(reply.kv.unwrap_or_default());
+    }
     beat.store.set_draining(id_list::decode(&reply.draining_disks));
     beat.scrubbed.order(reply.scrub_paused, ClusterTime::from_millis(reply.scrub_ordered_millis));
     if reply.compare {
@@ -230,7 +233,7 @@ fn request(beat: &HeartbeatSender, unreported: &Unreported) -> wire::HeartbeatRe
             requests_queued: beat.cluster.lookups.queued() + (beat.transfers_queued)(),
         }),
         disks,
-        kv: beat.kv.report(),
+        kv: beat.kv.as_ref().and_then(|kv| kv.report()),
         epoch_seen: beat.store.epoch().get(),
         dropped_replicas: id_list::encode(dropped.into_iter().map(ReplicaId::to_bytes)),
         suspect_replicas: id_list::encode(suspect.map(|replica| replica.to_bytes())),

@@ -90,7 +90,7 @@ impl Node {
         let beat = heartbeat::HeartbeatSender {
             cluster: Arc::clone(&cluster),
             link: Arc::clone(&link),
-            kv,
+            kv: Some(kv),
             copies_wait: waiting,
             inventory_wanted: Arc::clone(&wanted),
             store: store.clone(),

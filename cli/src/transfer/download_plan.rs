@@ -78,7 +78,7 @@ pub(crate) struct DownloadRequest<'a> {
     pub(crate) context: &'a Context,
     /// The connection to the installation.
     pub(crate) client: &'a Client,
-    /// The place for temporary files of lists that do not fit in memory.
+    /// Where to write temporary files when a list does not fit in memory.
     pub(crate) place: &'a SpoolPlace,
     /// Whether directories are downloaded with everything below them.
     pub(crate) recursive: bool,

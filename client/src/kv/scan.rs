@@ -36,7 +36,22 @@ struct Cursor {
     next: Option<wire::ScanRequest>,
 }
 
-pub(super) fn entries(store: Store, prefix: &[u8], with_values: bool) -> BoxStream<'static, Result<Entry, Error>> {
+impl Store {
+    /// Returns the entries whose keys begin with `prefix`, in byte order. The stream holds one page per shard, and ends
+    /// after an error.
+    ///
+    /// A scan is not a snapshot. It returns each key that exists during the whole scan exactly once.
+    pub fn scan(&self, prefix: impl AsRef<[u8]>) -> BoxStream<'static, Result<Entry, Error>> {
+        entries(self.clone(), prefix.as_ref(), true)
+    }
+
+    /// Like [`Store::scan`], but returns only the keys, so it does not need the read right.
+    pub fn scan_keys(&self, prefix: impl AsRef<[u8]>) -> BoxStream<'static, Result<Bytes, Error>> {
+        entries(self.clone(), prefix.as_ref(), false).map_ok(|entry| entry.key).boxed()
+    }
+}
+
+fn entries(store: Store, prefix: &[u8], with_values: bool) -> BoxStream<'static, Result<Entry, Error>> {
     if let Err(source) = check_size("prefix", prefix.len(), KEY_BYTES_MAX) {
         return stream::iter([Err(Error::Call { call: "scan", source: Box::new(source) })]).boxed();
     }

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use proto::kv::v1 as wire;
 use proto::kv::v1::operation::Change;
@@ -17,7 +16,6 @@ use proto::kv::{check_one_slot, check_operations, shard_of};
 use super::admin::non_empty;
 use super::batch::{self, Batch, BatchOutcome};
 use super::request::Route;
-use super::scan::{self, Entry};
 use super::ticket::OpenStore;
 use crate::client::Client;
 use crate::error::Error;
@@ -153,19 +151,6 @@ impl Store {
         };
         let counts = futures::stream::iter(0..self.open.shard_count()).map(count).buffer_unordered(SHARDS_AT_ONCE_MAX);
         Box::pin(counts.try_fold(0, |sum: u64, reply| std::future::ready(Ok(sum.saturating_add(reply.keys)))))
-    }
-
-    /// Returns the entries whose keys begin with `prefix`, in byte order. The stream holds one page per shard, and ends
-    /// after an error.
-    ///
-    /// A scan is not a snapshot. It returns each key that exists during the whole scan exactly once.
-    pub fn scan(&self, prefix: impl AsRef<[u8]>) -> BoxStream<'static, Result<Entry, Error>> {
-        scan::entries(self.clone(), prefix.as_ref(), true)
-    }
-
-    /// Like [`Store::scan`], but returns only the keys, so it does not need the read right.
-    pub fn scan_keys(&self, prefix: impl AsRef<[u8]>) -> BoxStream<'static, Result<Bytes, Error>> {
-        scan::entries(self.clone(), prefix.as_ref(), false).map_ok(|entry| entry.key).boxed()
     }
 
     /// The route of a read.

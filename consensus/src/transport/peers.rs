@@ -22,10 +22,10 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use crate::error::Error;
-use crate::hosted::LabelHeader;
 use crate::settings::Settings;
 use crate::state::MemberRow;
 use crate::transport::MESSAGE_BYTES_MAX;
+use crate::transport::label::LabelHeader;
 use crate::transport::member_keys::{Described, MemberKeys};
 use crate::transport::wire::Identity;
 

@@ -1,6 +1,6 @@
 //! The JSON routes of the REST API, one file per resource.
 //!
-//! Invariant: a handler decides no permission. It calls the supernodes with the caller's credentials, so the caller has
+//! Invariant: handlers check no permissions. They call the supernodes with the caller's credentials, so the caller has
 //! the same rights as with the CLI. This module defines its own JSON types, so that a change in `client` cannot change
 //! the API. The doc comments of these types appear in `/openapi.json`.
 

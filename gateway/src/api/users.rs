@@ -23,7 +23,7 @@ pub(super) struct User {
     /// Null if unlimited.
     quota_bytes: Option<u64>,
     used_bytes: u64,
-    /// The number of files and directories, including the trash. Each KiB of metadata counts as one more.
+    /// The number of files and directories, including the trash. Each KiB of metadata counts as an extra entry.
     entries: u64,
     created_millis: u64,
 }
@@ -132,7 +132,7 @@ pub(super) async fn change_user(
     if let Some(enabled) = change.enabled {
         changed = Some(caller.set_user_enabled(&name, enabled).await?);
     }
-    // Change the password last. Only this field needs no administrator, so a denied request changes nothing.
+    // Change the password last. All other fields need an administrator, so a denied request fails before any change.
     if let Some(password) = change.password {
         changed = Some(caller.set_password(Some(&name), &password).await?);
     }

@@ -1,3 +1,5 @@
+//! Applies commands to the tables of one shard, without Raft.
+
 use proto::kv::v1::operation::{Change, Condition};
 use proto::kv::v1::scan_request::Position;
 use proto::kv::v1::{Delete, Expire, Operation, Put, ScanRequest, WriteId};

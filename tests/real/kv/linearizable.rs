@@ -36,7 +36,7 @@ enum Fault {
     Pause,
     /// Cuts the node off from the other nodes, but not from clients and the supernode.
     Separate,
-    /// Cuts the traffic to the node from the other nodes. A leader still replicates writes, but cannot acknowledge them.
+    /// Drops the traffic from the other nodes. A leader still replicates writes, but cannot acknowledge them.
     Deafen,
 }
 

@@ -9,5 +9,6 @@ mod history;
 mod linearizable;
 mod moves;
 mod operations;
+mod redis;
 mod revival;
 pub(crate) mod setup;

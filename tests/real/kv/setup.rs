@@ -109,3 +109,9 @@ pub(crate) fn leader_of(installation: &Installation, store: &str, shard: usize) 
 pub(crate) fn rows(array: &Value) -> &[Value] {
     array.as_array().map_or(&[], Vec::as_slice)
 }
+
+/// Whether `valkey-cli` and redis-py are installed.
+pub(crate) fn has_redis_clients() -> bool {
+    let mut probe = std::process::Command::new("sh");
+    probe.args(["-c", "valkey-cli --version && python3 -c 'import redis'"]).output().unwrap().status.success()
+}

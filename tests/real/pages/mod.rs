@@ -21,6 +21,9 @@ const FOR_USERS: [&str; 4] = ["README.md", "docs/http.md", "docs/sharing.md", "d
 /// A page that starts and deletes its own installation.
 const QUICK_START: &str = "docs/quick-start.md";
 
+/// A page that starts and deletes its own installation, and needs Redis clients.
+const KEY_VALUE: &str = "docs/kv.md";
+
 /// Pages that share the manually created installation. Each page continues from the state that the previous page
 /// leaves.
 const FOR_OPERATORS: [&str; 4] = [
@@ -97,6 +100,14 @@ fn quick_start_examples_work() {
 }
 
 #[test]
+fn key_value_examples_work() {
+    if !crate::kv::setup::has_redis_clients() {
+        return skip("install valkey-cli, and redis-py with `pip install redis`");
+    }
+    Reader::new(Shape::FULL.processes(), &[]).follow(KEY_VALUE);
+}
+
+#[test]
 fn lost_cluster_examples_work() {
     Reader::new(Shape { clusters: 3, ..Shape::FULL }.processes(), &[]).follow(LOST_CLUSTER);
 }
@@ -144,7 +155,7 @@ fn every_page_with_commands_is_run_or_says_why_not() {
         .into_iter()
         .chain(FOR_OPERATORS)
         .chain(REBUILDS)
-        .chain([QUICK_START, SALVAGE, LOST_CLUSTER, ALERTS, machines::PAGE])
+        .chain([QUICK_START, KEY_VALUE, SALVAGE, LOST_CLUSTER, ALERTS, machines::PAGE])
         .chain(NOT_RUN.map(|(page, _)| page))
         .collect();
     let all = DIRECTORIES.into_iter().flat_map(pages_in).map(|page| page.replace("./", ""));

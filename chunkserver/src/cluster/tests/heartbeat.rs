@@ -50,6 +50,7 @@ fn beat(member: &Member, store: &Store) -> HeartbeatSender {
         cluster: Arc::clone(&member.cluster),
         link: link(member),
         store: store.clone(),
+        kv: None,
         orders: OrderExecutor::new(store.clone()),
         load: LoadView::default(),
         scrubbed: ScrubProgress::default(),

@@ -1,0 +1,5 @@
+//! The Redis protocol: exact replies, bad input and rights, and unmodified clients.
+
+mod clients;
+mod protocol;
+mod raw;
