@@ -11,7 +11,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::routing::{CallSpec, rpc};
 
-/// The supernodes' leader may first have to find the leader of a cluster.
+/// The timeout of a backup call. It allows time for the supernodes' leader to find the leader of a cluster.
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The state of backups and recoveries.

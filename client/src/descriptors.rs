@@ -15,7 +15,7 @@ const CONNECTIONS_MAX: usize = 128;
 /// The number of clusters that share the descriptors for data connections. Additional clusters keep no idle
 /// connections.
 const POOLED_CLUSTERS: usize = 2;
-/// A download opens its part file twice, and its directory for the final sync.
+/// A download needs two descriptors for its part file, and one to sync the directory at the end.
 const DESCRIPTORS_PER_FILE: usize = 3;
 /// The usual number of parallel files, which share the connections.
 const FILES_USUAL: usize = 16;

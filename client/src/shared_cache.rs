@@ -98,7 +98,7 @@ struct State {
     writes_paused_until: Instant,
     problem: Option<String>,
     counts: CacheCounts,
-    /// The counts at the last report to the supernodes, and its time.
+    /// The counts at the last report to the supernodes, and the time of that report.
     reported: (CacheCounts, Instant),
 }
 

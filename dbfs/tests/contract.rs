@@ -244,7 +244,7 @@ fn closed_streams_are_noticed() {
     // An open stream is accepted, even if it is `/dev/null`.
     run("upload - /me/x </dev/null").fails(2, "E_NO_PROFILE");
     run("version <&- >/dev/null").succeeds();
-    // A command that only reports on stdout still does its work.
+    // A command that uses stdout only to report its changes still makes them when stdout is closed.
     run(&format!("cert init --ca-dir {} >&-", place.path("ca"))).succeeds();
 }
 
@@ -272,7 +272,7 @@ fn nobody_there_can_be_tried_again() {
     let elsewhere = Place::new();
     std::fs::create_dir_all(elsewhere.path(".config/dbfs")).unwrap();
     std::fs::write(elsewhere.path(".config/dbfs/profiles.json"), "{").unwrap();
-    // Each command tries for some seconds.
+    // The commands run in parallel, because each one retries for several seconds.
     std::thread::scope(|scope| {
         scope.spawn(|| {
             let login = ["login", &address, "--user", "me", "--yes"];
@@ -324,7 +324,7 @@ fn an_address_that_nobody_can_connect_to_is_not_announced() {
         ended.fails(2, "E_CONFIG").hints();
         assert!(!place.0.path().join("data").exists(), "{more}");
     }
-    // Bound to all interfaces, with no seed from which to derive an advertised address.
+    // The supernode binds to all interfaces, and has no seed from which to derive an advertised address.
     let place = Place::new();
     let config = place.supernode("");
     let ended = place.dbfs(&["supernode", "--config", &config, "--set", "supernode.listen=0.0.0.0:0"]);

@@ -204,8 +204,8 @@ async fn set(console: &Console, client: &Client, args: SetArgs) -> Result<(), Fa
     change.max_file_bytes = args.max_file_size.map(|size| size.0.map(ByteCount::get));
     change.allowed_extensions = args.allowed_extensions.map(|list| list.0);
     let updates = change != BucketChange::default();
-    // This update runs first, so that a refused command changes nothing. The copies and the policy can come last
-    // because they are already validated.
+    // This update runs first, so that nothing changes if the servers refuse it. The replication factor and the cluster
+    // policy can be set afterwards because they are already validated.
     if updates {
         client.update_bucket(&name, change).await?;
     }

@@ -75,7 +75,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     listing.end()
 }
 
-/// The paths of a command that was given none: the user's own buckets, by name.
+/// The default paths for a command without path arguments: the user's own buckets, sorted by name.
 pub(crate) async fn default_paths(context: &Context, connection: &Connection) -> Result<Vec<RemotePath>, Failure> {
     let mut buckets = connection.own_buckets().await?;
     buckets.sort();

@@ -73,7 +73,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
     let ca_pem = trusted_ca(context, &args, &address, same.map(|(_, profile)| profile)).await?;
     let target = Target { supernodes: vec![address.clone()], ca_pem: ca_pem.clone(), profile: None };
-    // An earlier token shows the servers that this client is not guessing passwords.
+    // Sends the token of an earlier login, as evidence that this client is not guessing passwords.
     let earlier = same.filter(|(_, profile)| profile.user == user && profile.ca_pem == ca_pem);
     let client = context.connect(&target, earlier.and_then(|(_, profile)| profile.token.clone())).await?;
     let password = secret::password(context, &user, args.password_stdin).await?;

@@ -65,7 +65,7 @@ pub struct Console {
     shown: Shown,
     err_colour: bool,
     out_colour: bool,
-    /// Whether stdout and stderr are terminals, which must not interpret control characters in names.
+    /// Whether stdout and stderr are terminals. On a terminal, control characters in names must be escaped.
     out_is_terminal: bool,
     err_is_terminal: bool,
     asks: bool,

@@ -252,8 +252,8 @@ impl DownloadRequest<'_> {
         for entry in resolved.entries() {
             let entry = entry?;
             let local = Listed::new(&entry, skipped(meaning, &entry.path)).local(base)?;
-            // Skips this check with `-r` and several sources. If a file or directory is in the way of one source, only
-            // that source fails. Files inside a tree are treated the same way.
+            // Skips this check with `-r` and several sources. A conflicting file or directory then fails only the
+            // affected source, just as a conflict inside a tree fails only the affected file.
             if !self.recursive || resolved.count == 1 {
                 destination::check_local(&local, Meaning::As, entry.is_file())?;
             }

@@ -111,8 +111,8 @@ pub(crate) async fn roots(
     let pairs = roots.iter().map(|root| (root.to.as_str(), root.source.as_str()));
     destination::check_distinct(pairs)?;
     if may_stat && recursive && roots.len() > 1 {
-        // Checks only the destination directory. If a file or directory is in the way of one source, only that source
-        // fails. Files inside a tree are treated the same way.
+        // Checks only the destination directory. A conflicting file or directory then fails only the affected source,
+        // just as a conflict inside a tree fails only the affected file.
         destination::check_remote(client, &to.path, false).await?;
     } else if may_stat {
         // Each check of a target needs a request to the servers, so only the first ones are checked.

@@ -171,7 +171,7 @@ impl ChunkDownload {
         Ok(MissingRange { first: start, last: end - 1 })
     }
 
-    /// Adds earlier findings about bad copies to the error, if those findings left no copy to try.
+    /// If no copy was tried because all were already known to be bad, adds those copies to the error.
     fn explain(&self, error: Error) -> Error {
         match error {
             Error::ChunkNotReadable { path, index, bad } if bad.is_empty() => {

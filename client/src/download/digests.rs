@@ -9,7 +9,7 @@ use common::ids::Digest;
 pub(super) struct ChunkDigests {
     /// By chunk index.
     digests: BTreeMap<u32, Digest>,
-    /// The digest of the file if the first chunk is its only one.
+    /// The file's digest, assuming that the file has only one chunk.
     single: Option<Digest>,
 }
 

@@ -13,7 +13,7 @@ pub struct Sink(pub(super) Target);
 
 pub(super) enum Target {
     File(PathBuf),
-    /// With a window that replaces the client's default.
+    /// A writer, with an optional download window that overrides the client's default.
     Writer(Output, Option<ByteCount>),
     Discard,
 }

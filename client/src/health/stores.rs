@@ -4,7 +4,7 @@ use super::{Health, Problem};
 use crate::kv::{StoreState, StoreSummary};
 
 pub(super) fn check(store: &StoreSummary, found: &mut Vec<Problem>) {
-    // A store that is starting needs no attention, and the missing report of a cluster is a problem of its own.
+    // A store that is starting needs no attention. A missing cluster report is listed as a separate problem.
     if !matches!(store.state, StoreState::Degraded | StoreState::Unavailable) {
         return;
     }

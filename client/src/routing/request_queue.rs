@@ -31,7 +31,7 @@ pub(super) enum Overlap {
     WhenFull,
 }
 
-/// The outcome of one small file, with the reply's fields that apply to the whole batch.
+/// The outcome of storing one small file, plus the reply fields that apply to the whole batch.
 pub(crate) struct StoredFile {
     pub(crate) outcome: names::PutOutcome,
     pub(crate) durability: names::Durability,

@@ -17,7 +17,7 @@ pub(super) struct Session {
 /// The next login with an access key.
 pub(super) struct Renewal {
     pub(super) credentials: KeyCredentials,
-    /// The result of the login. An error comes with its time.
+    /// The result of the login. An error is stored with the time at which it occurred.
     pub(super) outcome: OnceCell<Result<(), (Error, Instant)>>,
 }
 

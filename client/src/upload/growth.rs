@@ -60,7 +60,7 @@ async fn extend(
     more.send_all(queue::parts(source, session, first..count), chunks).await.map(drop)
 }
 
-/// Fails if the file never had the content that was sent.
+/// Fails unless all bytes that were sent were in the file at the same time.
 pub(super) async fn check(sending: &Sending, chunks: &StoredChunks, source: &Arc<Repeatable>) -> Result<(), Error> {
     let Some((change, now)) = source.detect_change().await? else {
         return Ok(());

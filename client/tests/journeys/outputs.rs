@@ -92,7 +92,7 @@ async fn a_reader_that_leaves_hides_no_failure() {
     let arguments = ["upload", "-r", &tree, "/me/tree"];
     let ended = user.dbfs_without(Closed::default(), gone, &arguments).await;
     ended.fails(9, "E_PARTIAL");
-    // Both lists name files in the same form.
+    // The lists of completed and failed files use the same path format.
     let sides = ended.result.unwrap_err().sides.unwrap();
     assert_eq!(sides.not_done, [format!("{tree}/no\nname")]);
     assert!(sides.done.contains(&format!("{tree}/0")), "{sides:?}");

@@ -183,7 +183,7 @@ async fn an_idle_stream_sends_keep_alives_within_the_lifetime_of_a_grant() {
     let upload =
         tokio::spawn(async move { client.upload(Source::stream(input), &path("/me/f"), Default::default()).await });
     let keep_alives = || fake.world.state().plan_requests.iter().filter(|request| request.chunks.is_empty()).count();
-    // At the keep-alive interval for long-lived grants, these requests would take 40 s.
+    // If the client used the keep-alive interval for long-lived grants, four keep-alives would take 40 s.
     eventually_within(Duration::from_secs(25), "four keep-alives", async || keep_alives() >= 4).await;
     drop(pipe);
     upload.await.unwrap().unwrap();

@@ -173,7 +173,7 @@ async fn two_sources_with_one_target_are_refused() {
     assert_eq!(user.fake.world.count("rename") + user.fake.world.count("resolve"), 0);
 }
 
-/// Both files would be written through links to one local file, and one of them would be lost.
+/// If links make two downloads write to the same local file, one of the two downloaded files would be lost.
 #[tokio::test]
 async fn links_that_lead_to_one_file_are_refused() {
     use std::os::unix::fs::symlink;

@@ -23,7 +23,7 @@ use service::backup::stored::{self, Backup, StoreCopy};
 use super::failure::explain;
 use super::shard_file::{self, Entry};
 
-/// Writes in progress, and entries that wait for them.
+/// The maximum number of concurrent writes, and the capacity of the queue of entries to write.
 const WRITES_MAX: usize = 64;
 
 #[derive(Clone, Copy)]
@@ -43,7 +43,7 @@ pub(super) async fn run(context: &Context, request: &Request<'_>) -> Result<(), 
     let files: Result<Vec<PathBuf>, Failure> =
         tokio::task::spawn_blocking(verify).await.map_err(client::Error::of_task)?;
     let files = files?;
-    // Name the backup, because a later one may contain the partly restored store.
+    // The suggested command names this backup, because a later backup may contain the partly restored store.
     let repeat = format!("dbfs backup restore {path} --kv {store} --into {into} --force");
     let target = open_target(context, request, shards, &repeat).await?;
     console.message(&format!("Using the backup of {}.", human::date(created)));

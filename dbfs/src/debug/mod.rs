@@ -153,7 +153,8 @@ fn find_local_files(context: &Context, args: &BundleArgs) -> Result<Files, Failu
     Ok(Files { configs, logs })
 }
 
-/// Gives the redactor the secrets from the profiles, the environment and `configs`, and the directories in `configs`.
+/// Adds the secrets from the profiles, the environment and `configs` to `redactor`. Also adds the directories that
+/// `configs` name.
 fn collect_secrets<'a>(context: &Context, redactor: &mut Redactor, configs: impl Iterator<Item = &'a Config>) {
     // Profiles that cannot be read contribute no secrets.
     let profiles = context.environment.profiles().and_then(|store| Ok(store.load()?)).unwrap_or_default();

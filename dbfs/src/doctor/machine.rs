@@ -27,7 +27,7 @@ use crate::config::{self, Config};
 
 /// How long another server may take to accept a connection.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
-/// Each connection and each segment takes a descriptor.
+/// The lowest recommended open file limit. Each connection and each segment takes a descriptor.
 const DESCRIPTORS_MIN: u64 = 65_536;
 /// The number of fsyncs to time. The median is reported.
 const SYNCS: usize = 15;

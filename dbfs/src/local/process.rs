@@ -161,7 +161,7 @@ mod tests {
         let file = directory.path().join("running.json");
         let config = directory.path().join("alpha-1/config.yaml");
         let configs = BTreeMap::from([("alpha-1".to_owned(), config.clone())]);
-        // A shell that runs a script named like the role, so that its command line is the same.
+        // Runs a shell script named `supernode`, so that the shell has the same command line as a real supernode.
         std::fs::write(directory.path().join("supernode"), "read line\n").unwrap();
         let mut role = Command::new("sh")
             .arg0("dbfs")

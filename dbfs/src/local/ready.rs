@@ -21,7 +21,7 @@ const UNCHANGED_AFTER: Duration = Duration::from_secs(8);
 /// How long to wait for the feature level of the names group once everything else is ready. The wait is limited because
 /// the level stays low while a supernode of an older build runs.
 const LEVEL_WAIT_MAX: Duration = Duration::from_secs(15);
-/// If a wrong password prevents reading the status, wait only this long, to detect processes that exit early.
+/// How long to wait if a wrong password prevents reading the status. The wait only detects processes that exit early.
 const LOCKED_OUT_AFTER: Duration = Duration::from_secs(3);
 /// A process that fails at start-up exits within this time.
 const EARLY_EXIT_WINDOW: Duration = Duration::from_secs(2);
@@ -81,7 +81,7 @@ pub(crate) async fn wait(
         }
         if known.is_none() {
             let logging_in = Box::pin(log_in(context, target, password, plan.founded));
-            // The timeout grows, because on a busy machine every password check may exceed the first one.
+            // The timeout grows, because on a busy machine every password check may exceed the initial timeout.
             let timeout = REQUEST_TIMEOUT.max(clock.now().since(began) / 3);
             known = context.shutdown.guard(clock.timeout(timeout, logging_in)).await.flatten().flatten();
         }
@@ -245,7 +245,8 @@ fn rows(plan: &Plan, status: Option<&Installation>) -> Vec<Row> {
     supernodes.chain(clusters).collect()
 }
 
-/// Every cluster of a founded installation has registered, and the status omits only retired clusters.
+/// Whether `cluster` is retired. Once the installation is founded, every cluster has registered, so a cluster that is
+/// missing from the status must be retired.
 fn is_retired(plan: &Plan, cluster: &Cluster, status: &Installation) -> bool {
     plan.founded && !status.clusters.is_empty() && status.clusters.iter().all(|state| state.name != cluster.name)
 }

@@ -141,7 +141,7 @@ fn configure_node(args: &Args, directory: &Path, installation: &Installation) ->
         control: address(&args.host, args.control.unwrap_or(CONTROL_PORT)),
         data: address(&args.host, args.data.unwrap_or(DATA_PORT)),
     };
-    // Other ports suggest that several nodes share the machine. The node then takes any free port.
+    // Explicit ports suggest that several nodes share the machine. The Redis listener then takes any free port.
     if args.control.is_none() && args.data.is_none() {
         own.kv.listen = address(&args.host, RESP_PORT);
     }

@@ -17,7 +17,8 @@ use common::units::BLOCK_BYTES;
 use super::chunks::Replica;
 use super::report::damaged;
 
-/// The limits on combinations of differing attempts: how many are considered, and how many of those are read.
+/// If the attempts of chunks differ, each choice of one variant per chunk is a combination. At most `COMBINATIONS_MAX`
+/// combinations are considered, and at most `TRIALS_MAX` of them are read.
 const COMBINATIONS_MAX: usize = 4096;
 const TRIALS_MAX: usize = 8;
 

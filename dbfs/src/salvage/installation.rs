@@ -22,9 +22,9 @@ use tokio::sync::Semaphore;
 use super::content::Reader;
 use super::tree::Entry;
 
-/// Larger files are streamed.
+/// The largest file that is buffered in memory for its upload. Larger files are streamed.
 const BUFFERED_BYTES_MAX: u64 = 4 << 20;
-/// Each stream holds whole chunks in memory (P10).
+/// The maximum number of concurrent streams. Each stream holds whole chunks in memory (P10).
 const STREAMS_MAX: usize = 2;
 
 pub(super) struct Installation {
@@ -71,7 +71,7 @@ impl Installation {
         size: u64,
         mut reader: Reader,
     ) -> Result<(), Failure> {
-        // Pre-release builds did not reserve any keys.
+        // Pre-release builds did not reserve any metadata keys, so entries that are no longer allowed get a prefix.
         let rename = |(key, value): (&String, &String)| {
             let prefix = if proto::metadata::is_allowed(key, value) { "" } else { "salvaged." };
             (format!("{prefix}{key}"), value.clone())

@@ -70,7 +70,7 @@ impl Names {
     }
 }
 
-/// Returns empty tables, and reports the loss, if no supernode's data is usable.
+/// Loads the names tables. If no supernode's data is usable, reports the loss and returns empty tables.
 pub(super) fn load(sources: &Sources, scratch: &Scratch, report: &Report) -> Result<Names, Failure> {
     let may_be_names = |path: &&PathBuf| group_of(parent(path)).is_none_or(|(label, _)| label == LABEL);
     let mut states = Vec::new();

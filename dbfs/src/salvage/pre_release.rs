@@ -36,7 +36,8 @@ pub(crate) fn check_data_dir(data: &Path) -> Result<(), Failure> {
     if is_pre_release(data) { Err(refusal(data)) } else { Ok(()) }
 }
 
-/// Like [`check_data_dir`], for a configuration that this build rejects, because it may have keys of the old build.
+/// Like [`check_data_dir`], but takes the directories from a configuration file that this build has rejected. The file
+/// may have been rejected because it has keys of the pre-release build.
 pub(crate) fn check_config(file: &Path) -> Result<(), Failure> {
     let config: Value = common::config::load(file).unwrap_or_default();
     let keys = ["/supernode/data_dir", "/chunkserver/data_dir"];

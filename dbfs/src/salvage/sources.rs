@@ -15,7 +15,8 @@ use proto::error::ErrorCode;
 use tempfile::TempDir;
 use walkdir::WalkDir;
 
-/// The files are identified by name, so a directory with a damaged identity is still used. All paths are canonical.
+/// The files found in the source directories. They are recognized by name, so a directory with a damaged identity is
+/// still used. All paths are canonical.
 #[derive(Default)]
 pub(super) struct Sources {
     /// The directories in which nothing may be written.
@@ -64,7 +65,8 @@ impl Sources {
         files.extend(path.canonicalize());
     }
 
-    /// A node locks each disk's directory, and a Raft member its `lock` file.
+    /// Locks both `directory` and its `lock` file, because a node locks each disk's directory, and a Raft member locks
+    /// its `lock` file.
     fn lock(&mut self, directory: &Path) -> Result<(), Failure> {
         for file in [File::open(directory), File::open(directory.join("lock"))].into_iter().flatten() {
             if matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)) {

@@ -1,7 +1,7 @@
 //! Finds the files that no path leads to, because the names tables are missing, damaged or out of date.
 //!
-//! They go to `/lost+found`, under the path in their chunks' headers. They do not go to that path itself, because they
-//! may have been renamed, replaced or deleted after the upload.
+//! Each file goes to `/lost+found`, under the original path that its chunk headers record. It is not restored to the
+//! original path itself, because it may have been renamed, replaced or deleted after the upload.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -90,7 +90,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let mut result = BatchResult::new(context, "applied");
     let mut remaining = steps.iter();
     for step in remaining.by_ref() {
-        // Steps for users come first, so a bucket or group of the same name never takes a user's password.
+        // Steps for users run first, so a later step for a bucket or group of the same name never takes the password.
         let password = passwords.remove(step.name.as_str());
         let done = execute(client, step, password, &context.seams.random).await;
         // If the servers are unreachable, every remaining step would time out too.

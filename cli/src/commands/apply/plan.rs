@@ -45,7 +45,7 @@ struct Planner<'a> {
     groups: BTreeSet<String>,
 }
 
-/// The figures of a user that limits apply to.
+/// A user's quota and usage, for checks against the limits.
 #[derive(Default)]
 struct Account {
     quota: Option<ByteCount>,

@@ -81,7 +81,7 @@ impl Client {
             let header = Header::decode(&saved.header)?;
             let (session, outcome) = header.open(&self.0).await?;
             if session.upload != id {
-                // Each access key has its own idempotency keys, so the call opened another upload.
+                // Idempotency keys are scoped to an access key, so the call above opened a different upload.
                 self.abort_upload(session.upload).await.ok();
                 return Err(refusal(
                     Kind::NotFound,

@@ -45,7 +45,7 @@ impl ChunkWriter {
     /// Returns the buffer for the next chunk.
     ///
     /// # Errors
-    /// The upload continues within a chunk, and no copy of that chunk is readable.
+    /// The upload resumes in the middle of a chunk, and no copy of that chunk's stored part is readable.
     pub fn next_chunk(&mut self) -> BoxFuture<'_, Result<ChunkBuffer, Error>> {
         Box::pin(async move {
             let session = &self.sending.session;

@@ -23,7 +23,7 @@ pub(super) fn check_process(pod: &Pod, pods: &[Pod], all: &[Value]) {
     }
 }
 
-/// The Ingress leads to gateways that accept its connections and its host name.
+/// Checks that the Ingress routes to gateways that accept its connections and its host name.
 pub(super) fn check_ingress(ingress: &Value, all: &[Value], pods: &[Pod]) {
     let rule = &ingress["spec"]["rules"][0];
     assert_eq!(ingress["spec"]["tls"][0]["hosts"][0], rule["host"]);

@@ -128,7 +128,7 @@ fn the_overlay_for_monitoring_has_all_rules_and_dashboards() {
     }
 }
 
-/// The jobs that the documentation shows.
+/// Checks the Kubernetes Jobs in the documentation.
 #[test]
 fn documented_jobs_understand_their_arguments() {
     let page = std::fs::read_to_string(repository().join("docs/install/kubernetes.md")).unwrap();

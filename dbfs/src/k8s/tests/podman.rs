@@ -21,7 +21,7 @@ const SUBNET: &str = "10.89.219";
 /// The `fsGroup` of the pods.
 const GROUP: u32 = 10001;
 
-/// Pods that run, their volumes, and the secrets that an operator creates.
+/// The running pods, their volumes, and the secrets that an operator would create.
 struct Podman {
     /// Volumes on disk, and in memory.
     disk: tempfile::TempDir,
