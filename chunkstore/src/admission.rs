@@ -48,7 +48,7 @@ impl StoreState {
         match layout_for(length_max) {
             Layout::Packed => self.begin_packed(meta, length_max, disk).await,
             Layout::Bulk => {
-                // In a task of its own, so that the segment is returned if the caller is cancelled.
+                // Run in a separate task, so that the segment is released even if the caller is cancelled.
                 let runtime = self.runtime.clone();
                 let begun = runtime.spawn(self.begin_bulk(meta, length_max, disk)).await;
                 begun.map_err(|_| Error::Closed)?

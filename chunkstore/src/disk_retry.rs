@@ -42,7 +42,7 @@ impl StoreState {
         let works = match state {
             DiskState::Working => true,
             DiskState::Strained(_) => disk.disk.probe().await.is_ok(),
-            // The probe only reads back its own write, so existing segments are read as well.
+            // Also read existing segments, because the probe only reads back its own write.
             DiskState::Stopped(_) => is_due && disk.try_reading().await.is_ok() && disk.disk.probe().await.is_ok(),
             DiskState::Poisoned(_) => false,
         };

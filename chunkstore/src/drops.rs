@@ -71,8 +71,8 @@ impl StoreState {
         Ok(())
     }
 
-    /// Whether a recovered disk has persisted `epoch`. The epoch of an unrecovered disk may have been read from a
-    /// cache.
+    /// Whether a recovered disk has persisted `epoch`. Unrecovered disks do not count, because their epoch may have
+    /// been read from a cache.
     fn is_durable(&self, epoch: Epoch) -> bool {
         self.index.read(|content| {
             let mut recovered = content.disks.values().filter(|own| own.held.is_none());

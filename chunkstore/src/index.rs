@@ -73,8 +73,8 @@ pub(super) enum State {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Segment {
     pub(super) seed: u64,
-    /// End of the last record that was added to the index, even if it has been removed since. Recovery scans the
-    /// segment from here.
+    /// End offset of the last record that was added to the index, even if that record was later removed. Recovery scans
+    /// the segment from here.
     pub(super) end: u64,
     /// The segment takes no further record.
     pub(super) sealed: bool,

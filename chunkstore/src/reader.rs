@@ -188,8 +188,8 @@ impl StoreState {
             return Err(Error::Invalid { reason });
         }
         let next_block = (range.start / BLOCK) as u32;
-        // A caller that skips over damage requests one block after another. Read the first block alone, so that a
-        // failed request reads only one block.
+        // To get past damage, a caller tries one block after another. Read the first block alone, so that a failed
+        // request reads only one block.
         let singly_until = if record.entry.state == State::Suspect { next_block + 1 } else { 0 };
         Ok(Reader {
             inner: Arc::clone(self),

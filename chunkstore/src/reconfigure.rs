@@ -53,7 +53,7 @@ impl StoreState {
         Ok(())
     }
 
-    /// Releases a directory, unless it holds chunks that can be read. Returns whether it did.
+    /// Releases a directory, unless it holds readable chunks. Returns whether the directory was released.
     async fn release(&self, slot: &DataDirectory) -> bool {
         let path = slot.path();
         // Wait for recovery, because the disk's content is unknown until then. A hanging disk is released anyway.

@@ -275,7 +275,7 @@ impl Trailer {
     /// Returns up to `blocks` block checksums from the damaged trailer `bytes`. The checksums are not verified. This is
     /// safe because each is bound to the attempt and the block's index, so a wrong checksum can only reject a block.
     pub(super) fn unverified_checksums(bytes: &[u8], blocks: usize) -> Vec<u64> {
-        // The fixed part includes the trailer's own checksum, which follows those of the blocks.
+        // `TRAILER_FIXED_BYTES` includes the trailer's own checksum, which is stored after the block checksums.
         let mut rest = bytes.get(TRAILER_FIXED_BYTES - 8..).unwrap_or_default();
         std::iter::from_fn(|| rest.try_get_u64().ok()).take(blocks).collect()
     }

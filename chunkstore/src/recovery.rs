@@ -205,7 +205,7 @@ impl Loaded {
         self.records = records;
         for replica in tombstones {
             // The checkpoint does not say which tombstones may apply to a record on an unrecovered disk, so assume that
-            // all of them may.
+            // any tombstone may apply to one.
             self.content.tombstones.insert(replica, true);
         }
     }

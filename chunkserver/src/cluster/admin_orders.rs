@@ -193,7 +193,7 @@ fn check_drain(
         Node::Joining | Node::Live | Node::Suspect | Node::Draining => {}
     }
     let reports = leadership.node_reports();
-    // This wait is short: for each live node, a new leader soon receives a heartbeat or marks the node as suspect.
+    // This error is short-lived: a new leader soon hears from each live node or marks that node as suspect.
     if let Some(unheard) =
         topology.nodes.values().find(|one| one.state == Node::Live && !reports.contains_key(&one.node))
     {

@@ -65,7 +65,7 @@ pub(super) async fn follow_supernodes(
         };
         commit_plan(cluster, leadership, plan).await?;
     }
-    // A drop has no effect if another change of the placement came first. It is then repeated.
+    // Dropping a store has no effect if its placement changed after the drop was planned. The drop is then retried.
     let topology = cluster.topology.current().await?;
     let runs = |id: &u64| topology.stores.iter().any(|it| store_id(it) == *id && !it.shards.is_empty());
     *leadership.stores_dropped.lock() = dropped.into_iter().filter(|id| !runs(id)).collect();
@@ -83,7 +83,7 @@ pub(super) async fn revise((cluster, leadership): (Arc<Cluster>, Arc<Leadership>
     Ok(Step::Idle)
 }
 
-/// Commits the placements that `plan` returns, as far as they differ from the current ones.
+/// Commits each placement that `plan` returns, unless it equals the current placement.
 async fn commit_plan(
     cluster: &Cluster,
     leadership: &Leadership,

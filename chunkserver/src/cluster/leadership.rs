@@ -322,8 +322,8 @@ impl Leadership {
         live.all(|node| nodes.get(&node.node).is_some_and(|said| said.is_compared))
     }
 
-    /// Whether one node has reported evidence of lost state, and another node may still confirm it. That is possible
-    /// until the leader has compared the other nodes' disks with the log.
+    /// Whether one node has reported evidence that the cluster lost state, and a second node may still confirm the
+    /// loss. Confirmation is possible until the leader has compared the other nodes' disks with the log.
     pub(crate) fn awaits_witness(&self, topology: &ClusterTopology) -> bool {
         let mut others = topology.nodes.values().filter(|row| row.state.may_be_chosen() && !row.holds_reclaim());
         let nodes = self.nodes.lock();

@@ -22,7 +22,7 @@ use tonic::transport::Channel;
 /// Retries are short, because the callers are loops that try again with newer state.
 const PATIENCE: Patience = Patience::of(Duration::from_secs(5));
 const ONE_ATTEMPT: Patience = Patience::of(Duration::ZERO);
-/// Includes the second for which the supernode waits for new copies.
+/// Timeout of a long poll. It includes the 1 s that the supernode waits for new files to copy.
 const POLL_TIMEOUT: Duration = Duration::from_secs(4);
 /// Timeout of one batch of publications.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);

@@ -73,7 +73,7 @@ impl Cgroups {
         };
         let usage = |(depth, directory): (usize, &PathBuf)| {
             let statistics = || read(&directory.join("memory.stat"));
-            // This includes the limits of ancestors that are hidden from a container.
+            // `hierarchical_memory_limit` includes the limits of ancestor cgroups that a container cannot see.
             let inherited = (own.is_v1 && depth == 0).then(|| field(&statistics(), "hierarchical_memory_limit"));
             let limit = limits.iter().filter_map(|name| number(&directory.join(name))).chain(inherited.flatten()).min();
             let limit = limit.filter(|limit| *limit < UNLIMITED_BYTES)?;

@@ -76,7 +76,7 @@ pub(crate) async fn run(worker: CopyWorker) {
                 let copying = make(worker.plane.clone(), Arc::clone(of_disk), planned);
                 tasks.spawn_on(copying, &worker.data);
             }
-            // Without work, wait for a heartbeat reply to announce some.
+            // If there is no work, restart the loop, which waits until a heartbeat reply announces work.
             if work.is_empty() { Step::More } else { Step::Idle }
         });
         let ended = async {
@@ -103,7 +103,7 @@ impl Work {
     }
 }
 
-/// The share of its capacity for copies that this node uses, in thousandths.
+/// Returns how much of its copying capacity this node should use, in thousandths.
 fn share(worker: &CopyWorker) -> u64 {
     let in_flight = u64::try_from(worker.plane.counters().in_flight_bytes.get()).unwrap_or(0);
     let memory = in_flight * 1000 / worker.plane.settings().write_in_flight_bytes_max.get().max(1);

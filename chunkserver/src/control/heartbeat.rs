@@ -34,7 +34,7 @@ use chunkstore::Store;
 /// If this process is refused as a duplicate for longer than this time, another process with the same identity must be
 /// running.
 const REFUSED_AFTER_RESTART_MAX: Duration = Duration::from_secs(5);
-/// Limit on damaged records that one heartbeat reads from the store, beyond those that were reported before.
+/// Limit on damaged records that one heartbeat reads from the store. Records that were already reported do not count.
 const SUSPECTS_MAX: usize = 4096;
 /// CPU load at which the machine counts as busy.
 const BUSY_PERMILLE: u32 = 500;

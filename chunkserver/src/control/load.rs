@@ -86,8 +86,8 @@ fn machine_cpu(system: &System, is_allowed: impl Fn(u32) -> bool) -> Usage {
     Usage { used: cpus.iter().map(|cpu| f64::from(cpu.usage()) / 100.0).sum(), limit: cpus.len() as f64 }
 }
 
-/// Returns the load in thousandths: the share of the smallest limit that is not free for this process. Other processes
-/// affect the result only if the machine or a parent cgroup has less free capacity than this process's own cgroup.
+/// Returns the load in thousandths: 1 - (capacity free for this process / smallest limit). Other processes affect the
+/// result only if the machine or a parent cgroup has less free capacity than this process's own cgroup.
 fn permille(machine: Usage, cgroups: &[Usage]) -> u32 {
     let limit = cgroups.iter().map(|cgroup| cgroup.limit).fold(machine.limit, f64::min);
     let free = cgroups.iter().map(|cgroup| cgroup.limit - cgroup.used).fold(machine.limit - machine.used, f64::min);

@@ -7,7 +7,7 @@ use std::time::Duration;
 pub(super) struct NetworkLoad(Vec<Link>);
 
 struct Link {
-    /// The file that counts received bytes. Only this direction is measured, because copies arrive in it.
+    /// The file that counts received bytes. Only inbound traffic is measured, because copies are inbound.
     counter: PathBuf,
     bytes_per_second: u64,
     received: u64,

@@ -184,7 +184,7 @@ async fn fetch(
             };
             let mut bytes = buffer.freeze(received.length);
             // Frames are short near damaged blocks. The store collects 1 MiB before it writes, so short frames would
-            // use up all reserved buffers.
+            // use up all reserved buffers. Move such a frame out of its reserved buffer.
             if received.length < frame_bytes && writer.length() + (received.length as u64) < copy.length {
                 bytes = AlignedBuf::copied_from(&bytes).freeze();
             }

@@ -126,8 +126,8 @@ impl std::fmt::Debug for NamesView {
 /// The logins that have ended. Each is kept until all tickets and grants issued to it have expired.
 #[derive(Default)]
 struct EndedLogins {
-    /// Keyed by user and login. An entry that names no login revokes all of the user's logins from generations before
-    /// the entry's generation.
+    /// Keyed by user and login. An entry without a login revokes every login of the user that has a lower generation
+    /// than the entry.
     revocations: HashMap<(u64, Option<u64>), Revocation>,
     newest: u64,
 }

@@ -21,7 +21,7 @@ use crate::cluster::{Cluster, ClusterMachine};
 /// How often the node compares its replicas with the placements.
 const PERIOD: Duration = Duration::from_millis(500);
 
-/// `own` are the settings of this node's member of the cluster.
+/// `own` holds the settings that this node uses as a member of the cluster's Raft group.
 pub(super) fn create(
     cluster: &Arc<Cluster>,
     process: &Process<ClusterMachine>,

@@ -25,7 +25,7 @@ const TIMEOUT: Span = Span::seconds(1);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_beyond_the_memory_are_told_to_come_back() {
-    // More than the socket buffers hold.
+    // Enough frames to exceed the capacity of the socket buffers.
     const FRAMES: u32 = 48;
     let settings = DataPlaneSettings {
         write_in_flight_bytes_max: ByteCount::mib(16),
@@ -329,7 +329,7 @@ async fn an_old_connection_takes_no_new_requests() {
     let error = refused.await;
     let Error::Refused { goodbye, .. } = &error else { panic!("{error}") };
     assert_eq!((goodbye.kind, goodbye.code.as_str()), (Kind::Retry, "E_OLD_CONNECTION"));
-    // A pool opens a new connection in time, and lets the requests on the old one finish.
+    // A pool replaces a connection before it gets too old, and lets the requests on the old connection finish.
     let pool = Pool::new(cluster.dialer(), Limits { age_max: Duration::ZERO, ..Limits::default() });
     let target = cluster.nodes[0].target();
     let _first = pool.pipeline(&target).await.unwrap();

@@ -52,7 +52,7 @@ async fn many_clients_share_few_places_and_all_succeed() {
         })
     });
     let clients: Vec<_> = clients.collect();
-    // Longer than any of the clients waits for a silent node.
+    // Sleep for longer than any client would wait for a silent node.
     cluster.clock.sleep(Duration::from_millis(1200)).await;
     drop(held);
     for client in clients {

@@ -169,7 +169,7 @@ impl Model {
     }
 }
 
-/// Runs the script. In each run of the process, the power fails at the step that `cuts` names, if it is reached.
+/// Runs the script. In each run of the process, the power fails if the process reaches the step given in `cuts`.
 async fn run(script: &Script) {
     let lab = Lab::simulated(script.seed, script.disks);
     let mut model = Model::default();

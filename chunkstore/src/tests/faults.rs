@@ -84,7 +84,7 @@ async fn assert_all_there(store: &Store, context: &str) {
         let gone = read(store, sequence).await.unwrap_err();
         assert!(matches!(gone, Error::Dropped { .. }), "{context}: {sequence}: {gone}");
     }
-    // The last record was never acknowledged: its remains may be suspect if a start could not read them.
+    // The last record was never acknowledged. If recovery could not read its partial data, it may be marked suspect.
     let suspects = store.suspects(9).into_iter().map(|item| item.replica);
     let suspects: Vec<_> = suspects.filter(|found| *found != replica(12)).collect();
     assert_eq!(suspects, [replica(ROTTEN)], "{context}");

@@ -189,8 +189,8 @@ impl Planner<'_> {
     fn plan_all(mut self, chunks: &[wire::ChunkRequest]) -> Result<Vec<wire::ChunkPlan>, RpcError> {
         let leadership = self.leadership;
         let mut quota = leadership.write_quota.lock();
-        // The upload may still end after this check. Ending it takes the `write_quota` lock too, and therefore also
-        // covers the attempts that are charged below.
+        // The upload may still end after this check. That is safe: the code that ends an upload takes the `write_quota`
+        // lock too, so it sees the attempts that are charged below.
         if leadership.uploads.find(self.upload).is_none() {
             let message = format!("upload {} has ended", self.upload);
             return Err(RpcError::new(Kind::Conflict, ErrorCode::UploadEnded, message).hint("ask for its outcome"));

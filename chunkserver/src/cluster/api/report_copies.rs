@@ -59,7 +59,8 @@ fn open(cluster: &Cluster, keys: &DataPlaneKeys, sealed: &[u8]) -> Result<Grant,
     }
 }
 
-/// Returns the reported copies that `node` must verify: those that the log records as stored there.
+/// Returns the copies that `node` must verify: those that readers reported and that the log records as stored on
+/// `node`.
 pub(super) async fn to_verify(
     cluster: &Cluster,
     leadership: &Leadership,

@@ -108,8 +108,8 @@ impl Part {
         let bounds = (self.after, self.through);
         let rows = replica::between(tables, disk, bounds, Replica::ALL, RECORDED_MAX)?;
         let is_cut = rows.len() == RECORDED_MAX as usize;
-        // A request lists fewer than `RECORDED_MAX` replicas. If any replicas are missing from the list, this query
-        // therefore returns at least one of them.
+        // If the node's list lacks any stored replicas, this query returns at least one of them, because the list is
+        // shorter than `RECORDED_MAX`.
         let stored = replica::between(tables, disk, bounds, &[Replica::Stored], RECORDED_MAX)?;
         let missing = stored.iter().map(ReplicaRow::id).filter(|id| !self.listed.contains(id));
         Ok(Some(Recorded {
@@ -263,7 +263,7 @@ fn evaluate(
             }
             AttemptVerdict::Keep => judged.settled += u64::from(has_chunk),
             AttemptVerdict::Dead if known.is_none() && replica.attempt().epoch() < certain_from => {}
-            // The history that was lost in the rebuild may have sealed this attempt.
+            // The seal of this attempt may be among the log entries that were lost in the rebuild.
             AttemptVerdict::Dead if is_unconfirmed && replica.attempt().epoch().get() < timeline => {}
             AttemptVerdict::Dead => judged.dead.push(*replica),
             AttemptVerdict::NeverPlanned => judged.beyond.push(*replica),
@@ -284,7 +284,8 @@ fn evaluate(
 }
 
 /// Returns the upload that `item` was written for. If a leader dies before it has committed an upload's number, the
-/// upload may continue under a new number. Until the upload ends, this chunk may be the only copy of streamed data.
+/// upload may continue under a new number. The lookup therefore falls back to the upload id: until the upload ends,
+/// this chunk may be the only copy of streamed data.
 fn upload_of(connection: &Connection, item: &Item) -> rusqlite::Result<Option<UploadRow>> {
     match upload::find_number(connection, item.number)? {
         Some(row) => Ok(Some(row)),

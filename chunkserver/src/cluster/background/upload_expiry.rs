@@ -32,8 +32,8 @@ pub(super) async fn expire((cluster, leadership): (Arc<Cluster>, Arc<Leadership>
     Ok(Step::Idle)
 }
 
-/// Commits the ids of the uploads whose clients sent a request since the last commit. If the leader dies, at most one
-/// period of activity (5 % of `upload_silence_max`) is lost.
+/// Commits the ids of the uploads whose clients sent a request since the last commit. If the leader dies, the activity
+/// records of at most one period (5 % of `upload_silence_max`) are lost.
 async fn touch(cluster: &Cluster, leadership: &Leadership) -> Result<(), RpcError> {
     loop {
         let heard = leadership.uploads.take_active(UPLOADS_PER_COMMAND_MAX);

@@ -34,7 +34,7 @@ pub(crate) fn outage(nodes: &[NodeRow], accepted: ClusterTime) -> Option<String>
             .filter(|node| node.changed >= first.changed && node.changed <= first.changed + TOGETHER)
             .collect();
         let zones = zones_of(&together).iter().filter(|zone| is_lost(zone)).count();
-        // If every zone has one node, only the rule for nodes applies.
+        // If every zone has a single node, only the number of lost nodes matters, not the number of lost zones.
         let has_large_zones = zones_of(&staying).len() < staying.len();
         let count = together.len();
         (count > 1 && count * 3 > staying.len() || zones > 1 && has_large_zones)

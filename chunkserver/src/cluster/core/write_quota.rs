@@ -228,9 +228,9 @@ impl WriteQuota {
         self.drops.range(of_node).take(limit).map(|(_, _, attempt)| *attempt).collect()
     }
 
-    /// Records that `node` has dropped `replicas`. Removes from the list the replicas whose drop [`WriteQuota::due`]
-    /// ordered, unless the node has reported them before. Returns the remaining replicas, which may have a drop order
-    /// in the log.
+    /// Records that `node` has dropped `replicas`. Removes a replica from that list if [`WriteQuota::due`] ordered its
+    /// drop and this is the first report of the drop. Returns the remaining replicas, which may have a drop order in
+    /// the log.
     pub(crate) fn dropped(&mut self, node: NodeId, mut replicas: Vec<ReplicaId>) -> Vec<ReplicaId> {
         replicas.retain(|replica| {
             let attempt = replica.attempt();
@@ -287,8 +287,7 @@ impl Account {
         self.repeated_bytes -= if attempt.is_repeated { attempt.charge() } else { 0 };
     }
 
-    /// Records `sealed_bytes` and the available quota `room` for the duration `span` from `now`. Removes expired
-    /// entries.
+    /// Records `sealed_bytes` and the available quota (`room`) until `now + span`. Removes expired entries.
     fn note(&mut self, sealed_bytes: u64, room: u64, now: Instant, span: Duration) {
         while self.recent.front().is_some_and(|first| first.until <= now) {
             self.recent.pop_front();

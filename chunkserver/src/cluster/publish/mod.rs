@@ -127,7 +127,7 @@ async fn find_forgotten(cluster: &Cluster, leadership: &Leadership) -> Result<()
 }
 
 /// Builds the next request from sealed versions that are not in a request yet. The request also reports recorded
-/// outcomes. If no sealed version is waiting, a request with only recorded outcomes is built only if `time` is true.
+/// outcomes. If no sealed version is waiting, returns `None` unless `time` is true and there are outcomes to report.
 fn next_batch(leadership: &Leadership, time: bool) -> Option<PublishBatch> {
     let list = &leadership.unpublished;
     let batch = list.take(BATCH_MAX);

@@ -60,7 +60,7 @@ pub(in crate::cluster) async fn wait(
         return published(cluster, version, modified, copies_wanted, Some(content.spread)).await;
     }
     let row = cluster.read_local(move |tables| version::find(tables, version)).await?;
-    // Only a member that no longer leads can lack the row.
+    // The row can be missing only if this member is no longer the leader.
     let row = row.ok_or_else(|| RpcError::not_leader(None))?;
     published(cluster, version, row.modified, row.copies, None).await
 }

@@ -59,7 +59,8 @@ struct Lists {
 }
 
 impl Unpublished {
-    /// Call this before committing the seal, because a scan may find the version before the seal's handler adds it.
+    /// Saves the trace context of a seal. Call this before committing the seal, because a table scan may find the
+    /// version before the seal's handler adds the version to the list.
     pub(crate) fn remember_trace(&self, sealed: &Sealed) {
         let traces = &mut self.lists.lock().traces;
         traces.extend(sealed.trace.map(|trace| (sealed.version, trace)));

@@ -3,7 +3,7 @@
 //! No index can find these chunks, because misplacement depends on the labels of the nodes. Counting them therefore
 //! scans all chunks, at a low rate. A scan starts at once when the failure domains change. It is repeated while the
 //! tables change, because an upload that avoids silent or full nodes can create misplaced chunks. No scan is needed if
-//! all nodes are equally far apart.
+//! every choice of nodes is equally safe.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -26,8 +26,8 @@ use crate::cluster::store::topology::ClusterTopology;
 const PERIOD: Duration = Duration::from_millis(500);
 /// Pause between two pages of a count.
 const PAGE_PAUSE: Duration = Duration::from_millis(20);
-/// The pause after a scan grows by this much for each page, so that scans take a small share of the time in a cluster
-/// of any size.
+/// The pause after a scan is this duration times the number of pages read. Scans therefore run for only a small share
+/// of the time, whatever the size of the cluster.
 const REST_PER_PAGE: Duration = Duration::from_secs(1);
 
 /// A repeated scan of all chunks.

@@ -22,8 +22,8 @@ pub(crate) const LEASE: Duration = Duration::from_secs(20);
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 /// Limit on the doublings of the retry delay.
 const RETRIES_GROWING: u32 = 6;
-/// Limit on the doublings for a chunk without a good copy, which gives a delay of 17 minutes. This limit is higher
-/// because each failed try may read most of the chunk.
+/// Limit on the doublings for a chunk without a good copy: the delay grows to 17 minutes. This limit is higher than
+/// `RETRIES_GROWING` because each failed try may read most of the chunk.
 const RETRIES_GROWING_OF_DAMAGED: u32 = 10;
 /// After this many failures, a chunk without a good copy counts as unreadable. It is still retried, because another
 /// damaged copy may hold the missing blocks and be only temporarily unreachable.

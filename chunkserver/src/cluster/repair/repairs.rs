@@ -49,7 +49,7 @@ pub(crate) struct Findings {
     pub(crate) held_because: Option<String>,
     /// Chunks without a readable copy, as of the last complete scan.
     pub(crate) unreadable: Vec<AttemptId>,
-    /// The first versions that contain an unreadable chunk.
+    /// Versions that contain an unreadable chunk. The list may be truncated.
     pub(crate) damaged: Vec<VersionId>,
     /// Rows of the tables that contradict each other.
     pub(crate) contradictions: u64,

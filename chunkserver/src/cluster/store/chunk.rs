@@ -60,8 +60,8 @@ pub(crate) fn find(tables: &Connection, attempt: AttemptId) -> rusqlite::Result<
     row::first(tables, "SELECT * FROM chunks WHERE attempt = ?1", [sql(attempt)])
 }
 
-/// Returns the version that each of `attempts` was written for, if it has a chunk row. Reads attempts that are close
-/// together in one pass.
+/// For each of `attempts` that has a chunk row, returns the version that the chunk was written for. Attempts with
+/// nearby ids are read in a single range scan.
 pub(crate) fn versions_of(
     tables: &Connection,
     attempts: &BTreeSet<AttemptId>,
@@ -109,8 +109,8 @@ pub(crate) fn short(tables: &Connection, after: Option<AttemptId>, limit: u32) -
     row::all(tables, query, params![sql(after.unwrap_or(AttemptId::MIN)), limit])
 }
 
-/// Counts the chunks with too few stored replicas. Excludes chunks for which `is_obsolete_damage` holds, but checks
-/// only the first 100 chunks for that.
+/// Counts the chunks with too few stored replicas. Among the first 100 such chunks, those that satisfy
+/// `is_obsolete_damage` are not counted.
 pub(crate) fn count_short(tables: &Connection) -> rusqlite::Result<u64> {
     let query = "SELECT * FROM chunks WHERE stored < copies AND attempt > ?1 ORDER BY attempt LIMIT ?2";
     let count = counter::SHORT_CHUNKS.get(tables)?;

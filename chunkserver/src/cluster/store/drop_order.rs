@@ -65,8 +65,8 @@ pub(super) fn exists(tables: &Connection) -> rusqlite::Result<bool> {
     tables.prepare_cached("SELECT 1 FROM drops LIMIT 1")?.exists([])
 }
 
-/// Returns those `attempts` that no version references, which `node` may drop. Returns none while reclamation is
-/// suspended on `node`.
+/// Returns the `attempts` that `node` may drop because no version references them. Returns an empty list while
+/// reclamation is suspended on `node`.
 pub(crate) fn unnamed(
     tables: &Connection,
     node: NodeId,

@@ -42,8 +42,8 @@ pub(super) fn follow_names(tables: &Connection, command: &log::FollowNames) -> r
     counter::RELEASES_RECORDED.raise(tables, command.releases_forgotten)
 }
 
-/// Records replicas that repair or rebalancing wrote in the history that a rebuild lost. These replicas may be the last
-/// ones of their chunks.
+/// Records replicas that repair or rebalancing wrote, but whose log entries were lost in a rebuild. Such a replica may
+/// be the last copy of its chunk.
 pub(super) fn adopt_replicas(tables: &Connection, command: &log::AdoptReplicas) -> rusqlite::Result<()> {
     let (node, timeline) = (NodeId::new(command.node_id.min(NUMBER_MAX)), recovery::TIMELINE.get(tables)?);
     let id = DiskId::try_from(command.disk_id.as_ref());

@@ -5,8 +5,8 @@
 //! disk ids and digests are `BLOB`. Disks are numbered to keep the rows of `replicas`, the largest table, small.
 //!
 //! Finding the versions that hold a chunk needs no index on every manifest row. A chunk's row points to the manifest
-//! row that the chunk was written for. Only manifest rows that share a chunk from another version are indexed by
-//! attempt.
+//! row that the chunk was written for. A manifest row is indexed by attempt only if it shares a chunk from another
+//! version.
 //!
 //! A replica is one generation of an attempt on one disk. Partial indices cover the chunks whose number of stored
 //! replicas differs from their replication factor, and the replicas that are being written or are damaged. Each range

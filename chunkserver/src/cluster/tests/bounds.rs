@@ -164,7 +164,7 @@ async fn requests_beyond_the_limit_are_told_to_come_back() {
     let first = tokio::spawn(seal(0));
     eventually("the first waits", async || cluster.waiting.free() == 0).await;
     assert_eq!(code(seal(1).await.unwrap_err()), busy());
-    // These requests block, on a lock that the test holds or in the admission queue.
+    // Each of these requests waits either for a lock that the test holds or in the admission queue.
     let leadership = cluster.lead().unwrap();
     let numbers = leadership.numbers.lock().await;
     let plans = (4..8).map(|upload| {

@@ -23,7 +23,7 @@ async fn chunks_that_the_queue_has_missed_are_found() {
     let leadership = member.cluster.lead().unwrap();
     let missing = || leadership.repairs.queue.lock().len();
     eventually("the chunk lacks a copy", async || missing() == 1).await;
-    // Repeat, because at first the chunk may be found only because its node is new.
+    // Repeat the check. The first time, the survey may find the chunk only because the node has just joined.
     for _ in 0..3 {
         leadership.repairs.queue.lock().remove(attempt);
         assert_eq!(missing(), 0);

@@ -99,7 +99,7 @@ impl ReadBudget {
     /// A budget for `gets_max` concurrent gets, which share `bytes_max` of memory. One principal may hold
     /// `share_percent` of the budget.
     pub(super) fn new(gets_max: u32, bytes_max: ByteCount, share_percent: u32, readers: AwaitedPeers) -> Self {
-        // The remaining eighth is for the store's other reads: trailers, and records that it verifies.
+        // Gets may use 7/8 of the memory. The store needs the rest to read trailers and to verify records.
         let pages_max = (bytes_max.get() / PAGE_BYTES as u64 * 7 / 8).max(pages(1, BufferSize::Bulk));
         Self {
             turns: FairQueue::new(gets_max.into(), share_percent, WAITING_MAX),
@@ -188,7 +188,7 @@ impl WeakBufferReservation {
 /// A reserved buffer. Its slot in the window becomes free when the buffer, or the last [`Bytes`] made from it, is
 /// dropped.
 pub(crate) struct ReservedBuffer {
-    // Dropped in this order: the memory is returned before its slot becomes free.
+    // Field order matters: the buffer must be dropped before its slot becomes free.
     buffer: AlignedBuf,
     _slot: OwnedSemaphorePermit,
     _promise: Arc<MemoryReservation>,

@@ -114,7 +114,7 @@ impl AwaitedPeer {
 }
 
 impl Awaiting {
-    /// Ends the wait, in which `bytes` have arrived. Returns how far the peer is behind now.
+    /// Ends a wait during which `bytes` arrived. Returns how far the peer is now behind the safe rate.
     pub(super) fn end(self, bytes: usize, now: Instant) -> Duration {
         let due = Duration::from_millis(bytes as u64 * 1000 / BYTES_PER_SECOND_SAFE);
         (self.delay + now.since(self.since)).saturating_sub(due)

@@ -324,8 +324,8 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         }
         self.writer.1 = awaiting.end(frame.data_length, self.plane.clock().now());
         self.plane.counters().received_bytes.inc_by(frame.data_length as u64);
-        // A copy from another cluster does not count as client load. Otherwise it would throttle the copies in the
-        // opposite direction.
+        // A copy from another cluster does not count as client load. If it did, it would throttle the copies that go
+        // from this cluster to that one.
         if self.writer.0 != Principal::NOBODY.user {
             self.plane.copy_pace().record_block_of_user(self.plane.clock().now());
         }

@@ -130,7 +130,7 @@ fn a_seal_records_an_upload_that_only_its_leader_knew() {
     assert_eq!(log.apply(new(8, 11, 2)), sealed(Sealed::Unknown));
     let plain = seal(8, ClusterUploadSeq::new(4), vec![chunk(2, &[1, 2])]);
     assert_eq!(log.apply(plain), sealed(Sealed::Unknown));
-    // This upload is abandoned before its seal, which gives it a row with another sequence number.
+    // Abandoning this upload before it is sealed creates its row with a different sequence number.
     log.apply(abandon(&[9], None));
     assert_eq!(log.apply(new(9, 5, 3)), sealed(Sealed::Abandoned));
     assert_eq!(log.open(10).get(), 12);

@@ -64,7 +64,7 @@ fn steps(log: &mut Log, command: C) -> u64 {
     count.load(Ordering::Relaxed)
 }
 
-/// Returns the cost of each command in a state with `size` rows of everything.
+/// Returns the cost of each command when the state has `size` rows of every kind.
 #[allow(clippy::too_many_lines, reason = "one entry per command")]
 fn costs(size: u64) -> Vec<(&'static str, u64)> {
     let mut log = Log::with_nodes(3);
