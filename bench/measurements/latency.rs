@@ -163,8 +163,8 @@ fn humble() -> Runtime {
 }
 
 /// The baseline: keeps the flood's threads busy without sending requests. A server thread that wakes up must wait
-/// milliseconds for a busy thread to leave the CPU. Remote callers would not cause this delay, so the baseline includes
-/// it too.
+/// milliseconds for a busy thread to leave the CPU. Remote callers would not cause this delay. The baseline includes
+/// the delay so that it cancels out in the comparison.
 fn idlers() -> Crowd {
     crowd("nobody", THREADS, |_| {
         Box::pin(async {

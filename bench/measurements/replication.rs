@@ -16,7 +16,7 @@ pub(crate) async fn measure_copies_and_failover() {
     installation.run(["bucket", "set", "admin", "--clusters", "2"]).ok();
     installation.run(["replication", "status", "--wait"]).ok();
     let source = installation.scratch().join("source");
-    // Returns the seconds until the acknowledgement, and from then until the copy is published.
+    // Returns two times in seconds: from start to acknowledgement, and from acknowledgement to the copy's publication.
     let time_upload = async |path: String| {
         let begun = clock.now();
         installation.run(["upload", source.to_str().unwrap(), &path]).ok();

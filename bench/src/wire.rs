@@ -21,7 +21,7 @@ use crate::error::Error;
 
 /// The number of parallel connections. It equals the number of chunks that a client has in flight for one upload.
 const CONNECTIONS: u64 = 4;
-/// About the minimum size of a request or a reply.
+/// The approximate size of the smallest request or reply.
 const MESSAGE_BYTES: usize = 64;
 const CLUSTER: &str = "bench";
 

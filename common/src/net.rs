@@ -308,7 +308,7 @@ impl TcpListen {
     }
 
     /// Whether a connection with this descriptor leaves `reserved` descriptors free. The kernel assigns the lowest free
-    /// descriptor, so its value shows how many are in use.
+    /// descriptor, so the value of `descriptor` shows how many are in use.
     fn leaves(&self, descriptor: i32, reserved: u64) -> bool {
         u64::try_from(descriptor).unwrap_or(0).saturating_add(reserved) < self.descriptors_max
     }

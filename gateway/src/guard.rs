@@ -61,7 +61,7 @@ pub(crate) async fn handle(exchange: Exchange, request: Request, next: Next) -> 
     ([("x-request-id", id)], response).into_response()
 }
 
-/// Refuses unknown host names (DNS rebinding), and changes that a page of another origin requests (CSRF).
+/// Refuses unknown host names (DNS rebinding) and cross-origin requests that change state (CSRF).
 fn check_origin(gateway: &Gateway, request: &Request) -> Result<(), Problem> {
     let host: Host =
         request.headers().typed_get().ok_or_else(|| Problem::invalid("the Host header is missing or invalid"))?;

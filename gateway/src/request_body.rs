@@ -13,7 +13,7 @@ use crate::exchange::Exchange;
 use crate::problem::Problem;
 use crate::state::Gateway;
 
-/// A sender counts as stalled until it has sent this many bytes, so that a trickle cannot hold memory.
+/// The stall timer is reset only once per this many bytes received, so that a very slow sender cannot hold memory.
 const PROGRESS_BYTES_MIN: u64 = 64 << 10;
 
 pub(crate) struct RequestBody {

@@ -474,7 +474,7 @@ impl ConnectionSlot {
         let kind = if matches!(holder, Holder::Member(_)) { members } else { principals };
         let own = kind.held_by(&holder);
         let is_open = unauthenticated.open.contains_key(number);
-        // The evicted holder must have more connections than this holder would have with the new one. Otherwise two
+        // Evict only from a holder that has more connections than this holder will have once admitted. Otherwise two
         // holders would keep evicting each other.
         if !is_open || own >= kind.share || !(kind.has_room() || inner.evict(kind, own + 2, |_| true)) {
             return false;

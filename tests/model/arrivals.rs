@@ -23,7 +23,8 @@ impl Protocol {
                 }
             }
             Message::UploadAbandoned(number) => {
-                // This message does not carry the session's opening, so it cannot end a session that is only in memory.
+                // This message lacks the data to create the session's row (`Opening`), so it cannot end a session that
+                // is only in memory.
                 if !state.names.is_in_memory(number) {
                     state.names.abort(number, self.broken);
                 }

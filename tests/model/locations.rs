@@ -28,7 +28,7 @@ enum Broken {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Outcome {
     Open,
-    /// The upload is published. The client's upload may instead be held.
+    /// The upload is published. The client's upload may instead be held, which means that it waits for its copies.
     Listed,
     /// Refused, aborted or released. The cluster drops the content when it learns this.
     Dead,
@@ -47,7 +47,7 @@ struct Upload {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct State {
     uploads: Vec<Upload>,
-    /// The upload that the backlog names.
+    /// The upload of the running copy, as recorded in the backlog.
     lease: Option<usize>,
     acknowledged: bool,
     /// The client or the status has reported that the version is in two clusters.
@@ -55,7 +55,8 @@ struct State {
     /// The version was released, or its held upload was aborted.
     released: bool,
     draining: Option<usize>,
-    /// The failed cluster. It may only be partitioned, so it can still send requests after it is retired.
+    /// The failed cluster. It may be partitioned rather than destroyed, so it can still send requests after it is
+    /// retired.
     failed: Option<usize>,
     destroyed: bool,
     retired: bool,

@@ -59,8 +59,9 @@ impl NamesLog {
         row.is_some_and(|row| row.held == Held::InMemory)
     }
 
-    /// Creates the row of a session that was only in the leader's memory, as a command that carries the session's
-    /// opening does. If the log already has another session with the same key, marks the session as lost instead.
+    /// Creates the row of a session that was only in the leader's memory. This models a command that carries the
+    /// session's `Opening`. If the log already has another session with the same key, marks the session as lost
+    /// instead.
     pub(crate) fn record(&mut self, number: Number, broken: Option<Broken>) {
         let Some(row) = self.sessions.get(number).filter(|row| row.held == Held::InMemory) else {
             return;
@@ -91,7 +92,7 @@ impl NamesLog {
         row.outcome_owed = false;
     }
 
-    /// Applies a late `Publish` from an earlier leader. The command carries the opening of a session that has since
+    /// Applies a late `Publish` from an earlier leader. The command carries the `Opening` of a session that has since
     /// been recorded as lost.
     pub(crate) fn publish_late(&mut self, number: Number, broken: Option<Broken>) -> Answer {
         if broken == Some(Broken::LostNotRecorded) {

@@ -2,8 +2,8 @@
 //!
 //! From every state, this check loses all messages, crashes the leader and silences the clients. Then the loops of the
 //! names layer, the leader and the nodes run until none of them has work left, and the final state must be at rest.
-//! This is stricter than letting messages already sent arrive, because the loops must find their work using only the
-//! logs and the disks.
+//! Losing the messages makes the check stricter, because the loops must find their work using only the logs and the
+//! disks.
 
 use std::collections::HashMap;
 use std::sync::Mutex;

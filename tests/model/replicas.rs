@@ -160,7 +160,7 @@ impl Replicas {
             && state.copies.len() < GENERATIONS_MAX
     }
 
-    /// A node acts regardless of its state in the log: a node recorded as dead may only be partitioned.
+    /// A node acts regardless of its state in the log: a node recorded as dead may be alive but partitioned.
     fn step(&self, state: &mut State, generation: usize, step: Step) -> Option<()> {
         let copy = &mut state.copies[generation];
         match step {

@@ -82,7 +82,7 @@ fn what_cannot_start_says_why_and_touches_nothing() {
     assert_eq!(listing(&installation.data().join("alpha-1")), before, "nothing was touched");
     installation.restart("alpha-1", &[]);
     installation.restart("beta-1", &[]);
-    // Each cluster serves again. It is not healthy, because that takes three nodes.
+    // Each cluster serves again. Neither is healthy, because a healthy cluster needs three nodes.
     for cluster in ["alpha", "beta"] {
         installation.leader_of(cluster);
     }

@@ -25,7 +25,7 @@ pub(crate) const SMALL_FILES: u64 = 10;
 pub(crate) const SMALL_BYTES: u64 = 980;
 /// The fixtures that have only the files of [`LENGTHS`].
 pub(crate) const MINIMAL: [&str; 2] = ["level-1.tar.gz", "0.1.0.tar.gz"];
-/// A file in the fixtures from feature level 5 on. It holds an access key of a user who reads through a group.
+/// A file in the fixtures from feature level 5 on. It holds an access key of a user whose group has read access.
 const KEY_FILE: &str = "key.env";
 /// A file in the fixtures from feature level 7 on. It holds the URL of a share link.
 const LINK_FILE: &str = "link.txt";
@@ -187,7 +187,7 @@ fn read_fixture(archive: &Path) {
         check(&format!("/admin/kept/{length}"), length, length);
     }
     if MINIMAL.iter().any(|name| archive.ends_with(name)) {
-        // An installation from before gateways gains one.
+        // A gateway is added to an installation that predates gateways.
         let url = installation.gateway_url(0);
         until("the gateway", || installation.status().filter(|status| status["gateways"][0]["url"] == url));
     }

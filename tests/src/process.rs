@@ -22,7 +22,7 @@ pub struct Process {
     /// The cluster of a chunkserver; empty for supernodes.
     pub cluster: String,
     pub config: PathBuf,
-    /// The program that the test starts it with.
+    /// The binary that the test runs to start this process.
     pub program: PathBuf,
     /// The path of its log.
     pub log: PathBuf,

@@ -331,9 +331,8 @@ impl DiskFile {
         &self.name
     }
 
-    /// Whether reads bypass the page cache. If they do not, they may return bytes that exist only in the cache, because
-    /// an fsync failed in an earlier process. No later fsync writes those bytes to the medium; only writing them again
-    /// does.
+    /// Whether reads bypass the page cache. If an fsync failed in an earlier process, a cached read may return bytes
+    /// that are not on the medium. A later fsync makes those bytes durable only if they have been written again.
     pub fn reads_medium(&self) -> bool {
         self.file.reads_medium()
     }

@@ -1,7 +1,7 @@
 //! Reads certificates: the role, host names, validity and issuer.
 //!
-//! Only the subject determines the role. The subject alternative names hold the host names, and repeat the name of the
-//! role for clients that verify only those names.
+//! Only the subject determines the role. The subject alternative names (SANs) hold the host names. They also repeat the
+//! role's name, for clients that verify only SANs.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};

@@ -19,7 +19,7 @@ fn parse(text: &str) -> Option<Mime> {
     text.parse::<Mime>().ok().filter(|parsed| is_plain && !defaults.contains(&parsed.essence_str()))
 }
 
-/// The metadata that records the type that an uploader declared.
+/// Builds the file metadata that records the uploader's declared content type.
 pub(super) fn metadata(declared: Option<&str>) -> BTreeMap<String, String> {
     declared.and_then(parse).map(|parsed| (METADATA_KEY.to_owned(), parsed.to_string())).into_iter().collect()
 }

@@ -135,8 +135,8 @@ pub struct PutBegin {
     pub delegate_grant: Vec<u8>,
     /// The attempt that the grants are for.
     pub attempt: AttemptId,
-    /// How many bytes will follow, if known; at least 1. A hint of at most
-    /// [`PIPELINED_BYTES_MAX`](super::pipeline::PIPELINED_BYTES_MAX) is binding.
+    /// How many bytes will follow, if known; at least 1. The hint is binding if it does not exceed
+    /// [`PIPELINED_BYTES_MAX`](super::pipeline::PIPELINED_BYTES_MAX).
     pub length_hint: Option<u64>,
     /// The intended path of the file, which helps an operator identify a chunk. At most [`PATH_HINT_BYTES_MAX`].
     pub path_hint: String,

@@ -312,7 +312,7 @@ impl PipelineTask {
 }
 
 /// Passes `outcome` to the request's caller. If `outcome` is an error, the connection can no longer be trusted, so this
-/// also returns a copy of the error to close it.
+/// function also returns a copy of the error, which closes the connection.
 fn finish<T>(done: Done<T>, outcome: Result<T, Error>, node: NodeId) -> Result<(), Error> {
     let ended = outcome.as_ref().map(drop).map_err(|error| copy_error(error, node));
     // The caller may have dropped its future.

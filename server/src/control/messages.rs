@@ -185,7 +185,7 @@ fn malformed(message: &str) -> Status {
     RpcError::new(Kind::Invalid, ErrorCode::Malformed, message).into()
 }
 
-/// A body whose first message is known.
+/// A request or reply body whose first message is already in memory.
 struct MessageBody {
     message: Bytes,
     /// The memory charge for the message, released piece by piece; `None` if it is held elsewhere.

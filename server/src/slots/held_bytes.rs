@@ -106,7 +106,7 @@ impl Kind {
             return false;
         }
         while self.bytes.saturating_add(bytes) > self.bytes_max {
-            // The evicted holder must use more memory than the requesting holder would use with the requested bytes.
+            // Evict only from a holder that uses more memory than the requester will use once `bytes` are charged.
             // Otherwise two holders would keep evicting each other.
             let Some(largest) = self.largest().filter(|(_, held)| held.bytes > own).map(|(most, _)| most.clone())
             else {

@@ -112,7 +112,7 @@ async fn status_follows_a_gateway_through_failover_silence_and_stop() {
 
     eventually("a silent gateway", async || {
         let text = installation.try_run(["status"])?.out;
-        // A further election empties the registry.
+        // Another election would empty the gateway registry, so register again if necessary.
         if !text.contains(&report.url) {
             link.heartbeat(&report).await.ok()?;
         }

@@ -18,7 +18,7 @@ pub(crate) struct Caller {
     /// The caller's rights, as named in `docs/reference/permissions.md`, plus `grants`.
     pub(crate) rights: &'static [&'static str],
     pub(crate) token: String,
-    /// For an access key that is limited to the bucket `owner`: the token of an equal key for the store.
+    /// If the caller is an access key limited to the bucket `owner`, the token of an equivalent key for the store.
     pub(crate) store_token: Option<String>,
     pub(crate) upload_ticket: Vec<u8>,
     pub(crate) read_ticket: Vec<u8>,

@@ -137,7 +137,7 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "names.v1.Names/SetBucket" => {
             ask!(NamesClient.set_bucket(names::SetBucketRequest { name: "owner".to_owned(), copies: 2 }))
         }
-        // A key from the future is refused after the permission check, so that no user is logged out.
+        // A future-dated idempotency key is refused after the permission check, so no user is logged out.
         "names.v1.Names/Logout" => {
             let mut request = caller.request(names::LogoutRequest { user: "owner".to_owned() });
             let key = "09".repeat(16).parse().unwrap();
@@ -236,7 +236,7 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "trash.v1.Trash/List" => {
             ask!(TrashClient.list(trash::ListRequest { path: "/owner".to_owned(), ..trash::ListRequest::default() }))
         }
-        // Both targets are occupied.
+        // Both restores have a target path that already exists.
         "trash.v1.Trash/Restore" => {
             ask!(TrashClient.restore(trash::RestoreRequest { trash_id: world.trash, ..Default::default() }))
         }
@@ -659,8 +659,8 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
         admin,
         owner,
     ];
-    // The owner's access keys run after the owner and reuse the owner's idempotency keys. That reuse must not give them
-    // access.
+    // The callers with the owner's access keys run after the owner and reuse the owner's idempotency keys. That reuse
+    // must not give these callers access.
     (world, [callers, shared, vec![expired]].concat())
 }
 

@@ -29,7 +29,7 @@ const GRANTEES: [(&str, Rights, Held); 5] = [
     ("manager", Rights::MANAGE, &["user", "login", "manage"]),
 ];
 
-/// One key of the owner per missing right, to show which rights are necessary for a method.
+/// Access keys of the owner that each lack one right, to show which rights are necessary for a method.
 const KEYS_WITHOUT: [(&str, Rights, Held); 5] = [
     ("a key without list", Rights::LIST, &["user", "read", "write", "delete", "manage"]),
     ("a key without read", Rights::READ, &["user", "list", "write", "delete", "manage"]),

@@ -75,7 +75,7 @@ impl Stores {
         }
     }
 
-    /// A new ticket of `caller`, and the time of its issue. A caller who gets none presents their ticket for a file.
+    /// Returns a new store ticket for `caller` and its issue time. If that is refused, uses the caller's file ticket.
     async fn open(&self, caller: &Caller) -> Result<(Option<kv::Target>, u64), Status> {
         let request = caller.request(kv::OpenStoreRequest { name: STORE.to_owned() });
         let (ticket, issued_millis) = match StoresClient::new(self.supernode.clone()).open_store(request).await {

@@ -7,7 +7,7 @@ fn intact_parts_of_damaged_copies_are_combined() {
     let stopped = Stopped::pre_release();
     stopped.remove(&["alpha-", "/group/"]);
     stopped.remove(&["data/", "identity"]);
-    // Damage both copies of each file: in different blocks, in the headers, and in the trailers, respectively.
+    // Damage both copies of each file: `large` in different blocks, `packed` in the headers, `report` in the trailers.
     stopped.damage("large", [100, 4_000_000]);
     stopped.damage("packed", [-400, -400]);
     stopped.damage("report", [73_728 + 20, 73_728 + 20]);

@@ -20,7 +20,7 @@ pub(super) fn files_in(directory: &Path) -> Files {
         .collect()
 }
 
-/// The path and the digest of a file of `write_pre_release.sh`.
+/// The path and the digest of a file that `write_pre_release.sh` creates.
 pub(super) fn lines(path: &str, word: &str, bytes: usize) -> (String, String) {
     let text = format!("{word}\n").repeat(bytes / word.len() + 1);
     (path.to_owned(), blake3::hash(&text.as_bytes()[..bytes]).to_string())
@@ -90,7 +90,8 @@ impl Stopped {
         self.find(parts).iter().for_each(|path| std::fs::remove_file(path).unwrap());
     }
 
-    /// Flips a bit in each copy of the file that consists of `word`, at these offsets from the payload's start.
+    /// Flips a bit in each copy of the file whose content repeats `word`. `offsets` has one offset per copy, relative
+    /// to the start of the payload.
     pub(super) fn damage(&self, word: &str, offsets: [isize; 2]) {
         let start = format!("{word}\n{word}\n");
         let mut offsets = offsets.into_iter();

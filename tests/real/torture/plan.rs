@@ -16,7 +16,7 @@ pub(super) const SERVERS: [&str; 7] =
     ["supernode-1", "supernode-2", BAD_SUPERNODE, "alpha-1", "alpha-2", "alpha-3", BAD_NODE];
 
 const FAULT_MILLIS_MAX: u64 = 8_000;
-/// The longest time between two faults, which is too short for everything to heal.
+/// The longest time between two faults. Even this time is too short for the installation to recover fully.
 const CALM_MILLIS_MAX: u64 = 3_000;
 
 type Server = &'static str;

@@ -83,8 +83,8 @@ impl RemoteGroup {
         order
     }
 
-    /// Returns the start of the time limit for a call that begins at `now`. This is `now`, unless the call closely
-    /// follows a failed call and inherits its start.
+    /// Returns the start of the time limit for a call that begins at `now`. A call that closely follows a failed call
+    /// inherits the failed call's start. Otherwise the limit starts at `now`.
     pub(super) fn unanswered_since(&self, now: Instant) -> Instant {
         let given_up = self.state.lock().given_up;
         given_up.filter(|last| now.since(last.at) <= FOLLOWS_WITHIN).map_or(now, |last| last.unanswered_since)
