@@ -416,7 +416,7 @@ impl<M: Machine> Group<M> {
 
     /// Commits the key of `identity` as an additional key of this member. Afterwards this process may serve with
     /// `identity`, and trusts the same authorities as `identity`. [`Group::identity`] may still return the earlier key,
-    /// because all other members are sure to know that key.
+    /// because the earlier key is certainly known to all other members.
     ///
     /// # Errors
     /// [`Error::Retry`] if the group has not committed the key in time.

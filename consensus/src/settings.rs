@@ -130,7 +130,7 @@ common::settings! {
         /// Free bytes on this member's disk below which the group refuses commands that add data. Commands that free
         /// space need this reserve.
         pub disk_reserve_bytes: u64 = 256 << 20,
-        /// Limits the file that keeps space allocated for a completely full disk.
+        /// The maximum size of the ballast, a file that holds space for use when the disk is completely full.
         pub ballast_bytes_max: u64 = u64::MAX,
     }
 }

@@ -132,7 +132,7 @@ impl Context {
         let (clusters, reports) = (self.active_clusters().await?, self.reports.all(self.policy()));
         let waits = |one: &Cluster| reports.get(&one.id).is_some_and(|report| report.status.recovery_unconfirmed);
         unconfirmed.extend(clusters.into_iter().filter(waits).map(|cluster| cluster.name));
-        // A rebuilt cluster may have been retired before the confirmation.
+        // A rebuilt cluster may have been retired before the rebuild was confirmed. List the supernodes in its place.
         if unconfirmed.is_empty() && self.read_local(|tables| Ok(LOCATIONS_IN_DOUBT.get(tables)?)).await? > 0 {
             unconfirmed.push(proto::SUPERNODES.to_owned());
         }

@@ -71,7 +71,7 @@ struct Report {
     received: Instant,
     /// When the first report of the cluster's current leader arrived.
     first_received: Instant,
-    /// When the cluster last said that it accepts files, or else when this epoch began.
+    /// When the cluster last reported that it accepts files. If it never did, when this epoch began.
     accepted: Instant,
     status: Arc<ClusterStatus>,
     registered: Arc<Cluster>,

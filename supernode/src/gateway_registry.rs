@@ -63,7 +63,8 @@ impl GatewayRegistry {
     }
 
     /// The URL of the first live gateway.
-    /// Errors: `Busy` if no live gateway is known, but this leader is so new that one may not have found it yet.
+    /// Errors: `Busy` if no live gateway is known, but this leader is so new that gateways may not have registered with
+    /// it yet.
     pub(crate) fn locate(&self, epoch: Epoch, now: Instant) -> Result<Option<String>, RpcError> {
         let url = self.list(epoch, now).into_iter().find(|gateway| gateway.live).map(|gateway| gateway.url);
         if url.is_none() && now.since(self.current(epoch, now).since) < SILENT_AFTER {

@@ -126,7 +126,7 @@ impl Maintenance {
             let free_bytes = common::disk::space_at(&directory)?.available.get();
             if let Err(error) = ballast::restore(&directory, free_bytes, reserve_bytes, ballast_bytes_max) {
                 tracing::debug!(%error, "cannot allocate the ballast; trying again");
-                // The file system's free space does not reflect a user's quota.
+                // Report no free space: a disk quota may be exhausted even though the file system has room.
                 if common::disk::is_full(&error) {
                     return Ok(0);
                 }

@@ -3,8 +3,8 @@
 //! member's work.
 //!
 //! The leader of an idle group sends a heartbeat every `election_min / 2`, and followers check for leader contact at
-//! the same interval. If the leader goes silent, a follower therefore restarts its timer within 1.1 times
-//! `election_min` of the last message. No election can be due before that time.
+//! the same interval. If the leader goes silent, a follower therefore restarts its timer at most 1.1 * `election_min`
+//! after the last message. No election can be due before that time.
 
 use std::time::Duration;
 

@@ -21,7 +21,8 @@ pub(super) struct Shared {
     pub(super) rows: Rows,
     pub(super) health: Health,
     pub(super) cache_bytes_max: usize,
-    /// The index up to which the state machine is durable. Purging further would lose entries in a power cut.
+    /// The index up to which the state machine is durable. If the log were purged beyond this index, a power cut would
+    /// lose entries.
     pub(super) durable: Arc<AtomicU64>,
     /// Bytes of payload appended since the log was opened.
     pub(super) appended_bytes: AtomicU64,

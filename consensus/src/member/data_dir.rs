@@ -109,7 +109,7 @@ impl DataDir {
 
     /// Leaves a marker that makes the next start verify every page of the log and the state machine.
     pub(crate) fn leave_mark(&self) {
-        // If this fails, the marker is written when the member fails the next time.
+        // If this write fails, the member's next failure writes the marker.
         if let Err(error) = std::fs::write(self.path.join(MARK), "") {
             tracing::warn!(%error, "the next start will not check all data of this member");
         }

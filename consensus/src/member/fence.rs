@@ -19,7 +19,7 @@ use crate::transport::{Described, Seed};
 
 pub(crate) const REASON: &str = "its group was rebuilt from another member or from a backup";
 
-/// How long the check may delay a start. `background/fencing.rs` finds members that answer later.
+/// How long the check may delay startup. `background/fencing.rs` covers the members that do not answer in time.
 const STARTUP_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// Returns the identity of a fenced member that must join `timeline`. The nonce is cleared, so that an older build also

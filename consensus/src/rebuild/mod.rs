@@ -56,8 +56,8 @@ impl StoppedMember {
         Ok(Self { settings, directory, identity, owner, stage: staging::stage::<M> })
     }
 
-    /// Sets the member's group and id as the tier's other disks record them. Those disks may have survived the loss of
-    /// the directory.
+    /// Sets the member's group and id to the values recorded on the tier's other disks. Those disks may have survived
+    /// the loss of the directory.
     ///
     /// # Errors
     /// [`Error::Directory`] if the directory belongs to another member.

@@ -145,8 +145,8 @@ impl StateMachine {
 
     /// Pins the current state for a snapshot; `None` if nothing was applied yet.
     ///
-    /// Fsyncs the state after pinning it, because openraft purges the log up to the snapshot. It does so for a snapshot
-    /// that it builds, and for one that it obtains at startup.
+    /// Fsyncs the state after pinning it, because openraft purges the log up to the snapshot. openraft purges both
+    /// after it builds a snapshot and after it obtains one at startup.
     async fn pin(&self) -> io::Result<Option<Arc<Outgoing>>> {
         self.shared.flush_applied().await?;
         let shared = Arc::clone(&self.shared);
@@ -174,7 +174,7 @@ impl StateMachine {
     }
 }
 
-/// Commits each transaction [`GATHER`] after it began, even if no query waits for it.
+/// Commits each transaction once it has been open for [`GATHER`], even if no query waits for it.
 async fn commit_in_time(mut opened: watch::Receiver<u64>, jobs: mpsc::WeakSender<Job>, clock: Clock) {
     while opened.changed().await.is_ok() {
         clock.sleep(GATHER).await;

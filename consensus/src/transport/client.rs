@@ -422,7 +422,7 @@ mod tests {
 
     #[tokio::test]
     async fn news_of_commits_goes_along_with_entries() {
-        // The first request probes the log, and no request follows the last one.
+        // Requests 1 and 6 are not dropped: the first probes the log, and no request follows the last.
         let requests = vec![
             request(1, None),
             request(2, Some(3)),

@@ -26,7 +26,8 @@ use crate::transport::peers::Peers;
 const ANSWERED_WITHIN: Duration = Duration::from_millis(300);
 /// Time after which the other voters are asked again about a refused leader.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
-/// A vote request may arrive before its leadership transfer is announced. It waits this long for the announcement.
+/// A vote request may arrive before its leadership transfer is announced. The request then waits this long for the
+/// announcement.
 const ANNOUNCED_WITHIN: Duration = Duration::from_millis(500);
 
 pub(crate) struct Elections {

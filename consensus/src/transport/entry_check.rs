@@ -186,7 +186,7 @@ mod tests {
         assert_eq!(passes(members(5, &[&[1, 2, 3], &[1, 2, 4]])), Ok(()));
         assert_eq!(passes(members(6, &[&[1, 2, 4]])), Ok(()));
 
-        // Entries after a gap are not accepted. Entries that passed the check fill the gap, until one is refused.
+        // Entries after a gap are not accepted. Entries that passed the check fill the gap, but a refusal undoes that.
         let may_follow = |index| check.may_follow(Some(id(1, index)), Some(id(1, 4)));
         assert!(check.may_follow(None, None) && may_follow(4) && may_follow(6) && !may_follow(7));
         assert_eq!(passes(members(7, &[&[3]])), refused);

@@ -206,8 +206,8 @@ impl MessageFilter {
         }
     }
 
-    /// Refuses the message with `vote` if `checked` is an error. `checked` is the result of checking the message's log
-    /// positions.
+    /// Refuses the message that carries `vote` if `checked` is an error. `checked` is the result of checking the
+    /// message's log positions.
     pub(crate) fn pass(&self, vote: &Vote, caller: &Caller, checked: Result<(), String>) -> Result<(), Status> {
         checked.or_else(|reason| self.refuse(vote.leader_id.voted_for, caller, &reason))
     }

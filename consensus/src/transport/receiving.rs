@@ -19,7 +19,7 @@ fn name(digest: Digest) -> String {
     format!("{PREFIX}{digest}")
 }
 
-/// Number of bytes that this member already has of the snapshot with this digest and length.
+/// The number of bytes already received for the snapshot with this digest and length.
 pub(crate) fn held(directory: &Path, digest: Digest, length: u64) -> u64 {
     let found = std::fs::metadata(directory.join(name(digest)));
     found.map_or(0, |found| found.len()).min(length)

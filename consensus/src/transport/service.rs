@@ -285,8 +285,7 @@ impl RaftRpc for RaftService {
         if let Some(node) = returning {
             self.peer_requests.leading().map_err(status)?;
             let keys = &self.gate.peers.keys;
-            // If the group has forgotten the member, its key is only in the tables, and is checked when the entry is
-            // applied.
+            // A forgotten member's key is stored only in the tables, so it is checked when the entry is applied.
             if keys.contradicts_committed_keys(node, caller.public_key) && !keys.has(node, caller.public_key) {
                 return Err(not_the_member(node));
             }
@@ -310,8 +309,7 @@ impl RaftRpc for RaftService {
         let node = request.envelope.as_ref().map_or(0, |envelope| envelope.from_node);
         let record = own_record(&caller, request.member)?;
         self.peer_requests.leading().map_err(status)?;
-        // If the group has forgotten the member, its key is only in the tables, and is checked when the entry is
-        // applied.
+        // A forgotten member's key is stored only in the tables, so it is checked when the entry is applied.
         let mut is_another = self.gate.peers.keys.contradicts_committed_keys(node, caller.public_key);
         if is_another {
             // A refusal makes the member fail, so confirm leadership first: a deposed leader may lack the member's new

@@ -42,7 +42,8 @@ pub(super) fn release(database: &Path) -> bool {
     length > 0
 }
 
-/// Restores the ballast in `directory` to its full length or `bytes_max`, if that leaves at least the reserve free.
+/// Restores the ballast in `directory` to its full length, capped at `bytes_max`, provided that the disk reserve stays
+/// free.
 pub(crate) fn restore(directory: &Path, free_bytes: u64, reserve_bytes: u64, bytes_max: u64) -> io::Result<()> {
     let wanted = bytes_max.min(reserve_bytes / PART_OF_RESERVE);
     restore_with(directory, free_bytes.saturating_sub(reserve_bytes), wanted, common::disk::extend)

@@ -45,7 +45,7 @@ struct ShimFile {
     gathered: Option<BufferedFrames>,
 }
 
-/// The source of space for a file when the disk is full.
+/// Lets a file take space from the ballast when the disk is full.
 #[derive(Clone, Copy)]
 struct SpaceSource {
     /// The file's name. SQLite keeps it valid until it closes the file.

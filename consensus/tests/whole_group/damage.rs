@@ -236,8 +236,8 @@ async fn a_member_whose_log_lost_its_end_elects_nobody() {
     assert!(times(nodes[cut].group(), "k").await > 0);
 }
 
-/// Two members have acknowledged a command. One of them returns from a backup, and the other is the last to stand for
-/// election.
+/// Two members have acknowledged a command. One of them is restored from a backup, and the other is the last to stand
+/// for election.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_that_starts_while_nobody_leads_elects_no_leader_that_lacks_entries() {
     let (_installation, mut nodes) = cluster(3, |_| {}).await;

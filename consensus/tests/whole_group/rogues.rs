@@ -199,8 +199,8 @@ async fn no_voter_leads_without_an_election() {
     assert_eq!((after.term, after.epoch), (before.term, before.epoch));
 }
 
-/// A voter claims to be the leader of an earlier term or of the next one. It sends an entry of a newer build and a time
-/// far in the future.
+/// A voter claims to be the leader of an earlier term or of the next one. It sends an entry in a newer build's format,
+/// and a timestamp far in the future.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_voter_ends_a_member_or_moves_its_time() {
     let (_installation, nodes) = cluster(3, |_| {}).await;

@@ -125,7 +125,7 @@ impl Writer {
         let mut copies = Vec::new();
         for name in (0..shards).map(|shard| shard_group(store, shard)) {
             let mut copied = self.copy_group(name.clone(), fetch).await;
-            // A change of the shard's leader ends a copy in progress, so start it once more.
+            // A change of the shard's leader ends a copy in progress, so retry the copy once.
             if matches!(copied, Err(WriteError::Fetch(_))) && self.discard(&name).await? > 0 {
                 copied = self.copy_group(name.clone(), fetch).await;
             }

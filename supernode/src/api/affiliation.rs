@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::store::cluster::{self, Cluster};
 use crate::store::{recovery, schema};
 
-/// Limits on the addresses of foreign supernodes that are taken from one heartbeat.
+/// Limits on the number and length of the foreign supernode addresses accepted from one heartbeat.
 const ADDRESSES_MAX: usize = 8;
 const ADDRESS_BYTES_MAX: usize = 300;
 

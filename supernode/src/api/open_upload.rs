@@ -48,7 +48,7 @@ pub(super) async fn handle(call: Call, request: wire::OpenUploadRequest) -> Resu
     let (repeatable, chunk_bytes) = (request.repeatable, chunk_bytes(context, request.chunk_bytes_max)?);
     let mut command = log::OpenUpload { source: call.trail.source(), ..upload_of(context, session, &path, request)? };
     if repeatable && context.sessions.by_key(epoch, user, key).is_some() {
-        // The log does not see this renewal, so the right to write is checked here.
+        // Renewing an in-memory session proposes no command, so check the right to write here.
         call.read(move |tables| access::authorize(tables, session.caller(tables)?, &path, Rights::WRITE)).await?;
     }
     if repeatable && let Some(known) = open_in_memory(context, epoch, user, key, &command).await? {

@@ -75,7 +75,7 @@ fn steps(context: &Context, items: &[wire::PublishItem]) -> Vec<Span> {
     items.iter().map(step).collect()
 }
 
-/// Passes the fail points of the state transitions that a publication may cause.
+/// Triggers the fail points of the state transitions that a publication may cause.
 fn fail_points(side: fn(&str), published: bool, refused: bool) {
     if published {
         side(SessionEvent::Publish.transition());

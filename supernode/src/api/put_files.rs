@@ -100,7 +100,7 @@ fn place(member: &Member) -> wire::GroupPlace {
     }
 }
 
-/// Returns the smallest number of distinct `places` (hosts or zones) that any `copies` voters span.
+/// Returns the minimum number of distinct `places` (hosts or zones) in any set of `copies` voters.
 fn least_spread<'a>(places: impl Iterator<Item = &'a String>, copies: usize) -> u32 {
     let mut voters: BTreeMap<&String, usize> = BTreeMap::new();
     places.for_each(|place| *voters.entry(place).or_default() += 1);

@@ -64,7 +64,7 @@ pub(super) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         .filter(|cluster| !cluster.retired)
         .map(|cluster| show(cluster, &mut reports, facts.uploads_open.is_some()));
     let mut clusters = name_moved_versions(context, clusters.collect()).await?;
-    // No upload can be opened, so no cluster receives files.
+    // While a voter's metadata disk is nearly full, no upload can be opened, so no cluster receives files.
     if let Err(consensus::Error::Full { name, .. }) = context.group.check_space() {
         for cluster in &mut clusters {
             (cluster.accepts_files, cluster.refuses_because) = (false, proto::no_space::supernode_metadata(&name));

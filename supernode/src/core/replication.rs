@@ -58,7 +58,7 @@ pub(crate) enum NextStep<Id> {
     NoTarget {
         source: Id,
     },
-    /// A location is surplus, but too few of the others are confirmed.
+    /// A location is surplus, but too few of the other locations are in clusters that are reporting.
     KeepSurplus,
     /// Only retired clusters stored the version.
     Lost,

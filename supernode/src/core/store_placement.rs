@@ -20,11 +20,11 @@ pub(crate) struct Candidate {
     pub(crate) id: ClusterId,
     pub(crate) name: String,
     pub(crate) draining: bool,
-    /// The replicas of its stores.
+    /// The total number of replicas in its stores.
     pub(crate) replicas: u64,
     /// `None` without a recent report.
     pub(crate) report: Option<Report>,
-    /// Whether it may still be within [`STARTUP_MAX`].
+    /// Whether the cluster may still be in its startup period ([`STARTUP_MAX`]).
     pub(crate) starting: bool,
 }
 
@@ -39,7 +39,7 @@ pub(crate) struct Report {
 /// Why a cluster cannot take the store.
 struct Obstacle {
     reason: String,
-    /// Whether it may pass within seconds.
+    /// Whether the obstacle may disappear within seconds.
     temporary: bool,
 }
 

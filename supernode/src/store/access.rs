@@ -30,7 +30,8 @@ pub(crate) struct Permit {
 }
 
 impl Permit {
-    /// The quota that limits an upload, excluding the upload's `own_reservation` at the bucket's `owner`.
+    /// The quota that limits an upload into a bucket of `owner`. The usage excludes `own_reservation`, the bytes that
+    /// this upload has reserved.
     pub(crate) fn quota(&self, tables: &Connection, owner: &User, own_reservation: u64) -> rusqlite::Result<Quota> {
         let details = bucket::details(tables, self.bucket.id)?.unwrap_or_default();
         let quota = owner.quota(own_reservation).tighter(Quota::new(details.quota_bytes, details.used_bytes, 0));

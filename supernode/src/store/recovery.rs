@@ -125,7 +125,7 @@ pub(crate) fn locations_after(tables: &Connection, cluster: ClusterNumber, after
     row::all(tables, query, (sql(cluster), sql(after), PAGE_ROWS))
 }
 
-/// Makes replication replace the copies `ids` of `cluster`.
+/// Marks the copies that `cluster` stores under `ids` as damaged, so that replication replaces them.
 pub(super) fn copy_again(tables: &Connection, cluster: ClusterNumber, ids: &[u64]) -> rusqlite::Result<()> {
     let statement = "UPDATE locations SET damaged = 1 WHERE cluster = ?1 AND stored_as = ?2";
     ids.iter().try_for_each(|id| row::execute(tables, statement, (sql(cluster), sql(*id))))?;

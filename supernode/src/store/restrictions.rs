@@ -48,7 +48,7 @@ pub(crate) fn of(tables: &Connection, bucket: BucketId) -> rusqlite::Result<Rest
         return Ok(Restrictions::default());
     }
     let query = "SELECT max_file_bytes, allowed_extensions FROM bucket_restrictions WHERE bucket_id = ?1";
-    // The bucket of a store always has a row, so uploads to unrestricted buckets need no query for stores.
+    // A store's bucket always has a row here. A bucket without a row therefore needs no `is_store` query.
     let Some((max_file_bytes, list)) = row::first::<(Option<u64>, String)>(tables, query, [sql(bucket)])? else {
         return Ok(Restrictions::default());
     };

@@ -80,7 +80,7 @@ pub(crate) fn of_user(tables: &Connection, user: UserId) -> rusqlite::Result<Vec
     keys.into_iter().filter_map(|key| of_key(tables, key).transpose()).collect()
 }
 
-/// The unexpired links of the user `name` (empty: the caller) that `caller` may see, with that user.
+/// Returns the user `name` (the caller if `name` is empty), and that user's unexpired links that `caller` may see.
 pub(crate) fn visible(
     tables: &Connection,
     caller: Caller,

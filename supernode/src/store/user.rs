@@ -60,7 +60,7 @@ impl User {
         Quota::new(self.quota_bytes, self.used_bytes, self.reserved_bytes.saturating_sub(own_reservation))
     }
 
-    /// The user as the caller of a request with a token of `login`.
+    /// Builds the [`Caller`] for a request that this user makes with a token of `login`.
     pub(crate) fn caller(&self, connection: &Connection, login: u64) -> rusqlite::Result<Caller> {
         match AccessKeyId::of_login(login) {
             key @ Some(_) if has_sharing(connection)? => Ok(Caller { key, ..self.without_key() }),

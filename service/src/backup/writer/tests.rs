@@ -15,7 +15,7 @@ fn piece(request: &ReadSnapshotRequest) -> SnapshotPiece {
 
 /// Writes a scheduled backup of `stores`, which have two shards each. Requests fail if `fails` returns true.
 async fn write(writer: &Writer, stores: &[&str], fails: impl Fn(&ReadSnapshotRequest) -> bool) -> Backup {
-    // A backup is named after its millisecond.
+    // A backup's name is its creation time in milliseconds, so wait to get a distinct name.
     writer.clock.sleep(Duration::from_millis(2)).await;
     let fetch = |request| std::future::ready(if fails(&request) { Err("no leader") } else { Ok(piece(&request)) });
     let stores = stores.iter().map(|name| ((*name).to_owned(), 2)).collect();

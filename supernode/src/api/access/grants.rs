@@ -59,7 +59,7 @@ pub(in crate::api) async fn explain(call: Call, request: wire::ExplainRequest) -
         }
         let (_, rules) = access::rules(tables, subject, &path)?;
         let key = subject.key.map(|id| access_key::by_id(tables, id)).transpose()?.flatten();
-        // Outside its path, a key learns nothing about its user's rights.
+        // A caller with an access key learns nothing about the user's rights outside the key's path.
         let in_scope = !rules.key_allows.is_empty();
         Ok(wire::ExplainReply {
             rights: if user.enabled { rules.rights(subject) } else { Rights::NONE }.bits(),

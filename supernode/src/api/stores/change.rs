@@ -53,8 +53,8 @@ pub(in crate::api) async fn delete(
     Ok(wire::DropStoreReply {})
 }
 
-/// Checks that this supernode leads a group that has stores. The error is retryable if the group is about to raise its
-/// feature level.
+/// Checks that this supernode is the leader, and that its group supports stores. The error is retryable if the group is
+/// about to raise its feature level.
 fn require_level(context: &Context) -> Result<(), RpcError> {
     context.leading()?;
     if context.group.level() >= schema::EIGHTH {

@@ -55,7 +55,7 @@ fn visible(tables: &Connection, caller: Caller, name: &str) -> Result<Vec<(KvSto
     Ok(found)
 }
 
-/// Hides the usage from callers who may not list the keys, and the errors of nodes from non-administrators.
+/// Hides the usage from callers who may not list the keys. Hides node errors from non-administrators.
 fn conceal(mut status: wire::StoreStatus, caller: Caller, rights: Rights) -> wire::StoreStatus {
     for shard in &mut status.shards {
         if !rights.contains(Rights::LIST) {

@@ -20,14 +20,15 @@ use crate::store::{access, share};
 
 /// The effective rights of `caller` in `store`.
 fn rights(tables: &Connection, caller: Caller, store: &KvStore) -> rusqlite::Result<Rights> {
-    // A share link may be left over from a deleted bucket of the same name.
+    // A share link gives no rights in a store: the link may be left over from a deleted bucket of the same name.
     if caller.key.map(|key| share::of_login(tables, key.login())).transpose()?.flatten().is_some() {
         return Ok(Rights::NONE);
     }
     access::rights(tables, caller, &RemotePath::root().join(&store.name).map_err(unreadable)?)
 }
 
-/// The store `name`, and the rights of `caller` in it. A store without rights looks missing (P9).
+/// The store `name`, and the rights of `caller` in it. If the caller has no rights, the store is reported as missing
+/// (P9).
 fn find(tables: &Connection, caller: Caller, name: &str) -> Result<(KvStore, Rights), ApplyError> {
     if let Some(store) = kv_store::by_name(tables, name)? {
         let rights = rights(tables, caller, &store)?;

@@ -20,7 +20,8 @@ use crate::store::access_key::{self, AccessKey};
 use crate::store::key::Secret;
 use crate::store::{access, revocation, share, user};
 
-/// How long nodes remember a revoked key. Its tickets expire much earlier, and its tokens need the key's row.
+/// How long nodes remember a revoked key. The key's tickets expire much earlier, and its tokens stop working once its
+/// row is deleted.
 const REVOCATION_KEPT: Duration = Duration::from_secs(3600);
 
 pub(super) fn create(

@@ -52,7 +52,7 @@ pub(super) fn create(
         return Err(refusal.hint("try again").into());
     }
     let bucket = buckets::insert(at, &command.name, owner.id, wall_millis)?;
-    // Uploads look for a store only in buckets that have this row.
+    // An upload checks whether its bucket belongs to a store only if the bucket has a restrictions row.
     restrictions::set(at.tables, bucket, &Restrictions::default())?;
     Ok(row::execute(
         at.tables,
@@ -62,7 +62,7 @@ pub(super) fn create(
     )?)
 }
 
-/// The proposer's choice, unless a drain or retirement was committed in the meantime.
+/// Returns the cluster that the proposer chose. Fails if its drain or retirement was committed in the meantime.
 fn accepting_cluster(at: ApplyContext<'_>, id: &[u8]) -> Result<ClusterNumber, ApplyError> {
     let found = condition::all(at.tables)?.into_iter().find(|cluster| cluster.id.bytes() == id && !cluster.draining);
     let refusal = || Refusal::new(Kind::Conflict, ErrorCode::NoCluster, "the chosen cluster no longer accepts stores");

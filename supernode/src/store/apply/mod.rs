@@ -117,7 +117,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: log::Command) -> rusqlite::Re
     };
     let needed = level_of(&body);
     if needed > at.level {
-        // Proposers check this too. A missing table would stop every member.
+        // Proposers check the level too. Check it again, because a query on a missing table would stop every member.
         let message = format!("the command needs feature level {needed}, and the group is at level {}", at.level);
         return reply(Err(Refusal::invalid(ErrorCode::FeatureLevel, message).into()));
     }

@@ -86,7 +86,7 @@ pub(super) fn finish_copy(
         if earlier.cluster == session.cluster {
             location::release(at.tables, earlier)?;
         } else {
-            // Write the row, because a version's first location has none until its first copy is made.
+            // Write the row, because a version's first location has no row until the version is first copied.
             location::set(at.tables, earlier)?;
         }
     }

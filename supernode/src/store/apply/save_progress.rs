@@ -1,5 +1,5 @@
-//! Advances the stored progress of a resumable upload. The offset is compared and set, so only one of two gateways that
-//! continue from the same offset succeeds.
+//! Advances the stored progress of a resumable upload. The offset is updated by compare-and-set, so if two gateways
+//! continue from the same offset, only one succeeds.
 
 use common::error::Kind;
 use common::ids::UploadId;

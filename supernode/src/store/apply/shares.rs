@@ -87,7 +87,7 @@ fn lifetime_millis_max(at: ApplyContext<'_>, caller: Caller) -> Result<u64, Appl
     Ok(access_key::by_id(at.tables, id)?.and_then(|key| key.millis_left(at.now)).unwrap_or(u64::MAX))
 }
 
-/// Expired links are kept until the user reaches the limit, so that their visitors learn that they have expired.
+/// Expired links are kept until the user reaches the limit, so that visitors are told that a link has expired.
 fn keys_to_purge(at: ApplyContext<'_>, user: UserId) -> Result<Vec<AccessKeyId>, ApplyError> {
     let mut shares = share::of_user(at.tables, user)?;
     if (shares.len() as u64) < SHARES_PER_USER_MAX {

@@ -117,7 +117,7 @@ fn was_at_path(
     };
     let trash_id = version::by_id(connection, wanted)?.map_or(0, |row| row.trash_id);
     match trash::by_id(connection, trash_id)? {
-        // The directory may have moved here since, from a path that the caller cannot read.
+        // Check the original path too: the directory may have moved here from a path that the caller cannot read.
         Some(item) if item.directory == directory && path.name() == Some(&item.name) => {
             Ok(access::rights(connection, caller, &item.original_path()?)?.contains(Rights::READ))
         }

@@ -110,7 +110,8 @@ fn newest(
     let (mut rows, mut cutoff) = (Vec::new(), None);
     for bucket in buckets {
         let found = items(connection, bucket.id, asked.before, share)?;
-        // A bucket that filled its share may have older, unread items. End the page before any such item is skipped.
+        // A bucket that returned a full `share` of rows may have older, unread items. End the page before any such item
+        // is skipped.
         cutoff = cutoff.max(found.last().filter(|_| found.len() >= share as usize).map(|last| last.id));
         rows.extend(found);
     }

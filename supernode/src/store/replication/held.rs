@@ -31,7 +31,8 @@ pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<UploadId>> {
     if has_replication(tables)? { row::all(tables, query, []) } else { Ok(Vec::new()) }
 }
 
-/// Transfers the locations of a held upload to the published `version`. The ids differ if an inline file has moved.
+/// Transfers the locations of a held upload to the published `version`. `upload` and `version` differ if the upload
+/// moved an inline file to a cluster.
 pub(crate) fn publish(tables: &Connection, upload: UploadId, version: VersionId) -> rusqlite::Result<()> {
     take(tables, upload)?.into_iter().try_for_each(|found| location::set(tables, Location { version, ..found }))
 }

@@ -29,7 +29,7 @@ pub(super) struct Sealed(usize, log::Publish);
 
 pub(super) struct World {
     pub(super) group: TestGroup,
-    /// The published uploads of each cluster that it was not told to release.
+    /// The published uploads that each cluster stores and has not been told to release.
     stored: BTreeSet<(ClusterNumber, VersionId)>,
     published: BTreeSet<u64>,
 }
