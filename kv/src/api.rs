@@ -8,12 +8,12 @@ use prost::Message;
 use proto::Idempotency;
 use proto::backup::v1::SnapshotPiece;
 use proto::error::{ErrorCode, RpcError};
+use proto::kv::MESSAGE_BYTES_MAX;
 use proto::kv::v1::kv_server::{Kv, KvServer};
 use proto::kv::v1::shards_server::{Shards, ShardsServer};
 use proto::kv::v1::{
     CountReply, CountRequest, ExecuteReply, ExecuteRequest, ReadShardRequest, ScanReply, ScanRequest, Target,
 };
-use proto::kv::{MESSAGE_BYTES_MAX, check_one_slot};
 use server::control::{Peer, Routes};
 use server::dispatch::Answer;
 use tonic::Request;
@@ -30,8 +30,7 @@ pub fn routes(node: &Arc<Node>, routes: Routes) -> Routes {
 
 server::calls! { Kv for Service(Node) {
     execute(ExecuteRequest) -> ExecuteReply = |node, request| {
-        let is_node = Peer::of(&request).is_some_and(|peer| peer.is_internal());
-        serve(node, "KvExecute", request, |it| &it.target, move |node, request| execute(node, is_node, request))
+        serve(node, "KvExecute", request, |it| &it.target, execute)
     };
     scan(ScanRequest) -> ScanReply = |node, request| {
         serve(node, "KvScan", request, |it| &it.target, |node, request| async move { node.scan(request).await })
@@ -70,11 +69,7 @@ where
     node.dispatcher.serve(&node.requests, call, request, |request| handler(Arc::clone(node), request))
 }
 
-/// Nodes forward the multi-key commands of Redis clients in one request per shard. Clients must keep to one hash slot.
-async fn execute(node: Arc<Node>, is_node: bool, request: ExecuteRequest) -> Result<ExecuteReply, RpcError> {
-    if !is_node {
-        check_one_slot(&request.operations)?;
-    }
+async fn execute(node: Arc<Node>, request: ExecuteRequest) -> Result<ExecuteReply, RpcError> {
     if request.write_id.is_none() && request.operations.iter().any(|operation| operation.change.is_some()) {
         return Err(RpcError::new(Kind::Invalid, ErrorCode::Key, "a write needs a `write_id`"));
     }

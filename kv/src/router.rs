@@ -51,7 +51,7 @@ impl Node {
         let definition = &access.store.definition;
         let mut shards = request.operations.iter().map(|operation| shard_of(&operation.key, definition.shards));
         let shard = shards.next().unwrap_or(0);
-        if shards.any(|other| other != shard) {
+        if !request.by_shard || shards.any(|other| other != shard) {
             check_one_slot(&request.operations)?;
         }
         let is_write = request.operations.iter().any(|operation| operation.change.is_some());

@@ -23,8 +23,8 @@ use load::{Connection, Figures, Keys, Workload};
 
 pub(crate) const NAME: &str = "kv";
 
-/// The shards and replicas of the store that is also measured through RESP.
-const RESP_SHAPE: (u32, u32) = (3, 3);
+/// The shards and replicas of the store that is also measured unmerged and through RESP.
+const MAIN_SHAPE: (u32, u32) = (3, 3);
 const IDLE_REPLICAS: u32 = 16;
 /// The pause after a change, in which leaders move to their preferred nodes and start-up work ends.
 const SETTLE: Duration = Duration::from_secs(4);
@@ -35,6 +35,8 @@ enum Part {
     Valkey,
     /// DBFS through the Rust client.
     Dbfs,
+    /// As `dbfs`, but the clients share no requests. With 3 shards and 3 replicas.
+    Unmerged,
     /// DBFS through RESP, with 3 shards and 3 replicas.
     Resp,
     Failover,
@@ -45,7 +47,7 @@ enum Part {
 #[derive(Parser)]
 #[command(name = NAME)]
 struct Options {
-    #[arg(long, value_delimiter = ',', default_value = "etcd,valkey,dbfs,resp,failover,idle")]
+    #[arg(long, value_delimiter = ',', default_value = "etcd,valkey,dbfs,unmerged,resp,failover,idle")]
     only: Vec<Part>,
     #[arg(long, value_delimiter = ',', default_value = "1,16,64")]
     clients: Vec<usize>,
@@ -161,8 +163,12 @@ impl<'a> Table<'a> {
 async fn add_stores(table: &Table<'_>, replicas: u32) {
     let options = table.options;
     let wants_client = options.only.contains(&Part::Dbfs);
-    let wants_resp = |shards: u32| options.only.contains(&Part::Resp) && (shards, replicas) == RESP_SHAPE;
-    for &shards in options.shards.iter().filter(|shards| wants_client || wants_resp(**shards)) {
+    for &shards in &options.shards {
+        let [wants_unmerged, wants_resp] =
+            [Part::Unmerged, Part::Resp].map(|part| options.only.contains(&part) && (shards, replicas) == MAIN_SHAPE);
+        if !(wants_client || wants_unmerged || wants_resp) {
+            continue;
+        }
         let installation = setup::start(replicas, &[("DBFS__CHUNKSERVER__KV__TLS", "false")]);
         setup::create_store(&installation, "bench", shards, replicas);
         setup::wait_until_balanced(&installation, "bench", replicas as usize);
@@ -170,7 +176,14 @@ async fn add_stores(table: &Table<'_>, replicas: u32) {
             let store = connect(&installation).await.open_store("bench").await.unwrap();
             table.add("DBFS", (shards, replicas), &[Connection::Dbfs(store)]).await;
         }
-        if wants_resp(shards) {
+        if wants_unmerged {
+            let (client, mut stores) = (connect(&installation).await, Vec::new());
+            for _ in 0..table.clients_max() {
+                stores.push(Connection::Dbfs(client.open_store("bench").await.unwrap()));
+            }
+            table.add("DBFS, unmerged", (shards, replicas), &stores).await;
+        }
+        if wants_resp {
             let addresses = setup::resp_addresses(&installation, "bench", replicas as usize);
             let key = setup::create_key(&installation, "bench");
             let connections = resp::connect(&addresses, Some(&key), table.clients_max()).await;

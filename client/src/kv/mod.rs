@@ -15,12 +15,13 @@
 
 mod admin;
 mod batch;
+mod execute;
 mod info;
+mod merging;
 mod request;
 mod scan;
 mod store;
 mod ticket;
-mod write;
 
 pub use admin::StoreOptions;
 pub use batch::{Batch, BatchOutcome, OperationOutcome};

@@ -1,7 +1,7 @@
 //! [`Store`], the handle through which programs read and write keys.
 //!
-//! This file gives each operation its types. `request` finds the shard's leader and retries, and `write` makes the
-//! retries of a write apply once.
+//! This file gives each operation its types. `merging` combines concurrent operations, `request` finds the shard's
+//! leader and retries, and `execute` makes the retries of a write apply once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +15,7 @@ use proto::kv::{check_one_slot, check_operations, shard_of};
 
 use super::admin::non_empty;
 use super::batch::{self, Batch, BatchOutcome};
+use super::execute::is_write;
 use super::request::Route;
 use super::ticket::OpenStore;
 use crate::client::Client;
@@ -24,7 +25,8 @@ use crate::routing::rpc;
 /// Shards that one count or scan asks at the same time.
 pub(super) const SHARDS_AT_ONCE_MAX: usize = 8;
 
-/// An open key-value store. Cloning is cheap; clones share their connections and their ticket.
+/// An open key-value store. Cloning is cheap; clones share their connections and their ticket, and
+/// their concurrent operations share requests.
 ///
 /// Operations on single keys and batches are linearizable. A write returns once a majority of the shard's replicas has
 /// it on disk, and it applies once however often the client has to send it.
@@ -140,7 +142,8 @@ impl Store {
     /// `E_KV_CROSS_SLOT` if the keys have different hash slots.
     pub async fn batch(&self, batch: Batch) -> Result<BatchOutcome, Error> {
         check_one_slot(&batch.0).map_err(|source| Error::Call { call: "batch", source: Box::new(source) })?;
-        Ok(batch.outcome(self.execute(&batch.0).await?))
+        let shard = self.checked_shard(&batch.0)?;
+        Ok(batch.outcome(self.open.execute(shard, self.stale, &batch.0).await?))
     }
 
     /// Counts the keys. The shards are counted at different moments.
@@ -159,23 +162,22 @@ impl Store {
     }
 
     async fn execute_one(&self, operation: wire::Operation) -> Result<wire::OperationResult, Error> {
-        self.execute(&[operation]).await?.results.pop().ok_or_else(|| Error::protocol("a reply without a result"))
+        let operations = [operation];
+        let shard = self.checked_shard(&operations)?;
+        if !self.stale
+            && let Some(result) = self.open.merge(shard, &operations[0]).await?
+        {
+            return Ok(result);
+        }
+        let mut reply = self.open.execute(shard, self.stale, &operations).await?;
+        reply.results.pop().ok_or_else(|| Error::protocol("a reply without a result"))
     }
 
-    /// The future is boxed, so that its code is generated in this crate and not again in each caller.
-    fn execute<'a>(&'a self, operations: &'a [wire::Operation]) -> BoxFuture<'a, Result<wire::ExecuteReply, Error>> {
-        Box::pin(async move {
-            let is_write = operations.iter().any(|operation| operation.change.is_some());
-            let call = if is_write { "write" } else { "read" };
-            check_operations(operations).map_err(|source| Error::Call { call, source: Box::new(source) })?;
-            let shard = operations.first().map_or(0, |first| shard_of(&first.key, self.open.shard_count()));
-            if is_write {
-                return self.open.write(shard, operations).await;
-            }
-            let message =
-                |target| wire::ExecuteRequest { target: Some(target), operations: operations.to_vec(), write_id: None };
-            self.open.request(self.route(call, shard), message, rpc!(kv.execute)).await
-        })
+    /// Checks `operations` against the limits, and returns the shard of the first key.
+    fn checked_shard(&self, operations: &[wire::Operation]) -> Result<u32, Error> {
+        let call = if is_write(operations) { "write" } else { "read" };
+        check_operations(operations).map_err(|source| Error::Call { call, source: Box::new(source) })?;
+        Ok(operations.first().map_or(0, |first| shard_of(&first.key, self.open.shard_count())))
     }
 }
 

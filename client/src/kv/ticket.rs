@@ -20,6 +20,7 @@ use proto::names::v1::Endpoint;
 use tokio::sync::OnceCell;
 
 use super::info::checked_definition;
+use super::merging::Queues;
 use crate::client::Client;
 use crate::error::Error;
 use crate::routing::{RemoteGroup, rpc};
@@ -34,6 +35,8 @@ pub(super) struct OpenStore {
     id: u64,
     /// One per shard. Each knows all nodes of the cluster, because any node redirects to the shard's leader.
     pub(super) shards: Vec<RemoteGroup>,
+    /// One per shard.
+    pub(super) queues: Vec<Queues>,
     pub(super) sessions: WriteSessions,
     current: Mutex<Arc<Ticket>>,
 }
@@ -89,6 +92,7 @@ impl OpenStore {
         };
         let store = Self {
             shards: (0..definition.shards).map(group).collect(),
+            queues: (0..definition.shards).map(|_| Queues::default()).collect(),
             current: Mutex::new(Arc::new(Ticket::new(&reply, client.0.settings.seams.clock.now()))),
             client,
             name: definition.name,

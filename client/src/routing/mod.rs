@@ -39,7 +39,7 @@ pub(crate) use call::{Attempt, explain_unimplemented, rpc};
 pub(crate) use cluster::Cluster;
 pub(crate) use node_health::NodeProblem;
 pub(crate) use proto::control::{CallSpec, RemoteGroup};
-pub(crate) use request_queue::StoredFile;
+pub(crate) use request_queue::{Overlap, RequestQueue, StoredFile};
 
 use crate::buffer::Buffers;
 use crate::descriptors::DescriptorBudget;

@@ -1,4 +1,4 @@
-//! Batches items of one kind into requests to the supernodes.
+//! Batches items of one kind into requests to the supernodes or to a shard.
 //!
 //! While requests are in flight, new items wait, and the next request carries them all. An item is therefore never
 //! delayed when the client is idle, and under load many items share the cost of one call. Changes also share a Raft
@@ -23,7 +23,7 @@ pub(super) const REQUEST_BYTES_MAX: usize = 56 << 10;
 
 /// When a second request may start while one is in flight.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Overlap {
+pub(crate) enum Overlap {
     /// As soon as an item waits.
     Always,
     /// Only when the second request is full. The leader commits one entry at a time, so two half-full requests would
@@ -69,7 +69,7 @@ impl RequestQueues {
 type Waiter<R> = oneshot::Sender<Result<R, Error>>;
 
 /// A queue of items of type `Q`, each of which gets a reply of type `R`.
-pub(super) struct RequestQueue<Q, R>(Mutex<Waiting<Q, R>>);
+pub(crate) struct RequestQueue<Q, R>(Mutex<Waiting<Q, R>>);
 
 struct Waiting<Q, R> {
     items: VecDeque<(Q, Waiter<R>)>,
@@ -97,7 +97,7 @@ impl<Q, R> Waiting<Q, R> {
 
 impl<Q: Message, R> RequestQueue<Q, R> {
     /// Adds an item. Returns whether the caller must start another task that sends requests.
-    pub(super) fn add(&self, item: Q, waiter: Waiter<R>, overlap: Overlap) -> bool {
+    pub(crate) fn add(&self, item: Q, waiter: Waiter<R>, overlap: Overlap) -> bool {
         let mut waiting = self.0.lock();
         waiting.bytes += item.encoded_len();
         waiting.items.push_back((item, waiter));
@@ -108,7 +108,7 @@ impl<Q: Message, R> RequestQueue<Q, R> {
 
     /// Returns the items for the next request, skipping items whose callers have given up. `None` tells the sending
     /// task to exit, because the queue is empty or the other task will send the items.
-    pub(super) fn next_request(&self, overlap: Overlap) -> Option<(Vec<Q>, Vec<Waiter<R>>)> {
+    pub(crate) fn next_request(&self, overlap: Overlap) -> Option<(Vec<Q>, Vec<Waiter<R>>)> {
         let mut waiting = self.0.lock();
         let (mut items, mut bytes) = (Vec::new(), 0);
         let may_send = waiting.may_send(waiting.senders - 1, overlap);

@@ -18,7 +18,7 @@ async fn scans_keep_no_look_at_a_row_waiting() {
     let waiting = Arc::new(parking_lot::Mutex::new(waiting));
     let running = Arc::new(std::sync::atomic::AtomicUsize::new(0));
     let mut scans = Vec::new();
-    // As many scans as there are slots for short queries and scans together.
+    // Enough scans to fill the slots for short queries, if scans could use them.
     for _ in 0..6 {
         let (group, waiting, running) = (group.clone(), Arc::clone(&waiting), Arc::clone(&running));
         scans.push(tokio::spawn(async move {

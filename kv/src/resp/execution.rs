@@ -41,8 +41,7 @@ pub(super) async fn run(node: &Node, target: Target, shards: u32, plan: Plan) ->
     }
     let mut bytes = 0;
     for (places, operations) in by_shard.into_values() {
-        let executed =
-            node.execute(ExecuteRequest { target: Some(target.clone()), operations, write_id: None }).await?;
+        let executed = node.execute(request(target.clone(), operations)).await?;
         for (place, result) in places.into_iter().zip(executed.results) {
             bytes = check_size("reply", bytes + result.value.len(), BATCH_BYTES_MAX)?;
             *place = result;
@@ -61,7 +60,11 @@ async fn atomically(
     if shards > 1 {
         check_one_slot(&operations)?;
     }
-    node.execute(ExecuteRequest { target: Some(target), operations, write_id: None }).await
+    node.execute(request(target, operations)).await
+}
+
+fn request(target: Target, operations: Vec<Operation>) -> ExecuteRequest {
+    ExecuteRequest { target: Some(target), operations, write_id: None, by_shard: true }
 }
 
 impl Transaction {

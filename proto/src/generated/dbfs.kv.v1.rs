@@ -175,6 +175,9 @@ pub struct ExecuteRequest {
     /// Required unless all operations only read.
     #[prost(message, optional, tag = "3")]
     pub write_id: ::core::option::Option<WriteId>,
+    /// The keys need to share only a shard, not a hash slot. For callers that know the shards and merge operations.
+    #[prost(bool, tag = "4")]
+    pub by_shard: bool,
 }
 /// Shard logs store this message and its parts, so a new field needs a new feature level.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -85,7 +85,8 @@ impl Direct {
     ) -> Result<ExecuteReply, RpcError> {
         let ticket = self.open().await.ticket;
         let target = Some(Target { ticket, stale: mode == Mode::Stale, redirect: mode != Mode::Forward });
-        let reply = self.nodes[node].clone().execute(ExecuteRequest { target, operations, write_id }).await;
+        let request = ExecuteRequest { target, operations, write_id, by_shard: false };
+        let reply = self.nodes[node].clone().execute(request).await;
         if reply.is_err() {
             self.opened.lock().take();
         }

@@ -150,11 +150,16 @@ async fn batches_are_atomic(store: &Store) {
 async fn requests_at_the_limits_work(store: &Store) {
     let (key, value) = (vec![0xff; KEY_BYTES_MAX], vec![0; VALUE_BYTES_MAX]);
     store.put(&key, &value).await.unwrap();
+    store.put("large", &value).await.unwrap();
     assert!(store.get(&key).await.unwrap().unwrap() == value);
     let bytes = BATCH_BYTES_MAX / OPERATIONS_MAX - "{many}999".len();
     let puts = (0..OPERATIONS_MAX).fold(Batch::new(), |batch, at| batch.put(format!("{{many}}{at}"), &value[..bytes]));
     assert!(store.batch(puts).await.unwrap().applied);
     assert_eq!(scan(store, "{many}").await.len(), OPERATIONS_MAX);
+    // Together, these values exceed the limit of one reply.
+    for read in join_all((0..20).map(|_| store.get("large"))).await {
+        assert!(read.unwrap().unwrap() == value);
+    }
     let too_many_values = (0..9).fold(Batch::new(), |batch, _| batch.get(&key));
     assert_eq!(store.batch(too_many_values).await.unwrap_err().code(), "E_TOO_LARGE");
 }
@@ -193,6 +198,11 @@ async fn a_quota_refuses_only_growth(installation: &Installation) {
     store.put("a", value).await.unwrap();
     assert!(store.delete("a").await.unwrap());
     store.put("e", value).await.unwrap();
+    // Concurrent calls share a request. The refusal of one call must not affect the others.
+    let (refused, kept) = (["f", "g", "h"].map(|key| store.put(key, value)), store.put("b", value));
+    let (refused, kept) = tokio::join!(join_all(refused), kept);
+    assert!(refused.iter().all(|put| put.as_ref().is_err_and(|error| error.code() == "E_QUOTA")), "{refused:?}");
+    kept.unwrap();
     installation.run(["kv", "set", "small", "--quota", "none"]).ok();
     eventually("the new quota to apply", async || store.put("f", value).await).await;
 }

@@ -70,7 +70,8 @@ impl Stores {
                 let (target, born_millis) = self.open(caller).await?;
                 let session = Random::system().bytes::<16>().to_vec().into();
                 let write_id = Some(kv::WriteId { session, sequence: 1, born_millis });
-                ask!(KvClient.execute(kv::ExecuteRequest { target, operations: vec![operation(method)], write_id }))
+                let operations = vec![operation(method)];
+                ask!(KvClient.execute(kv::ExecuteRequest { target, operations, write_id, by_shard: false }))
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Sends a write so that it applies at most once, and reports honestly whether it did.
+//! Sends operations to a shard. A write applies at most once, and its error says whether it may have been applied.
 //!
 //! Invariant (P4): all attempts of a write carry the same id. If an attempt may have been applied and no later one gets
 //! the shard's answer, the error is `E_OUTCOME_UNKNOWN`.
@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use common::error::{Kind, chain};
+use futures::future::BoxFuture;
 use prost::Message;
 use proto::error::{ErrorCode, RpcError};
 use proto::kv::v1::operation::Change;
@@ -16,16 +17,41 @@ use tonic::{ConnectError, Status};
 use super::request::Route;
 use super::ticket::OpenStore;
 use crate::error::Error;
-use crate::routing::Attempt;
+use crate::routing::{Attempt, rpc};
+
+pub(super) fn is_write(operations: &[Operation]) -> bool {
+    operations.iter().any(|operation| operation.change.is_some())
+}
 
 impl OpenStore {
-    pub(super) async fn write(self: &Arc<Self>, shard: u32, operations: &[Operation]) -> Result<ExecuteReply, Error> {
+    /// Sends `operations`, which must belong to `shard`, as one atomic request. The future is boxed, so that its code
+    /// is generated in this crate and not again in each caller.
+    pub(super) fn execute<'a>(
+        self: &'a Arc<Self>,
+        shard: u32,
+        stale: bool,
+        operations: &'a [Operation],
+    ) -> BoxFuture<'a, Result<ExecuteReply, Error>> {
+        if is_write(operations) {
+            return Box::pin(self.write(shard, operations));
+        }
+        let message = |target| ExecuteRequest {
+            target: Some(target),
+            operations: operations.to_vec(),
+            write_id: None,
+            by_shard: true,
+        };
+        Box::pin(self.request(Route { call: "read", shard, stale, bytes: 0 }, message, rpc!(kv.execute)))
+    }
+
+    async fn write(self: &Arc<Self>, shard: u32, operations: &[Operation]) -> Result<ExecuteReply, Error> {
         let born_millis = self.ticket().await?.issued_millis;
         let id = self.sessions.begin(born_millis, &self.client.0.settings.seams.random);
         let message = |target| ExecuteRequest {
             target: Some(target),
             operations: operations.to_vec(),
             write_id: Some(id.clone()),
+            by_shard: true,
         };
         // Counted before sending, because an attempt that times out is dropped without a result.
         let undecided = &AtomicU32::new(0);

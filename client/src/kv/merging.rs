@@ -1,0 +1,94 @@
+//! Merges concurrent gets, or concurrent puts and deletes, of one shard into one request. A request costs far more than
+//! an operation does.
+//!
+//! Invariant: an operation is sent in a request that starts after its call began, so it stays linearizable. It fails
+//! only for its own reasons: if a merged request is refused, each of its operations is sent again alone.
+
+use std::sync::Arc;
+
+use prost::Message;
+use proto::error::ErrorCode;
+use proto::kv::v1::operation::Change;
+use proto::kv::v1::{Operation, OperationResult};
+use tokio::sync::oneshot;
+
+use super::ticket::OpenStore;
+use crate::error::Error;
+use crate::routing::{Overlap, RequestQueue};
+
+/// Larger operations gain little from merging, and would delay the small ones.
+const OPERATION_BYTES_MAX: usize = 4 << 10;
+
+/// The reply `None` tells a caller to send its operation alone.
+type Queue = RequestQueue<Operation, Option<OperationResult>>;
+
+/// The waiting operations of one shard. Reads have their own queue, so that they do not wait for a disk flush.
+#[derive(Default)]
+pub(super) struct Queues {
+    reads: Queue,
+    writes: Queue,
+}
+
+/// A failed condition or increment would cancel the other operations of its request.
+fn can_merge(operation: &Operation) -> bool {
+    operation.condition.is_none()
+        && matches!(operation.change, None | Some(Change::Put(_) | Change::Delete(_)))
+        && operation.encoded_len() <= OPERATION_BYTES_MAX
+}
+
+impl OpenStore {
+    /// Executes `operation` together with others. `None` means that it had no effect and must be sent alone.
+    pub(super) async fn merge(
+        self: &Arc<Self>,
+        shard: u32,
+        operation: &Operation,
+    ) -> Result<Option<OperationResult>, Error> {
+        if !can_merge(operation) {
+            return Ok(None);
+        }
+        let (is_write, (waiter, outcome)) = (operation.change.is_some(), oneshot::channel());
+        if self.queue(shard, is_write).add(operation.clone(), waiter, Overlap::WhenFull) {
+            tokio::spawn(Arc::clone(self).send_queued(shard, is_write));
+        }
+        outcome.await.unwrap_or(Err(Error::Interrupted))
+    }
+
+    fn queue(&self, shard: u32, is_write: bool) -> &Queue {
+        let queues = &self.queues[shard as usize];
+        if is_write { &queues.writes } else { &queues.reads }
+    }
+
+    async fn send_queued(self: Arc<Self>, shard: u32, is_write: bool) {
+        while let Some((operations, mut waiters)) = self.queue(shard, is_write).next_request(Overlap::WhenFull) {
+            let abandoned = async {
+                for waiter in &mut waiters {
+                    waiter.closed().await;
+                }
+            };
+            let reply = tokio::select! {
+                reply = self.execute(shard, false, &operations) => reply,
+                () = abandoned => continue,
+            };
+            let is_merged = operations.len() > 1;
+            for (index, waiter) in waiters.into_iter().enumerate() {
+                let outcome = match &reply {
+                    Ok(reply) => match reply.results.get(index) {
+                        Some(result) => Ok(Some(result.clone())),
+                        None => Err(Error::protocol("a reply without a result")),
+                    },
+                    Err(error) if is_merged && is_refusal(error) => Ok(None),
+                    Err(error) => Err(error.shared()),
+                };
+                // The caller may have given up.
+                let _ = waiter.send(outcome);
+            }
+            // Yield, so that the callers that just got a reply can queue their next operations for the next request.
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+/// Whether the request had no effect, and a part of it may succeed.
+fn is_refusal(error: &Error) -> bool {
+    !error.kind().is_passing() && error.error_code() != ErrorCode::OutcomeUnknown
+}
