@@ -15,7 +15,7 @@ use tonic::transport::Channel;
 #[derive(Clone)]
 pub(crate) struct Caller {
     pub(crate) name: &'static str,
-    /// The caller's rights, as named in `docs/reference/permissions.md`, plus `grants`.
+    /// The caller's rights, as named in `docs/reference/permissions.md`.
     pub(crate) rights: &'static [&'static str],
     pub(crate) token: String,
     /// If the caller is an access key limited to the bucket `owner`, the token of an equivalent key for the store.
