@@ -155,7 +155,9 @@ fn the_redis_crate_works(addresses: &[String], (id, secret): &Key) {
 
 fn rights_apply(installation: &Installation, address: &str, (id, secret): &Key) {
     create_store(installation, "other", 1, 1);
-    Raw::connect(address).check(&[(&format!("AUTH {id}@other {secret}"), "-NOPERM …"), ("DBSIZE", "-NOAUTH …")]);
+    // A key without rights in a store does not learn that the store exists.
+    let hidden = "-ERR there is no key-value store 'other'";
+    Raw::connect(address).check(&[(&format!("AUTH {id}@other {secret}"), hidden), ("DBSIZE", "-NOAUTH …")]);
     Raw::log_in(address, &create_key(installation, "other")).check(&[("GET many7", "$-1")]);
 
     let created = installation.run(["key", "create", "--json", "--kv", "data", "--rights", "read"]).ok().json();
