@@ -12,22 +12,12 @@ use proto::kv::v1::operation::Change;
 use proto::kv::v1::{Operation, OperationResult};
 use tokio::sync::oneshot;
 
-use super::ticket::OpenStore;
+use super::ticket::{OpenStore, Queue};
 use crate::error::Error;
-use crate::routing::{Overlap, RequestQueue};
+use crate::routing::Overlap;
 
 /// Larger operations gain little from merging, and would delay the small ones.
 const OPERATION_BYTES_MAX: usize = 4 << 10;
-
-/// The reply `None` tells a caller to send its operation alone.
-type Queue = RequestQueue<Operation, Option<OperationResult>>;
-
-/// The waiting operations of one shard. Reads have their own queue, so that they do not wait for a disk flush.
-#[derive(Default)]
-pub(super) struct Queues {
-    reads: Queue,
-    writes: Queue,
-}
 
 /// A failed condition or increment would cancel the other operations of its request.
 fn can_merge(operation: &Operation) -> bool {
@@ -54,8 +44,8 @@ impl OpenStore {
     }
 
     fn queue(&self, shard: u32, is_write: bool) -> &Queue {
-        let queues = &self.queues[shard as usize];
-        if is_write { &queues.writes } else { &queues.reads }
+        let (reads, writes) = &self.queues[shard as usize];
+        if is_write { writes } else { reads }
     }
 
     async fn send_queued(self: Arc<Self>, shard: u32, is_write: bool) {

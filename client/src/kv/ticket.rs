@@ -20,13 +20,15 @@ use proto::names::v1::Endpoint;
 use tokio::sync::OnceCell;
 
 use super::info::checked_definition;
-use super::merging::Queues;
 use crate::client::Client;
 use crate::error::Error;
-use crate::routing::{RemoteGroup, rpc};
+use crate::routing::{RemoteGroup, RequestQueue, rpc};
 
 /// The shortest time between two renewals in the background.
 const RENEWAL_INTERVAL_MIN: Duration = Duration::from_millis(500);
+
+/// Operations that wait to be merged into a request. The reply `None` tells a caller to send its operation alone.
+pub(super) type Queue = RequestQueue<wire::Operation, Option<wire::OperationResult>>;
 
 pub(super) struct OpenStore {
     pub(super) client: Client,
@@ -35,8 +37,8 @@ pub(super) struct OpenStore {
     id: u64,
     /// One per shard. Each knows all nodes of the cluster, because any node redirects to the shard's leader.
     pub(super) shards: Vec<RemoteGroup>,
-    /// One per shard.
-    pub(super) queues: Vec<Queues>,
+    /// The reads and the writes of each shard. Reads have their own queue, so that they do not wait for a disk flush.
+    pub(super) queues: Vec<(Queue, Queue)>,
     pub(super) sessions: WriteSessions,
     current: Mutex<Arc<Ticket>>,
 }
@@ -92,7 +94,7 @@ impl OpenStore {
         };
         let store = Self {
             shards: (0..definition.shards).map(group).collect(),
-            queues: (0..definition.shards).map(|_| Queues::default()).collect(),
+            queues: (0..definition.shards).map(|_| Default::default()).collect(),
             current: Mutex::new(Arc::new(Ticket::new(&reply, client.0.settings.seams.clock.now()))),
             client,
             name: definition.name,
