@@ -1,5 +1,5 @@
-//! Adds up the space of disks. Directories on the same file system each report its whole space, so each file system is
-//! counted only once.
+//! Adds up the space of disks. Counts each file system only once, because every directory on a file system reports that
+//! file system's whole space.
 
 use std::collections::BTreeMap;
 

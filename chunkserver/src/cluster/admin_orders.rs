@@ -57,7 +57,7 @@ async fn set_repair(cluster: &Cluster, leadership: &Leadership, order: wire::Rep
     };
     cluster.commit(leadership.epoch, C::SetRepair(command)).await?;
     if order.cancel_copies {
-        // Once this lock is taken, any later request that picks copies sees the pause.
+        // Taking this lock ensures that every later request to pick copies sees the pause.
         let _picking = leadership.repairs.picking.lock().await;
         let only_moves = order.paused != Some(true);
         let leased = leadership.repairs.queue.lock().leased(only_moves);

@@ -1,12 +1,12 @@
 //! Binds the cluster to one names group, permanently.
 //!
-//! Invariant (P6): the cluster takes keys, releases, orders and outcomes from one names group only. Upload ids and
-//! release numbers of another group would refer to the wrong versions. Every request therefore states the cluster's
+//! Invariant (P6): the cluster takes keys, releases, orders and outcomes from one names group only. Another group's
+//! upload ids and release numbers would refer to the wrong versions here. Every request therefore states the cluster's
 //! [`Affiliation`]. Supernodes of other groups refuse the request with a transient error, so that the cluster tries the
 //! next address.
 //!
-//! The first group that answers a heartbeat is not necessarily the right one: an upgraded cluster has files but no
-//! committed group id. Until the id is committed, only a group that has already registered the cluster accepts its
+//! An upgraded cluster already has files but no committed group id, so it cannot simply bind to the first group that
+//! answers a heartbeat. Until the id is committed, only a group that has already registered the cluster accepts its
 //! requests.
 
 use common::ids::{ClusterId, Epoch};

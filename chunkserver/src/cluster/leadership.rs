@@ -51,8 +51,8 @@ pub(crate) struct Leadership {
     attempts: Mutex<BTreeMap<UserId, u64>>,
     /// Guards the last report of each node.
     nodes: Mutex<BTreeMap<NodeId, NodeReport>>,
-    /// The nodes for which a second process sent a heartbeat with the same identity. The leader refused that process. A
-    /// node stays listed until the leader has told it about the duplicate.
+    /// The nodes whose identity a second process has used in a heartbeat. The leader refused that process. A node stays
+    /// listed until the leader has told it about the duplicate.
     rivals: Mutex<BTreeSet<NodeId>>,
     pub(crate) uploads: KnownUploads,
     pub(crate) repairs: Repairs,

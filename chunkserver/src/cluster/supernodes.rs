@@ -97,7 +97,7 @@ impl Supernodes {
         self.foreign.lock().clone()
     }
 
-    /// Returns `address` with its refusal if it belongs to another names group.
+    /// If the supernode at `address` belongs to another names group, returns the address and that supernode's refusal.
     async fn probe(&self, address: String, request: &wire::TicketRulesRequest) -> Option<(String, RpcError)> {
         let send = |member: MemberChannel| {
             let request = member.request(request.clone());
@@ -110,7 +110,7 @@ impl Supernodes {
     }
 
     /// Asks the names layer for small files to move to this cluster.
-    /// Errors: as [`Supernodes::heartbeat`].
+    /// Errors: the same as [`Supernodes::heartbeat`].
     pub(crate) async fn begin_moves(
         &self,
         request: &wire::BeginMovesRequest,
@@ -123,7 +123,7 @@ impl Supernodes {
     }
 
     /// Returns the files that this cluster should be copying from other clusters.
-    /// Errors: as [`Supernodes::heartbeat`].
+    /// Errors: the same as [`Supernodes::heartbeat`].
     pub(crate) async fn poll_copies(
         &self,
         request: &wire::PollCopiesRequest,
@@ -137,7 +137,7 @@ impl Supernodes {
     }
 
     /// Requests the publication of sealed versions. Returns the outcomes.
-    /// Errors: as [`Supernodes::heartbeat`].
+    /// Errors: the same as [`Supernodes::heartbeat`].
     pub(crate) async fn publish(&self, request: &wire::PublishRequest) -> Result<wire::PublishReply, RpcError> {
         let send = |member: MemberChannel| {
             let request = member.request(request.clone());

@@ -50,7 +50,7 @@ pub(crate) struct CopyWorker {
     pub(crate) load: LoadView,
     /// Runs the data plane.
     pub(crate) data: Handle,
-    /// Notified when the leader has copies to make.
+    /// Notified when the leader has copy jobs to hand out.
     pub(crate) waiting: Arc<Notify>,
 }
 

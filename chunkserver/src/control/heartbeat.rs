@@ -46,7 +46,7 @@ pub(crate) struct HeartbeatSender {
     /// `None` sends no reports about key-value stores.
     pub(crate) kv: Option<Arc<kv::Node>>,
     pub(crate) orders: OrderExecutor,
-    /// Notified when the leader has copies to make.
+    /// Notified when the leader has copy jobs to hand out.
     pub(crate) copies_wait: Arc<Notify>,
     /// Notified while the leader wants an inventory.
     pub(crate) inventory_wanted: Arc<Notify>,
@@ -105,7 +105,7 @@ fn leader(status: &mut watch::Receiver<GroupStatus>) -> Option<NodeId> {
     status.borrow_and_update().leader.as_ref().map(|leader| leader.node_id)
 }
 
-/// Returns when a node other than `known` becomes the leader.
+/// Waits until a node other than `known` becomes the leader.
 async fn new_leader(status: &mut watch::Receiver<GroupStatus>, known: Option<NodeId>) {
     while status.changed().await.is_ok() {
         let now = leader(status);

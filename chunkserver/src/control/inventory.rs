@@ -164,8 +164,8 @@ async fn compare_ranges(reporter: &Reporter, settled: &mut SettledRanges, disk: 
     Ok(())
 }
 
-/// Holds a disk's first failure to execute drops. The disk is still compared after a failure, and does not delay other
-/// disks.
+/// Holds the first error from executing drops on a disk. The disk is still compared after a failure, and does not delay
+/// other disks.
 #[derive(Default)]
 struct Drops {
     failure: Option<RpcError>,

@@ -2,8 +2,8 @@
 //! heartbeats.
 //!
 //! Invariants: there is at most one task per disk, so pending work is bounded (P10) and a hung disk does not delay
-//! others. The leader repeats an order until it is reported as done, so an order for a busy disk is not queued. The
-//! store drops nothing before the order's epoch is durable (P7).
+//! others. An order for a busy disk is not queued, because the leader repeats each order until it is reported as done.
+//! The store drops nothing before the order's epoch is durable (P7).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -135,7 +135,7 @@ impl OrderExecutor {
         !state.dropped.is_empty()
     }
 
-    /// Returns when there is something new to report.
+    /// Waits until there is something new to report.
     pub(crate) async fn progress(&self) {
         self.0.progress.notified().await;
     }

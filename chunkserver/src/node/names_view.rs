@@ -126,8 +126,8 @@ impl std::fmt::Debug for NamesView {
 /// The logins that have ended. Each is kept until all tickets and grants issued to it have expired.
 #[derive(Default)]
 struct EndedLogins {
-    /// Keyed by user and login. An entry without a login revokes every login of the user that has a lower generation
-    /// than the entry.
+    /// Keyed by user and login. An entry without a login revokes all of the user's logins whose generation is lower
+    /// than the entry's.
     revocations: HashMap<(u64, Option<u64>), Revocation>,
     newest: u64,
 }

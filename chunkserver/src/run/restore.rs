@@ -49,7 +49,7 @@ async fn restore_node(config: &Config, seams: &Seams, dry_run: bool) -> Result<R
     Ok(RestoredNode { owner, member, empty })
 }
 
-/// Opens a stopped node, in order to rebuild its group. Errors: as [`restore`].
+/// Opens a stopped node, in order to rebuild its group. Errors: the same as [`restore`].
 pub fn open_stopped<'a>(config: &'a Config, seams: &'a Seams) -> BoxFuture<'a, Result<StoppedMember, Error>> {
     Box::pin(async move {
         let bound = (config.listen.control.clone(), config.listen.data.clone());

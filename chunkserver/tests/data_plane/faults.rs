@@ -146,7 +146,7 @@ async fn a_delegate_that_dies_is_named() {
     assert!(!is_stored(&cluster, 0, 1).await);
     eventually("all memory is back", async || idle(&cluster)).await;
 
-    // The next put names the failed node, too, although nothing listens there any more.
+    // The next put's error names the failed node too, although nothing listens at its address any more.
     for (attempt, hint) in [(2, None), (3, Some(1000))] {
         let error = put(&mut connection, &cluster.begin(attempt, hint), &content(1000, 1)).await.unwrap_err();
         assert_eq!(error.node(), NodeId::new(2), "{error}");

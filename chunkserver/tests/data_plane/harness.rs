@@ -71,8 +71,8 @@ impl Node {
 }
 
 impl Cluster {
-    /// Starts `count` nodes, numbered from 1, each with an empty store in `sink`, or in a temporary directory by
-    /// default.
+    /// Starts `count` nodes, numbered from 1, each with an empty store. The stores are in `sink` if it is given,
+    /// otherwise in a temporary directory.
     pub(crate) async fn start(count: u64, settings: DataPlaneSettings, network: Network, sink: Option<&Path>) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let clock = Clock::real();

@@ -203,7 +203,7 @@ async fn one_connection_has_so_many_requests_and_each_its_number() {
     let failure: Failure = frame.decode().unwrap();
     assert_eq!((failure.kind, failure.code.as_str()), (Kind::Busy, "E_REQUESTS_BUSY"));
     assert_eq!(frame.request, RequestNumber::new(3));
-    // A new request does not replace one in progress with the same number.
+    // A new request that reuses the number of a request in progress does not replace that request.
     writer.control(RequestNumber::new(1), &cluster.begin_at(0, None, 4, None));
     writer.flush().await.unwrap();
     let goodbye: Goodbye = reader.next().await.unwrap().unwrap().decode().unwrap();

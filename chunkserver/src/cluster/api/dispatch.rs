@@ -28,7 +28,7 @@ use crate::cluster::Cluster;
 #[derive(Clone, Debug)]
 pub(crate) struct FilesService(pub Arc<Cluster>);
 
-/// The service for the cluster's own nodes. A node may call it only on its own behalf.
+/// The service for the cluster's own nodes. A node may not call it on behalf of another node.
 #[derive(Clone, Debug)]
 pub(crate) struct NodesService(pub Arc<Cluster>);
 

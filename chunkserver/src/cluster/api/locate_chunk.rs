@@ -41,8 +41,8 @@ pub(super) async fn locate_chunk(
     };
     let mut verified_copies = authenticated_by(&cluster.context.keys())?;
     if verified_copies.len() < receipt.copies.len() {
-        // The context has only the newest keys. As in `Seal`, verifying the receipts of a long upload may need older
-        // keys.
+        // The context has only the newest keys. Like `Seal`, this call may need older keys to verify the receipts of a
+        // long upload.
         let rows = cluster.read_local(key::all).await?;
         verified_copies.extend(authenticated_by(&key::usable(&rows))?);
     }

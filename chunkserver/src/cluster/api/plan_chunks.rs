@@ -1,9 +1,9 @@
 //! `PlanChunks`: assigns nodes to the next chunks of an upload.
 //!
-//! Invariant: an upload gets a sequence number from a committed counter before any of its chunks is planned. Neither
-//! planning a chunk nor opening an upload needs a commit of its own ([`crate::cluster::open_uploads`]). The plans of a
-//! deposed leader are harmless: attempt ids carry that leader's epoch, and the current leader validates the seal (P7).
-//! A grant covers the requested bytes, capped by the upload's remaining quota.
+//! Invariant: an upload gets a sequence number from a committed counter before any of its chunks is planned. Planning a
+//! chunk needs no commit of its own, and neither does opening an upload ([`crate::cluster::open_uploads`]). The plans
+//! of a deposed leader are harmless: attempt ids carry that leader's epoch, and the current leader validates the seal
+//! (P7). A grant covers the requested bytes, capped by the upload's remaining quota.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;

@@ -52,7 +52,7 @@ struct InventoryVerdict {
     adopted: Vec<ReplicaId>,
     dead: Vec<ReplicaId>,
     beyond: Vec<ReplicaId>,
-    /// Number of replicas whose chunks are kept. From now on only a drop order can remove them.
+    /// Number of replicas whose chunks are kept. From now on only a drop order can remove these replicas.
     settled: u64,
     /// Replicas that the log records in this range but the node does not list.
     missing: Vec<ReplicaId>,
@@ -108,8 +108,8 @@ impl Part {
         let bounds = (self.after, self.through);
         let rows = replica::between(tables, disk, bounds, Replica::ALL, RECORDED_MAX)?;
         let is_cut = rows.len() == RECORDED_MAX as usize;
-        // If the node's list lacks any stored replicas, this query returns at least one of them, because the list is
-        // shorter than `RECORDED_MAX`.
+        // The node's list is shorter than `RECORDED_MAX`. So if any stored replicas are missing from the list, this
+        // query returns at least one of them despite its limit.
         let stored = replica::between(tables, disk, bounds, &[Replica::Stored], RECORDED_MAX)?;
         let missing = stored.iter().map(ReplicaRow::id).filter(|id| !self.listed.contains(id));
         Ok(Some(Recorded {

@@ -34,7 +34,7 @@ impl Cluster {
 
     /// Checks that the verified ticket allows reading `version` at this cluster. Returns the version id under which
     /// this cluster stores the version, and the principal.
-    /// Errors: as [`Cluster::upload_ticket`].
+    /// Errors: the same as [`Cluster::upload_ticket`].
     pub(super) fn read_ticket(&self, ticket: Body, version: u64) -> Result<(VersionId, Principal), RpcError> {
         let principal = ticket.principal();
         let other_purpose = || wrong(&format!("version {version} at this cluster"));

@@ -43,7 +43,7 @@ struct Compared {
 pub(super) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) {
     let (mut at, mut found) = (START, 0);
     let mut pace = cluster.periodic_loop("cross_check", PERIOD).wait_first();
-    // The revision of the tables and the time at the start of the last pass.
+    // The tables' revision and the time, both taken when the last pass began.
     let mut begun = None;
     loop {
         let (revision, now) = (cluster.group.revision(), cluster.clock.now());

@@ -21,8 +21,8 @@ use crate::cluster::store;
 /// Longest wait before retrying after leader startup fails.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Time that reclamation needs in addition to its configured delays, in heartbeat periods. Three messages each wait for
-/// a heartbeat: the release, the drop order and the node's report of the drop. In addition, each configured delay lasts
-/// until the next tick of the cluster time.
+/// a heartbeat: the release, the drop order and the node's report of the drop. Each configured delay is also rounded up
+/// to the next tick of the cluster time.
 const HEARTBEATS_UNTIL_DROPPED: u32 = 10;
 
 pub(crate) async fn run(cluster: Arc<Cluster>, shutdown: Shutdown) {

@@ -1,9 +1,9 @@
 //! Plans moves of copies from full disks to empty ones, based on the used share of each disk's capacity.
 //!
-//! Invariants (P1, P6): a move preserves a chunk's number of copies, nodes, hosts and zones. Among the nodes that hold
-//! the chunk, a move never increases the number of pairs that are not in a common copy set. Each move reduces the
-//! difference between two disks and never reverses which of them is fuller, so rebalancing terminates. Under-replicated
-//! and over-replicated chunks are left to repair.
+//! Invariants (P1, P6): a move preserves a chunk's number of copies, nodes, hosts and zones. A move never increases the
+//! number of node pairs that hold the chunk but share no copy set. Each move reduces the difference between two disks
+//! and never reverses which of them is fuller, so rebalancing terminates. Under-replicated and over-replicated chunks
+//! are left to repair.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -99,7 +99,7 @@ impl Balance<'_> {
 
     /// Checks that moving a copy to `target` keeps the chunk equally safe and improves the balance of the disks.
     /// `nodes` are the nodes that hold the chunk now. The rule for surplus copies decides which old copy is dropped.
-    /// Returns the usage of that copy's disk and of `target` after the move.
+    /// Returns the usage that the dropped copy's disk and `target` will have after the move.
     fn plan_move_to(
         &self,
         target: &DiskUse,

@@ -6,7 +6,7 @@
 //!
 //! - The attempt is dead if its upload has ended, was forgotten, or existed only in a former leader's memory.
 //! - The attempt is in flight while its upload is open, even under a different sequence number.
-//! - The attempt proves that state was lost if this cluster never reserved its upload's sequence number.
+//! - If this cluster never reserved the upload's sequence number, the attempt proves that state was lost.
 //!
 //! Open uploads that exist only in the current leader's memory are not evaluated.
 

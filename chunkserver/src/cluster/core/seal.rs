@@ -189,8 +189,8 @@ fn check_digest(claim: &ClaimedContent<'_>) -> Result<(), Refusal> {
 }
 
 /// Returns the copies of a chunk to record, or `None` if the chunk must be sent again. The chunk must be sent again if
-/// too few of its copies count. The same applies if it was written under an earlier upload number that only a failed
-/// leader knew.
+/// too few of its copies count. It must also be sent again if it was written under an earlier upload number, known only
+/// to a leader that has since failed.
 fn copies(terms: &Terms<'_>, receipt: &Receipt) -> Result<Option<Vec<(NodeId, DiskId)>>, Refusal> {
     if receipt.statement.upload != terms.number {
         return Ok(None);

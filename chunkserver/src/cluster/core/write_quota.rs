@@ -53,7 +53,7 @@ pub(crate) struct Chunk {
     pub(crate) index: u32,
     /// The most bytes that the attempt may have.
     pub(crate) length: u64,
-    /// Quota available to the upload, in bytes. Without a quota, the limit on repeated attempts.
+    /// Quota available to the upload, in bytes. If there is no quota, this is the limit on repeated attempts.
     pub(crate) room: u64,
     pub(crate) has_quota: bool,
 }
@@ -228,9 +228,9 @@ impl WriteQuota {
         self.drops.range(of_node).take(limit).map(|(_, _, attempt)| *attempt).collect()
     }
 
-    /// Records that `node` has dropped `replicas`. Removes a replica from that list if [`WriteQuota::due`] ordered its
-    /// drop and this is the first report of the drop. Returns the remaining replicas, which may have a drop order in
-    /// the log.
+    /// Records that `node` has dropped `replicas`. Returns the replicas that may have a drop order in the log. A
+    /// replica is left out of the result if [`WriteQuota::due`] ordered its drop and this is the first report of that
+    /// drop.
     pub(crate) fn dropped(&mut self, node: NodeId, mut replicas: Vec<ReplicaId>) -> Vec<ReplicaId> {
         replicas.retain(|replica| {
             let attempt = replica.attempt();

@@ -5,7 +5,8 @@
 //! version is sent again later and does not delay other versions.
 //!
 //! The names layer commits an outcome before it answers, so waiting clients get the outcome as soon as the answer
-//! arrives. The commit in this cluster only saves the next leader from asking again, so it can be delayed and batched.
+//! arrives. This cluster commits the outcome only so that the next leader need not ask again. That commit can therefore
+//! be delayed and batched.
 
 pub(super) mod outcome;
 pub(super) mod unpublished;

@@ -136,8 +136,8 @@ impl Unpublished {
         }
     }
 
-    /// Takes recorded outcomes, to report them to the names layer. A scan of the tables finds those that were not
-    /// reported.
+    /// Takes recorded outcomes, to report them to the names layer. If they are not reported after all, a scan of the
+    /// tables finds them again.
     pub(crate) fn take_recorded(&self, limit: usize) -> Vec<VersionId> {
         let mut lists = self.lists.lock();
         std::iter::from_fn(|| lists.recorded.pop_first()).take(limit).collect()

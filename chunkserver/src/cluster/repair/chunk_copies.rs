@@ -40,7 +40,7 @@ pub(crate) async fn end_copies(
     Ok(())
 }
 
-/// Orders `node` to drop copies, unless their chunks need them when the order is committed.
+/// Orders `node` to drop copies, except those that their chunks still need when the order is committed.
 pub(crate) async fn drop_surplus(
     cluster: &Cluster,
     leadership: &Leadership,

@@ -68,7 +68,7 @@ async fn of_all_drains(
 ) -> Result<BTreeSet<Obstacle>, RpcError> {
     let first = leadership.repairs.queue.lock().attempts_after(None, PAGE as usize);
     let mut obstacles = of_chunks(cluster, leadership, topology, move |_| Ok(first)).await?;
-    // Only these two obstacles delay drains. The repair queue does not wait for chunks with any other obstacle.
+    // Only these two obstacles delay drains. A chunk with any other obstacle does not hold up the repair queue.
     obstacles.retain(|obstacle| matches!(obstacle, Obstacle::NoSpace | Obstacle::CopiesFail));
     // Every new leader waits briefly for the inventories, which is not worth reporting.
     let is_overdue = cluster.clock.now().since(leadership.since) >= cluster.config.timings.dead_after.get();

@@ -71,7 +71,7 @@ pub(crate) struct RepairQueue {
     /// Chunks that currently have no readable source or no eligible target. The survey finds them again when disks
     /// return or nodes join, so entries beyond the limit can be omitted.
     stuck: BTreeMap<AttemptId, ReplicaDeficit>,
-    /// Chunks that lack a copy on a disk that may return soon. They are counted, but not copied yet.
+    /// Chunks whose missing copy is on a disk that may return soon. They are counted, but not copied yet.
     deferred: BTreeMap<AttemptId, ReplicaDeficit>,
     leases: BTreeMap<ReplicaId, Lease>,
     /// Copies that have ended since [`RepairQueue::begin_adoption`]. Rows read in the meantime may still show them as

@@ -28,7 +28,7 @@ pub(crate) const CHUNKS: Counter = Counter("chunks");
 pub(crate) const CHUNK_BYTES: Counter = Counter("chunk_bytes");
 /// Live or marked chunks with fewer stored replicas than their replication factor.
 pub(crate) const SHORT_CHUNKS: Counter = Counter("short_chunks");
-/// The highest assigned replica generation, as an offset from `Generation::FIRST`, which uploads write.
+/// The highest assigned replica generation, as an offset from `Generation::FIRST` (the generation of uploads).
 pub(crate) const GENERATION: Counter = Counter("generation");
 /// 1 while repair is paused.
 const REPAIR_PAUSED: Counter = Counter("repair_paused");

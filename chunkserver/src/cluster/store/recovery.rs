@@ -15,7 +15,7 @@ use crate::id_list;
 
 pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqlite::Result<()> {
     recovery::begin(tables, at, &[counter::UPLOAD_NUMBER, counter::GENERATION, counter::KEY])?;
-    // Delete all keys, so that no grant or receipt from the history lost in the rebuild stays valid. The first leader
+    // Delete all keys, to invalidate every grant and receipt from the history that the rebuild lost. The first leader
     // creates a new key.
     row::execute(tables, "DELETE FROM keys", [])?;
     // Mark the copies in progress as stored: they may have been completed, and their sources dropped. Inventories will

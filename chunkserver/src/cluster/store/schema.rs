@@ -187,7 +187,7 @@ pub(crate) fn migrate(tables: &Connection, to: FeatureLevel) -> rusqlite::Result
     tables.execute_batch(statements.ok_or_else(|| unreadable(format!("no migration to feature level {to}")))?)
 }
 
-/// As [`create`], then migrated to [`LATEST`].
+/// Like [`create`], but also migrates the tables to [`LATEST`].
 #[cfg(any(test, feature = "measurements"))]
 pub(crate) fn create_latest(tables: &Connection) -> rusqlite::Result<()> {
     create(tables)?;

@@ -50,8 +50,8 @@ pub(crate) fn highest(tables: &Connection) -> rusqlite::Result<UploadId> {
 }
 
 /// Returns the highest forgotten upload id. If an upload at or below this id has no row, it may have ended and been
-/// forgotten (P4). The names layer assigns ids in ascending order, so every lower id was assigned before the upload
-/// with the returned id ended.
+/// forgotten (P4). The names layer assigns ids in ascending order, so all lower ids had already been assigned when the
+/// upload with the returned id ended.
 pub(crate) fn forgotten(tables: &Connection) -> rusqlite::Result<UploadId> {
     counter::UPLOADS_FORGOTTEN.get(tables).map(UploadId::new)
 }

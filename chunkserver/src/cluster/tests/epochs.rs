@@ -1,4 +1,4 @@
-//! A deposed leader, or a second process with the identity of a node, changes nothing (P7).
+//! Neither a deposed leader nor a second process with a node's identity can change anything (P7).
 
 use std::sync::Arc;
 

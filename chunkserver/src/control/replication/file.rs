@@ -36,8 +36,7 @@ struct FileCopy {
     order: watch::Receiver<ClusterCopy>,
     upload_id: u64,
     chunk_bytes: u64,
-    /// The bucket's replication factor, or the source's if that is higher, because the copy may replace the source
-    /// (P1).
+    /// The higher of the bucket's and the source's replication factors, because the copy may replace the source (P1).
     copies: u32,
     /// Guards the replica locations of the first chunk, which are cached until that chunk is read.
     first_chunk: Mutex<Option<Located>>,

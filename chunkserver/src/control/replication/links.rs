@@ -24,8 +24,8 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::cluster::Cluster;
 
-/// Limit on large chunks in flight. It is low enough that, even at the lowest bandwidth limit, each transfer moves one
-/// frame before a node times out.
+/// Limit on large chunks in flight. With so few transfers, each one can move a frame before a node times out, even at
+/// the lowest bandwidth limit.
 pub(super) const STREAMS_MAX: usize = 4;
 /// The buffer memory of one large chunk: a frame that is being read, and one that is being written.
 const STREAM_BYTES: u64 = 2 << 20;

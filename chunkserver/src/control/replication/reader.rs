@@ -1,7 +1,7 @@
 //! Reads one chunk, frame by frame, from any replica in any source cluster.
 //!
-//! Invariant (P3, P5): every block is verified against its checksum. A read continues at another replica where the
-//! previous one failed, so the chunk is readable as long as each block is intact somewhere.
+//! Invariant (P3, P5): every block is verified against its checksum. If a replica fails, the read continues from the
+//! same offset at another replica, so the chunk is readable as long as each block is intact somewhere.
 use std::collections::VecDeque;
 use std::sync::Arc;
 

@@ -11,7 +11,7 @@ pub(crate) enum Peer {
     Node(NodeId),
 }
 
-/// The id and certificates of a peer that claims to be a node. This node does not recognise the peer's key for that id.
+/// The id and certificates of a peer that claims to be a node, but whose key is not recognised as that node's.
 pub(super) struct NodeClaim {
     pub(super) node: NodeId,
     pub(super) certificates: Vec<CertificateDer<'static>>,

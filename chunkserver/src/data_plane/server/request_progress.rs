@@ -1,6 +1,6 @@
-//! Tracks the progress of a connection's requests before they have a response. Forwarding payload and waiting for a
-//! turn both count as progress. The connection sends PROGRESS frames, so that the client does not mistake a slow
-//! delegate or a long queue for a node that hangs.
+//! Tracks the progress of a connection's unanswered requests. Forwarding payload and waiting for a turn both count as
+//! progress. The connection sends PROGRESS frames, so that the client does not mistake a slow delegate or a long queue
+//! for a node that hangs.
 //!
 //! Invariant: only actual progress is reported. If a delegate or a disk hangs, the PROGRESS frames stop.
 

@@ -11,7 +11,7 @@ use crate::data_plane::server::{DataPlane, failure};
 use chunkstore::record::{RecordMeta, Stored};
 use chunkstore::writer::{Begun, Writer};
 
-/// The local replica of a put in progress. Dropping it abandons the replica, unless an earlier put had stored it.
+/// The local replica of a put in progress. Dropping this value abandons the replica, unless an earlier put stored it.
 pub(super) enum LocalReplica {
     Writing(Writer),
     /// An earlier put stored the replica. The client is repeating the put because the response was lost.

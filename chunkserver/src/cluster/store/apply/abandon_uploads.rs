@@ -1,5 +1,5 @@
 //! Abandons the uploads that are still open, unless their clients have been active since `silent_since_millis`. Returns
-//! those of the given uploads that are now abandoned, including any that were abandoned earlier.
+//! each given upload that is now abandoned, even if it was abandoned earlier.
 
 use common::ids::UploadId;
 use common::lifecycle::{Upload, UploadEvent};

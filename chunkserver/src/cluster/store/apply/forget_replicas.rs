@@ -63,7 +63,7 @@ fn forget_useless(
     Ok(())
 }
 
-/// Whether the disk of `row` is absent, and its chunk has enough other copies or is named by no version.
+/// Whether the replica `row` is on an absent disk, and its chunk either has enough other copies or is in no version.
 pub(crate) fn is_useless(tables: &Connection, topology: &ClusterTopology, row: &ReplicaRow) -> rusqlite::Result<bool> {
     let copies = topology.copies(&replica::of(tables, row.attempt)?);
     let is_away = |copy: &Copy| copy.disk == row.disk && copy.availability == ReplicaAvailability::Away;

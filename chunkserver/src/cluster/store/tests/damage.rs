@@ -16,8 +16,8 @@ use crate::replica_sum::ReplicaSum;
 /// Columns that identify rows. Changing such a column produces a different valid row, not a damaged row.
 const NAMES_OF_ROWS: [&str; 9] =
     ["node_id", "disk", "number", "upload_id", "version", "idx", "key_id", "value", "shared"];
-/// Columns that only SQL statements read, and range sums. A wrong sum only makes the node list the replicas in that
-/// range.
+/// Range sums, and columns that are read only inside SQL statements. A wrong sum only makes the node list the replicas
+/// in that range.
 const UNREAD: [(&str, &str); 4] =
     [("drops", "due_millis"), ("drops", "surplus"), ("replica_sums", "replicas"), ("replica_sums", "hashes")];
 

@@ -123,7 +123,7 @@ impl World {
         self.log.node_state(node).is_some_and(|state| states.contains(&state))
     }
 
-    /// Whether enough nodes for two copies remain without `node`. If not, an order to drain or retire it is refused.
+    /// Whether the nodes other than `node` can hold two copies. If not, an order to drain or retire `node` is refused.
     fn can_do_without(&self, node: u64) -> bool {
         let topology = ClusterTopology::read(&self.log.connection).unwrap();
         let stays = |row: &&NodeRow| row.node.get() != node && !row.drain_ordered && row.state != Node::Gone;
