@@ -6,13 +6,13 @@
 //! 2. Copy the index to a file with a temporary name: first the segments, then the records, then the tombstones. The
 //!    records are copied in slices, so that the index is never locked for long. When a segment's end offset is copied,
 //!    all records before that offset are already in the index. They are therefore copied too, unless they are removed
-//!    in the meantime. A record that is entered later may be copied as well; recovery then finds it again in its
-//!    segment. Journal entries written during the copy go to the new journal.
+//!    in the meantime. A record that is added to the index later may be copied as well; recovery then finds it again in
+//!    its segment. Journal entries written during the copy go to the new journal.
 //! 3. Sync the segments with punched holes. The copy no longer lists the punched records, so their holes must survive a
 //!    crash.
 //! 4. Sync the file and rename it, which is atomic.
-//! 5. Delete all checkpoints but the latest two, and the journals that neither of them needs. Two are kept so that a
-//!    damaged checkpoint only costs a longer replay.
+//! 5. Keep the latest two checkpoints. Delete the older ones, and the journals that neither kept checkpoint needs. Two
+//!    are kept so that a damaged checkpoint only costs a longer replay.
 
 use std::collections::BTreeSet;
 

@@ -37,7 +37,7 @@ pub(super) const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// A disk is avoided while an operation takes longer than this, because the operation may never return.
 const SLOW_AFTER: Duration = Duration::from_secs(1);
 
-/// How many segments must fail to read before a disk counts as unreadable.
+/// A disk counts as unreadable once reads have failed on this many of its segments.
 const SEGMENTS_TRIED_MAX: usize = 4;
 
 /// Files that each disk keeps open for reading.
@@ -52,7 +52,7 @@ pub(super) struct StoreDisk {
     random: Random,
     segment_bytes: u64,
     hang_after: Duration,
-    /// Guards the segments without a writer, with the most recently used last. `None` once the disk is closed.
+    /// The segments that no writer holds, ordered with the most recently used last. `None` once the disk is closed.
     idle: Mutex<Option<Vec<OpenSegment>>>,
     read_files: Cache<(SegmentId, bool), DiskFile>,
     next_journal: AtomicU64,

@@ -168,8 +168,8 @@ pub(super) async fn create_aside(disk: &Disk, name: &str) -> Result<DiskFile, Er
     Ok(disk.open(&aside, OpenMode::Create).await?)
 }
 
-/// Atomically and durably replaces `name` with `file` if `written` is `Ok`, and removes `file` otherwise. Returns
-/// `written`.
+/// `written` is the result of writing `file`. If it is `Ok`, atomically and durably replaces `name` with `file`.
+/// Otherwise removes `file`. Returns `written`.
 pub(super) async fn put_in_place<T>(
     disk: &Disk,
     name: &str,

@@ -98,8 +98,8 @@ impl StoreState {
         for problem in &report.problems {
             tracing::warn!(disk = path, "{problem}");
         }
-        // Persist the highest epoch. This disk may have missed it while held, and may be the only disk at the next
-        // startup.
+        // Persist the highest epoch. This disk may have missed that epoch while it was held, and may be the only disk
+        // available at the next startup.
         let highest = *self.epoch.lock();
         if let Err(error) = handle.journal.append(vec![JournalEntry::Epoch(highest)]).await {
             tracing::warn!(disk = path, %error, "failed to persist the epoch on the recovered disk");

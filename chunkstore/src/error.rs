@@ -79,7 +79,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Copies the error for another caller that shared the same sync.
+    /// Copies the error, so that every caller that was waiting for the same sync can receive it.
     pub(super) fn shared(&self) -> Self {
         match self {
             Error::Full { bytes } => Error::Full { bytes: *bytes },

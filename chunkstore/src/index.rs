@@ -196,7 +196,7 @@ impl Content {
         }
     }
 
-    /// If any disk is not recovered, returns the reason. An unknown replica may be on that disk.
+    /// If a disk is not recovered, returns the reason. That disk may hold replicas that the index does not list.
     pub(super) fn held(&self) -> Option<&str> {
         self.disks.values().find_map(|disk| disk.held.as_deref())
     }

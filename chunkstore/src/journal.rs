@@ -1,5 +1,5 @@
-//! The journal of one disk: small entries that must be durable at once. One task writes it; concurrent callers share
-//! a sync (group commit).
+//! The journal of one disk: small entries that must be durable immediately. One task writes it; concurrent callers
+//! share a sync (group commit).
 //!
 //! A journal file is a sequence of self-contained pages: `tag | version | count | disk | number | entries | checksum`.
 //! A page torn by a crash therefore invalidates no other page. The checksum is bound to the disk, the file's number and

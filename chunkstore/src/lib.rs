@@ -202,9 +202,9 @@ impl Store {
         self.0.raise_epoch(epoch).await
     }
 
-    /// Drops replicas by order of the leader of `epoch`: at most [`drops::DROPS_PER_ORDER_MAX`]. A replica that is
+    /// Drops at most [`drops::DROPS_PER_ORDER_MAX`] replicas, as ordered by the leader of `epoch`. A replica that is
     /// reported as dropped can no longer be read or written and never reappears, even if it was unknown here.
-    /// Replicas on a disk that refuses writes stay. Idempotent.
+    /// If a disk refuses writes, its replicas are not dropped. Idempotent.
     /// Errors: [`Error::Stale`] if a higher epoch has been seen: nothing is dropped. [`Error::Unwritable`],
     /// [`Error::Disk`] if no disk persists the epoch.
     pub async fn drop_replicas(&self, epoch: Epoch, replicas: &[ReplicaId]) -> Result<Dropped, Error> {

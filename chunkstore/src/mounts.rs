@@ -1,6 +1,6 @@
-//! Records which data directories have held a disk, and their mount points. Without these records, the store would
-//! mistake the empty directory of a lost or unmounted disk for a new disk. That would hide the loss and could fill the
-//! wrong file system.
+//! Keeps a record of each data directory that has held a disk, with its mount point. Without these records, the store
+//! would mistake the empty directory of a lost or unmounted disk for a new disk. That would hide the loss and could
+//! fill the wrong file system.
 //!
 //! Each data directory has one file, which contains the path of its mount point. The file is named after the checksum
 //! of the directory's path. An empty file beside it tells a running store that the operator has replaced the disk.
@@ -40,7 +40,7 @@ impl Mounts {
         self.forget(directory)
     }
 
-    /// Deletes the record that `directory` has held a disk.
+    /// Deletes the mount record of `directory`, so that it no longer counts as having held a disk.
     pub fn forget(&self, directory: &Path) -> io::Result<()> {
         match self.file(directory).map(std::fs::remove_file) {
             Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => Err(error),

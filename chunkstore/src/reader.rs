@@ -188,8 +188,8 @@ impl StoreState {
             return Err(Error::Invalid { reason });
         }
         let next_block = (range.start / BLOCK) as u32;
-        // To get past damage, a caller tries one block after another. Read the first block alone, so that a failed
-        // request reads only one block.
+        // To get past damage, a caller retries from each following block in turn. In a suspect record, read the first
+        // block alone, so that each failed try reads only one block.
         let singly_until = if record.entry.state == State::Suspect { next_block + 1 } else { 0 };
         Ok(Reader {
             inner: Arc::clone(self),

@@ -267,7 +267,7 @@ impl Trailer {
         (1..=BLOCKS_MAX).contains(&blocks).then(|| trailer_bytes(blocks as usize))
     }
 
-    /// Returns the start of the record, as its trailer `bytes` states it. The value is not verified.
+    /// Returns the record's start offset as stated in the encoded trailer `bytes`. The value is not verified.
     pub(super) fn announced_offset(bytes: &[u8]) -> Option<u64> {
         bytes.get(64..)?.try_get_u64().ok()
     }

@@ -49,7 +49,7 @@ pub struct Recovered {
     pub torn: u64,
     /// Damaged records, marked as suspect.
     pub suspects: u64,
-    /// Records that a checkpoint lists but whose segment is missing, although the leader never dropped them.
+    /// Records whose segment is missing, although a checkpoint lists them and the leader never dropped them.
     pub lost: Vec<ReplicaId>,
     /// Other problems that an operator should know, one sentence each.
     pub problems: Vec<String>,
@@ -70,8 +70,8 @@ pub(super) struct Loaded {
     pub(super) report: Recovered,
 }
 
-/// Reads `disk`, seals its segments and persists the data that it finds. After an I/O error, or data in another format,
-/// the disk is held.
+/// Reads `disk`, seals its segments and persists the data that it finds. If an I/O error occurs or the data has an
+/// unsupported format, the disk is held.
 pub(super) async fn load(disk: &Disk, owner: Owner, number: DiskNumber, is_new: bool) -> Loaded {
     let mut loaded = Loaded::new(disk, owner, is_new);
     if let Err(error) = loaded.load_all(disk, owner, number).await {
@@ -204,8 +204,8 @@ impl Loaded {
         self.content.segments = segments.into_iter().collect();
         self.records = records;
         for replica in tombstones {
-            // The checkpoint does not say which tombstones may apply to a record on an unrecovered disk, so assume that
-            // any tombstone may apply to one.
+            // A tombstone may belong to a record on an unrecovered disk. The checkpoint does not say for which
+            // tombstones this is possible, so assume it for all of them.
             self.content.tombstones.insert(replica, true);
         }
     }

@@ -138,8 +138,8 @@ impl Loaded {
                 && known.segment == name.id
                 && known.extent.offset() == found.start
             {
-                // The record was added to the index while the checkpoint was being written, or an earlier start could
-                // not classify it.
+                // The record is already known: either it was added to the index while the checkpoint was being written,
+                // or an earlier start could not classify it.
                 if known.state == State::Suspect
                     && found.whole
                     && !is_noted

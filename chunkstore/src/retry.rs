@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use common::time::Instant;
 
-/// Exponential backoff. Starts again at the minimum after a long time without an attempt.
+/// Exponential backoff. The delay resets to its minimum after a long time without an attempt.
 pub(super) struct Retry {
     due: Instant,
     last: Instant,

@@ -60,8 +60,8 @@ pub(super) fn refuse_version(version: u16) -> String {
     }
 }
 
-/// Returns the checksum of `bytes` at `offset` of the file with `seed`. Bytes from another file, an earlier file or
-/// another offset fail this checksum, and so do bytes that a client forged.
+/// Returns the checksum of `bytes`, bound to their `offset` and to the file's `seed`. Bytes from another file, an
+/// earlier file or another offset fail this checksum, and so do bytes that a client forged.
 pub(super) fn place_checksum(seed: u64, offset: u64, bytes: &[u8]) -> u64 {
     crc64(bytes) ^ mix(seed ^ mix(offset))
 }
@@ -73,7 +73,7 @@ pub(super) fn take<const N: usize>(body: &mut &[u8]) -> [u8; N] {
     out
 }
 
-/// Parses a number as file names contain it: 16 hexadecimal digits in lower case.
+/// Parses a number in the format used in file names: 16 hexadecimal digits in lower case.
 pub(super) fn parse_file_number(digits: &str) -> Option<u64> {
     let is_plain = digits.len() == 16 && digits.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
     is_plain.then(|| u64::from_str_radix(digits, 16).ok())?

@@ -4,7 +4,7 @@
 //!
 //! - `identity`: which disk of which node of which cluster this is ([`super::disk_identity`]);
 //! - `segment-<id>-<seed>`: records, which make up almost all bytes;
-//! - `journal-<number>`: small entries that must be durable at once: tombstones, epochs, suspects
+//! - `journal-<number>`: small entries that must be durable immediately: tombstones, epochs, suspects
 //!   ([`super::journal`]);
 //! - `checkpoint-<number>`: the index at the start of a journal file, so that a start does not read every segment
 //!   ([`super::checkpoint`]).

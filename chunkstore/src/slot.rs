@@ -194,8 +194,8 @@ impl DataDirectory {
     }
 }
 
-/// Returns `bytes`, or 0 if the two directories are on different file systems. Each component of a node has its own
-/// reserve, so reserves on one file system add up (P11).
+/// Returns `bytes`, the reserve of the component in `other`, or 0 if `directory` is on a different file system. Each
+/// component of a node has its own reserve, so reserves on one file system add up (P11).
 fn shared(directory: &Path, other: &Path, bytes: ByteCount) -> ByteCount {
     let file_system = |path: &Path| path.metadata().ok().map(|found| found.dev());
     match (file_system(directory), file_system(other)) {

@@ -1,7 +1,7 @@
 //! Group commit for the small records of one disk: one task writes all waiting records with one write and one sync.
 //!
 //! Invariant: a batch is durable before any of its records is entered in the index or acknowledged, and the next batch
-//! begins only after that. As in every other segment, all writes before the last one are therefore durable
+//! begins only after that. So in the batcher's segment, as in every other, all writes before the last one are durable
 //! ([`super::segment`]).
 
 use std::sync::Arc;
@@ -27,7 +27,8 @@ use super::space::Reservation;
 /// Limit on small records in progress per disk, which is also the capacity of the queue. These records hold memory, not
 /// segments.
 pub(super) const SMALL_WRITERS_PER_DISK_MAX: u32 = 1024;
-/// Records are added to a batch until it has this many bytes. The buffer must have room for one more record.
+/// Records are added to a batch until it has this many bytes. The last record may overshoot this limit, so the buffer
+/// must have room for one more record.
 const BATCH_BYTES_MAX: u64 = 1 << 20;
 /// Space is allocated in steps of this size, unless the disk is too full.
 const ALLOCATION_STEP_BYTES: u64 = 4 << 20;

@@ -2,9 +2,9 @@
 //!
 //! A tombstone has two purposes. First, it hides the replica's record until the record's bytes are reclaimed. An index
 //! entry in state `Dropped` serves this purpose, and stays in the index and in every checkpoint until the bytes are
-//! reclaimed. Second, a tombstone rejects a late write of the same replica. The set in this module serves that purpose.
-//! The set is bounded and evicts the oldest tombstone first, which is safe because a write cannot last much longer than
-//! its grant.
+//! reclaimed. Second, a tombstone rejects a late write of the same replica. The set in this module serves the second
+//! purpose. The set is bounded and evicts the oldest tombstone first, which is safe because a write cannot last much
+//! longer than its grant.
 //!
 //! While a disk of the node is not recovered, the set also keeps the tombstone of every replica without a known record,
 //! because the record may be on that disk. These tombstones are *awaited*. Their number is bounded by the records on

@@ -4,7 +4,7 @@
 //! most 1 MiB is buffered and written with one write; a longer one is streamed, with a few writes in flight. A record
 //! becomes visible only after [`Writer::finish`] has synced it.
 //!
-//! Invariant: a segment returns to its disk only after all writes into it have completed, even if the record failed
+//! Invariant: a segment is given back to its disk only after all its writes have completed, even if the record failed
 //! or its caller was cancelled. The final step of a record (finish or abandon) therefore runs in a task of its own.
 
 use std::collections::VecDeque;
@@ -282,7 +282,7 @@ impl Open {
         Ok(batcher.store(record))
     }
 
-    /// Enters the record, which is durable, in the index and returns its segment.
+    /// Adds the now durable record to the index and gives its segment back to the disk.
     async fn enter(self, length: u64, digest: Digest) -> Result<Stored, Error> {
         let mut segment = self.segment.ok_or(Error::Closed)?;
         let bytes = Layout::Bulk.record_bytes(length);
@@ -301,7 +301,7 @@ impl Open {
         outcome.map(|()| self.meta.stored(self.disk.owner.disk, length, digest))
     }
 
-    /// Discards the record. Returns its segment after the last write into it has completed.
+    /// Discards the record. Gives its segment back to the disk once the last write to the segment has completed.
     pub(super) async fn abandon(mut self) {
         let mut broken = self.progress.broken;
         for write in self.progress.in_flight.drain(..) {
@@ -342,7 +342,7 @@ fn split_off_last_page(parts: &mut Vec<Bytes>, length: u64) -> Bytes {
 /// Returns the last bytes of the payload, padded to a page, followed by the trailer, padded to a page.
 fn last_part(rest: &[u8], trailer: &[u8]) -> Bytes {
     let mut buffer = AlignedBuf::unpooled(PAGE as usize + trailer.len());
-    // The buffer has room for less than a page of payload, then the trailer.
+    // This cannot fail: the buffer has room for `rest`, which is shorter than a page, and for the trailer.
     let _ = buffer.extend(rest);
     buffer.pad(PAGE as usize);
     let _ = buffer.extend(trailer);

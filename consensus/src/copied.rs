@@ -108,7 +108,7 @@ impl StateCopy {
         Ok(Self { tables, position, voters })
     }
 
-    /// Creates the state before the first log entry in the new file `path`.
+    /// Creates a new file at `path` with the initial state, to which no log entry has been applied.
     ///
     /// # Errors
     /// The file cannot be written.

@@ -195,7 +195,7 @@ impl<M: Machine> Group<M> {
     /// Like [`Group::propose`], but the command has no effect unless `epoch` is still current when it is applied.
     ///
     /// # Errors
-    /// As [`Group::propose`], and [`Error::Stale`].
+    /// Those of [`Group::propose`], and [`Error::Stale`].
     pub async fn propose_in(&self, epoch: Epoch, command: M::Command) -> Result<M::Reply, Error> {
         self.put(Some(epoch), &command).await
     }
@@ -265,7 +265,7 @@ impl<M: Machine> Group<M> {
     /// Copies the database for a backup. The copy has every command that was acknowledged before this call.
     ///
     /// # Errors
-    /// As [`Group::read`]. [`Error::Directory`] if the copy cannot be written.
+    /// Those of [`Group::read`]. [`Error::Directory`] if the copy cannot be written.
     pub async fn export(&self) -> Result<ExportedState, Error> {
         self.barrier().await?;
         let exported = self.inner.state.export().await;
@@ -325,7 +325,7 @@ impl<M: Machine> Group<M> {
         }
     }
 
-    /// Returns [`GroupStatus::epoch`] alone. It is cheap enough to call for every request.
+    /// Returns just the [`GroupStatus::epoch`] field. It is cheap enough to call for every request.
     pub fn epoch(&self) -> Option<Epoch> {
         self.inner.proposer.member_view.epoch()
     }
@@ -416,7 +416,7 @@ impl<M: Machine> Group<M> {
 
     /// Commits the key of `identity` as an additional key of this member. Afterwards this process may serve with
     /// `identity`, and trusts the same authorities as `identity`. [`Group::identity`] may still return the earlier key,
-    /// because the earlier key is certainly known to all other members.
+    /// because that is the key that all other members are certain to know.
     ///
     /// # Errors
     /// [`Error::Retry`] if the group has not committed the key in time.

@@ -62,8 +62,8 @@ pub trait Machine: Send + 'static {
         Ok(())
     }
 
-    /// Prepares tables that may have been rolled back for a new timeline: raises every counter whose values are known
-    /// outside the group. The tables are at [`Machine::level`].
+    /// Prepares the tables for a new timeline. They may have been rolled back, so this raises every counter whose
+    /// values are known outside the group. The tables are at [`Machine::level`].
     ///
     /// # Errors
     /// The database is broken; the member's directory stays unchanged.

@@ -67,7 +67,7 @@ impl Model {
         self.next
     }
 
-    /// The newest generation of each attempt that was written, and the length.
+    /// For each attempt that was written: its newest generation and that replica's length.
     fn newest(&self) -> BTreeMap<u64, (u64, usize)> {
         let all = self.written.iter();
         all.map(|(replica, (length, _))| (replica.attempt().sequence(), (replica.generation().get(), *length)))

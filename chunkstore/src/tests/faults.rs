@@ -126,7 +126,7 @@ async fn fail_one_start(lab: Lab, from: u64, count: u64, code: i32, met: &mut BT
     let reached = calls.len() as u64 >= from;
     met.extend(calls);
     lab.disk().set_faults(Faults::default());
-    // If a page fails to read twice, its record stays suspect until the next start reads the page.
+    // If two reads of a page fail, its record stays suspect until the next start reads the page.
     let is_bad_page = code == libc::EIO && count == 2;
     if !is_bad_page {
         assert_nothing_wrong(&store, &context).await;
@@ -276,7 +276,7 @@ async fn fail_one_life(lab: Lab, is_killed: bool, from: u64, count: u64, code: i
 }
 
 /// After a failed fsync the page cache contains data that the medium lacks. Where direct reads are not supported, the
-/// next process writes the data that it finds again.
+/// next process rewrites the data that it finds.
 #[test]
 fn what_a_failed_fsync_left_in_the_cache_is_not_taken_for_durable() {
     let mut met = BTreeSet::new();

@@ -1,7 +1,7 @@
 //! Stops a running member whose group was rebuilt without it, for example during a partition.
 //!
-//! To detect a rebuild, a leader with a quorum asks the members that are not up to date for their timeline. If that
-//! leader is fenced, its followers lose their quorum, and each then asks all members.
+//! To detect a rebuild, a leader with a quorum requests the timeline of every member that is not up to date. If that
+//! leader is fenced, its followers lose their quorum, and each of them then requests the timelines of all members.
 
 use std::sync::Arc;
 use std::time::Duration;

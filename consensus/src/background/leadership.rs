@@ -75,8 +75,8 @@ async fn begin(proposer: &LogProposer, term: u64) -> Result<(), Error> {
     }
 }
 
-/// Commits a `Tick` entry if nothing was committed during the last `tick` interval. An idle group waits 1.5 intervals,
-/// which is safe because cluster time may run ahead of the log by 2 intervals.
+/// Commits a `Tick` entry if nothing was committed during the last `tick` interval. The leader of an idle group waits
+/// 1.5 intervals, which is safe because cluster time may run ahead of the log by 2 intervals.
 pub(crate) async fn tick(proposer: LogProposer, tick: Duration) {
     loop {
         proposer.clock.tick(tick / 4).await;

@@ -41,8 +41,8 @@ impl Presence {
         let mut keys = self.own_key.changes();
         loop {
             periods = periods.wrapping_add(1);
-            // A leader without a quorum may have been replaced while it was partitioned. The other members then neither
-            // call nor answer the old leader until it announces itself.
+            // A leader without a quorum has no epoch, so it announces itself like any other member. It may have been
+            // replaced while it was partitioned, and the others then neither call nor answer it until it does so.
             if self.proposer.member_view.epoch().is_some() {
                 announced = self.commit_own_record().await;
                 if periods.is_multiple_of(OLDER_GROUP_CHECK_PERIODS) {
@@ -78,8 +78,8 @@ impl Presence {
         self.proposer.commit(Kind::Announce(announce)).await.is_ok()
     }
 
-    /// Fails this member if it founded a second group although a group already existed. This happens if no member of
-    /// the existing group was reachable when this member started.
+    /// Marks this member as failed if it founded a group although another one already existed. This happens if no
+    /// member of the existing group was reachable when this member started.
     async fn end_if_older_group_exists(&self) {
         if self.proposer.member_view.state.members.borrow().len() > 1 {
             return;

@@ -2,8 +2,9 @@
 //! no query reads (P5). It reads a few pages per second.
 //!
 //! Even without damage, a page may fail its checksum because it is being written, or because SQLite does not use it.
-//! The scrubber therefore checks the whole database before it marks the member as failed. At its next start, a failed
-//! member fetches the data from the other members (`docs/internals/decisions.md#rejoining-after-damage`).
+//! After a mismatch, the scrubber therefore checks the whole database before it marks the member as failed. At its next
+//! start, a failed member fetches the data from the other members
+//! (`docs/internals/decisions.md#rejoining-after-damage`).
 
 use std::fs::File;
 use std::io;

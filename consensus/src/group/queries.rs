@@ -33,8 +33,8 @@ impl<M: Machine> Group<M> {
         self.query(Freshness::Linearizable, QueryKind::Rows, query)
     }
 
-    /// As [`Group::read`], for a query that reads many rows. Scans have their own slots, so that they do not delay
-    /// short queries.
+    /// Like [`Group::read`], but for a query that reads many rows. Scans have their own slots, so that they do not
+    /// delay short queries.
     pub fn scan<T, F>(&self, query: F) -> BoxFuture<'_, Result<T, Error>>
     where
         T: Send + 'static,
@@ -43,7 +43,7 @@ impl<M: Machine> Group<M> {
         self.query(Freshness::Linearizable, QueryKind::Scan, query)
     }
 
-    /// As [`Group::read_local`], for a query that reads many rows.
+    /// Like [`Group::read_local`], but for a query that reads many rows.
     pub fn scan_local<T, F>(&self, query: F) -> BoxFuture<'_, Result<T, Error>>
     where
         T: Send + 'static,

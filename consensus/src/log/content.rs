@@ -69,7 +69,7 @@ impl Shared {
             let mut entries = Vec::new();
             let mut next = start;
             let mut bytes_left = bytes_max;
-            // The cache may evict entries while the file is read, so this takes as many reads as necessary.
+            // This is a loop because the cache may evict entries while the file is read, which needs another read.
             loop {
                 let range = {
                     let view = self.view.lock();

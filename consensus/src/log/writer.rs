@@ -34,7 +34,8 @@ pub(crate) enum Write {
         vote: schema::Vote,
         done: Done,
     },
-    /// Stores the commit index with a later write, or when the member is idle. The sender does not wait for it.
+    /// The commit index is stored later: together with another write, or when the member is idle. The sender does not
+    /// wait for it.
     Committed {
         committed: schema::LogId,
     },

@@ -9,8 +9,8 @@
 //!
 //! An old copy lacks entries that the original has acknowledged. As a voter, it could help to elect a leader that lacks
 //! those entries. The leader therefore tells each starting member the last entry that this member is known to have
-//! stored. A directory is also outdated if its member has since rejoined from another directory. Every member reports
-//! this case to the starting process (P1).
+//! stored. A directory is also outdated if its member has since rejoined from another directory. Any member, not just
+//! the leader, reports such a rejoin to the starting process (P1).
 //!
 //! An outsider cannot use this check to lock a member out. A process counts as a duplicate only if it has the member's
 //! key, as a copy does. Reports that the directory is outdated count only if they come from members.
@@ -36,8 +36,8 @@ const ASK_MAX: Duration = Duration::from_secs(2);
 /// member once stored. `own` is this member's key and `nonce` its join nonce. `known` holds the addresses of the
 /// members as of the last run, and `last` is the last entry of the log.
 ///
-/// Returns [`Error::Refused`] if the directory is an old copy, or if another process runs as this member. In that case
-/// the message names the other process's address.
+/// Returns [`Error::Refused`] if the directory is an old copy, or if another process runs as this member. In the second
+/// case, the message names the other process's address.
 pub(crate) async fn check_startup(
     settings: &Settings,
     peers: &Peers,

@@ -4,8 +4,8 @@
 //! Invariant: a process founds a group only if every process at these addresses reports that it belongs to no group. A
 //! process reports this even while it is starting ([`common::net::reject_connections_until`]), so processes that all
 //! start for the first time do not wait for each other. If an existing group is not reachable through `join`, a second
-//! group may be founded. `background/presence.rs` then fails the founder of the second group as soon as that founder
-//! learns of the first group.
+//! group may be founded. `background/presence.rs` then marks the second group's founder as failed as soon as that
+//! founder learns of the first group.
 
 use std::time::Duration;
 

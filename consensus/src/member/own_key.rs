@@ -41,8 +41,8 @@ pub(crate) struct OwnKey {
 }
 
 impl OwnKey {
-    /// Reads the committed key of the member in `directory`. `current` is the identity on disk. A new member uses the
-    /// key of `current`.
+    /// Reads the member's committed key from `directory`. `current` is the identity on disk. A new member uses the key
+    /// of `current`.
     pub(crate) fn open(directory: &Path, current: &Arc<Identity>) -> Result<Self, Error> {
         let path = directory.join(FILE);
         let unusable = |error| Error::Directory { path: directory.to_owned(), reason: common::error::chain(&error) };

@@ -150,7 +150,7 @@ fn find_loss(directory: &DataDir, identity: &Identity) -> io::Result<Option<Stri
 }
 
 /// Rejoins the group as the same member, and removes the log and the tables once the group no longer relies on them. If
-/// the process crashes between the two steps, the next start finds the log and the tables damaged or missing.
+/// the process crashes between the two steps, the next start still finds the log and the tables damaged or missing.
 async fn join_again(
     settings: &Settings,
     seed: &Seed,
@@ -259,8 +259,8 @@ async fn request_join(
         return Err(Error::retry("this member is on an earlier timeline"));
     }
     let leader = found.leader.ok_or_else(|| Error::retry("there is no leader"))?;
-    // If the process that answered is the leader, keep using the same address, because its recorded address may be
-    // outdated.
+    // If the process that answered is the leader, keep using the address at which it answered, because its recorded
+    // address may be outdated.
     let leader_address = match leader.node == found.node {
         true => address.to_owned(),
         false => leader.control_address,

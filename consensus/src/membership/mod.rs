@@ -116,7 +116,7 @@ pub(crate) struct MembershipTargets {
     pub(crate) away_after: Duration,
     /// The record of a member that was set aside for longer than this is removed.
     pub(crate) forget_after: Duration,
-    /// If more members than this are set aside, the oldest such record is removed at once.
+    /// If more members than this are set aside, the oldest of their records is removed immediately.
     pub(crate) aside_max: usize,
 }
 

@@ -30,7 +30,7 @@ pub(crate) struct Proposal<R> {
 pub(crate) struct Plug(Arc<RwLock<()>>);
 
 impl Plug {
-    /// Runs `proposing`, and holds the plug until it first yields.
+    /// Runs the future `proposing`, and holds the plug until that future first yields.
     pub(crate) async fn during<F: Future>(&self, proposing: F) -> F::Output {
         let mut proposing = pin!(proposing);
         // `try_read` fails if an entry is already waiting for the plug, so a stream of callers cannot delay that entry

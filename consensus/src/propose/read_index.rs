@@ -139,7 +139,7 @@ impl LeaderReadIndex {
         let leader = self.proposer.member_view.leader_id();
         let leader = leader.ok_or_else(|| self.proposer.member_view.not_leader())?;
         if leader == us && self.proposer.member_view.lost_quorum() {
-            // A round would only wait for unresponsive members.
+            // Fail at once, because a heartbeat round would just wait for unresponsive members.
             return Err(Error::retry("this leader has lost its quorum"));
         }
         if leader == us {

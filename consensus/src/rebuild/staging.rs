@@ -106,7 +106,7 @@ pub(super) fn stage<M: Machine + Default>(
     Ok(Staged { identity, last, members })
 }
 
-/// Copies the source's database to `target`. Returns when it was last written, as the time since 1970.
+/// Copies the source's database to `target`. Returns the time of the source's last write, counted from 1970.
 fn copy_tables(directory: &DataDir, source: &Source, target: &Path) -> io::Result<Duration> {
     if let Source::Backup { file, .. } = source {
         copy(&file.path, target)?;

@@ -4,8 +4,8 @@
 //! - Members that need a snapshot at the same time receive the same copy. A member whose transfer broke off is
 //!   offered the same copy again, so that it can resume.
 //! - While a copy is being sent, the log entries after its position are kept ([`Transfers::held`]), within limits
-//!   that `background/maintenance.rs` sets. Otherwise the receiver would lag behind the log again as soon as it has
-//!   installed the copy.
+//!   that `background/maintenance.rs` sets. Otherwise the receiver would install the copy only to find that the entries
+//!   it needs next are purged.
 
 use std::io;
 use std::sync::{Arc, Weak};

@@ -46,7 +46,7 @@ struct HoldState {
 pub(super) struct RunningQuery(Arc<ReaderGate>);
 
 impl ReaderGate {
-    /// Creates a gate. It calls `ask` when the last running query ends while new ones wait.
+    /// Creates a gate that calls `ask` whenever new queries are waiting and the last running query ends.
     pub(super) fn new(clock: Clock, ask: impl Fn() + Send + Sync + 'static) -> Self {
         Self {
             clock,

@@ -173,7 +173,8 @@ async fn a_level_is_judged_again_where_it_is_raised() {
     assert_eq!(bench.level(), 2);
 }
 
-/// The leader that proposed the announcement may not have known the member's current key.
+/// The key is checked when the announcement is applied, because the leader that proposed it may not have known the
+/// member's current key.
 #[tokio::test]
 async fn an_announcement_needs_a_key_of_its_member() {
     let mut bench = Bench::new(OURS);

@@ -67,7 +67,8 @@ impl EntryCheck {
         match (&checked, entries.last()) {
             (Ok(()), Some(entry)) => passed.end = entry.index(),
             (Ok(()), None) => {}
-            // Entries that passed earlier may never have been stored. The leader restarts from the last stored entry.
+            // Forget the entries that passed earlier, because they may never have been stored. The leader restarts from
+            // the last stored entry.
             (Err(_), _) => *passed = Passed::default(),
         }
         checked
@@ -186,7 +187,8 @@ mod tests {
         assert_eq!(passes(members(5, &[&[1, 2, 3], &[1, 2, 4]])), Ok(()));
         assert_eq!(passes(members(6, &[&[1, 2, 4]])), Ok(()));
 
-        // Entries after a gap are not accepted. Entries that passed the check fill the gap, but a refusal undoes that.
+        // Entries after a gap are not accepted. Entries that passed the check count as part of the log, but only until
+        // the next refusal.
         let may_follow = |index| check.may_follow(Some(id(1, index)), Some(id(1, 4)));
         assert!(check.may_follow(None, None) && may_follow(4) && may_follow(6) && !may_follow(7));
         assert_eq!(passes(members(7, &[&[3]])), refused);

@@ -53,7 +53,7 @@ pub(crate) struct Peers {
     pub(crate) keys: Arc<MemberKeys>,
     members: watch::Receiver<Arc<[MemberRow]>>,
     known: Mutex<Known>,
-    /// Whether an unknown process has called. This member may then be lagging behind the group.
+    /// Whether an unknown process has called, which is a sign that this member may lag behind the group.
     has_unknown_callers: AtomicBool,
 }
 

@@ -15,7 +15,7 @@ use crate::timeline::Timeline;
 /// How many terms the group may be ahead of a member that has a live leader. The limit grows by 1 for each second
 /// without a message from a leader.
 const TERMS_AHEAD_MAX: u64 = 1000;
-/// The same limit for a member that has just started, because its downtime is unknown.
+/// Replaces [`TERMS_AHEAD_MAX`] for a member that has just started, because its downtime is unknown.
 const TERMS_AHEAD_AT_START_MAX: u64 = 1 << 20;
 /// The highest term that a new member accepts.
 const FIRST_TERM_MAX: u64 = 1 << 48;

@@ -34,7 +34,7 @@ pub(super) fn release(database: &Path) -> bool {
         file.set_len(length.saturating_sub(RELEASED_BYTES))?;
         Ok(length)
     };
-    // If there is no ballast, the write fails with its original error.
+    // If there is no ballast, nothing is freed, and the caller's write fails with its original error.
     let length = shrink().unwrap_or(0);
     if length > 0 {
         tracing::error!(path = %path.display(), length, "the disk is full: a write took space from the ballast");

@@ -341,8 +341,8 @@ unsafe extern "C" fn read(
     }
 }
 
-/// Whether this reads only the database header. SQLite reads the whole first page again before it relies on the
-/// header.
+/// Whether a read of `bytes` at `offset` covers only the database header. SQLite reads the whole first page again
+/// before it relies on the header.
 fn is_head(bytes: &[u8], offset: u64) -> bool {
     bytes.len() < PAGE_BYTES && offset.saturating_add(bytes.len() as u64) < PAGE_BYTES as u64
 }

@@ -322,7 +322,7 @@ fn a_commit_is_synced_and_after_a_failed_sync_nothing_is_written() {
     faulty::FAILS.set(true);
     assert!(insert().is_err());
     faulty::FAILS.set(false);
-    // The kernel may have dropped the data that it could not write, and reports no error the next time.
+    // Writes must keep failing: the kernel may have dropped the unwritten data, and does not report that again.
     assert!(insert().is_err());
 }
 

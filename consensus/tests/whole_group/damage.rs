@@ -168,7 +168,7 @@ async fn a_member_that_meets_damage_while_raft_starts_heals_at_its_next_start() 
     assert_eq!(times(nodes[lost].group(), "key-25").await, 1);
 }
 
-/// The first part of the founder's log says that it is the only voter.
+/// The founder fetches only the first part of its lost log, and that part lists the founder as the only voter.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_founder_that_fetches_its_log_does_not_elect_itself() {
     let cuts = Cuts::default();

@@ -276,7 +276,7 @@ pub async fn cluster(count: usize, tune: impl Fn(&mut Settings)) -> (Arc<Install
     cluster_on(None, count, tune).await
 }
 
-/// As [`cluster`], with the founder on `threads`.
+/// Like [`cluster`], but runs the founder on the runtime `threads`.
 pub async fn cluster_on(
     threads: Option<Handle>,
     count: usize,
