@@ -87,7 +87,7 @@ impl Client {
     /// Like [`Client::upload`], but also returns which clusters store the version.
     ///
     /// # Errors
-    /// As [`Client::upload`].
+    /// The same as for [`Client::upload`].
     pub async fn upload_with_details(
         &self,
         source: Source,
@@ -118,7 +118,7 @@ impl Client {
     /// Like [`Client::resume_upload`], but also returns which clusters store the version.
     ///
     /// # Errors
-    /// As [`Client::resume_upload`].
+    /// The same as for [`Client::resume_upload`].
     pub async fn resume_upload_with_details(
         &self,
         state: &ResumeState,
@@ -151,7 +151,8 @@ impl Client {
     /// `if_match` is given, the file is replaced only if that version is current.
     ///
     /// # Errors
-    /// As [`Client::upload`]; `Refused` inside `UploadFailed` if there is no file, or if another version is current.
+    /// The errors of [`Client::upload`]. `Refused` inside `UploadFailed` if there is no file, or if another version is
+    /// current.
     pub async fn update(
         &self,
         source: Source,
@@ -211,9 +212,9 @@ impl Client {
         self.0.shared_cache.as_ref().map(|cache| cache.counts())
     }
 
-    /// A message for the user that says why the shared cache last could not be used, for example an invalid URL or a
-    /// wrong password. The message never contains the password. `None` if no problem occurred or no download needed the
-    /// cache.
+    /// A message for the user about the latest problem that prevented use of the shared cache, for example an invalid
+    /// URL or a wrong password. The message never contains the password. `None` if no problem occurred or no download
+    /// needed the cache.
     pub fn cache_problem(&self) -> Option<String> {
         self.0.shared_cache.as_ref()?.problem()
     }

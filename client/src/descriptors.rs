@@ -17,7 +17,7 @@ const CONNECTIONS_MAX: usize = 128;
 const POOLED_CLUSTERS: usize = 2;
 /// A download needs two descriptors for its part file, and one to sync the directory at the end.
 const DESCRIPTORS_PER_FILE: usize = 3;
-/// The usual number of parallel files, which share the connections.
+/// The usual number of files that are transferred in parallel and share a cluster's connections.
 const FILES_USUAL: usize = 16;
 /// Descriptors count as scarce if the limit is below this value, or if fewer than `FREE_MIN` are free.
 const LIMIT_USUAL: usize = 1024;

@@ -79,7 +79,7 @@ fn check_file_sync(result: io::Result<()>, path: &Path) -> io::Result<()> {
 /// mode, unless that would expose a private file.
 ///
 /// # Errors
-/// Any error of the operating system; the old content remains then.
+/// Any error of the operating system; in that case the old content remains.
 pub fn write(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     write_with(path, content, mode, |file| sync(file, path), rename)
 }
@@ -97,7 +97,7 @@ pub fn try_lock(file: &File, path: &Path) -> io::Result<bool> {
     }
 }
 
-/// As [`try_lock`], but waits until the lock is free.
+/// Like [`try_lock`], but waits until the lock is free.
 pub fn lock(file: &File, path: &Path) -> io::Result<()> {
     file.lock().or_else(|error| without_locks(error, path))
 }

@@ -210,7 +210,7 @@ impl Store {
 /// The maximum number of symbolic links to follow, as in the kernel.
 const LINKS_MAX: usize = 40;
 
-/// Follows the symbolic links at `path`. The final target may not exist yet.
+/// Follows the symbolic links at `path`. The final target need not exist yet.
 fn followed(mut path: PathBuf) -> std::io::Result<PathBuf> {
     for _ in 0..LINKS_MAX {
         match std::fs::read_link(&path) {

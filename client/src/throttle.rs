@@ -9,7 +9,7 @@ use common::time::{Clock, Instant};
 use common::units::ByteCount;
 use parking_lot::Mutex;
 
-/// The lowest limit. Below it the nodes consider a transfer stalled.
+/// The lowest allowed rate limit. At lower rates, the nodes consider a transfer stalled.
 pub const BYTES_PER_SECOND_MIN: ByteCount = ByteCount::new(128 << 10);
 /// The longest time that a frame may be delayed. This is half of a node's timeout for a frame.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(8);

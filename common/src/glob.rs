@@ -152,8 +152,8 @@ impl Glob {
     }
 }
 
-/// The literal substrings in the file name, longest first. Ignores the pattern up to its last part that can match a
-/// slash, because that text may match a directory instead.
+/// The literal substrings in the file name, longest first. Uses only what follows the last part that can match a slash,
+/// because earlier text may match a directory instead.
 fn texts_in_name(parts: &[Part]) -> Vec<String> {
     let name = parts.rsplit(|part| matches!(part, Part::Exactly('/') | Part::Across | Part::Directories)).next();
     let letter = |part: &Part| if let Part::Exactly(letter) = part { Some(*letter) } else { None };
@@ -269,7 +269,7 @@ fn set(rest: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Option<Part> {
     let mut ranges = Vec::new();
     loop {
         let first = match rest.next()? {
-            // A bracket right at the beginning of a set is a member of it.
+            // A `]` closes the set unless it comes first, in which case it is a member.
             ']' if !ranges.is_empty() => return Some(Part::Set { ranges, negated }),
             '\\' => rest.next()?,
             other => other,

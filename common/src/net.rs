@@ -170,8 +170,8 @@ impl std::fmt::Debug for Network {
     }
 }
 
-/// Ports that the operating system does not use for outgoing connections. A process that restarts can safely bind one
-/// of these ports again. Any other port may be taken by an outgoing connection while the process is down.
+/// Ports that the operating system does not use for outgoing connections. After a restart, a process can safely bind
+/// such a port again. Any other port may be taken by an outgoing connection while the process is down.
 pub fn non_ephemeral_ports() -> RangeInclusive<u16> {
     let outgoing = std::fs::read_to_string(OUTGOING).ok();
     beside(&outgoing.and_then(|text| range(&text)).unwrap_or(OUTGOING_USUAL))
@@ -313,7 +313,7 @@ impl TcpListen {
         u64::try_from(descriptor).unwrap_or(0).saturating_add(reserved) < self.descriptors_max
     }
 
-    /// Records that descriptors have run out. Logs it once, until enough are free again.
+    /// Records that descriptors have run out. Logs only one warning per shortage.
     fn run_out(&mut self) {
         if !self.exhausted {
             self.exhausted = true;

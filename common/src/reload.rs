@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use crate::time::Clock;
 use crate::tls::Identity;
 
-/// How often to check the files without a request.
+/// How often to check the files when no reload is requested.
 const PERIOD: Duration = Duration::from_secs(5);
 /// The files of an identity.
 const FILES: [&str; 3] = ["ca.pem", "node.pem", "node.key"];

@@ -93,15 +93,15 @@ impl Secret {
     /// Reads the first line of the file at `path`.
     ///
     /// # Errors
-    /// As [`read`].
+    /// The same as for [`read`].
     pub fn read_file(path: &Path) -> io::Result<Self> {
         Self::read(&mut io::BufReader::new(std::fs::File::open(path)?))
     }
 
-    /// Reads the first line of `input`. Waits for the end of the input only if it is UTF-16, which no terminal sends.
+    /// Reads the first line of `input`. Only UTF-16 input, which no terminal sends, is read to its end.
     ///
     /// # Errors
-    /// As [`read`].
+    /// The same as for [`read`].
     pub fn read(input: &mut dyn BufRead) -> io::Result<Self> {
         let mut bytes = Vec::new();
         input.read_until(b'\n', &mut bytes)?;
@@ -142,7 +142,7 @@ impl std::fmt::Debug for Secret {
 mod tests {
     use super::*;
 
-    /// U+010A has a line feed byte in UTF-16.
+    /// The UTF-16 encoding of U+010A contains a line feed byte.
     const TEXT: &str = "p\u{10a}ss \u{1f980}\nsecond\n";
 
     fn variants() -> Vec<Vec<u8>> {

@@ -41,9 +41,9 @@ pub struct AccessKey {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct NewKey {
-    /// As [`AccessKey::path`].
+    /// See [`AccessKey::path`].
     pub path: RemotePath,
-    /// As [`AccessKey::rights`].
+    /// See [`AccessKey::rights`].
     pub rights: Rights,
     /// `None` for the caller. Only an admin may name another user.
     pub user: Option<String>,

@@ -1,7 +1,7 @@
 //! Share links: access to one path through a gateway, for people without an account.
 //!
 //! A link's secret is its id, a hyphen and 128 random bits. The supernodes store only a digest of the random part. They
-//! choose the id, so that nobody can create a link with the address of a revoked one.
+//! also choose the id, so that nobody can create a link with the address of a revoked one.
 
 use std::fmt;
 use std::time::Duration;
@@ -52,7 +52,7 @@ pub struct NewShare {
     pub lifetime: Duration,
     /// At least 1, and `None` for an upload link.
     pub max_downloads: Option<u64>,
-    /// As [`Share::upload`].
+    /// See [`Share::upload`].
     pub upload: bool,
 }
 
@@ -77,7 +77,7 @@ pub struct CreatedShare {
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct OpenedShare {
-    /// The link, including the download that the call has counted.
+    /// The link. If this call counted a download, [`Share::downloads`] already includes it.
     pub share: Share,
     /// A token that is limited to the link's path and rights. The gateway must not reveal it, because downloads that
     /// use the token are not counted.

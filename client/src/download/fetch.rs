@@ -67,7 +67,7 @@ fn is_corrupt((_, copy): &(CopyId, BadCopy)) -> bool {
 /// Why a chunk could not be read.
 pub(crate) struct ReadFailure {
     pub(crate) error: Error,
-    /// The copies that failed for another reason than corruption.
+    /// The copies that failed for a reason other than corruption.
     pub(super) unavailable: Vec<CopyId>,
 }
 
@@ -197,7 +197,8 @@ impl CopyReader {
                         busy.progress();
                         renewals = 0;
                         if served.iter().all(|known| known.id() != copy.id()) {
-                            // Damage affects one chunk. After any other failure, the next chunks avoid the cluster.
+                            // Another cluster had to serve the chunk. Later chunks then avoid the original cluster,
+                            // unless a copy was corrupt: damage affects only one chunk.
                             if copy.cluster.id != chunk.cluster.id && !bad.iter().any(is_corrupt) {
                                 chunk.cluster.record_failure(seams.clock.now());
                             }
@@ -313,8 +314,8 @@ impl CopyReader {
         bad
     }
 
-    /// Records the nodes whose blocks had valid checksums but did not match the chunk's digest. The caller must not
-    /// read the chunk from them again.
+    /// Records the copies in `served` as bad: their blocks had valid checksums, but the chunk's digest did not match.
+    /// The caller must not read the chunk from these copies again.
     pub(crate) fn report_digest(&self, chunk: &Chunk, served: &[ChunkCopy]) {
         for copy in served {
             self.note(

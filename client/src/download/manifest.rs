@@ -79,7 +79,7 @@ pub(crate) struct ChunkCopy {
     pub(crate) node_state: NodeState,
     pub(crate) grant: Bytes,
     pub(super) cluster: Arc<Cluster>,
-    /// Each cluster stores a chunk under its own attempt.
+    /// The attempt id is kept per copy, because each cluster stores the chunk under its own id.
     pub(super) attempt: AttemptId,
 }
 

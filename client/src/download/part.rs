@@ -69,7 +69,7 @@ enum Verdict {
     Done,
 }
 
-/// The common prefix of the names of all parts of `name`.
+/// The file name prefix that all part files for the target `name` share.
 pub(crate) fn stem(name: &OsStr) -> OsString {
     let bytes = name.as_bytes();
     let mut stem = b".".to_vec();
@@ -308,8 +308,8 @@ impl PartGuard {
 
     /// Decides, after the download failed with `error`, whether a later one can resume the part.
     pub(super) fn failed(mut self, error: &Error) {
-        // Keeps the part file after other errors, because an unreadable chunk may be repaired and an expired login may
-        // be renewed. The verified data stays valid.
+        // Only the errors below make the part file useless. After any other error its verified data stays valid: an
+        // unreadable chunk may be repaired, and an expired login may be renewed.
         let useless = match error {
             Error::Local { .. } | Error::WrongDigest { .. } => true,
             other => other.kind() == Kind::NotFound,

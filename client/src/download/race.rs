@@ -85,8 +85,8 @@ impl<'a> Race<'a> {
         }
     }
 
-    /// Returns a copy together with either the next frame of the range `left` or the copy's failure. Returns `None`
-    /// once no remaining copy can have the first block of `left`.
+    /// Returns the next frame of the range `left` or a read failure, together with the copy that it came from. Returns
+    /// `None` once no remaining copy can have the first block of `left`.
     pub(super) async fn next(&mut self, left: Extent) -> Option<(ChunkCopy, Result<Frame, DataError>)> {
         let (read, received) = self.receive(left).await?;
         let copy = read.copy.clone();

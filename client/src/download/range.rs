@@ -87,8 +87,8 @@ impl ByteRange {
     }
 }
 
-/// Trims `length` bytes received at `offset` to `wanted`. Returns the chunk offset of the remaining bytes and their
-/// index range within the received bytes.
+/// Given `length` bytes received at `offset`, keeps only those within `wanted`. Returns the chunk offset of the
+/// remaining bytes and their index range within the received bytes.
 pub(crate) fn trim(offset: u64, length: usize, wanted: Extent) -> Option<(u64, std::ops::Range<usize>)> {
     let part = wanted.within(offset, offset.saturating_add(length as u64))?;
     let range = usize::try_from(part.start).ok()?..usize::try_from(part.end).ok()?;

@@ -23,9 +23,9 @@ pub struct UploadProgress {
 }
 
 impl Client {
-    /// Advances the offset of a committed upload session, which starts at 0, and adds or replaces `parts` in the same
-    /// step. Only the first call stores its `header` (at most 32 KiB). A call takes at most 64 parts of 1 KiB, with
-    /// indexes below 16,384.
+    /// Advances the offset of a committed upload session, and adds or replaces `parts` in the same step. The offset
+    /// starts at 0. Only the first call stores its `header` (at most 32 KiB). A call takes at most 64 parts of 1 KiB,
+    /// with indexes below 16,384.
     ///
     /// # Errors
     /// `NotFound` unless the caller's user opened the upload and the caller may write at its path. `Conflict` with

@@ -77,7 +77,7 @@ pub struct Member {
     pub lag_entries: Option<u64>,
     /// The voting policy that an administrator has set for the member.
     pub vote_policy: VotePolicy,
-    /// Why the machine of a supernode that is giving up its vote must not be switched off yet.
+    /// For a supernode that is giving up its vote: why its machine must not be switched off yet.
     #[serde(skip)]
     pub needed_because: String,
 }
@@ -190,7 +190,7 @@ pub struct Repair {
     /// The first 10,000 versions that have unreadable chunks.
     #[serde(skip)]
     pub damaged_versions: Vec<VersionId>,
-    /// Why the space of deleted content is not being reclaimed on some or all nodes; empty if it is.
+    /// Why the space of deleted content is not being reclaimed on some or all nodes; empty if nothing is held up.
     pub reclaim_held_because: String,
     /// The number of inconsistent rows in the cluster's tables. Anything but 0 indicates a bug.
     pub contradictions: u64,

@@ -47,7 +47,7 @@ impl Client {
     /// Admin: limits the bytes per second that each cluster receives from other clusters. `None` removes the limit.
     ///
     /// # Errors
-    /// `Denied`, `Invalid` below 1 MiB.
+    /// `Denied`, `Invalid` if `rate` is below 1 MiB.
     pub async fn limit_replication(&self, rate: Option<ByteCount>) -> Result<ReplicationStatus, Error> {
         let request = wire::LimitReplicationRequest { bytes_per_second_max: rate.map(ByteCount::get) };
         Ok(self.change("limit replication", request, rpc!(replication.limit_replication)).await?.into())

@@ -46,7 +46,7 @@ pub struct Safety {
     /// The number of chunks whose copies are spread over fewer zones or hosts than the cluster's nodes would allow.
     /// `None` if the chunks have not been counted yet, or if the servers are too old to count them.
     pub misplaced_chunks: Option<u64>,
-    /// Why misplaced chunks are not being moved; empty if they are, or if there are none.
+    /// Why misplaced chunks are not being moved; empty if they are being moved or none are misplaced.
     pub misplaced_held_because: String,
     /// Why there may be more unreadable chunks than reported; empty if their number is known.
     pub unreadable_unknown_because: String,

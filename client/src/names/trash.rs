@@ -135,7 +135,7 @@ impl Client {
     /// the whole directory.
     ///
     /// # Errors
-    /// As for [`Client::restore`].
+    /// The same as for [`Client::restore`].
     pub async fn restore_part(&self, id: u64, part: &RemotePath, to: Option<&RemotePath>) -> Result<Entry, Error> {
         self.restore_from(id, part.to_string(), to).await
     }

@@ -136,10 +136,11 @@ impl Client {
         .await
     }
 
-    /// Admin: lets a cluster reclaim space even though nodes store chunks that it never planned. Those chunks are kept.
+    /// Admin: lets a cluster reclaim space even though its nodes store chunks that the cluster never planned. Those
+    /// chunks are kept.
     ///
     /// # Errors
-    /// As [`Client::set_repair`].
+    /// The same as for [`Client::set_repair`].
     pub async fn accept_unplanned(&self, cluster: &str) -> Result<(), Error> {
         self.direct_repair(wire::SetRepairRequest {
             cluster: cluster.to_owned(),
@@ -152,7 +153,7 @@ impl Client {
     /// Admin: pauses or resumes the rebalancing of a cluster. Rebalancing moves copies from full disks to emptier ones.
     ///
     /// # Errors
-    /// As [`Client::set_repair`].
+    /// The same as for [`Client::set_repair`].
     pub async fn set_rebalance(&self, cluster: &str, paused: bool) -> Result<(), Error> {
         self.direct_repair(wire::SetRepairRequest {
             cluster: cluster.to_owned(),
@@ -165,7 +166,7 @@ impl Client {
     /// Admin: pauses the scrubbing of a cluster's disks, or resumes it and starts a full scrub immediately.
     ///
     /// # Errors
-    /// As [`Client::set_repair`].
+    /// The same as for [`Client::set_repair`].
     pub async fn set_scrub(&self, cluster: &str, paused: bool) -> Result<(), Error> {
         self.direct_repair(wire::SetRepairRequest {
             cluster: cluster.to_owned(),
@@ -179,7 +180,7 @@ impl Client {
     /// Admin: pauses the repair of a cluster, and cancels all copies that are being made.
     ///
     /// # Errors
-    /// As [`Client::set_repair`].
+    /// The same as for [`Client::set_repair`].
     pub async fn stop_repair(&self, cluster: &str) -> Result<(), Error> {
         self.direct_repair(wire::SetRepairRequest {
             cluster: cluster.to_owned(),
@@ -193,7 +194,7 @@ impl Client {
     /// Admin: pauses the rebalancing of a cluster, and cancels the moves in progress.
     ///
     /// # Errors
-    /// As [`Client::set_repair`].
+    /// The same as for [`Client::set_repair`].
     pub async fn stop_rebalance(&self, cluster: &str) -> Result<(), Error> {
         self.direct_repair(wire::SetRepairRequest {
             cluster: cluster.to_owned(),
@@ -207,7 +208,7 @@ impl Client {
     /// Admin: cancels a requested full scrub. Periodic scrubbing is not affected.
     ///
     /// # Errors
-    /// As [`Client::set_repair`].
+    /// The same as for [`Client::set_repair`].
     pub async fn stop_scrub(&self, cluster: &str) -> Result<(), Error> {
         self.direct_repair(wire::SetRepairRequest {
             cluster: cluster.to_owned(),

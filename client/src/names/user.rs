@@ -114,7 +114,7 @@ impl Client {
         self.change_with(self.hashing("create user"), request, rpc!(names.create_user)).await?.try_into()
     }
 
-    /// Admin: like [`Client::create_user`], with the password hash that another installation has stored, and no quota.
+    /// Admin: like [`Client::create_user`], but takes a password hash from another installation and sets no quota.
     ///
     /// # Errors
     /// `Denied`, `Conflict` if the name is taken, `Invalid` for a bad name or a hash that DBFS did not compute.
@@ -131,7 +131,7 @@ impl Client {
     /// Admin: removes another user with their grants, group memberships and access keys.
     ///
     /// # Errors
-    /// `Denied`, `NotFound`, `Conflict` while the user owns a bucket, `Invalid` for the caller.
+    /// `Denied`, `NotFound`, `Conflict` while the user owns a bucket, `Invalid` if `user` is the caller.
     pub async fn remove_user(&self, user: &str) -> Result<(), Error> {
         let request = proto::access::v1::RemoveUserRequest { name: user.to_owned() };
         self.change("remove user", request, rpc!(access.remove_user)).await.map(drop)

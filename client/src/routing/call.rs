@@ -61,7 +61,7 @@ macro_rules! rpc {
 }
 pub(crate) use rpc;
 
-/// Converts the answer of a supernode that is too old to have the requested service.
+/// Converts `Unimplemented` to `E_FEATURE_LEVEL`: the supernode is too old to have the requested service.
 pub(crate) fn explain_unimplemented(status: Status) -> Status {
     if status.code() != Code::Unimplemented {
         return status;
@@ -93,8 +93,8 @@ impl Attempt {
         request
     }
 
-    /// As [`Attempt::request`], and adds the idempotency key `change_key`: the servers apply the change once, however
-    /// often it is sent.
+    /// Like [`Attempt::request`], but also adds the idempotency key `change_key`: the servers apply the change once,
+    /// however often it is sent.
     pub(crate) fn request_with_key<M>(&self, message: M, change_key: ChangeKey) -> Request<M> {
         let mut request = self.request(message);
         let metadata = request.metadata_mut();

@@ -72,7 +72,7 @@ impl Cluster {
         *self.failed_at.lock() = Some(now);
     }
 
-    /// The time of the last failure, as long as reads should prefer other clusters.
+    /// The time of the last failure; `None` unless it is recent enough that reads should prefer other clusters.
     pub(crate) fn recent_failure(&self, now: Instant) -> Option<Instant> {
         self.failed_at.lock().filter(|at| now < *at + AVOIDED_FOR)
     }

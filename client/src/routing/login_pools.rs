@@ -1,9 +1,9 @@
 //! The data connections of a gateway. Each login has its own pool, because a node charges a connection to the first
 //! login that uses it, and closes the connection when that login ends.
 //!
-//! Invariant (P10): the number, connections and age of idle pools are bounded. The gateway limits the number of
-//! transfers, and thus of pools in use. A pool is created only for a cluster that a supernode has named, so invalid
-//! tokens evict nothing.
+//! Invariant (P10): idle pools are limited in number, in connections and in age. The gateway limits the number of
+//! transfers, and thus the number of pools in use. A pool is created only for a cluster that a supernode has named, so
+//! invalid tokens evict nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

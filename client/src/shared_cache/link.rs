@@ -62,7 +62,7 @@ impl Link {
             MultiplexedConnection::new_with_config(&login, stream, config).await.map_err(|error| describe(&error))?;
         let driver = AbortOnDropHandle::new(tokio::spawn(driver));
         let mut link = Self { connection, driver, round_trip: Duration::ZERO };
-        // An ACL that allows only the commands of the cache would refuse `PING`.
+        // Probes with `GETRANGE`, because an ACL that allows only the commands of the cache would refuse `PING`.
         let mut probe = redis::cmd("GETRANGE");
         probe.arg("dbfs:probe").arg(0).arg(0);
         let began = clock.now();

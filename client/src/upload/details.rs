@@ -27,7 +27,7 @@ impl UploadDetails {
         Self { cluster_ack: None, clusters: receipt.cluster.iter().cloned().collect(), receipt }
     }
 
-    /// Never fails, because the version is published. Without a confirmation, reports the weaker mode.
+    /// Never fails, because the version is already published. Reports `async` unless the supernodes confirm `sync`.
     pub(super) async fn confirm(session: &OpenedUpload, receipt: UploadReceipt) -> Self {
         let policy = session.cluster_policy;
         if policy.clusters <= 1 {

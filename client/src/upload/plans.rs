@@ -94,8 +94,8 @@ struct Planner {
     wants: Vec<PlanRequest>,
     /// False after a full or partial refusal: the planner then requests only the chunks that senders wait for.
     may_plan_ahead: bool,
-    /// One third of a grant's lifetime, clamped to the minimum and maximum interval. A cluster keeps an idle upload for
-    /// at least a whole grant lifetime.
+    /// One third of a grant's lifetime, clamped to the minimum and maximum interval. That suffices, because a
+    /// cluster keeps an idle upload for at least a whole grant lifetime.
     keep_alive_interval: Duration,
 }
 

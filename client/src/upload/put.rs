@@ -19,8 +19,8 @@ use crate::busy_backoff::is_busy;
 use crate::error::Error;
 use crate::progress::Progress;
 
-/// The longest time that a source may pause before the client aborts the put, which would otherwise time out at the
-/// nodes. After an abort, the client reads the whole chunk and sends it again from memory.
+/// If a source pauses for longer than this, the client aborts the put, which would otherwise time out at the nodes.
+/// After an abort, the client reads the whole chunk and sends it again from memory.
 const SOURCE_STALL_MAX: Duration = Duration::from_secs(5);
 
 /// How long a put may make no progress before the client probes its nodes.

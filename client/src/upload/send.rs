@@ -68,7 +68,7 @@ impl StoredChunks {
         sent.map(|stored| stored.end.length)
     }
 
-    /// The content that the stored chunks form; `None` if one is missing.
+    /// Combines the stored chunks into the file's content; `None` if a chunk is missing.
     pub(super) fn content(&self) -> Option<Content> {
         let count = u32::try_from(self.stored.len()).ok()?;
         if !self.stored.keys().copied().eq(0..count) {

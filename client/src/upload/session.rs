@@ -203,7 +203,7 @@ impl OpenedUpload {
     }
 }
 
-/// Commits at the supernodes that `upload` will never be published, or returns how it ended before.
+/// Commits at the supernodes that `upload` will never be published, or returns its outcome if it has already ended.
 pub(super) async fn abort(router: &Router, upload: UploadId, give_up_after: Duration) -> Result<UploadOutcome, Error> {
     let request = names::AbortUploadRequest { upload_id: upload.get() };
     let spec = CallSpec { give_up_after: Some(give_up_after), ..CallSpec::leader("abort upload", router.supernodes()) };

@@ -138,7 +138,7 @@ async fn an_interrupted_comparison_with_a_published_upload_is_no_failure() {
     assert!(matches!(ended, Err(Error::UploadInterrupted { .. })), "{ended:?}");
 }
 
-/// When a failed run aborts its upload, it finds that an earlier run with the same key published different bytes.
+/// While aborting its upload, a failed run finds that an earlier run with the same key published different bytes.
 #[tokio::test]
 async fn what_an_earlier_run_published_is_no_success_of_a_run_with_other_bytes() {
     let fake = Fake::start(1, 3).await;

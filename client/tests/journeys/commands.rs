@@ -29,7 +29,7 @@ async fn a_login_that_cannot_be_saved_counts_for_the_command() {
     let said = ended.done();
     let said: Value = serde_json::from_str(&said).unwrap();
     assert_eq!(said["name"], "me");
-    // A profile without a password takes it from the environment.
+    // If the profile has no password, the command reads it from the environment.
     std::fs::remove_dir(&lock).unwrap();
     user.know(None, None);
     let mut pairs: Vec<(String, String)> = user.environment().pairs().collect();
@@ -207,7 +207,7 @@ async fn names_are_listed_searched_moved_and_deleted() {
     assert_eq!(user.dbfs(&["mv", "/me/c.log", "/me/d.log"]).await.done(), "/me/c.log -> /me/d.log\n");
     user.dbfs(&["mkdir", "/me/logs"]).await.done();
     assert_eq!(user.dbfs(&["mv", "/me/d.log", "/me/logs/"]).await.done(), "/me/d.log -> /me/logs/d.log\n");
-    // A file that appeared after the check is not replaced.
+    // The renames do not allow replacement, so a file that appears after the command's check is safe.
     assert_eq!(user.fake.world.state().renames, [false, false]);
     user.dbfs(&["delete", "--if-match", "7", "/me/a.txt"]).await.fails(6, "E_CONFLICT");
     user.dbfs(&["delete", "/me/logs"]).await.fails(2, "E_USAGE");

@@ -1,4 +1,4 @@
-//! When an upload command is repeated after being killed, a single run stores the current content of the local file.
+//! After an upload command is killed, running it once more is enough to store the current content of the local file.
 
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;

@@ -39,7 +39,7 @@ async fn a_path_that_exists_is_never_a_pattern() {
         let paths: Vec<&str> = said.lines().filter(|line| line.starts_with('/')).collect();
         assert_eq!(paths, [shown], "{path}");
     }
-    // The command asks nothing, because the argument names one existing file.
+    // Neither command asks for confirmation, because each argument is the literal name of an existing file.
     user.dbfs(&["delete", "/me/*"]).await.done();
     user.dbfs(&["delete", "/me/a[1].txt"]).await.done();
     assert_eq!(user.remote_files(), ["/me/a1.txt", "/me/d[x]/f", "/me/dx/f"]);

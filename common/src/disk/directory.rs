@@ -34,8 +34,8 @@ pub struct Settings {
     pub direct_io: bool,
     /// How many operations run at once.
     pub threads: usize,
-    /// The disk counts as hung once every thread has been in one operation for this long. Queued and new operations
-    /// then fail as busy and release their memory.
+    /// The disk counts as hung once every thread has been stuck in a single operation for this long. Queued and new
+    /// operations then fail as busy and release their memory.
     pub hang_after: Duration,
 }
 
@@ -254,7 +254,7 @@ impl DriverFile for DirectoryFile {
 
     fn allocate(&self, offset: u64, length: u64) -> Pending<io::Result<()>> {
         self.run(Operation::Other, move |opened| match raw::allocate(&opened.file, offset, length) {
-            // Without preallocation, the write itself reports a full disk.
+            // Preallocation is optional: if the disk is full, the write itself reports that.
             Err(error) if super::error::is_unsupported(&error) => Ok(()),
             outcome => outcome,
         })

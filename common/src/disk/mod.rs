@@ -444,7 +444,7 @@ fn file_system_id(path: &Path) -> Option<u64> {
     static BOOT: std::sync::LazyLock<u64> = std::sync::LazyLock::new(|| {
         let text = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
         let id = u128::from_str_radix(&text.trim().replace('-', ""), 16);
-        // A random number still identifies file systems within this process.
+        // Without a boot id, a random number is used. The ids are then valid only within this process.
         id.map_or_else(|_| crate::random::Random::system().number(), |id| (id >> 64) as u64 ^ id as u64)
     });
     Some(crate::random::splitmix(*BOOT, path.metadata().ok()?.dev()))

@@ -32,7 +32,7 @@ pub(super) fn prepare(file: &File, path: &Path, directory: &Path, mode: u32) -> 
             copy_owner(file, &old).and_then(|()| set_mode(file, old.mode() & allowed))
         }
         None if !geteuid().is_root() => Ok(()),
-        // The umask must not remove the group's access.
+        // Sets the mode explicitly, so that the umask does not remove the group's access.
         None if is_shared(&directory) => copy_owner(file, &directory).and_then(|()| set_mode(file, mode)),
         None if directory.uid() == 0 => Ok(()),
         None => copy_owner(file, &directory),

@@ -5,8 +5,8 @@ states! {
     /// The row is kept at least until the cluster has acknowledged the session's outcome.
     Session is "session" {
         /// Nothing is visible to readers yet. The client may write to the session's cluster, and the session holds its
-        /// quota reservation. The state ends with `Publish` from the cluster leader, or with `AbortUpload`. The client
-        /// can abort, and the names layer aborts a session that has been silent for too long.
+        /// quota reservation. The state ends with `Publish` from the cluster leader, or with `AbortUpload`. An abort
+        /// comes from the client, or from the names layer if the session has been silent for too long.
         Open = 1 "open",
         /// The path was pointed at the version, which is now readable and no longer writable. Final.
         Published = 2 "published",

@@ -12,7 +12,7 @@
 use super::error::IllegalMove;
 
 states! {
-    /// One immutable content of a file.
+    /// One immutable version of a file's content.
     Version is "version" {
         /// Has a manifest but is not visible: no name points to it. Never writable. Holds its chunks, which protects
         /// them from deletion. Only the names log can publish or refuse it, however long that takes.
@@ -63,8 +63,8 @@ pub enum ClusterMove {
 
 impl Version {
     /// The state of the cluster log's row after `event`. An error means that the two logs contradict each other, for
-    /// example if a published version is refused. The event then reclaims nothing, and an operator must resolve the
-    /// conflict.
+    /// example if a refusal arrives for a published version. The event then reclaims nothing, and an operator must
+    /// resolve the conflict.
     pub const fn next_in_cluster(self, event: VersionEvent) -> Result<ClusterMove, IllegalMove> {
         use VersionEvent as On;
         match (self, event) {

@@ -135,7 +135,7 @@ impl Authority {
     /// Like [`Authority::issue`], but with explicit content. If `new_key` is set, the existing key is replaced.
     ///
     /// # Errors
-    /// As [`Authority::issue`].
+    /// The same as for [`Authority::issue`].
     pub fn issue_with(&self, content: &CertificateContent, new_key: bool, directory: &Path) -> Result<(), Error> {
         let params = params_of(content)?;
         let key_path = directory.join("node.key");
@@ -168,8 +168,8 @@ impl Authority {
         Ok(Issuer::new(params, self.signing_key()?))
     }
 
-    /// The certificates of the signing key. The self-signed one comes last, so that a client can show its fingerprint
-    /// to the user on first contact and pin it.
+    /// The certificates of the signing key. The self-signed one comes last, so that on first contact a client can pin
+    /// that certificate and show its fingerprint to the user.
     fn issuers(&self) -> impl Iterator<Item = &CertificateDer<'static>> {
         let signing = self.own().and_then(key_of);
         let others = self.trusted.iter().skip(1).filter(move |other| key_of(other) == signing);

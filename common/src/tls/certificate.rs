@@ -129,7 +129,7 @@ pub fn key_of(certificate: &CertificateDer<'_>) -> Option<Digest> {
     Some(digest_of_key(&certificate.subject_public_key_info()))
 }
 
-/// As [`key_of`], for the public key `info` (DER of SubjectPublicKeyInfo).
+/// Like [`key_of`], but for the public key `info` (DER of SubjectPublicKeyInfo).
 pub(super) fn digest_of_key(info: &[u8]) -> Digest {
     Digest::new(*blake3::hash(info).as_bytes())
 }

@@ -71,7 +71,8 @@ impl Client {
         })
     }
 
-    /// Continues a resumable upload, which the same user opened with the same access key, if any.
+    /// Continues a resumable upload. The caller must be the user who opened it, with the same access key if one was
+    /// used.
     ///
     /// # Errors
     /// `NotFound` for an unknown upload. `NotResumable` if it has expired, or was aborted or refused.
@@ -127,7 +128,7 @@ impl ChunkedUpload {
         &self.header.options.label
     }
 
-    /// Returns a writer for the next `length` bytes, or for an unknown number.
+    /// Returns a writer for the next `length` bytes, or for an unknown number of bytes if `length` is `None`.
     pub fn writer(&self, length: Option<u64>) -> ChunkWriter {
         let (first, end) = (self.index_at(self.offset), length.map(|length| self.offset.saturating_add(length)));
         let sending = self.sending(end.or(self.header.options.size), (0..first).collect());
@@ -158,7 +159,7 @@ impl ChunkedUpload {
     /// Publishes the file.
     ///
     /// # Errors
-    /// As [`Client::upload`]. A resumable upload is not aborted: continue it to learn its state.
+    /// The same as for [`Client::upload`]. A resumable upload is not aborted: continue it to learn its state.
     pub fn finish(mut self) -> BoxFuture<'static, Result<UploadReceipt, Error>> {
         Box::pin(async move {
             let ChunkedOptions { resumable, size, .. } = self.header.options;

@@ -27,7 +27,7 @@ impl SourceStamp {
     }
 }
 
-/// The state of an open file: its stamp, and its ctime, which also changes with its mode and links.
+/// The state of an open file: its stamp and its ctime. The ctime also reveals changes to the mode and links.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct FileState {
     pub(crate) stamp: SourceStamp,
