@@ -63,7 +63,8 @@ fn measure_burst(installation: &Installation, clock: &Clock) {
     );
 }
 
-/// Sends the signal `name` to every node of the cluster that a download is reading from.
+/// Starts a download, and sends the signal `name` to every node of the cluster that serves it. Returns the longest
+/// pause in the download.
 fn longest_pause(installation: &Installation, clock: &Clock, name: &str) -> Duration {
     installation.wait_until_whole();
     let entry = installation.run(["stat", "--json", "/admin/large-0"]).ok().json();

@@ -137,7 +137,8 @@ async fn what_work_costs_users(work: &str) {
     let mut rounds = Vec::new();
     for runs in [false, true].repeat(ROUNDS) {
         order(work, if runs { "start" } else { "pause" });
-        // Client load starts before the background work. After a pause, wait for the running copies to finish.
+        // Start the client load before the background work gets going. If the work was just paused, wait for its
+        // running copies to finish.
         reads().await;
         while !runs && repair().await.copying > 0 {
             clock.sleep(Duration::from_millis(100)).await;

@@ -240,7 +240,7 @@ impl Local<'_> {
     }
 
     fn read(&self, path: &Path, out: &mut impl Write) -> io::Result<()> {
-        // One extra byte, so that a small file fits in the buffer with room to detect its end.
+        // The buffer is one byte longer than a small file, which leaves room to detect the end of the file.
         let length = usize::try_from(self.files.size.get()).unwrap_or(PART_BYTES).min(PART_BYTES - 1) + 1;
         let (mut file, mut buffer) = (File::open(path)?, vec![0; length]);
         loop {

@@ -154,9 +154,9 @@ pub const PROTOCOL_VERSION: u32 = 3;
 pub const PROTOCOL_VERSION_MIN: u32 = 3;
 /// The oldest protocol version that the servers accept from a client (P12).
 ///
-/// Requests from clients of this version need no translation. Version 1 writes "none" as 0, which protobuf omits, so
-/// the field decodes as absent. Version 3 changed only the messages between servers. A client states its version only
-/// in `Hello`, so no other call can depend on the version.
+/// Requests from clients of this version need no translation. Version 1 writes 0 in a field to mean "none". Protobuf
+/// omits a 0, so the field decodes as absent. Version 3 changed only the messages between servers. A client states its
+/// version only in `Hello`, so no other call can depend on the version.
 pub const CLIENT_PROTOCOL_VERSION_MIN: u32 = 1;
 
 /// Metadata key of a client's token. The value is `Bearer TOKEN`.
@@ -174,7 +174,7 @@ pub const IDEMPOTENCY_BORN_HEADER: &str = "dbfs-idempotency-born-millis";
 
 /// Maximum number of items in a [`PutFilesRequest`](names::v1::PutFilesRequest) or any other batch request.
 pub const ITEMS_PER_REQUEST_MAX: usize = 64;
-/// The largest gRPC message of the control plane. A seal of the largest version fits.
+/// The largest gRPC message of the control plane. It has room for the seal request of the largest file version.
 pub const CONTROL_MESSAGE_BYTES_MAX: usize = 32 << 20;
 /// Maximum number of chunks in a version: 4 TiB with full chunks.
 pub const CHUNKS_PER_VERSION_MAX: u32 = 65_536;

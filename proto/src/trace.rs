@@ -29,7 +29,7 @@ pub struct TraceParent {
 }
 
 impl TraceParent {
-    /// Begins a new trace. It is marked as sampled, so that the servers decide what they export.
+    /// Begins a new trace. It is marked as sampled, which leaves it to the servers to decide what to export.
     pub fn new(random: &Random) -> Self {
         Self { id: RequestId::new(random.bytes()), span: span_id(random), flags: 1, parent: None }
     }

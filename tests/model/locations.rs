@@ -123,7 +123,8 @@ impl Locations {
                 state.lease.is_none() && state.uploads.len() < UPLOADS_MAX && state.needs_copy_in(cluster)
             }
             Action::EndLease => state.lease.is_some(),
-            // The source may already be released, because a worker's ticket outlives the location.
+            // The source may already be released, because a worker's ticket stays valid after the source location is
+            // gone.
             Action::Seal(at) => {
                 let upload = state.uploads[at];
                 !upload.sealed && !state.is_destroyed(upload.cluster) && state.uploads.iter().any(|it| it.on_disk)

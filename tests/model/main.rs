@@ -103,7 +103,8 @@ fn update() -> Protocol {
 
 /// Checks all properties in every state. `states_min` detects a change that makes the model trivial.
 fn holds(protocol: Protocol, states_min: usize) {
-    // The largest scenario outlasts all other tests, and would leave the other cores idle.
+    // Use all cores: the largest scenario runs longer than all other tests, and one thread would leave the other cores
+    // idle.
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let checker = protocol.checker().threads(cores).spawn_bfs().join();
     println!("{} states, {} steps deep", checker.unique_state_count(), checker.max_depth());

@@ -64,7 +64,8 @@ fn the_ca_is_replaced_while_people_work() {
     certificates_are_renewed(&installation, &ca);
 }
 
-/// As on Kubernetes after an outage, the node starts with a new key while the supernodes know only the old one.
+/// The node starts with a new key while the supernodes know only the old one. This happens on Kubernetes after an
+/// outage.
 #[test]
 fn a_node_with_a_new_key_is_heard_by_supernodes_that_start_late() {
     let mut installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });

@@ -130,7 +130,7 @@ fn a_copied_directory_runs_neither_beside_its_original_nor_in_its_place() {
     for copy in &copies {
         copy.is_refused(&["this data directory is an old copy", "delete log.db in this directory"]);
     }
-    // Apply the remedy that the error gives for a lost original.
+    // Follow the error message's advice for the case that the original is lost.
     for ((name, copy), log) in originals.iter().zip(&copies).zip(["log.db", "group/log.db"]) {
         let data = installation.data().join(name).join("data");
         std::fs::remove_dir_all(&data).unwrap();

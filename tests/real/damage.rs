@@ -66,7 +66,8 @@ impl Damaged {
             let process = self.installation.process(victim);
             process.reap();
             let is_running = process.is_running();
-            // A member exits when it finds damage at run time. After its supervisor restarts it, it checks every page.
+            // A member exits when it finds damage at run time. When restarted by its supervisor, the member checks
+            // every page.
             let marks =
                 ["data/failed", "data/group/failed"].map(|mark| self.installation.data().join(victim).join(mark));
             if !is_running && marks.iter().any(|mark| mark.exists()) && !std::mem::replace(&mut has_failed, true) {
@@ -204,7 +205,7 @@ fn damage_each_kind(mut damaged: Damaged) {
             eprintln!("{kind}, {}: {}", way % 4, told.as_deref().unwrap_or("all is well"));
             damaged.check_files();
             if let Some(told) = told {
-                // Only files without a copy elsewhere may prevent recovery.
+                // Recovery may fail only if the damaged file has no copy elsewhere.
                 assert!(kind.ends_with("identity") || kind.ends_with("key.pem"), "{kind}: {told}");
                 let name = path.file_name().unwrap().to_str().unwrap();
                 assert!(told.contains(name.trim_end_matches(".pem")), "{kind}: {told}");

@@ -6,8 +6,8 @@ use serde_json::Value;
 use crate::repair::{damage, holders};
 use crate::settings::{SCRUB_SOON, SMALL_CHUNKS, SMALL_SEGMENTS};
 
-/// The path, length and distance between damaged blocks of each test file. Each file has one chunk. Repair streams the
-/// first file and pipelines the second.
+/// For each test file: its path, its length, and the distance between its damaged blocks. Each file has one chunk.
+/// Repair streams the first file and pipelines the second.
 const FILES: [(&str, u64, usize); 2] = [("/admin/large", 3 << 20, 1 << 20), ("/admin/small", 200_000, 64 << 10)];
 
 #[test]

@@ -11,7 +11,7 @@ use dbfs_tests::{Installation, Role, Shape, until, write_generated};
 
 /// The limit of open files per process.
 const DESCRIPTORS: u32 = 256;
-/// A listener's slots for one kind of connection when the open-file limit is [`DESCRIPTORS`].
+/// How many connections of one kind a listener has slots for when the open-file limit is [`DESCRIPTORS`].
 const PLACES: usize = 32;
 const CROWD: usize = 100;
 /// A served client gets the first bytes within this time.

@@ -105,7 +105,7 @@ fn commands_exchange_the_disk_of_a_running_node() {
     assert!(stored.change_disk(&node, "remove", &old).err.contains("the only disk"));
     assert!(stored.change_disk(&node, "add", stored.installation.scratch()).err.contains("contains files"));
     stored.change_disk(&node, "add", &new).ok();
-    // A drain is refused while another node is silent.
+    // Retry, because a drain is refused while another node is silent.
     until("the disk to be removed", || (stored.change_disk(&node, "remove", &old).code == 0).then_some(()));
     std::fs::remove_dir_all(&old).unwrap();
     until("the node to have only the new disk", || {

@@ -80,7 +80,7 @@ impl Walk {
             restart_all(&mut self.installation, other, &[]);
         }
         restart_all(&mut self.installation, role, &[(VARIABLE, point)]);
-        // Work left over from an earlier round may reach the fail point first. The next command restarts that process.
+        // Work left over from an earlier round may hit the fail point first. The next `run` restarts the dead process.
         until("the installation to be healthy, or a process to die", || {
             self.installation.processes.iter_mut().for_each(dbfs_tests::Process::reap);
             self.installation.processes.iter().any(|process| !process.is_running())

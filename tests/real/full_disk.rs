@@ -141,7 +141,7 @@ fn deleting_small_files_frees_a_full_metadata_disk() {
         write_generated(&source.join(number.to_string()), 16_000, number);
     }
     let upload = |to: &str| installation.run(["upload", "-r", source.to_str().unwrap(), to]);
-    // Filling the disk takes minutes on a busy machine, so it is bounded by size and not by the wait's timeout.
+    // Filling the disk takes minutes on a busy machine, so this loop is limited by size instead of by a timeout.
     let mut round = (1..=25).find(|round| upload(&format!("/admin/small/{round}")).err.contains("E_NO_SPACE")).unwrap();
     until("a lasting lack of space, which the status reports", || {
         round += 1;

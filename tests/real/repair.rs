@@ -65,7 +65,7 @@ fn nothing_is_copied_in_an_outage_until_an_administrator_says_so() {
     until("the outage to be shown", || {
         installation.run(["status"]).out.contains("2 of 5 nodes were lost").then_some(())
     });
-    // Let each node send several heartbeats, whose replies would offer repair work.
+    // Let each node send several heartbeats, because any repair work would be offered in the replies.
     let steps = sum("dbfs_loop_steps_total");
     until("more steps of the background loops", || (sum("dbfs_loop_steps_total") > steps + 100.0).then_some(()));
     assert_eq!(sum("dbfs_data_copied_bytes_total"), before);
@@ -239,7 +239,7 @@ fn remove_records(directory: &Path) {
 /// repaired long before an inventory or the scrubber would notice.
 #[test]
 fn what_readers_miss_is_copied_again() {
-    // Neither an inventory nor the node's restart may trigger repair.
+    // Use long timers, so that neither an inventory nor the node's restart triggers repair.
     let patient =
         &[("DBFS__CHUNKSERVER__TIMINGS__INVENTORY_DELAY", "2h"), ("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "2m")];
     let mut installation = start(Shape::ONE_CLUSTER, &[DROP_SOON, patient]);

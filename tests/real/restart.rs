@@ -224,7 +224,7 @@ fn up_starts_what_is_missing(installation: &mut Installation) {
 fn without_a_majority_commands_end_soon(installation: &mut Installation) {
     installation.process("supernode-2").kill();
     installation.process("supernode-3").kill();
-    // The tests of `proto::control::follow` check on a paused clock how long a client retries.
+    // How long a client retries is tested in `proto::control::follow`, on a paused clock.
     let list_is_unavailable = || {
         let ran = installation.run(["list", "/admin"]);
         assert_eq!(ran.code, 5, "{ran:?}");
@@ -236,14 +236,14 @@ fn without_a_majority_commands_end_soon(installation: &mut Installation) {
     });
     assert!(status["names"]["leader"].is_null(), "{status}");
     list_is_unavailable();
-    // The process is alive and serves, so a restart would not help.
+    // Only the quorum probe fails: the process is alive and serving, so a restart would not help.
     let probe = |path| installation.probe("supernode-1", path);
     assert_eq!((probe("/livez"), probe("/readyz"), probe("/quorumz")), (200, 200, 503));
     assert_eq!(installation.probe("alpha-1", "/quorumz"), 200);
 }
 
-/// Checks that other users can neither enter a server's data directories nor read any file outside them, except
-/// certificates.
+/// Checks that other users cannot enter a server's data directories, and that certificates are the only files they can
+/// read outside those directories.
 fn nothing_is_for_others(directory: &Path) {
     for entry in std::fs::read_dir(directory).unwrap().flatten() {
         let metadata = entry.metadata().unwrap();

@@ -159,7 +159,7 @@ impl Access {
     async fn is_over(&self, installation: &Installation) {
         eventually("the revoked login to be refused everywhere", async || {
             let found = self.try_all(installation).await;
-            // Grants may have expired as well.
+            // `Stale` counts as a refusal, because the grants may also have expired.
             let is_refused = found.iter().all(|(_, outcome)| matches!(outcome, Err(Kind::Denied | Kind::Stale)));
             if is_refused { Ok(()) } else { Err(found) }
         })

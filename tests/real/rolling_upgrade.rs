@@ -1,5 +1,5 @@
 //! Upgrades an installation of the previous release one process at a time, under load from the old and the new client.
-//! An ordinary user keeps their login and exactly their access at every step.
+//! At every step, an ordinary user stays logged in and neither gains nor loses access.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;

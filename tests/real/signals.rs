@@ -83,7 +83,7 @@ fn an_installation_in_the_foreground_ends_as_it_is_told() {
     assert_eq!(interrupted.code(), Some(130));
     assert!(!is_at_work_in(&data));
 
-    // As a background job under `nohup`, `dbfs up` stops only on SIGTERM, with exit status 0.
+    // When run as a background job under `nohup`, `dbfs up` stops only on SIGTERM, with exit status 0.
     let mut ignoring = Running::start(started_by("trap '' HUP INT; exec", &up));
     ignoring.says("Ctrl-C stops it");
     for ignored in ["HUP", "INT"] {

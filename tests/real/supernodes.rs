@@ -41,7 +41,7 @@ fn supernode(installation: &Installation, name: &str) -> Option<Value> {
     status["names"]["members"].as_array()?.iter().find(|member| member["name"] == name).cloned()
 }
 
-/// A supernode that has never been the leader has not received a status report from the cluster yet.
+/// When a supernode becomes leader for the first time, it has no status report from the cluster yet.
 #[test]
 fn nodes_are_found_right_after_the_supernodes_change_their_leader() {
     let installation = Installation::start(Shape::ONE_CLUSTER);

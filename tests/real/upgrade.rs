@@ -14,7 +14,7 @@ use crate::sharing::upgraded::{check_private_access, check_sharing};
 
 /// The fixtures need full redundancy, because only then are small files stored inline and later moved to a cluster.
 const SHAPE: Shape = Shape::FULL;
-/// The placeholder for the directory of the installation in an archive.
+/// In an archive, this placeholder stands for the installation's directory.
 const PLACE: &str = "/installation-of-the-fixture";
 /// The lengths of the test files: one empty file, and one file for each record layout (`docs/internals/formats.md`).
 pub(crate) const LENGTHS: [u64; 3] = [0, 100, 70_000];

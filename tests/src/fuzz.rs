@@ -1,7 +1,7 @@
 //! Feeds decoders with damaged input. Each crate lists its decoders in one table, `src/fuzz.rs`, and runs it as a
 //! test.
 //!
-//! Each case mutates a valid input according to its seed. A decoder must not panic, overflow, or allocate more than the
+//! Each case uses its seed to mutate a valid input. A decoder must not panic, overflow, or allocate more than the
 //! input's size justifies, and a decoded value must round-trip through the encoder. If a format has a checksum or a
 //! signature, mutated input must be rejected or decode to one of the example values.
 

@@ -36,7 +36,7 @@ pub struct Process {
     pub web: String,
     /// Added to its environment whenever the test starts it.
     pub environment: Vec<(String, String)>,
-    /// The file of the network namespace in which the test starts it.
+    /// The network namespace in which the test starts this process, as a file path.
     pub(crate) network_namespace: Option<String>,
     /// The process id, while the process runs.
     pub pid: Option<u32>,

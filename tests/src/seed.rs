@@ -1,6 +1,7 @@
 //! The seed of randomized tests.
 
-/// Returns `DBFS_SEED`, which `cargo xtask soak` varies, or else `default`. Prints the seed for a test that fails.
+/// Returns `DBFS_SEED`, which `cargo xtask soak` varies, or else `default`. Prints the seed, so that a failed test
+/// shows it.
 ///
 /// # Panics
 /// `DBFS_SEED` is not a number.

@@ -23,7 +23,7 @@ pub enum Unavailable {
 /// capture, so it is visible even if the test passes.
 ///
 /// # Panics
-/// The environment has `CI=true`, where `.ci/run` must install the prerequisite.
+/// `CI=true` is set. In CI, `.ci/run` must install the prerequisite.
 #[track_caller]
 pub fn skip(reason: &str) {
     let is_ci = std::env::var_os("CI").is_some_and(|value| value == "true");

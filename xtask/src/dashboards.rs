@@ -141,7 +141,8 @@ impl Dashboard {
     fn panel(&self, panel: &Panel, id: usize, place: &Value) -> Value {
         let names: Vec<&String> = self.variables.iter().chain(self.constants.keys()).collect();
         let selected: Vec<String> = names.iter().map(|name| selection(name)).collect();
-        // A range query would also return former leaders, and the last value of a series that has ended.
+        // Only charts use range queries. In other panels, a range query would also show former leaders, and the last
+        // value of a series that has ended.
         let is_instant = panel.kind != PanelKind::Chart;
         let targets = ('A'..).zip(&panel.queries).map(|(id, (legend, query))| {
             let by_some = names.iter().enumerate().fold(query.clone(), |query, (at, name)| {

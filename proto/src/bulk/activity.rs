@@ -56,8 +56,9 @@ impl Activity {
     }
 }
 
-/// Waits for `work` as long as `count` keeps changing. Returns `None` once `count` has not changed for `limit`, which
-/// may be noticed up to an eighth of `limit` late. Calls `on_check` several times per `limit`, even if nothing moves.
+/// Waits for `work` as long as `count` keeps changing. Returns `None` once `count` has not changed for `limit`. This
+/// timeout may fire late, by up to an eighth of `limit`. Calls `on_check` several times per `limit`, even if nothing
+/// moves.
 pub async fn while_moving<T>(
     clock: &Clock,
     limit: Duration,

@@ -50,7 +50,7 @@ impl Connection {
 }
 
 impl<C: DerefMut<Target = Connection>> Get<C> {
-    /// As [`Connection::get`], for a connection that the get holds until it is dropped.
+    /// Like [`Connection::get`], but the returned `Get` holds `connection` until the `Get` is dropped.
     ///
     /// # Errors
     /// The connection is not reusable, or it broke.

@@ -115,8 +115,8 @@ impl Pipeline {
     /// Reads a whole chunk of up to [`PIPELINED_BYTES_MAX`] bytes. Dropping the future does not cancel the get.
     ///
     /// # Errors
-    /// As [`Get::next`](super::get::Get::next). The node may answer other requests but never this one, so callers need
-    /// their own timeout. After `Corrupt`, an ordinary get can still read the intact blocks.
+    /// The same as for [`Get::next`](super::get::Get::next). The node may answer other requests but never this one, so
+    /// callers need their own timeout. After `Corrupt`, an ordinary get can still read the intact blocks.
     pub async fn get(&self, request: GetRequest) -> Result<SmallChunk, Error> {
         if request.offset != 0 || !(1..=PIPELINED_BYTES_MAX as u64).contains(&request.length) {
             return Err(Error::Misuse { node: self.node, what: "a pipelined get must read a whole small chunk" });
@@ -283,8 +283,8 @@ impl PipelineTask {
                 });
                 finish(done, receipt.map_err(malformed), node)
             }
-            // A node normally sends the whole chunk in one frame, so a shorter frame means that its copy is damaged.
-            // The other requests are not affected.
+            // A node normally sends the whole chunk in one frame, so a shorter frame means that the node's copy is
+            // damaged. The other requests are not affected.
             Awaited::Chunk(done) if frame.frame_type == FrameType::Data && (frame.data_length as u64) < length => {
                 let block = u32::try_from(blocks::count(frame.data_length)).unwrap_or(u32::MAX);
                 drop(done.send(Err(Error::Corrupt { node, attempt, block })));

@@ -103,7 +103,7 @@ impl Pool {
     /// kept for later use.
     ///
     /// # Errors
-    /// As [`Pool::connection`].
+    /// The same as for [`Pool::connection`].
     pub async fn probe(&self, target: &Target) -> Result<(), Error> {
         let permit = self.0.permit(target).await?;
         let connection = self.0.dialer.connect(target).await?;
@@ -119,7 +119,7 @@ impl Pool {
         self.shared(target, Direction::Puts).await
     }
 
-    /// As [`Pool::pipeline`], for gets of small chunks.
+    /// Like [`Pool::pipeline`], but for gets of small chunks.
     pub async fn pipeline_for_gets(&self, target: &Target) -> Result<Pipeline, Error> {
         self.shared(target, Direction::Gets).await
     }

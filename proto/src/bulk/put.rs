@@ -1,7 +1,7 @@
 //! Sending one chunk to a node, block by block.
 //!
 //! Invariant: [`Put::finish`] returns a receipt only for exactly the attempt, the length and the digest that were sent.
-//! Failures are detected during sending. Each names the failed node: the receiving node or its delegate.
+//! Failures are detected during sending. Each failure names the failed node: the receiving node or its delegate.
 
 use common::ids::{AttemptId, Digest};
 use common::units::BLOCK_BYTES;
@@ -57,8 +57,8 @@ impl Put<'_> {
     /// every node.
     ///
     /// # Errors
-    /// As for [`Put::send`], or the answer timed out. After an error the chunk may or may not be stored; a new attempt
-    /// is always safe.
+    /// Any error of [`Put::send`], or a timeout while waiting for the answer. After an error the chunk may or may not
+    /// be stored; a new attempt is always safe.
     pub async fn finish(mut self, digest: Digest) -> Result<Receipt, Error> {
         if self.length == 0 {
             return Err(self.misuse("the chunk is empty"));

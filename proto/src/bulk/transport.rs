@@ -160,8 +160,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Ok(())
     }
 
-    /// Buffers the bytes that have arrived, without waiting and without parsing them, so that a writing side detects
-    /// that its peer is alive. The next read reports an error or the end of the stream.
+    /// Buffers the bytes that have arrived, without waiting and without parsing them, so that a side that is busy
+    /// writing detects that its peer is alive. If the stream has failed or ended, the next read reports that.
     pub fn buffer_arrived(&mut self) {
         if self.buffer.len() < READ_BUFFER_BYTES {
             let mut context = Context::from_waker(Waker::noop());

@@ -41,7 +41,7 @@ impl PooledChannel {
 }
 
 impl ChannelPool {
-    /// An empty pool. `tls` is as for [`connect`].
+    /// An empty pool. For the requirements on `tls`, see [`connect`].
     pub fn new(network: Network, tls: impl Into<Reloadable<ClientConfig>>) -> Self {
         Self(Arc::new(Inner { network, tls: tls.into(), open: Mutex::default() }))
     }

@@ -66,7 +66,8 @@ pub(super) fn connect_counted(
     open(network, address, role, config, Arc::new(|_| true), connections)
 }
 
-/// As [`connect`], to a process whose public key passes `check`. Every new connection of the channel is checked.
+/// Like [`connect`], but accepts only a process whose public key passes `check`. Every new connection of the channel is
+/// checked.
 pub fn connect_to_key(
     network: &Network,
     address: &str,

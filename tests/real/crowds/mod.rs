@@ -39,7 +39,7 @@ const CROWD_PROCESSES: u32 = 12;
 const ROUNDS: usize = 3;
 /// Number of silent connections to each port. It exceeds the connection slots of a data port.
 const SILENT: usize = 300;
-/// The number of callers per account in floods that have no count of their own.
+/// The number of callers per account, unless a flood sets its own number.
 const CALLERS: usize = 8;
 /// Concurrent requests per kind and account on one connection.
 const REQUESTS: usize = 200;

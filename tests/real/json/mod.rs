@@ -56,7 +56,7 @@ fn every_command_prints_json_as_documented() {
     assert_eq!(contract.failed, contract.commands, "every command fails once");
 }
 
-/// All commands that run without a subcommand, named like their manual pages.
+/// All commands that need no further subcommand, named like their manual pages.
 fn commands(installation: &Installation) -> BTreeSet<String> {
     let pages = installation.scratch().join("man1");
     installation.run(["man", pages.to_str().unwrap()]).ok();

@@ -42,7 +42,7 @@ fn the_package_serves_from_three_machines_and_from_one() {
     }
     (1..=3).for_each(|n| site.follow_on(n, &start));
     site.follow(&store, str::to_owned);
-    // Simulate a login from before the other supernodes joined. The next command discovers them.
+    // Simulate a login from before the other supernodes joined. The next command discovers those supernodes.
     site.run(r#"sed -zi 's/"supernodes": \[[^]]*]/"supernodes": ["10.0.0.1:7001"]/' "${XDG_CONFIG_HOME:-$HOME/.config}/dbfs/profiles.json""#);
     site.consult_the_doctor();
 

@@ -65,7 +65,7 @@ fn a_lagging_supernode_reuses_no_ids_and_fences_the_former_majority() {
     assert_eq!(recover(&installation, "supernode-3", &[], "").code, 2);
     assert_eq!(recover(&installation, "supernode-3", &["--yes"], "rebuild.staged").code, -1);
     assert_eq!(recover(&installation, "supernode-3", &["-n"], "").ok().out, untouched);
-    // The next command or start completes a committed rebuild.
+    // Once a rebuild is committed, the next command or process start completes it.
     assert_eq!(recover(&installation, "supernode-3", &["--yes"], "rebuild.committed").code, -1);
     assert_ne!(recover(&installation, "supernode-3", &["-n"], "").ok().out, untouched);
     assert_eq!(recover(&installation, "supernode-3", &["--yes"], "rebuild.installing=2").code, -1);
@@ -98,7 +98,7 @@ fn a_lagging_node_replays_its_log_and_keeps_unknown_chunks_until_confirmed() {
     until("a report that includes the upload", || (installation.status()?["clusters"][0]["chunks"] == 1).then_some(()));
     wait_until_replicated(&installation, "/clusters/0/nodes");
     kill(&mut installation, "alpha-3");
-    // As after a power cut, the upload is only in the survivor's log.
+    // Simulate a power cut: the upload is in the survivor's log, but not in its tables.
     entries(&directory, "state").iter().for_each(|path| std::fs::remove_file(path).unwrap());
     old_tables.iter().for_each(|(content, path)| std::fs::write(path, content).unwrap());
     put(&installation, "late", CHUNKED);

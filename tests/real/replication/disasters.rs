@@ -59,7 +59,7 @@ fn async_bucket_loses_exactly_the_files_that_were_behind() {
 
     let cut = |from: &str, to: &str| Rule { from: Some(from.to_owned()), to: Some(to.to_owned()), effect: Effect::Cut };
     relay.set(&sites.installation, vec![cut("alpha-1", "beta-1"), cut("beta-1", "alpha-1")]);
-    // The earlier version of this file is in both clusters, and must not be served instead.
+    // The earlier version of this file is in both clusters, and must not be served in place of this new version.
     let receipt = sites.upload("/admin/70000", 80_000);
     assert_eq!(receipt["cluster_ack"], "async");
     (0..3).for_each(|number| drop(sites.upload(&format!("/admin/late-{number}"), 80_000)));

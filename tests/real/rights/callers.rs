@@ -18,7 +18,8 @@ pub(crate) struct Caller {
     /// The caller's rights, as named in `docs/reference/permissions.md`.
     pub(crate) rights: &'static [&'static str],
     pub(crate) token: String,
-    /// If the caller is an access key limited to the bucket `owner`, the token of an equivalent key for the store.
+    /// The token of an equivalent key for the store. Set only if the caller is an access key limited to the bucket
+    /// `owner`.
     pub(crate) store_token: Option<String>,
     pub(crate) upload_ticket: Vec<u8>,
     pub(crate) read_ticket: Vec<u8>,

@@ -344,7 +344,7 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
                 ..nodes::LeaseCopiesRequest::default()
             }))
         }
-        // Sent in the node's name. Messages without a vote fail after the sender's key is checked.
+        // These messages name the node as sender. They lack a vote, so they fail after the sender's key is checked.
         "raft.v1.Raft/Vote" => {
             ask!(RaftClient.vote(raft::VoteRequest { envelope, ..raft::VoteRequest::default() }))
         }
@@ -687,8 +687,8 @@ async fn join(node: &str, caller: &Caller, identity: &Path, cluster: &Bytes) -> 
     NodesClient::new(to()).heartbeat(heartbeat).await.unwrap().into_inner()
 }
 
-/// Returns the owner with an expired token, tickets and grants. Restarts the supernode with short lifetimes to get
-/// them.
+/// Returns the owner as a caller whose token, tickets and grants have expired. To get those, it restarts the supernode
+/// with short lifetimes.
 async fn expired(installation: &mut Installation, world: &World, owner: &Caller) -> Caller {
     let short = ["TOKEN", "UPLOAD_TICKET", "READ_TICKET"]
         .map(|what| (format!("DBFS__SUPERNODE__TIMINGS__{what}_LIFETIME"), "100ms"));

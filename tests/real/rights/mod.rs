@@ -35,7 +35,7 @@ async fn outcome(world: &World, caller: &Caller, port: &tonic::transport::Channe
             return Ok(Outcome::NotServed);
         }
         let error = RpcError::from(status);
-        // A ticket with an unknown key always gets this error, and so does an empty ticket.
+        // A ticket with an unknown key always gets `E_TICKET_KEY`, and so does an empty ticket.
         if error.code == "E_TICKET_KEY" || error.code == "E_GRANT_EXPIRED" {
             return Ok(Outcome::Refused);
         }

@@ -101,8 +101,8 @@ impl Sharing {
         for (name, missing, held) in KEYS_WITHOUT {
             callers.push(with_key(name, held, "owner", "/owner", Rights::ALL.without(missing)).await);
         }
-        // The path is a textual prefix of most paths in the requests. The key lacks `list`, because that right would
-        // let it see the parent directory.
+        // As a string, this key's path is a prefix of most paths in the requests. The key lacks `list`, because that
+        // right would let it see the parent directory.
         let elsewhere = self.create_key("owner", "/owner/f", Rights::ALL.without(Rights::LIST)).await;
         callers.push(log_in("a key for another directory", &["user"], elsewhere).await);
         let revoked = self.create_key("owner", "/owner", Rights::ALL).await;
@@ -121,7 +121,7 @@ impl Sharing {
         }
         let key = self.key.lock().unwrap().clone();
         let (name, path) = ("owner".to_owned(), "/owner".to_owned());
-        // No caller is logged in as the user `revoked`.
+        // `revoked` serves as the other user, because no caller is logged in under that name.
         let (method, user) = match method.strip_suffix(" for another user") {
             Some(method) => (method, "revoked".to_owned()),
             None => (method, String::new()),

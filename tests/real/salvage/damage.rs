@@ -18,7 +18,7 @@ fn intact_parts_of_damaged_copies_are_combined() {
 fn unverifiable_files_are_listed_and_not_written() {
     let stopped = Stopped::pre_release();
     stopped.damage("large", [4_000_000, 4_000_001]);
-    // Without its trailers, only the file's digest reveals the damage.
+    // With no usable trailers, only the file's digest reveals the damage.
     stopped.damage("packed", [50, 50]);
     stopped.damage("packed", [120, 120]);
     let (files, ran) = stopped.salvage(9);

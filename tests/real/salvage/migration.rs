@@ -83,7 +83,7 @@ fn pre_release_data_is_migrated_despite_a_crash() {
     assert_eq!(trash, json!([["/ann/old/sub", null], ["/ann/report", 300]]));
     target.run(["trash", "restore", "/ann/old/sub"]).ok();
     target.run(["trash", "empty", "--yes", "/ann"]).ok();
-    // The original paths of both trash items now exist. Another salvage must not overwrite them.
+    // The original paths of both trash items are now occupied. Another salvage must not overwrite what is there.
     salvage(&target, &source, &[]).ok();
     expected.extend([lines("ann/old/sub/deleted", "deleted", 200)]);
     assert_eq!(download(&target), expected);

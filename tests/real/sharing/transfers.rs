@@ -34,7 +34,8 @@ fn revocation_stops_exactly_the_affected_transfers() {
     let key = stays.create_key("--path /admin/shared --rights read,write");
     let expiring = stays.create_key("--expires 1s");
 
-    // These two transfers block on their pipes until the later ones have failed, so they outlive their tickets.
+    // These two transfers outlive their tickets, because they block on their pipes until the transfers below have
+    // failed.
     let content = std::fs::read(scratch.join("medium")).unwrap();
     let mut download = stays.spawn("download /admin/shared/medium -", Stdio::piped());
     let (mut pipe, mut received) = (download.0.stdout.take().unwrap(), vec![0]);

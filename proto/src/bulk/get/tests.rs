@@ -251,8 +251,8 @@ fn small(length: usize) -> SmallPut {
 #[tokio::test]
 async fn a_pipeline_sends_so_much_and_then_waits_for_answers() {
     let clock = common::time::Clock::real();
-    // The first case reaches the limit on the number of requests. The second reaches the limit of 4 MiB. The last
-    // write, which carries up to 16 puts, may exceed that limit.
+    // The first case reaches the limit on the number of requests. The second reaches the limit of 4 MiB. The last write
+    // carries up to 16 puts, so it may overshoot the 4 MiB.
     for (length, most) in [(1, 256), (256 << 10, 32)] {
         let (connection, mut node) = connect_with(Deadlines::default());
         let pipeline = Pipeline::start(connection);

@@ -6,8 +6,8 @@
 //! There are two deadlines: a normal deadline for a group that does not answer, and a longer deadline for a busy group.
 //! A `Busy` answer shows that the group is alive, so it counts against the busy deadline and restarts the normal
 //! deadline. The same holds for `E_DEADLINE`, which a server sends only while its group works. The busy deadline also
-//! applies if a member appears overloaded. This is the case if the member accepts new connections but does not answer,
-//! or if it is silent while its followers still name it as the leader.
+//! applies if a member appears overloaded: it accepts new connections but does not answer, or it is silent while its
+//! followers still name it as the leader.
 //!
 //! Consecutive calls to one group share the deadline. If the group has no quorum, a caller therefore waits for one
 //! deadline in total, not one per call. An unresponsive member delays a call by at most `FIRST_TRY_MAX` before the next
@@ -145,7 +145,7 @@ pub struct GroupClient {
 }
 
 impl GroupClient {
-    /// A client with its own connections. `tls` is as for [`super::connect`].
+    /// A client with its own connections. For the requirements on `tls`, see [`super::connect`].
     pub fn new(network: Network, tls: impl Into<Reloadable<ClientConfig>>, clock: Clock, random: Random) -> Self {
         Self { channels: ChannelPool::new(network, tls), clock, random, shares_deadlines: true }
     }
@@ -170,7 +170,7 @@ impl GroupClient {
         A: Future<Output = Result<Response<T>, Status>>,
     {
         let begun = self.clock.now();
-        // The start of the time limit, which may lie before this call.
+        // With a shared deadline, the time limit may have started before this call.
         let shares_deadline = self.shares_deadlines && ask.of_group && ask.give_up_after.is_none();
         let mut since = if shares_deadline { ask.group.unanswered_since(begun) } else { begun };
         let mut retries = RetryState::new();

@@ -22,7 +22,7 @@ pub(super) struct Case {
     probe: Option<(Observer, String)>,
 }
 
-/// A request whose response contains `marker` only if it is permitted.
+/// A request whose response contains `marker` only if the request is permitted.
 pub(super) fn read(target: impl ToString, marker: &str) -> Case {
     Case { marker: marker.to_owned(), ..change(target) }
 }
