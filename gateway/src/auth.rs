@@ -23,7 +23,7 @@ use crate::state::Gateway;
 pub(crate) const COOKIE: &str = "dbfs_session";
 /// A page of another origin cannot send this header, because the gateway approves no CORS preflight.
 pub(crate) const CSRF_HEADER: &str = "x-dbfs-csrf";
-/// How long a key's token is reused, so that not every request adds a login to the audit log.
+/// How long an access key's token is reused. Without reuse, every request would add a login to the audit log.
 const KEY_TOKEN_AGE_MAX: Duration = Duration::from_secs(300);
 const CREDENTIAL_BYTES_MAX: usize = 1024;
 
@@ -67,7 +67,7 @@ impl FromRequestParts<Gateway> for Caller {
 }
 
 impl Caller {
-    /// A user's share links are charged to a separate account, so that their recipients cannot lock the user out.
+    /// A user's share links are charged to a separate account, so that link recipients cannot lock the user out.
     pub(crate) async fn for_link(exchange: Exchange, token: &str) -> Result<Self, Problem> {
         let caller = Self::identify(exchange, token).await?;
         Self { account: UserId::new(!caller.user.id.get()), ..caller }.admit()

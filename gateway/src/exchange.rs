@@ -16,7 +16,7 @@ use server::slots::ConnectionSlot;
 use crate::metrics::GaugeGuard;
 use crate::state::Gateway;
 
-/// Replaces the stall timeout while other transfers wait for memory.
+/// While other transfers wait for memory, the stall timeout is capped at this value.
 const CONTENDED_STALL_MAX: Duration = Duration::from_secs(10);
 const STALL_CHECK_PERIOD: Duration = Duration::from_secs(1);
 

@@ -35,7 +35,7 @@ struct Pool {
     free: Arc<Semaphore>,
     /// The permits that one user may hold.
     share: u32,
-    /// Guards the remaining shares of the active users.
+    /// For each active user, the permits that remain of that user's share.
     users: Mutex<BTreeMap<UserId, Arc<Semaphore>>>,
 }
 
@@ -55,7 +55,7 @@ impl Budget {
         u64::from(self.large.share) * PERMIT_BYTES
     }
 
-    /// Whether so much memory is free that a transfer may use more than it needs, to run faster.
+    /// Whether enough memory is free for a transfer to run faster by using more than it needs.
     pub(crate) fn is_plentiful(&self) -> bool {
         self.large.free.available_permits() >= self.large.share as usize
     }

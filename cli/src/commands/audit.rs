@@ -113,7 +113,7 @@ fn json(record: &AuditRecord) -> Value {
     })
 }
 
-/// Escapes the text even for a pipe, so that no user can forge a line.
+/// Formats a record. The text is escaped even if stdout is a pipe, so that no user can forge a line.
 fn line(record: &AuditRecord) -> String {
     let arrow = if record.target.starts_with('/') { "-> " } else { "" };
     let parts =

@@ -170,7 +170,7 @@ async fn plan(
 /// Returns the literal paths inside buckets that the caller may delete but not look at.
 async fn find_hidden(context: &Context, client: &Client, remotes: &[Remote]) -> Result<BTreeSet<RemotePath>, Failure> {
     let mut hidden = BTreeSet::new();
-    // A directory that is fully visible to the caller. Paths below it need no request to check rights.
+    // A directory that is fully visible to the caller. For paths below it, the request that checks rights is skipped.
     let mut visible = None::<RemotePath>;
     for Remote { path, .. } in remotes {
         let Some(parent) = path.parent().filter(|parent| !parent.is_root()) else { continue };

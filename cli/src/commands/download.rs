@@ -220,7 +220,7 @@ async fn download_all(context: &Context, client: &Client, plan: DownloadPlan, ar
     parts.end(None)
 }
 
-/// The summary phrases for `files` downloaded out of `total`. Only downloaded files count as verified.
+/// Returns the summary phrases when `files` of `total` files were downloaded. Only downloaded files count as verified.
 fn proof(files: u64, total: u64) -> (String, &'static str) {
     match files {
         _ if files == total => (String::new(), ", every byte verified"),

@@ -183,7 +183,7 @@ async fn remove(
     let changed = client.change_grant(path, &grantee, Rights::NONE, rights).await?;
     let text = if changed { format!("removed {object}") } else { format!("{grantee} has no such grant on {path}") };
     console.answer(&change_json(path, &grantee, rights, changed), || console.name_out(&text))?;
-    // The change is done, so a failure of this check does not fail the command.
+    // The change has already been made, so a failure of this check does not fail the command.
     if let Some(user) = &args.user
         && let Ok(now) = client.explain_rights(path, Some(user)).await
         && !now.rights.intersection(rights).is_empty()

@@ -93,7 +93,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     parts.end(Some(Retry { words, profile, last: args.paths.last().map(String::as_str) }))
 }
 
-/// Checks all moves, and returns the meaning of the destination.
+/// Checks all moves, and returns whether the destination is a directory to move into or the new path.
 async fn plan(
     client: &Client,
     place: &SpoolPlace,

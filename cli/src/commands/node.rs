@@ -178,7 +178,7 @@ pub(crate) async fn find(context: &Context, connection: &Connection, name: &str)
         // A machine that lost its disks rejoins under the same name with a new node id.
         let (own, number) = (&found.node.member.name, found.node.member.node.to_string());
         let within = name.strip_prefix(&found.group).and_then(|rest| rest.strip_prefix('/'));
-        // Node ids repeat across groups, so an id without a group name never refers to a supernode.
+        // Node ids repeat across groups, so an id without a group name matches only cluster nodes, never supernodes.
         name == own
             || (name == number && found.cluster.is_some())
             || within.is_some_and(|member| member == own || member == number)

@@ -178,7 +178,7 @@ fn plan(console: &Console, cluster: &ClusterState) -> Result<(), Failure> {
     })
 }
 
-/// The time since the least recently verified block was verified. `None` if a disk in use has not reported this time.
+/// The longest time that any block has gone without verification. `None` if a disk in use has not reported this value.
 fn age(cluster: &ClusterState) -> Option<Duration> {
     let disks = cluster.nodes.iter().flat_map(|node| &node.disks).filter(|disk| disk.id.is_some());
     let ages: Option<Vec<Duration>> = disks.map(|disk| disk.unverified_for).collect();

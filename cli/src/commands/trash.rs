@@ -180,7 +180,7 @@ async fn restore(context: &Context, args: &RestoreArgs) -> Result<(), Failure> {
     for (at, item) in chosen.reader().enumerate() {
         let item = item?;
         let (id, name) = (item.id, item.name.as_str());
-        // The servers check each target before they restore an item.
+        // Only a dry run checks targets here. In a real run, the servers check each target before restoring an item.
         if args.dry_run {
             let free = match at < TARGETS_CHECKED_MAX && !(item.merges && to.is_none()) {
                 true => check_free(&connection.client, &item.target(to.as_ref())?).await,

@@ -119,7 +119,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     upload_all(context, &connection, plan, &options, &args, replaced).await
 }
 
-/// `replaced` is the size of the file that stdin replaces, and 0 for other sources.
+/// `replaced` is the size of the file that an upload from stdin replaces. It is 0 for other sources.
 async fn upload_all(
     context: &Context,
     connection: &Connection,

@@ -170,7 +170,7 @@ impl Console {
         }
     }
 
-    /// Like [`Console::write_out`], but with [`Output::Purpose`] also fails if stdout was closed when the process
+    /// Like [`Console::write_out`], but in [`Output::Purpose`] mode it also fails if stdout was closed when the process
     /// started.
     fn write_result(&self, write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> Result<(), Failure> {
         if matches!(*self.output.lock(), Output::Purpose) {

@@ -133,7 +133,7 @@ fn push_escaped(to: &mut String, c: char) {
     }
 }
 
-/// Escapes a message that may contain names. As [`plain`], but keeps our own colour sequences and line breaks.
+/// Escapes a message that may contain names. Like [`plain`], but keeps our own colour sequences and line breaks.
 /// Continued lines are indented, so that no part of the text looks like a separate message.
 pub fn for_screen(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());

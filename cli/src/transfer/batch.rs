@@ -179,7 +179,7 @@ impl BatchResult {
         }
     }
 
-    /// Prints the first failure once there is more than one item.
+    /// Prints the first failure, if any, exactly once. Printing is delayed until there is more than one item.
     fn print_first(&mut self) {
         if let (false, Some(first), Some(name)) = (self.is_first_printed, &self.first, self.failed.kept.first()) {
             self.print_failure(name, first);
@@ -231,7 +231,7 @@ impl BatchResult {
         } else if self.done.count == 0 {
             return Err(cause);
         } else if self.console.is_json() {
-            // Only the JSON error includes the message of a failure. Text output has just listed all failures.
+            // Only the JSON error includes a failure's message, because in text mode all failures were just listed.
             let which = if cause.is_disk_unwritable { "the cause" } else { "the first" };
             format!("{counts}; {which}: {}", cause.message)
         } else {

@@ -70,7 +70,7 @@ pub(crate) async fn check_remote(client: &Client, to: &RemotePath, is_file: bool
     }
 }
 
-/// As [`check_remote`] for a local destination.
+/// Like [`check_remote`], but for a local destination.
 pub(crate) fn check_local(to: &Path, meaning: Meaning, is_file: bool) -> Result<(), Failure> {
     let shown = to.display().to_string();
     // Removes a trailing slash, which would make the lookup of a regular file fail.

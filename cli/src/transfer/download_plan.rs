@@ -252,7 +252,7 @@ impl DownloadRequest<'_> {
         for entry in resolved.entries() {
             let entry = entry?;
             let local = Listed::new(&entry, skipped(meaning, &entry.path)).local(base)?;
-            // Skips this check with `-r` and several sources. A conflicting file or directory then fails only the
+            // With `-r` and several sources, this check is skipped. A conflicting file or directory then fails only the
             // affected source, just as a conflict inside a tree fails only the affected file.
             if !self.recursive || resolved.count == 1 {
                 destination::check_local(&local, Meaning::As, entry.is_file())?;

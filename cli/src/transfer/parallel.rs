@@ -213,7 +213,7 @@ where
     let large = Semaphore::new(LARGE_AT_ONCE_MAX);
     let width = usize::try_from(parallel.clamp(1, PARALLEL_MAX)).unwrap_or(1);
     let width = width.min(chunks_at_once(context.options.bwlimit));
-    // An interruption stops reading the job list.
+    // After an interruption, no more jobs are read from the list.
     let jobs = jobs.take_until(context.shutdown.triggered());
     let runs = jobs.enumerate().map(|(index, job)| {
         let (total, large, transfer) = (&total, &large, &transfer);

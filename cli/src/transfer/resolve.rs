@@ -133,7 +133,7 @@ fn distinct(
 ) -> Result<impl Iterator<Item = Result<wire::Entry, Failure>>, Failure> {
     let mut in_order = Sorter::<wire::Entry>::new(place);
     let mut last = String::new();
-    // The entries below a directory follow it directly.
+    // In sorted order, the entries below a directory come right after that directory.
     let mut above = None::<String>;
     for found in found.sorted()? {
         let Match { source, entry } = found?;

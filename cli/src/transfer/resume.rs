@@ -130,7 +130,7 @@ impl ResumeFile {
 
     /// Deletes the state because there is nothing to resume.
     pub(crate) fn delete(&self) {
-        // The file may not exist. If a state cannot be deleted, the servers refuse it later.
+        // The file may not exist. If it cannot be deleted, the servers refuse the leftover state later.
         let _ = std::fs::remove_file(&self.path);
     }
 

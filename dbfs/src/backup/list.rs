@@ -16,7 +16,7 @@ use crate::config::host;
 
 struct Listed {
     record: BackupRecord,
-    /// `None` for an entry of the history, and if the manifest is damaged.
+    /// `None` if the entry comes from the supernodes' history, or if the manifest is damaged.
     manifest: Option<Manifest>,
     /// Why the backup cannot be restored.
     damage: Option<Failure>,

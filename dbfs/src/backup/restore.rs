@@ -134,7 +134,8 @@ async fn plan(context: &Context, args: &Args, backup: &Backup) -> Result<Vec<Pla
     Ok(plan)
 }
 
-/// Opens the members of one group. `Ok(Err(..))` says why the group is not lost.
+/// Opens the members of one group if the group is lost or `force` is set. Otherwise returns `Ok(Err(..))` with the
+/// reason why the group does not count as lost.
 async fn open_lost(
     context: &Context,
     servers: &[Server],

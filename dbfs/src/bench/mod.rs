@@ -90,7 +90,7 @@ pub(crate) async fn run(context: &Context, mut args: Args) -> Result<(), Failure
 }
 
 /// Runs the benchmark. Never cancels a write request, because a cancelled request could still be applied after the
-/// directory has been deleted.
+/// benchmark's directory has been deleted.
 async fn measure(
     context: &Context,
     connection: &Connection,

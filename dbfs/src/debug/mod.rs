@@ -198,7 +198,7 @@ async fn add_installation(context: &Context, archive: &mut Archive, redactor: &m
         let client = context.connection_without_quorum().await?.client;
         // If the users cannot be listed, fewer names can be redacted.
         let users = client.list_users().await.into_iter().flatten().map(|user| user.name);
-        // Keep "admin", the usual first administrator: it is also a configuration key.
+        // Do not redact "admin", the usual first administrator, because it is also a configuration key.
         redactor.users.extend(users.filter(|user| user != "admin"));
         redactor.users.extend(client.stores().await.into_iter().flatten().map(|store| store.name));
         let report = client.report().await?;

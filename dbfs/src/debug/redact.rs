@@ -57,7 +57,7 @@ impl Redactor {
             let begin = key.rfind(|c: char| !c.is_alphanumeric() && c != '_' && c != '-').map_or(0, |at| at + 1);
             let key = key.get(begin..).unwrap_or_default().to_ascii_lowercase();
             let is_secret = SECRET_KEYS.iter().any(|secret| key.ends_with(secret));
-            // In a configuration, `store:` is the section of the chunk disks.
+            // Only `store=` names a key-value store. `store:` is the configuration section of the chunk disks.
             let is_store = key == "store" && before.ends_with('=');
             let is_name = !self.keeps_names && (is_store || NAME_KEYS.contains(&key.as_str()));
             if is_secret || is_name {

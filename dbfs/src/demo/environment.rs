@@ -135,7 +135,8 @@ impl DemoEnvironment {
         self.dbfs_with(&[], arguments, expected).await
     }
 
-    /// Like [`DemoEnvironment::dbfs`], with additional environment `variables`. The prompt shows `DBFS_USER`.
+    /// Like [`DemoEnvironment::dbfs`], with additional environment `variables`. The printed shell prompt shows the
+    /// value of `DBFS_USER`.
     pub(super) async fn dbfs_with(
         &self,
         variables: &[(&str, &str)],

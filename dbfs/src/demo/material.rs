@@ -45,7 +45,7 @@ pub(super) fn find(here: &Path, aside: &Path) -> Result<SampleFiles, Failure> {
     digest_all(root, &files)
 }
 
-/// The relative paths of regular files below `root`; `None` if there are none, too many, or too large ones.
+/// The relative paths of regular files below `root`. `None` if there are no files, too many files, or too many bytes.
 fn working_files(root: &Path) -> Option<Vec<String>> {
     let walker = walkdir::WalkDir::new(root).sort_by_file_name().into_iter();
     let entries = walker.filter_entry(|entry| !LEFT_OUT.iter().any(|name| entry.file_name() == *name));

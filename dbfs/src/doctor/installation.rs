@@ -126,8 +126,8 @@ fn single_host<'a>(group: &str, members: impl Iterator<Item = &'a Member>) -> Op
 }
 
 /// Reports whether the copies of each chunk are on different machines. `durability` describes new uploads, and
-/// `misplaced_chunks` describes stored chunks. The check needs both in order to pass. Returns `None` if chunks are
-/// misplaced, because another check reports that problem.
+/// `misplaced_chunks` describes stored chunks. The check passes only if both show that the copies are spread. Returns
+/// `None` if chunks are misplaced, because another check reports that problem.
 fn spread(name: &str, durability: Durability, misplaced_chunks: Option<u64>) -> Option<Finding> {
     let zones = if durability.zones > 1 { "zones" } else { "machines" };
     Some(match misplaced_chunks {

@@ -13,8 +13,8 @@ pub(super) struct Port {
     pub(super) address: String,
 }
 
-/// Binds all `ports` at once, so that two keys with the same port are noticed. `group` is the directory of the server's
-/// Raft group, which is locked while the server runs. A gateway has none.
+/// Binds all `ports` at once, to detect two configuration keys that name the same port. `group` is the directory of the
+/// server's Raft group, which is locked while the server runs. A gateway has no such directory.
 pub(super) fn check(ports: &[Port], group: Option<&Path>) -> Vec<Finding> {
     let runs = |group: &Path| {
         File::open(group.join("lock")).is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))

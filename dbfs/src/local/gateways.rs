@@ -11,7 +11,8 @@ use super::{ports, provision};
 pub(super) const DEFAULT_COUNT: u32 = 1;
 
 /// Returns `plan` with the `wanted` number of gateways. If `wanted` is `None` and the installation predates gateways,
-/// adds one gateway, but only while the installation is stopped: its old supernodes would refuse the gateway.
+/// adds one gateway. It does so only while the installation is stopped, because running supernodes of the old release
+/// would refuse the gateway.
 pub(super) fn extend(
     context: &Context,
     home: &InstallationDir,

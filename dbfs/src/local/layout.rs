@@ -56,7 +56,7 @@ pub(crate) struct Plan {
     /// The founder first.
     pub(crate) supernodes: Vec<Process>,
     pub(crate) clusters: Vec<Cluster>,
-    /// `None` in the plan of a release without gateways.
+    /// `None` if the plan was written by a release without gateways.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     gateways: Option<Vec<Process>>,
     pub(crate) durability: Durability,
@@ -87,7 +87,7 @@ pub(crate) struct Process {
     /// The URL of a gateway.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) web: String,
-    /// `host:port` at which a node serves the Redis protocol. Empty in the plan of a release without stores.
+    /// `host:port` at which a node serves the Redis protocol. Empty if a release without stores wrote the plan.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) resp: String,
 }
@@ -107,7 +107,7 @@ pub(crate) struct Size {
 }
 
 impl Size {
-    /// The number of ports: two per supernode, and four per node (also the data plane and the Redis protocol).
+    /// The number of ports: two per supernode and four per node (a node adds the data plane and Redis protocol ports).
     pub(crate) const fn ports(self) -> u32 {
         2 * self.supernodes + 4 * self.clusters * self.nodes
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use common::time::Instant;
 
-/// A process that ends more often than this within [`RESTARTS_WINDOW`] is then restarted only once per window.
+/// After this many restarts within [`RESTARTS_WINDOW`], a process is restarted only once per window.
 const RESTARTS_MAX: usize = 5;
 /// The window in which restarts are counted, and the delay before a crash-looping process is restarted.
 pub(super) const RESTARTS_WINDOW: Duration = Duration::from_secs(60);

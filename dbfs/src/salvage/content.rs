@@ -17,8 +17,8 @@ use common::units::BLOCK_BYTES;
 use super::chunks::Replica;
 use super::report::damaged;
 
-/// If the attempts of chunks differ, each choice of one variant per chunk is a combination. At most `COMBINATIONS_MAX`
-/// combinations are considered, and at most `TRIALS_MAX` of them are read.
+/// A chunk has several variants if its attempts differ. Choosing one variant for each chunk gives a combination. At
+/// most `COMBINATIONS_MAX` combinations are considered, and at most `TRIALS_MAX` of them are read.
 const COMBINATIONS_MAX: usize = 4096;
 const TRIALS_MAX: usize = 8;
 
@@ -59,8 +59,8 @@ fn variants(replicas: &[Replica]) -> BTreeMap<u32, Vec<Chunk>> {
 }
 
 impl Content {
-    /// Describes a file whose metadata is lost. The block checksums verify such a file only if its last chunk is short,
-    /// because a chunk of full length may have been followed by chunks that are now missing.
+    /// Describes a file whose metadata is lost. Such a file counts as verified by its block checksums only if its last
+    /// chunk is short, because a chunk of full length may have been followed by chunks that are now missing.
     pub(super) fn from_records(replicas: Vec<Replica>, shutdown: &Shutdown) -> Result<Self, Failure> {
         let unverifiable = || damaged("its metadata is lost, and its chunks do not show that it is complete");
         let mut chunks = VecDeque::new();

@@ -16,8 +16,8 @@ use crate::auth::Caller;
 use crate::extract::{Json, Query};
 use crate::problem::Problem;
 
-/// The maximum number of calls for one page. This is enough to halve the first window until it holds one record, so
-/// every page makes progress.
+/// The maximum number of calls for one page. This is enough calls to keep halving the first window until it holds one
+/// record, so every page makes progress.
 const SCANS_MAX: u32 = 32;
 
 /// One request. Fields that are unknown or do not apply are empty. The texts come from other users.

@@ -16,7 +16,7 @@ use proto::error::ErrorCode;
 use crate::auth::Caller;
 use crate::problem::Problem;
 
-/// The digest distinguishes files of different installations that were served at the same URL.
+/// The tag includes the digest, to tell apart files that different installations have served at the same URL.
 pub(super) fn etag(version: VersionId, digest: Digest) -> ETag {
     format!("\"{}-{:.16}\"", version.get(), digest.to_string()).parse().expect("digits and letters form a valid tag")
 }

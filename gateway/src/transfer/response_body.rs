@@ -70,7 +70,7 @@ async fn relay(
             return Err(disconnect(exchange));
         }
     }
-    // The reservation lasts until the client has read the queued pieces.
+    // Keep the memory reserved until the client has read the queued pieces.
     let drained = exchange.wait_for_peer(&mut Duration::default(), to.reserve_many(to.max_capacity())).await;
     drained.map(|_| last.unwrap_or_default()).ok_or_else(|| disconnect(exchange))
 }

@@ -46,7 +46,7 @@ fn walk(caller: &Caller, root: &RemotePath) -> Pages {
     caller.list(root, ListOptions { recursive: true, directories: true, page_entries_max, ..ListOptions::default() })
 }
 
-/// An archive ends with an index of all entries, which stays in memory until then.
+/// The memory for `entry` in the archive's index. The index is written last, so it stays in memory until the end.
 fn index_bytes_of(entry: &Entry) -> u64 {
     512 + entry.path.as_str().len() as u64
 }

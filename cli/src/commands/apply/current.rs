@@ -1,4 +1,4 @@
-//! Reads the parts of the installation that the file of `dbfs apply` refers to.
+//! Reads the parts of the installation that the input file of `dbfs apply` refers to.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,9 +17,9 @@ pub(super) struct Current {
     pub(super) buckets: BTreeMap<String, BucketDetails>,
     /// The members of each group. Empty if the file does not use shared access.
     pub(super) groups: BTreeMap<String, BTreeSet<String>>,
-    /// All grants in the buckets for which the file has grants.
+    /// All existing grants of each bucket that the input file's grants refer to.
     pub(super) grants: BTreeMap<(RemotePath, Grantee), Rights>,
-    /// The paths that would gain rights, but are files or are below a file.
+    /// The paths at which a grant would add rights, but which are files or are below a file.
     pub(super) files: BTreeSet<RemotePath>,
     /// The number of clusters that are not draining. 0 if the file does not use replication.
     pub(super) clusters: usize,

@@ -1,4 +1,4 @@
-//! Computes the differences between the file of `dbfs apply` and the installation. Performs no I/O.
+//! Computes the differences between the input file of `dbfs apply` and the installation. Performs no I/O.
 //!
 //! Invariant: each step is checked against the state that the earlier steps leave, including the servers' limits.
 

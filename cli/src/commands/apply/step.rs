@@ -12,12 +12,12 @@ use crate::commands::quota::Quota;
 use crate::output::human;
 use crate::output::json::right_names;
 
-/// An object that the file names, and how it differs.
+/// An object that the input file names, and how the file's version of it differs from the installation's.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(super) struct Step {
     #[serde(flatten)]
     pub(super) kind: Kind,
-    /// For a grant, its path.
+    /// The object's name or, for a grant, its path.
     pub(super) name: String,
     pub(super) action: Action,
     pub(super) changes: Vec<Change>,

@@ -63,7 +63,7 @@ pub(super) struct WantedBucket {
 #[serde(deny_unknown_fields)]
 pub(super) struct WantedGroup {
     pub(super) name: Spanned<String>,
-    /// All members; `None` leaves them unchanged.
+    /// The complete set of members; `None` leaves the members unchanged.
     pub(super) members: Option<BTreeSet<String>>,
 }
 
@@ -73,7 +73,7 @@ pub(super) struct WantedGrant {
     pub(super) path: Spanned<String>,
     user: Option<String>,
     group: Option<String>,
-    /// All rights; empty to remove the grant.
+    /// The complete set of rights. An empty set removes the grant.
     #[serde(deserialize_with = "list_or_text")]
     pub(super) rights: Rights,
 }

@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use crate::output::human;
 
-/// Adds the fields `NAME` and `NAME_base64` to `object`. The first holds UTF-8 `bytes`, and the second any others.
+/// Adds the fields `NAME` and `NAME_base64` to `object`. `bytes` go into the first if they are valid UTF-8, and into
+/// the second otherwise.
 pub(super) fn with_bytes(mut object: Value, name: &str, bytes: &[u8]) -> Value {
     if let Value::Object(fields) = &mut object {
         let text = str::from_utf8(bytes).ok();

@@ -263,7 +263,8 @@ fn check_length(part: &str, bytes: &[u8], bytes_max: usize) -> Result<usize, Fai
     check_size(part, bytes.len(), bytes_max).map_err(|error| Failure::of(ErrorCode::TooLarge, error.message))
 }
 
-/// An unknown outcome must not get the exit status of a failed condition, which says that nothing was changed.
+/// Converts a write error. An unknown outcome must not get the exit status of a failed condition, because that status
+/// means that nothing was changed.
 fn write_failure(error: client::Error) -> Failure {
     let failure = Failure::from(error);
     if failure.code == ErrorCode::OutcomeUnknown { Failure { exit: Exit::Unavailable, ..failure } } else { failure }

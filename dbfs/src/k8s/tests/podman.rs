@@ -23,7 +23,7 @@ const GROUP: u32 = 10001;
 
 /// The running pods, their volumes, and the secrets that an operator would create.
 struct Podman {
-    /// Volumes on disk, and in memory.
+    /// `disk` holds the volumes on disk, and `memory` those in memory.
     disk: tempfile::TempDir,
     memory: tempfile::TempDir,
     settings: PathBuf,
@@ -169,7 +169,7 @@ impl Podman {
                 let room = json!({ "name": "DBFS__SUPERNODE__PLACEMENT__HIGH_WATER_PERCENT", "value": "100" });
                 container["env"].as_array_mut().unwrap().push(room);
                 let container = container.as_object_mut().unwrap();
-                // Podman would run a shell for the probes, and publish the ports.
+                // Remove the probes and ports, because podman would run a shell for the probes and publish the ports.
                 container.retain(|key, _| !key.ends_with("Probe") && key != "ports");
             }
         }
