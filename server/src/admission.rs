@@ -49,7 +49,7 @@ impl Admission {
         Self::with(permits_max, SHARE_PERCENT, waiting_max, wait_max, clock)
     }
 
-    /// Like [`Admission::shared`], for a few long requests. No holder has more than half of the permits.
+    /// Like [`Admission::shared`], but limits each holder to half of the permits. Meant for a few long requests.
     pub fn halved(permits_max: u32, waiting_max: u32, wait_max: Duration, clock: Clock) -> Self {
         Self::with(permits_max, 50, waiting_max, wait_max, clock)
     }

@@ -260,7 +260,7 @@ mod tests {
         steps
     }
 
-    /// Moves time until the next step, and returns how long the loop waited for it.
+    /// Advances the clock until the next step runs, and returns how long the loop waited for it.
     async fn wait_for_step(time: &ManualTime, steps: &mut mpsc::Receiver<Instant>) -> Duration {
         let begun = time.clock().now();
         loop {

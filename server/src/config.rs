@@ -14,12 +14,12 @@ pub struct Invalid {
     pub reason: String,
 }
 
-/// A section of the configuration, by its name.
+/// A section of the configuration, identified by its name.
 #[derive(Clone, Copy, Debug)]
 pub struct Section(pub &'static str);
 
 impl Section {
-    /// Fails with `key` and `reason` unless `holds`.
+    /// Fails with `key` and `reason` if `holds` is false.
     pub fn require(self, holds: bool, key: &'static str, reason: &str) -> Result<(), Invalid> {
         if holds { Ok(()) } else { Err(self.invalid(key, reason)) }
     }

@@ -99,7 +99,7 @@ type AnyHandler = BoxFuture<'static, Result<AnyReply, RpcError>>;
 
 impl Dispatcher {
     /// Answers one request named `call` with `handler`, after `lane` has admitted it. Returns the handler's error,
-    /// `Busy`, or an error that the request took too long.
+    /// `Busy`, or an error saying that the request took too long.
     pub fn serve<'a, Q, R, F>(
         &'a self,
         lane: &'a Admission,

@@ -85,7 +85,7 @@ impl<H: Ord + Clone> FairQueue<H> {
         self.serve();
     }
 
-    /// Takes `units` if they are free and within the holder's share, and no request is waiting.
+    /// Takes `units` if no request is waiting and the units are free and within the holder's share.
     pub fn try_take(&self, holder: &H, units: u64) -> Option<CapacityGuard<H>> {
         let mut state = self.0.lock();
         if !state.order.is_empty() || units > state.free || !state.may_hold(holder, units) {

@@ -21,7 +21,7 @@ struct State {
 type Probe = Arc<dyn Fn() -> bool + Send + Sync>;
 
 impl Readiness {
-    /// Sets whether the process has opened its state and serves.
+    /// Sets whether the process has opened its state and is serving requests.
     pub fn set_ready(&self, ready: bool) {
         self.0.lock().ready = ready;
     }
@@ -31,7 +31,7 @@ impl Readiness {
         self.0.lock().quorum = Some(Arc::new(probe));
     }
 
-    /// Whether the process has started and serves. Says nothing about its group.
+    /// Whether the process has started and is serving requests. Says nothing about its group.
     pub fn is_ready(&self) -> bool {
         self.0.lock().ready
     }

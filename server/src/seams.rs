@@ -19,6 +19,6 @@ pub struct Seams {
     pub metrics: prometheus::Registry,
     /// Readiness and quorum, as health probes see them.
     pub readiness: Readiness,
-    /// Requests to reload certificates and disks while the process runs.
+    /// Delivers requests to reload certificates and disks while the process runs.
     pub reload: Reload,
 }

@@ -546,7 +546,7 @@ impl Drop for ConnectionSlot {
     }
 }
 
-/// The range of addresses that a single host may control: a whole IPv4 address, or the /64 prefix of an IPv6 address.
+/// The range of addresses that a single host might control: a whole IPv4 address, or the /64 prefix of an IPv6 address.
 /// All addresses of simulated networks count as one.
 pub fn network_of(address: &str) -> IpAddr {
     let address = address.parse::<SocketAddr>().map(|address| address.ip().to_canonical());

@@ -4,7 +4,7 @@ use rusqlite::Connection;
 
 use crate::row::{self, amount, sql};
 
-/// A counter, by its name in the table. It is 0 until it is first set.
+/// A counter, identified by its name in the table. It is 0 until it is first set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Counter(pub &'static str);
 

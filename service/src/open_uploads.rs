@@ -4,7 +4,7 @@
 //! These uploads exist only in the leader's memory ([`OpenUploads`]). Each takes its upload number from a block that an
 //! earlier commit reserved ([`ReservedNumbers`]). The command that ends the upload writes its database row. If the
 //! upload stays open for a long time, a separate command writes the row earlier. If the leader fails before the row is
-//! written, the client opens the upload again. Both types are valid for one leadership only.
+//! written, the client opens the upload again. Both types are valid only until the leader loses leadership.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -129,7 +129,7 @@ impl<T> OpenUploads<T> {
         self.unrecorded.keys().filter_map(|upload| Some((*upload, self.get(*upload)?)))
     }
 
-    /// The uploads that need a row: they have none, and have been open for at least `long` at `now`.
+    /// The uploads that are due to get a row: those without one that have been open for at least `long` at `now`.
     pub fn long_lived(&self, now: Instant, long: Duration) -> impl Iterator<Item = (UploadId, &T)> {
         let lasting = self.unrecorded.iter().filter(move |(_, since)| now.since(**since) >= long);
         lasting.filter_map(|(upload, _)| Some((*upload, self.get(*upload)?)))

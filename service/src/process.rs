@@ -85,8 +85,8 @@ pub async fn bind(network: &Network, address: &str) -> Result<Box<dyn Listen>, E
     bound.map_err(|source| Error::Listen { address: address.to_owned(), source })
 }
 
-/// The record of a member with the addresses `control` and `data`. An empty `name` defaults to the control address, an
-/// empty `host` to the name, and an empty `zone` to the host.
+/// Builds the record of a member with the addresses `control` and `data`. An empty `name` defaults to the control
+/// address, an empty `host` to the name, and an empty `zone` to the host.
 pub fn member_record(control: String, data: String, name: &str, host: &str, zone: &str) -> MemberRecord {
     let or = |text: &str, fallback: &str| if text.is_empty() { fallback } else { text }.to_owned();
     let name = or(name, &control);
@@ -168,8 +168,8 @@ impl<M: Machine> Process<M> {
     }
 
     /// Passes the identity in `directory` to `replace` whenever the identity changes on disk or a reload is requested.
-    /// Before that, the group commits the identity's key for this member. Other groups may authenticate members by key,
-    /// so they must learn a new key too. `others_answer` returns whether those groups are reachable.
+    /// The group first commits the identity's key for this member. Other groups may authenticate members by key, so
+    /// they must learn a new key too. `others_answer` returns whether those groups are reachable.
     pub fn follow_identity(
         &mut self,
         directory: PathBuf,

@@ -230,7 +230,7 @@ macro_rules! row {
         }
 
         impl $crate::row::FromRow for $name {
-            // Without the separator before the first column.
+            // Strip the separator before the first column.
             const COLUMNS: &'static str =
                 concat!($(", ", $crate::row!(@column $field $($column)?)),+).split_at(2).1;
 

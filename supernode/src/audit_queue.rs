@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use proto::audit::v1::Record;
 use tokio::sync::{Notify, watch};
 
-/// Denials may fill only half of the queue, so that they cannot displace other records.
+/// The capacity of the queue. Denials may fill only half of it, so that they cannot displace other records.
 const RECORDS_MAX: usize = 8192;
 pub(crate) const BATCH_RECORDS_MAX: usize = 256;
 

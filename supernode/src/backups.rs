@@ -1,4 +1,4 @@
-//! Backup code that requests and scheduled backups share: reading the groups' databases, and the backup status.
+//! Code shared by backup requests and scheduled backups: reading the groups' databases, and the backup status.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +43,8 @@ impl Context {
         self.read_local(|tables| Ok(kv_store::all(tables)?)).await
     }
 
-    /// Asks the leader of a shard. An unavailable shard is a final error, so that the backup continues without it.
+    /// Asks the leader of a shard. If the shard is unavailable, the error is final, so that the backup continues
+    /// without it.
     async fn read_shard(
         &self,
         name: &str,

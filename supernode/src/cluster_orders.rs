@@ -47,7 +47,7 @@ impl ClusterOrders {
         outcome.await.ok()
     }
 
-    /// Passes the outcome `last` of the previous order to the waiting request, and returns the pending order of
+    /// Passes `last`, the outcome of the previous order, to the waiting request, and returns the pending order of
     /// `cluster`.
     pub(crate) fn next(&self, cluster: ClusterId, last: OrderOutcome) -> Option<ClusterOrder> {
         if let Some(done) = self.take(cluster, last.number) {

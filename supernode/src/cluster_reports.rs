@@ -56,9 +56,9 @@ struct EpochConflict {
 /// Total size of the files that were assigned to a cluster, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
 struct Assigned {
-    /// Counts an assumed size for files of unknown size; used for balancing.
+    /// The total used for balancing. Files of unknown size count with an assumed size.
     load: u64,
-    /// Counts known sizes only; used to check for free space.
+    /// The total used to check for free space. Only files of known size count.
     known: u64,
 }
 
@@ -84,7 +84,7 @@ struct Report {
 /// A report with its age, and whether the cluster receives new files.
 #[derive(Clone, Debug)]
 pub(crate) struct ReportView {
-    /// As the cluster sent it.
+    /// The report, exactly as the cluster sent it.
     pub(crate) status: Arc<ClusterStatus>,
     pub(crate) age: Duration,
     /// The time since the first report of the cluster's current leader.
@@ -182,7 +182,7 @@ impl ClusterReports {
         self.current(ours).reports.get(&id).map(|report| Arc::clone(&report.registered))
     }
 
-    /// The node that leads the cluster, by its last report.
+    /// The node that leads the cluster, according to the cluster's last report.
     pub(crate) fn leader_of(&self, id: ClusterId) -> Option<NodeId> {
         self.received.lock().reports.get(&id)?.status.leader_node_id.map(NodeId::new)
     }

@@ -1,7 +1,7 @@
 //! The last heartbeat of every gateway, in the leader's memory.
 //!
-//! Invariant: the registry belongs to one epoch. A supernode that leads again starts empty, because gateways may have
-//! deregistered with another leader meanwhile.
+//! Invariant: the registry belongs to one epoch. A supernode that becomes leader again starts with an empty registry,
+//! because gateways may have deregistered with another leader meanwhile.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -18,7 +18,7 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         | Command::RecordUploads(_)
         | Command::SaveProgress(_)
         | Command::MakeDirectory(_)
-        // These keep data that would otherwise be freed, possibly under longer paths.
+        // The next two commands keep data that would otherwise be freed, possibly under longer paths.
         | Command::Rename(_)
         | Command::RestoreTrash(_) => SpaceUse::Adds,
         // A `Publish` without items only reports which outcomes the cluster has recorded, so that sessions can be
@@ -32,7 +32,7 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         | Command::AbandonedUploads(_)
         | Command::ExpireSessions(_)
         | Command::CloseUploads(_)
-        // It changes only a counter.
+        // `ReserveUploads` changes only a counter.
         | Command::ReserveUploads(_)
         | Command::Forget(_)
         | Command::ForgetStores(_)

@@ -8,7 +8,7 @@
 //! | comes from an address from which the account has logged in | the account at that address |
 //! | any other | the account as a whole, and the address |
 //!
-//! Each of these callers gets at most five failed attempts per account and minute. After that, attempts are checked one
+//! Each of these callers may fail at most five times per minute for each account. After that, attempts are checked one
 //! at a time. For unknown callers, the delay between attempts grows. For callers that have logged in before, the delay
 //! never exceeds one minute.
 //!

@@ -1,4 +1,4 @@
-//! Reads from and proposals to the names group, with its errors converted for callers.
+//! Reads from the names group, proposes commands to it, and converts its errors for callers.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ const NO_CLUSTER_RETRY_AFTER: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub(crate) struct NamesGroup {
     pub(crate) group: Group<NamesMachine>,
-    /// Files and directories that one user may have.
+    /// Maximum number of files and directories per user.
     pub(crate) entries_per_user_max: u64,
 }
 
@@ -67,7 +67,7 @@ impl NamesGroup {
         result(self.group.read(move |tables| split_refusal(query(tables))).await)
     }
 
-    /// As [`NamesGroup::read`], for a query that reads many rows: it does not block short queries.
+    /// Like [`NamesGroup::read`], but for a query that reads many rows. The query does not block short queries.
     pub(crate) async fn scan<T: Send + 'static>(
         &self,
         query: impl FnOnce(&Connection) -> Result<T, ApplyError> + Send + 'static,
@@ -84,7 +84,7 @@ impl NamesGroup {
         result(self.group.read_local(move |tables| split_refusal(query(tables))).await)
     }
 
-    /// As [`NamesGroup::read_local`], for a query that reads many rows.
+    /// Like [`NamesGroup::read_local`], but for a query that reads many rows.
     pub(crate) async fn scan_local<T: Send + 'static>(
         &self,
         query: impl FnOnce(&Connection) -> Result<T, ApplyError> + Send + 'static,
@@ -126,16 +126,16 @@ impl NamesGroup {
         self.group.propose(command).await.map_err(group_error)
     }
 
-    /// As [`NamesGroup::propose`], for work that belongs to one epoch: the command is refused if `epoch` has ended
-    /// before it is applied.
-    /// Errors: as [`NamesGroup::propose`], and `NotLeader` if `epoch` has ended.
+    /// Like [`NamesGroup::propose`], but for work that belongs to one epoch: the command is refused if `epoch` has
+    /// ended before it is applied.
+    /// Errors: the same as for [`NamesGroup::propose`], and `NotLeader` if `epoch` has ended.
     pub(crate) async fn propose_in(&self, epoch: Epoch, body: Command) -> Result<Reply, RpcError> {
         let command = log::Command { body: Some(body), ..log::Command::default() };
         body_of(self.group.propose_in(epoch, command).await.map_err(group_error)?)
     }
 }
 
-/// Separates refusals from errors of SQLite, which the group handles.
+/// Separates refusals from SQLite errors. The group handles the SQLite errors.
 pub(crate) fn split_refusal<T>(outcome: Result<T, ApplyError>) -> rusqlite::Result<Result<T, Refusal>> {
     match outcome {
         Ok(value) => Ok(Ok(value)),

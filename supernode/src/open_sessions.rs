@@ -42,7 +42,7 @@ pub(crate) struct OpenSessions {
 
 #[derive(Debug, Default)]
 struct EpochSessions {
-    /// The epoch whose first command is applied.
+    /// The epoch whose first command has been applied.
     begun: Option<Epoch>,
     /// The reserved upload ids. Their lock stays held after an id is taken, until the new session is stored.
     numbers: ReservedNumbers,
@@ -113,8 +113,8 @@ impl OpenSession {
 }
 
 impl OpenSessions {
-    /// Ensures that the first command of epoch `ours` (`CloseUploads`) is applied. Until then, the state of an upload
-    /// id that has no row is unknown.
+    /// Ensures that the first command of epoch `ours` (`CloseUploads`) has been applied. Until then, the state of an
+    /// upload id that has no row is unknown.
     /// Errors: the epoch has ended, or the group did not accept the command.
     pub(crate) async fn begin(&self, names: &NamesGroup, ours: Epoch) -> Result<(), RpcError> {
         if self.known.lock().begun == Some(ours) {
@@ -233,9 +233,9 @@ impl OpenSessions {
         lasting.take(limit).map(|(_, session)| Arc::clone(session)).collect()
     }
 
-    /// Returns an upload id such that every session up to that id either has a row or was never opened. Returns 0 if no
-    /// such id is currently known. The id `last` must have been reserved before the call. Discards the reserved ids
-    /// that are still unassigned, because they would lower the result.
+    /// Returns an upload id up to which every session either has a row or was never opened. Returns 0 if no such id is
+    /// currently known. The id `last` must have been reserved before the call. Discards the reserved ids that are still
+    /// unassigned, because they would lower the result.
     pub(crate) async fn close(&self, ours: Epoch, last: u64) -> u64 {
         let Some(numbers) = self.numbers(ours) else { return 0 };
         let mut numbers = numbers.lock().await;

@@ -33,11 +33,11 @@ const UNKNOWN_CALLER_NICENESS: i32 = 5;
 
 #[derive(Clone)]
 pub(crate) struct Passwords {
-    /// For unknown callers, round-robin between their networks.
+    /// Admits the checks of unknown callers, round-robin between their networks.
     checks: Admission,
-    /// For callers that have logged in before, round-robin between accounts.
+    /// Admits the checks of callers that have logged in before, round-robin between accounts.
     familiar: Admission,
-    /// For hashing new passwords, round-robin between the users who set them.
+    /// Admits the hashing of new passwords, round-robin between the users who set them.
     changes: Admission,
     random: Random,
     /// Hashing buffers that are not in use.
@@ -104,7 +104,7 @@ impl Passwords {
             let made = Salt::new(&fresh)
                 .ok()
                 .and_then(|fresh| hash(password.as_bytes(), salt.unwrap_or(fresh), params, &mut memory));
-            // Return the buffer before the permit, so that the next check finds it.
+            // Put the buffer back before releasing the permit, so that the next check can reuse the buffer.
             idle.lock().push(memory);
             drop(permit);
             // The caller may have gone.

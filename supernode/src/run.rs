@@ -54,7 +54,7 @@ use crate::store::NamesMachine;
 /// Largest request of a cluster: a full batch of publications, or a report of a cluster with many nodes.
 const CLUSTER_REQUEST_BYTES_MAX: usize = 8 << 20;
 
-/// Concurrent requests that read a few rows, per processor. More would only wait for each other.
+/// Limit per processor on concurrent requests that read a few rows. Further requests would only wait for each other.
 const LOOKUPS_PER_PROCESSOR: u32 = 4;
 /// Concurrent requests that commit a command: enough to fill batches.
 const CHANGES_MAX: u32 = 64;

@@ -10,7 +10,7 @@ use proto::FORWARDED_FOR_HEADER;
 use rustls::pki_types::CertificateDer;
 use tonic::codegen::http::HeaderMap;
 
-/// The other end of a connection. Every request that arrives over the connection has it among its extensions.
+/// The other end of a connection. It is added to the extensions of every request on the connection.
 #[derive(Clone, Debug)]
 pub struct Peer {
     certificates: Arc<[CertificateDer<'static>]>,

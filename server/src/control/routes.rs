@@ -41,7 +41,7 @@ pub struct Routes {
 }
 
 impl Routes {
-    /// No services: every call fails with `UNIMPLEMENTED`.
+    /// Creates an empty set of services, so every call fails with `UNIMPLEMENTED`.
     pub fn new() -> Self {
         Self::default()
     }

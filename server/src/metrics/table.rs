@@ -79,7 +79,7 @@ pub type ReadCounter = Reading<true>;
 #[derive(Clone, Debug)]
 pub struct Reading<const GROWS: bool> {
     described: Desc,
-    /// Guards the values that were set and not collected yet.
+    /// Guards the values that have been set but not yet collected.
     values: Arc<Mutex<Vec<proto::Metric>>>,
 }
 

@@ -1,4 +1,4 @@
-//! The copies of a group's database that backups are reading.
+//! Holds the copies of a group's database while backups read them.
 //!
 //! Invariant (P10): the number of copies is bounded, and a copy that nobody reads is dropped.
 

@@ -61,7 +61,7 @@ pub struct Manifest {
     pub scheduled: bool,
     /// The supernodes come first.
     pub groups: Vec<GroupCopy>,
-    /// The key-value stores of which the backup has every shard.
+    /// The key-value stores whose shards are all in the backup.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stores: Vec<StoreCopy>,
     /// The key-value stores that could not be copied.
@@ -112,7 +112,7 @@ impl Manifest {
         self.stores.iter().find(|store| store.name == name)
     }
 
-    /// The digest of the manifest as compact JSON, with an empty `blake3`.
+    /// The digest of the manifest, computed over its compact JSON form with the `blake3` field left empty.
     pub(super) fn digest(&self) -> String {
         let text = serde_json::to_vec(&Self { blake3: String::new(), ..self.clone() });
         blake3::hash(&text.expect("numbers and strings serialize")).to_string()

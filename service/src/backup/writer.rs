@@ -6,7 +6,7 @@
 //!   backup contains the manifest of every file that it lists, unless the file was permanently deleted between the two
 //!   copies.
 //! - A backup has all shards of a key-value store or none. A store that cannot be copied is listed as missing, and does
-//!   not fail the backup. Pruning keeps the latest backup that has such a store.
+//!   not fail the backup. Pruning keeps the latest backup that still contains the missing store.
 
 use std::fmt::Display;
 use std::fs::{File, TryLockError};
@@ -74,8 +74,8 @@ impl Writer {
         Ok(Self { directory, partial, clock, random, _lock: lock })
     }
 
-    /// Writes a backup of the supernodes, `clusters` and `stores`, which are given by name and number of shards. Calls
-    /// `fetch` to read each group's database.
+    /// Writes a backup of the supernodes, `clusters` and `stores`. Each store is given as its name and number of
+    /// shards. Calls `fetch` to read each group's database.
     pub async fn write<E: Display, F: Future<Output = Result<SnapshotPiece, E>>>(
         &self,
         clusters: Vec<String>,

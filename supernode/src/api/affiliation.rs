@@ -19,8 +19,8 @@ use crate::store::{recovery, schema};
 const ADDRESSES_MAX: usize = 8;
 const ADDRESS_BYTES_MAX: usize = 300;
 
-/// How far a cluster's timeline number may be ahead of this machine's clock. Recording a false timeline would lock the
-/// cluster out.
+/// A cluster's timeline number encodes a start time. This limits how far that time may be ahead of this machine's
+/// clock. Recording a false timeline would lock the cluster out.
 const TIMELINE_AHEAD_MILLIS_MAX: u64 = 600_000;
 
 const REJOIN: &str = "if the supernode lost its data, stop it, empty its data_dir and start it with the other \
@@ -66,8 +66,8 @@ pub(super) async fn check_unregistered(
     }
 }
 
-/// Refuses the cluster `id` if its name belongs to a different cluster, `registered`. The refused cluster gets no keys,
-/// so its nodes send clients on to the nodes of the registered cluster.
+/// Refuses the cluster `id` if a different cluster (`registered`) already has its name. The refused cluster gets no
+/// keys, so its nodes send clients on to the nodes of the registered cluster.
 pub(super) fn check_cluster(context: &Context, registered: &Cluster, id: &[u8]) -> Result<(), RpcError> {
     let Some(id) = ClusterId::try_from(id).ok().filter(|id| *id != registered.id) else {
         return Ok(());

@@ -17,7 +17,7 @@ pub(super) fn check_count<T>(items: &[T]) -> Result<(), Refusal> {
     ))
 }
 
-/// Splits the result of an item into a reply or a refusal.
+/// Converts the result of an item into either a reply or a refusal.
 /// Errors: a transient or fatal error fails the whole request. The client retries transient errors.
 pub(super) fn outcome<R>(result: Result<R, RpcError>) -> Result<(Option<R>, Option<wire::Refusal>), RpcError> {
     match result {

@@ -21,7 +21,7 @@ use crate::store::access;
 use crate::store::apply::ApplyError;
 use crate::store::{schema, trash, trash_part};
 
-/// Items read for one command.
+/// Maximum number of items read for one command.
 const ITEMS_PER_STEP: u32 = 500;
 
 pub(super) async fn handle(call: Call, request: wire::EmptyRequest) -> Result<wire::EmptyReply, RpcError> {

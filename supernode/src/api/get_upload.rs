@@ -12,7 +12,7 @@ use super::show;
 use crate::store::apply::ApplyError;
 use crate::store::read::uploads::get;
 
-/// First pause between two reads of a session while a caller waits for its outcome.
+/// Initial pause between reads of a session while a caller waits for its outcome.
 const PAUSE_FIRST: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// The part of a request's time limit that may not be spent waiting for the outcome.

@@ -1,4 +1,4 @@
-//! Lists the items in the trash that can still be restored, or the children of a deleted directory, in pages.
+//! Returns a page of the trash items that can still be restored, or of the children of a deleted directory.
 
 use common::time::ClusterTime;
 use consensus::level_of_tables;

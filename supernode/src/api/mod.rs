@@ -97,22 +97,22 @@ use serve::serve;
 #[derive(Clone, Debug)]
 pub(crate) struct NamesService(pub(crate) Arc<Context>);
 
-/// Requests of clients about deleted and replaced versions.
+/// Client requests about deleted and replaced versions.
 #[derive(Clone, Debug)]
 pub(crate) struct TrashService(pub(crate) Arc<Context>);
 
 #[derive(Clone, Debug)]
 pub(crate) struct RegistryService(pub(crate) Arc<Context>);
 
-/// Requests of clients about buckets, groups, grants, access keys and the audit log.
+/// Client requests about buckets, groups, grants, access keys and the audit log.
 #[derive(Clone, Debug)]
 pub(crate) struct AccessService(pub(crate) Arc<Context>);
 
-/// Requests of administrators about copies across clusters.
+/// Requests from administrators about copies across clusters.
 #[derive(Clone, Debug)]
 pub(crate) struct ReplicationService(pub(crate) Arc<Context>);
 
-/// Requests of administrators about backups and rebuilt groups.
+/// Requests from administrators about backups and rebuilt groups.
 #[derive(Clone, Debug)]
 pub(crate) struct BackupsService(pub(crate) Arc<Context>);
 
@@ -124,7 +124,7 @@ pub(crate) struct GatewaysService(pub(crate) Arc<Context>);
 #[derive(Clone, Debug)]
 pub(crate) struct StoresService(pub(crate) Arc<Context>);
 
-/// Requests of the other supernodes.
+/// Requests from the other supernodes.
 #[derive(Clone, Debug)]
 pub(crate) struct AuditService(pub(crate) Arc<Context>);
 

@@ -120,8 +120,8 @@ async fn open_in_memory(
     context.sessions.open(context, epoch, opening, context.clock.now()).await.map(Some)
 }
 
-/// Chooses the cluster for a new session. If no cluster can be chosen, the result is `None` when `key` already has a
-/// session, and an error otherwise.
+/// Chooses the cluster for a new session. If no cluster can be chosen, this fails, unless `key` already has a session.
+/// In that case it returns `None`.
 async fn choose(
     context: &Context,
     epoch: Epoch,

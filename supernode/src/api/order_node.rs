@@ -16,7 +16,7 @@ use super::serve::Call;
 use super::session::LoginSession;
 use crate::names_group::group_error;
 
-/// The action named in the error for non-administrators.
+/// How the action is described in the error that non-administrators get.
 const ACTION: &str = "drain and retire nodes";
 
 pub(super) async fn handle(call: Call, request: wire::OrderNodeRequest) -> Result<wire::OrderNodeReply, RpcError> {

@@ -1,6 +1,6 @@
 //! Tells a cluster's leader which files to copy from other clusters.
 //!
-//! Invariant (P9): the cluster receives only read tickets for the versions that it is to store.
+//! Invariant (P9): the only tickets that the cluster receives are read tickets for the versions that it must store.
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ use crate::store::{bucket, schema};
 const WAIT_MAX: Duration = Duration::from_secs(1);
 /// Publications within this period are batched into one check and one command.
 const GATHER: Duration = Duration::from_millis(5);
-/// Every reply renews the tickets.
+/// The lifetime of the read tickets. Every reply renews them.
 const TICKET_LIFETIME: Duration = Duration::from_secs(300);
 const RUNNING_MAX: usize = 1000;
 

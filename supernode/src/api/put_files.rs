@@ -100,7 +100,7 @@ fn place(member: &Member) -> wire::GroupPlace {
     }
 }
 
-/// Returns the minimum number of distinct `places` (hosts or zones) in any set of `copies` voters.
+/// Returns how many distinct `places` (hosts or zones) a set of `copies` voters covers in the worst case.
 fn least_spread<'a>(places: impl Iterator<Item = &'a String>, copies: usize) -> u32 {
     let mut voters: BTreeMap<&String, usize> = BTreeMap::new();
     places.for_each(|place| *voters.entry(place).or_default() += 1);

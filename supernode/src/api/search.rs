@@ -1,4 +1,4 @@
-//! Finds files whose name or path matches a pattern, in pages.
+//! Finds files whose name or path matches a pattern, and returns them in pages.
 
 use std::sync::Arc;
 

@@ -55,7 +55,7 @@ pub(super) struct RequestKey {
 }
 
 impl RequestKey {
-    /// The key of an item of a request.
+    /// Builds the key for one item of a request.
     pub(super) fn new(key: &[u8], born_millis: u64) -> Result<Self, Refusal> {
         Ok(Self {
             key: IdempotencyKey::try_from(key).map_err(|error| Refusal::invalid(ErrorCode::Key, error))?,

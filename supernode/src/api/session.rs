@@ -139,7 +139,7 @@ impl LoginSession {
     /// Commits a command of the user, at most once if the caller sent an idempotency key. If the login has ended,
     /// nothing is committed. A retry still gets its stored reply, because the original request may have ended the
     /// login.
-    /// Errors: `Denied`: the login has ended. Otherwise as
+    /// Errors: `Denied`: the login has ended. Other errors are the same as for
     /// [`NamesGroup::propose`](crate::names_group::NamesGroup::propose).
     pub(super) async fn propose(self, call: &Call, command: Command) -> Result<Reply, RpcError> {
         let context = &call.context;

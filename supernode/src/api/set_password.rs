@@ -1,4 +1,4 @@
-//! Changes a password: the caller's own or, for an administrator, that of any user. Ends all logins of the user.
+//! Changes a user's password and ends all their logins. Only an administrator may change another user's password.
 
 use common::ids::UserId;
 use proto::error::RpcError;

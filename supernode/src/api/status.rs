@@ -31,7 +31,7 @@ use crate::store::{bucket, subtree_totals};
 
 struct StatusRows {
     clusters: Vec<Cluster>,
-    /// Totals of the whole installation for an administrator, otherwise of the caller.
+    /// The whole installation's totals if the caller is an administrator, otherwise the caller's own totals.
     total: Total,
     /// The number of open uploads; `None` if the caller is not an administrator.
     uploads_open: Option<u64>,
@@ -225,7 +225,7 @@ fn group(context: &Context) -> wire::GroupStatus {
     }
 }
 
-/// Returns why a supernode that is meant to stop voting cannot be switched off yet. Empty if it can be switched off.
+/// For a supernode that is meant to stop voting, returns why it cannot be switched off yet. Empty if it can be.
 fn needed_because(context: &Context, node: NodeId) -> String {
     let reason = match context.group.epoch() {
         Some(_) => context.group.needed_because(node),

@@ -101,7 +101,7 @@ impl Trail {
     }
 }
 
-/// The action for an RPC, spelled as in `store/apply/audit_record.rs`.
+/// Returns the audit action name for an RPC, spelled as in `store/apply/audit_record.rs`.
 fn action(call: &str) -> String {
     let action = match call {
         "LoginWithKey" => "login",

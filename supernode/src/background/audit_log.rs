@@ -17,7 +17,7 @@ use server::background::Step;
 use crate::context::Context;
 use crate::store::audit;
 
-/// The time limit for retries is short, because the next step looks up the leader again.
+/// The time limit for retries. It is short, because the loop's next step looks up the leader again anyway.
 const PATIENCE: Patience = Patience::of(Duration::from_secs(3));
 
 pub(super) async fn commit(context: Arc<Context>) -> Result<Step, RpcError> {

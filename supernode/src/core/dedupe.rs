@@ -38,9 +38,9 @@ pub(crate) fn admit(born: ClusterTime, now: ClusterTime, refused_before: Cluster
     Ok(())
 }
 
-/// Whether a record may be deleted. The record ended at `ended`, and its key was created at `born`. Both times must be
-/// before the cutoff. A caller without the key can therefore still find the record for a full dedupe window after the
-/// record ended.
+/// Whether a record may be deleted. Its operation ended at `ended`, and its key was created at `born`. Both times must
+/// be before the cutoff. A caller without the key can therefore still find the record for a full dedupe window after
+/// the operation ended.
 pub(crate) fn may_forget(born: ClusterTime, ended: ClusterTime, refused_before: ClusterTime) -> bool {
     born.max(ended) < refused_before
 }

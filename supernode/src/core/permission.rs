@@ -55,7 +55,7 @@ impl Rules {
         of_user.intersection(self.key_allows)
     }
 
-    /// Whether `caller` may know the entry at the path, with its size and version.
+    /// Whether `caller` may see the entry at the path, including its size and version.
     pub(crate) fn reveal_entry(self, caller: Caller) -> bool {
         !self.rights(caller).intersection(Rights::LIST.union(Rights::READ)).is_empty()
     }
@@ -71,7 +71,7 @@ pub(crate) enum Action<'a> {
     Own { owner: Option<UserId>, missing: &'a Refusal },
     /// To see or change the account of a user. `id` is `None` if the user does not exist.
     Account {
-        /// As the caller wrote it.
+        /// The user name, exactly as the caller wrote it.
         name: &'a str,
         id: Option<UserId>,
     },

@@ -27,7 +27,7 @@ const IDLE_MIN: f64 = 0.25;
 /// Lower limit of a cluster's strength, so that the load is always a finite number.
 const STRENGTH_MIN: f64 = 0.01;
 
-/// A cluster as its last heartbeat describes it.
+/// The state of a cluster according to its last heartbeat.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Candidate<Id> {
     pub(crate) id: Id,
@@ -138,7 +138,7 @@ impl<Id> Candidate<Id> {
         u128::from(self.free_bytes) > reserved + wanted
     }
 
-    /// From [`STRENGTH_MIN`] to 1.
+    /// The cluster's strength, between [`STRENGTH_MIN`] and 1.
     pub(crate) fn strength(&self) -> f64 {
         let free = if self.capacity_bytes == 0 { 0.0 } else { self.free_bytes as f64 / self.capacity_bytes as f64 };
         let idle = |permille: u32| (1.0 - f64::from(permille.min(1000)) / 1000.0).max(IDLE_MIN);

@@ -46,7 +46,7 @@ pub(crate) struct Publication<'a> {
     pub(crate) path: &'a str,
     pub(crate) target: Target,
     pub(crate) condition: Condition,
-    /// Size of the new version; when the upload is opened, its expected size.
+    /// Size of the new version. The check that runs when the upload is opened uses the expected size.
     pub(crate) size_bytes: u64,
     /// Quota of the bucket's owner, excluding this upload's own reservation.
     pub(crate) quota: Quota,

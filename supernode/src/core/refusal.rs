@@ -17,7 +17,7 @@ pub(crate) struct Refusal {
     code: ErrorCode,
     message: String,
     hint: String,
-    /// Set if a missing permission is the cause: the affected path, or an empty text. Only the audit log sees it.
+    /// The affected path (possibly empty), set if a missing permission caused the refusal. Only the audit log sees it.
     denied_path: Option<String>,
 }
 

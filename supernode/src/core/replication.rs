@@ -1,7 +1,8 @@
 //! Decides the next step for one version whose locations differ from its bucket's policy.
 //!
-//! Invariant (P6): a location is released only if the wanted number of intact locations remains, in clusters that
-//! report and are not draining. A silent cluster's locations count until an administrator retires it.
+//! Invariant (P6): a location is released only if the wanted number of intact locations remains in clusters that are
+//! reporting and not draining. A silent cluster's locations still count as copies until an administrator retires the
+//! cluster.
 //!
 //! The state machine calls this code, so a change in its results needs a new feature level.
 use std::cmp::Reverse;

@@ -9,7 +9,7 @@ use proto::kv::REPLICAS_PER_NODE_MAX;
 
 use super::refusal::Refusal;
 
-/// The feature level from which a cluster runs stores.
+/// The lowest feature level at which a cluster can run stores.
 const CLUSTER_LEVEL: u32 = 5;
 /// The time that a starting cluster gets to send its first report, and then to raise its feature level.
 pub(crate) const STARTUP_MAX: Duration = Duration::from_secs(15);
@@ -22,7 +22,7 @@ pub(crate) struct Candidate {
     pub(crate) draining: bool,
     /// The total number of replicas in its stores.
     pub(crate) replicas: u64,
-    /// `None` without a recent report.
+    /// `None` if the cluster has not reported recently.
     pub(crate) report: Option<Report>,
     /// Whether the cluster may still be in its startup period ([`STARTUP_MAX`]).
     pub(crate) starting: bool,

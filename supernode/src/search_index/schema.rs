@@ -10,7 +10,7 @@ const VERSION: u32 = 1;
 
 /// Maximum number of names in a block when the block is written.
 pub(super) const BLOCK_NAMES_MAX: usize = if cfg!(test) { 6 } else { 64 };
-/// The row ids of a block's documents start at the block id times this constant.
+/// The first row id of a block's documents is the block id multiplied by this constant.
 pub(super) const DOCUMENTS_PER_BLOCK_MAX: u64 = 32;
 
 pub(crate) const TABLES: &str = "

@@ -18,7 +18,7 @@ use crate::store::name_change::{self, NameChange};
 
 /// Maximum number of changes per step, and of files per step of the initial build.
 const NAMES_PER_STEP_MAX: u32 = if cfg!(test) { 20 } else { 8192 };
-/// A block is rewritten once its number of changes, times this constant, exceeds its number of names.
+/// A block is rewritten once its number of changes multiplied by this constant exceeds its number of names.
 const NAMES_PER_CHANGE: u64 = 3;
 const _: () = assert!(BLOCK_NAMES_MAX as u64 / NAMES_PER_CHANGE < DOCUMENTS_PER_BLOCK_MAX);
 

@@ -19,11 +19,11 @@ use crate::core::visible::Visible;
 /// The most grants that one filtered listing may depend on (P10).
 pub(crate) const LISTING_GRANTS_MAX: usize = 50_000;
 
-/// A passed permission check at a path.
+/// The result of a successful permission check at a path.
 #[derive(Clone, Debug)]
 pub(crate) struct Permit {
     pub(crate) bucket: Bucket,
-    /// Whether the caller may know the entry at the path.
+    /// Whether the caller may see the entry at the path.
     pub(crate) sees_entry: bool,
     /// Whether the access depends on a grant or an access key.
     pub(crate) delegated: bool,
@@ -84,7 +84,7 @@ pub(crate) fn key_scope(tables: &Connection, caller: Caller) -> rusqlite::Result
 }
 
 /// The parts of the tree at `path` in which `caller` has one of the rights `wanted`.
-/// Errors: they depend on more than [`LISTING_GRANTS_MAX`] grants.
+/// Errors: the result depends on more than [`LISTING_GRANTS_MAX`] grants.
 pub(crate) fn visible(
     tables: &Connection,
     caller: Caller,

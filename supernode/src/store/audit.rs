@@ -19,7 +19,7 @@ const SEQUENCE_MAX: u64 = (1 << SEQUENCE_BITS) - 1;
 const ROW_BYTES: u64 = 20;
 /// The longest text in the record of a denial, in bytes. The texts come from unchecked input.
 const DENIAL_TEXT_BYTES_MAX: usize = 1024;
-/// Rows of each class that one command deletes.
+/// Maximum number of rows per class that one command deletes.
 const TRIM_ROWS_MAX: u32 = 1000;
 
 #[derive(Clone, Copy)]
@@ -121,7 +121,7 @@ pub(crate) fn trim(tables: &Connection, bytes_max: u64) -> rusqlite::Result<()> 
     Ok(())
 }
 
-/// Stores where the request for an open upload came from, for the audit record of the upload's publication.
+/// Stores the source of the request that opened an upload. The audit record of the upload's publication needs it.
 pub(crate) fn keep_source(tables: &Connection, upload: UploadId, source: Option<Source>) -> rusqlite::Result<()> {
     let statement = "INSERT INTO upload_sources (upload_id, source) VALUES (?1, ?2)";
     source.map_or(Ok(()), |source| row::execute(tables, statement, (sql(upload), sql(Encoded(source)))))

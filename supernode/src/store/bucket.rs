@@ -64,7 +64,7 @@ service::row! {
         pub(crate) quota_bytes: Option<u64>,
         /// Whether downloads are recorded in the audit log.
         pub(crate) audit_reads: bool,
-        /// Includes the trash, as does `entries`.
+        /// This field and `entries` include the trash.
         pub(crate) used_bytes: u64,
         pub(crate) entries: u64,
         pub(crate) grants: u64,

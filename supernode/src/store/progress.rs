@@ -1,6 +1,6 @@
 //! Rows with the progress of resumable uploads. Only gateways interpret the header and the parts.
 //!
-//! Triggers delete the parts when the session ends, and the rest with the session's row.
+//! Triggers delete the parts when the session ends, and the remaining progress data when the session's row is deleted.
 
 use common::error::Kind;
 use common::ids::{UploadId, UserId};

@@ -96,7 +96,7 @@ pub(crate) fn is_referenced(tables: &Connection, cluster: ClusterNumber, id: Ver
 }
 
 /// Adds `stored` as a location of a file with the same content, if there is one. The history lost in the rebuild may
-/// have copied the file to `cluster` and released the location that these tables know (P6).
+/// have copied the file to `cluster` and released the location that these tables list (P6).
 pub(super) fn adopt_copy(tables: &Connection, cluster: ClusterNumber, stored: &StoredVersion) -> rusqlite::Result<()> {
     if !stored.published || stored.id > row::NUMBER_MAX || !service::recovery::is_unconfirmed(tables)? {
         return Ok(());
@@ -132,7 +132,7 @@ pub(super) fn copy_again(tables: &Connection, cluster: ClusterNumber, ids: &[u64
     scan::restart(tables)
 }
 
-/// One page of all files, after the file `name` in `directory`.
+/// Returns the next page of all files, starting after the file `name` in `directory`.
 pub(crate) fn files_after(
     tables: &Connection,
     directory: u64,

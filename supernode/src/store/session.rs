@@ -84,7 +84,8 @@ impl UploadSession {
         self.user == Principal::NOBODY.user
     }
 
-    /// The bytes that the session has reserved at `owner`. The bucket may have been transferred since it was opened.
+    /// The bytes that the session has reserved in the quota of `owner`. The bucket may have been transferred to another
+    /// owner since the session was opened.
     pub(crate) fn reserved_at(&self, owner: UserId) -> u64 {
         if self.charged_to == owner { self.reserved_bytes } else { 0 }
     }

@@ -80,7 +80,7 @@ pub(crate) fn of(connection: &Connection, directory: DirectoryId) -> rusqlite::R
 }
 
 /// Checks that every path below `directory` stays within the limits if the directory is at `path`.
-/// Errors: SQLite failed. The inner error: a path would be too long.
+/// Errors: the outer error means that SQLite failed, and the inner error that a path would be too long.
 pub(crate) fn check_move(
     connection: &Connection,
     directory: DirectoryId,

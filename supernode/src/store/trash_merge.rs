@@ -59,7 +59,8 @@ pub(crate) struct Merge {
 
 impl Merge {
     /// Plans to move the entries of `recreated`, which is at `path`, into `original`. Changes nothing.
-    /// Errors: SQLite failed. The inner error: a name is in both directories, or there are too many entries.
+    /// Errors: the outer error means that SQLite failed. The inner error means that a name is in both directories, or
+    /// that there are too many entries.
     pub(crate) fn plan(
         connection: &Connection,
         original: DirectoryId,

@@ -68,7 +68,7 @@ impl User {
         }
     }
 
-    /// The user with all their rights. Never use this to authorize a request, which may come from an access key.
+    /// The user with all their rights. Never use this to authorize a request, because an access key may limit it.
     pub(crate) const fn without_key(&self) -> Caller {
         Caller { id: self.id, admin: self.admin, key: None }
     }

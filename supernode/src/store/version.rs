@@ -73,9 +73,9 @@ pub(crate) fn set_cluster(connection: &Connection, id: VersionId, cluster: Clust
     row::execute(connection, "UPDATE versions SET cluster = ?2 WHERE version_id = ?1", (sql(id), sql(cluster)))
 }
 
-/// Releases a version from the trash and deletes its row. Inline content is deleted too; otherwise the release stays in
-/// each cluster's outbox until the cluster has recorded it. This cannot be undone (P6: the intent was committed
-/// earlier, and the version has waited in the trash). Returns the version's size in bytes.
+/// Releases a version from the trash and deletes its row. Inline content is deleted too; for other content, a release
+/// stays in each cluster's outbox until the cluster has recorded it. This cannot be undone (P6: the intent was
+/// committed earlier, and the version has waited in the trash). Returns the version's size in bytes.
 pub(crate) fn release(connection: &Connection, id: VersionId) -> rusqlite::Result<u64> {
     let version = referenced(connection, id)?;
     version.state.next(VersionEvent::Release).map_err(unreadable)?;

@@ -13,7 +13,8 @@ fn making(path: &str) -> names::MakeDirectoryRequest {
     names::MakeDirectoryRequest { path: path.to_owned(), ..names::MakeDirectoryRequest::default() }
 }
 
-/// If the refusal were committed, a retry of the request under a new login would get the stored refusal.
+/// A request from an ended login is refused without a commit. Otherwise a retry under a new login would get the stored
+/// refusal.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_login_that_has_ended_commits_nothing() {
     let (_installation, supernode, root, _) = small().await;

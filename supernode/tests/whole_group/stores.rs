@@ -93,7 +93,7 @@ async fn retried_creation_returns_its_store_and_heartbeats_carry_it_until_the_dr
         request.metadata_mut().insert(proto::IDEMPOTENCY_BORN_HEADER, born.into());
         request
     };
-    // The store fills the cluster, so a second placement would fail.
+    // The store fills the cluster, so the retry would fail if it tried to place the store again.
     let created = world.create(keyed).await.unwrap();
     assert_eq!(world.create(keyed).await.unwrap(), created);
     assert_eq!(world.create_store("db", 1).await.unwrap_err().code, "E_BUCKET_EXISTS");

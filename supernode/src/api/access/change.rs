@@ -13,7 +13,7 @@ use crate::core::refusal::Refusal;
 use crate::names_group::unexpected;
 use crate::store::schema;
 
-/// Verifies the caller's token, and that the group has reached feature level 5.
+/// Verifies the caller's token, and checks that the group has reached feature level 5.
 pub(super) async fn authenticate(call: &Call) -> Result<LoginSession, RpcError> {
     let session = LoginSession::of(call).await?;
     require_level(call).await.map(|()| session)

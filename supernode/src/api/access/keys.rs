@@ -55,7 +55,7 @@ pub(in crate::api) async fn revoke(call: Call, request: wire::RevokeKeyRequest) 
     simple(call, Change::RevokeKey(AccessKeyId::parse(&request.access_key_id).map_or(0, AccessKeyId::login))).await
 }
 
-/// Failed attempts are not limited as they are for passwords, because a secret of 256 random bits cannot be guessed.
+/// Unlike password logins, this has no limit on failed attempts, because a secret of 256 random bits cannot be guessed.
 pub(in crate::api) async fn login(call: Call, request: wire::LoginWithKeyRequest) -> Result<LoginReply, RpcError> {
     require_level(&call).await?;
     let (context, id) = (&call.context, AccessKeyId::parse(&request.access_key_id));

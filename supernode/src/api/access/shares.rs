@@ -48,7 +48,7 @@ pub(in crate::api) async fn revoke(call: Call, request: wire::RevokeShareRequest
     Ok(wire::Changed { changed: commit(&call, session, Change::RevokeShare(login_of(&request.id))).await?.changed })
 }
 
-/// Failed attempts are not limited, because the secret cannot be guessed. They cause no commit.
+/// Failed attempts cause no commit. They are not limited, because the secret cannot be guessed.
 pub(in crate::api) async fn open(
     call: Call,
     request: wire::OpenShareRequest,

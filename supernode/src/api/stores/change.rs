@@ -26,8 +26,8 @@ pub(in crate::api) async fn create(call: Call, request: wire::CreateStoreRequest
         log::CreateStore { name: name.clone(), owner, store_id, shards, replicas, quota_bytes, ..Default::default() };
     validate_store(&command)?;
     require_level(context)?;
-    // If the name is in use, the command is refused or is a retry. A retry must get its stored reply even if no cluster
-    // has room for another store.
+    // Skip placement if the name is in use: the command is then a retry, or will be refused. A retry must get its
+    // stored reply even if no cluster has room for another store.
     let wanted = name.clone();
     if context.read_local(move |tables| Ok(bucket::by_name(tables, &wanted)?)).await?.is_none() {
         command.cluster_id = placement::choose(context, cluster, shards, replicas).await?.bytes().to_vec().into();

@@ -11,7 +11,7 @@ use crate::context::Context;
 use crate::core::refusal::Refusal;
 use crate::store::{cluster, kv_store};
 
-/// Dropped stores in one reply.
+/// Maximum number of dropped stores in one reply.
 const DROPPED_MAX: u32 = 1000;
 
 /// Forgets the stores whose drop the cluster has `committed`. Returns the cluster's stores, and the ids of the stores

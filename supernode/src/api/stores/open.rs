@@ -1,5 +1,5 @@
-//! Issues the ticket for a store. Any supernode answers, from committed state only, so a store can be opened while its
-//! cluster has no leader.
+//! Issues the ticket for a store. Any supernode can answer, and it uses only committed state. A store can therefore be
+//! opened while its cluster has no leader.
 
 use std::time::Duration;
 

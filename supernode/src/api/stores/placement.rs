@@ -11,7 +11,7 @@ use crate::core::store_placement::{self, Candidate, Report, STARTUP_MAX};
 use crate::store::kv_store;
 use crate::store::replication::condition::{self, Condition};
 
-/// Chooses among all clusters, or checks the cluster `wanted` if that name is not empty.
+/// Checks the cluster named `wanted`, or chooses among all clusters if `wanted` is empty.
 pub(super) async fn choose(
     context: &Context,
     wanted: String,

@@ -69,7 +69,7 @@ fn clusters_that_are_silent_or_full_are_left_out() {
     for _ in 0..100 {
         assert_eq!(choose(&all, Some(GIB), POLICY, &random), Ok(4));
     }
-    // Of 800 GiB free, the high-water mark reserves 100 GiB. The rest holds two copies of up to 350 GiB.
+    // The high-water mark reserves 100 GiB of the 800 GiB that are free. The rest holds two copies of up to 350 GiB.
     assert_eq!(choose(&all, Some(349 * GIB), POLICY, &random), Ok(4));
     let too_large = choose(&all, Some(351 * GIB), POLICY, &random).unwrap_err();
     assert_eq!((too_large.kind(), too_large.code()), (Kind::Full, "E_NO_SPACE"));

@@ -83,8 +83,9 @@ pub(super) fn revoke(at: ApplyContext<'_>, caller: Caller, id: u64) -> Result<()
     Ok(revocation::end_login(at.tables, key.user, id, at.now + REVOCATION_KEPT, at.now)?)
 }
 
-/// Deletes a share link. Revoking many links must not end all logins of their user, so beyond a limit the nodes are not
-/// notified. Running transfers then stop when their short-lived tickets expire.
+/// Deletes a share link. Too many recorded revocations would end all logins of the user, so beyond a limit the
+/// revocation is not recorded and the nodes are not notified. Running transfers then stop when their short-lived
+/// tickets expire.
 pub(super) fn revoke_share_key(at: ApplyContext<'_>, key: &AccessKey) -> rusqlite::Result<()> {
     if !revocation::is_half_full(at.tables, key.user, at.now)? {
         revocation::end_login(at.tables, key.user, key.id.login(), at.now + REVOCATION_KEPT, at.now)?;

@@ -1,7 +1,7 @@
 //! Writes the audit record of a command in the same transaction as the command, so no change exists without its record.
 //!
 //! A command is recorded if it changes something or is denied. A retry that only returns a stored reply is not. The
-//! texts are replicated state: changing one needs a new feature level.
+//! strings in audit records are replicated state, so changing one needs a new feature level.
 
 use common::ids::UserId;
 use common::lifecycle::Session;
@@ -104,7 +104,8 @@ pub(super) fn finish(
     }
 }
 
-/// Records the publication of an upload. Call it before the session ends, which deletes the session's source.
+/// Records the publication of an upload. Call this before ending the session, because ending it deletes the stored
+/// audit `Source`.
 pub(super) fn publication(
     at: ApplyContext<'_>,
     session: &UploadSession,

@@ -25,8 +25,8 @@ const MOVES_PER_COMMAND_MAX: usize = 64;
 const UNFINISHED_MAX: usize = 1024;
 /// Maximum number of content rows that one command reads. Empty files count toward the limit, but are not moved.
 const ROWS_PER_COMMAND_MAX: u32 = 1000;
-/// The minimum number of copies of a moved file. The names group acknowledged at least two copies, even in a bucket
-/// with replication factor 1.
+/// The minimum number of copies of a moved file. The inline file had at least two copies when the names group
+/// acknowledged it, even in a bucket with replication factor 1.
 const COPIES_MIN: u32 = 2;
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::BeginMoves) -> Result<log::Moves, ApplyError> {
@@ -42,8 +42,8 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::BeginMoves) -> Result<l
         if excess == 0 || begun.len() == MOVES_PER_COMMAND_MAX {
             return Ok(log::Moves { moves: begun });
         }
-        // Skip a file whose bucket's cluster policy cannot be met. Its move would be refused again, and must not block
-        // the files of other buckets.
+        // Skip a file if the cluster policy of its bucket cannot be met. The move would be refused again, and must not
+        // block the files of other buckets.
         if let Some(file) = version::by_id(at.tables, earlier.version)?
             && !policy::is_attainable(at.tables, policy::of(at.tables, file.bucket)?)?
         {

@@ -143,7 +143,7 @@ pub(crate) fn is_releasing(
 
 /// Whether the bucket or its trash has a file or directory.
 fn has_entries(tables: &Connection, bucket: &Bucket, details: Details) -> rusqlite::Result<bool> {
-    // An empty bucket's entry count covers only its root directory's metadata: that directory's weight minus 1.
+    // An empty bucket's entry count equals its root directory's weight minus 1, because only the metadata counts.
     Ok(details.entries >= tree::bucket_and_weight(tables, bucket.directory)?.1)
 }
 

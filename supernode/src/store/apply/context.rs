@@ -44,7 +44,7 @@ pub(crate) struct ApplyContext<'a> {
     pub(crate) now: ClusterTime,
     /// The feature level in force. Tables and command fields of higher levels must not be used.
     pub(crate) level: FeatureLevel,
-    /// Files and directories that one user may have ([`crate::core::metadata::entry_weight`]).
+    /// Maximum number of files and directories per user ([`crate::core::metadata::entry_weight`]).
     pub(crate) entries_max: u64,
 }
 

@@ -239,7 +239,7 @@ impl TestGroup {
         }
     }
 
-    /// As [`TestGroup::publish`], for a command that carries `opening`.
+    /// Like [`TestGroup::publish`], but for a command that carries `opening`.
     pub(crate) fn publish_opening(&mut self, opening: &log::Opening) -> String {
         let mut command = self.publishing(UploadId::new(opening.upload_id), 100);
         command.items[0].opening = Some(opening.clone());

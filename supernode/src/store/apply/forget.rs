@@ -2,8 +2,8 @@
 //! replies of those keys, and old records of lost upload ids (P4, P8).
 //!
 //! Invariant: a session's row is deleted only after the cluster's log has recorded the outcome, so that no answer is
-//! ever derived from a missing row. It would be wrong to answer "refused" for every unknown upload. A late duplicate
-//! request may refer to a version that was published and has since been released. See `tests/model`.
+//! ever derived from a missing row. It would be wrong to answer "refused" for every unknown upload, because a late
+//! duplicate request may refer to a version that was published and has since been released. See `tests/model`.
 
 use common::ids::UploadId;
 use common::lifecycle::Session as State;

@@ -1,7 +1,7 @@
 //! Aborts a cluster's failed copies, and opens uploads for its next ones.
 //!
-//! A lease has no timer. The cluster's leader lists the copies that it is making, so the copies of a former leader fail
-//! at the new leader's first request.
+//! A lease has no timer. Instead, each request from the cluster's leader lists the copies that it is making, and
+//! unlisted copies fail. The copies of a former leader therefore fail at the new leader's first request.
 use std::time::Duration;
 
 use common::lifecycle::Session as State;

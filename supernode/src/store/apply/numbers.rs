@@ -133,7 +133,7 @@ impl Largest {
             Command::ReserveUploads(log::ReserveUploads { count: _, closed_up_to }) => self.see(None, &[*closed_up_to]),
             Command::ChangeAccess(command) => self.access(command),
             Command::ForgetStores(log::ForgetStores { cluster_id: _, store_ids }) => self.see(None, store_ids),
-            // `change_replication.rs` checks the limit, and `location.rs` the ids of damaged files.
+            // `change_replication.rs` checks the limit, and `location.rs` checks the ids of damaged files.
             Command::ChangeReplication(log::ChangeReplication { caller, change: _ }) => self.see(*caller, &[]),
             Command::PlanCopies(log::PlanCopies { conditions: _, scan_limit: _ })
             | Command::LeaseCopies(log::LeaseCopies { cluster_id: _, running: _ })

@@ -56,7 +56,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: log::OpenUpload) -> Result<lo
 /// Assigns the id of an upload whose row is inserted by this command.
 pub(super) fn next_id(at: ApplyContext<'_>) -> rusqlite::Result<UploadId> {
     let id = UploadId::new(counter::UPLOAD.next(at.tables)?);
-    // Advance `UPLOADS_CLOSED` to the new id if it already covers all lower ids.
+    // Advance `UPLOADS_CLOSED` to the new id if the counter already covers all lower ids.
     if counter::UPLOADS_CLOSED.get(at.tables)? + 1 == id.get() {
         counter::UPLOADS_CLOSED.raise(at.tables, id.get())?;
     }

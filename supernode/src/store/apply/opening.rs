@@ -95,7 +95,7 @@ fn owner(at: ApplyContext<'_>, session: &UploadSession) -> Result<UserId, ApplyE
     }
 }
 
-/// Marks the upload ids of earlier epochs that have no row as lost. A large backlog takes several commands.
+/// Marks upload ids of earlier epochs as lost if they have no row. A large backlog takes several commands.
 pub(super) fn close(at: ApplyContext<'_>) -> Result<log::Worked, ApplyError> {
     let more = lost::close(at.tables, NUMBERS_PER_COMMAND_MAX, at.now)?;
     Ok(log::Worked { count: 0, more, bytes: 0 })

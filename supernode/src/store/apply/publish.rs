@@ -61,7 +61,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Publish) -> Result<log:
     Ok(log::PublishOutcomes { outcomes: outcomes? })
 }
 
-/// The error for an upload id that these tables never assigned, which means that the names group has lost state.
+/// The error for an upload id that these tables never assigned. Such an id means that the names group has lost state.
 fn state_lost(upload: u64, last: u64) -> Refusal {
     Refusal::new(
         Kind::Retry,

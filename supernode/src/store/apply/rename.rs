@@ -70,7 +70,7 @@ fn check_source(bucket: &Bucket, from: &RemotePath, to: &RemotePath, source: &Pa
     }
 }
 
-/// An existing directory, the parents to create in it, and the version to replace.
+/// The target of a move: an existing directory, the missing parents to create below it, and the version to replace.
 struct Destination {
     above: DirectoryId,
     parents: Vec<String>,

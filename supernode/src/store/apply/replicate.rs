@@ -1,8 +1,8 @@
 //! The steps of a publication that concern copies in other clusters.
 //!
 //! Invariant (P1): in a `sync` bucket, an upload stays undecided until all clusters have it. The publication itself is
-//! delayed, not only its acknowledgement. A version stored in one cluster therefore never replaces a version stored in
-//! two.
+//! delayed, not only its acknowledgement. A version stored in only one cluster therefore never replaces a version
+//! stored in two clusters.
 use common::ids::{UploadId, VersionId};
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;

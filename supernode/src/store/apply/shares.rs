@@ -58,8 +58,8 @@ fn check_terms(command: &log::CreateShare) -> Result<(), Refusal> {
     Err(Refusal::invalid(ErrorCode::Invalid, problem))
 }
 
-/// Returns the rights of the new link, if the caller has them. A file's link lacks `list`, so that it does not expose a
-/// directory that later takes the file's place.
+/// Returns the rights of the new link, if the caller has them. A link to a file does not get the `list` right, so that
+/// it does not expose a directory that later takes the file's place.
 fn authorize(at: ApplyContext<'_>, caller: Caller, command: &log::CreateShare) -> Result<Rights, ApplyError> {
     let path = fields::path(&command.path)?;
     if path.is_root() {
@@ -109,7 +109,7 @@ pub(super) fn revoke(at: ApplyContext<'_>, caller: Caller, id: u64) -> Result<()
     Ok(access_keys::revoke_share_key(at, &share.key)?)
 }
 
-/// The proposer has verified the link's secret.
+/// Counts a download through a link. The proposer has already verified the link's secret.
 pub(super) fn count_download(at: ApplyContext<'_>, id: u64) -> Result<(), ApplyError> {
     let share = share::of_login(at.tables, id)?.ok_or_else(Refusal::no_share)?;
     share.check_usable(at.tables, &share.creator(at.tables)?, at.now)?;

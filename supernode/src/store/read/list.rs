@@ -24,7 +24,7 @@ pub(crate) struct Listing<'a> {
     pub(crate) path: &'a RemotePath,
     /// Only entries whose name, or path below the directory, begins with this text.
     pub(crate) prefix: &'a str,
-    /// In a recursive listing: directories as well as files.
+    /// Whether a recursive listing includes directories as well as files.
     pub(crate) directories: bool,
     /// Where the previous page ended.
     pub(crate) position: Option<&'a str>,

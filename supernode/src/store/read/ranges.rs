@@ -74,7 +74,7 @@ impl<'a> RangeWalk<'a> {
             if !partly_visible.contains(&directory)
                 && let Some(base) = paths.of(directory)?
             {
-                // In a partly visible directory, the visible names replace all of the directory's ranges.
+                // In a partly visible directory, read only the visible names instead of the directory's ranges.
                 let names = scope.start.visible.file_names_in(&base);
                 partly_visible.extend(names.is_some().then_some(directory));
                 let bounds = match names {

@@ -38,7 +38,7 @@ pub(crate) fn sources(tables: &Connection, mut locations: Vec<Location>) -> rusq
 pub(crate) struct Overview {
     pub(crate) clusters: Vec<Condition>,
     pub(crate) totals: Vec<Total>,
-    /// The time since which the oldest version has needed a copy.
+    /// When the oldest version began to need a copy.
     pub(crate) oldest: Option<ClusterTime>,
     pub(crate) replicated_buckets: u64,
     pub(crate) scanning: bool,
@@ -61,7 +61,7 @@ impl Overview {
         }))
     }
 
-    /// Whether any file may need a copy. Otherwise clusters do not poll, and their conditions are not committed.
+    /// Whether any file may need a copy. If none does, clusters do not poll, and their conditions are not committed.
     pub(crate) fn is_active(&self) -> bool {
         self.replicated_buckets > 0
             || self.scanning

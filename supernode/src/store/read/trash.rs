@@ -28,8 +28,8 @@ pub(crate) struct Listing<'a> {
     pub(crate) limit: usize,
     /// Rows that may be read for a page.
     pub(crate) rows_max: u32,
-    /// Whether to also list the entry that was at `path` if it was deleted together with one of its ancestors. Needs
-    /// feature level 4.
+    /// If set, also lists an entry that was at `path` and was deleted together with one of its ancestors. Needs feature
+    /// level 4.
     pub(crate) parts: bool,
 }
 

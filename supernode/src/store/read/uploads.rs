@@ -24,7 +24,7 @@ pub(crate) struct Upload {
 }
 
 /// The upload `id`, if `holder` opened it or is an administrator.
-/// Errors: as [`Holder::check_upload`], whether or not the upload exists.
+/// Errors: the same as for [`Holder::check_upload`], whether or not the upload exists.
 pub(crate) fn get(connection: &Connection, holder: impl Into<Holder>, id: UploadId) -> Result<Upload, ApplyError> {
     let found = session::by_id(connection, id)?;
     holder.into().check_upload(id, found.as_ref().map(UploadSession::opener))?;

@@ -187,8 +187,8 @@ impl Bound {
 }
 
 impl<'c> Walk<'c> {
-    /// Walks over the files below `start` whose relative path begins with `prefix` and comes after `position` (of an
-    /// earlier walk). Stays within `budget`.
+    /// Walks over the files below `start` whose relative path begins with `prefix` and comes after `position`, where an
+    /// earlier walk stopped. Stays within `budget`.
     pub(crate) fn new(
         connection: &'c Connection,
         start: &'c Start,

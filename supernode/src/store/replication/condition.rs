@@ -1,4 +1,5 @@
-//! The committed availability of clusters. Having it in the tables lets a publishing command choose a copy's target.
+//! The committed availability of clusters. It is in the tables so that the command that publishes a version can choose
+//! the target of a copy.
 use common::ids::ClusterId;
 use rusqlite::Connection;
 use service::row::{self, sql};

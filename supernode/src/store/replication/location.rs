@@ -19,7 +19,8 @@ service::row! {
     }
 }
 
-/// The locations of a version whose row names the cluster `first`. Works at every feature level.
+/// Returns the locations of `version`. `first` is the cluster recorded in the version's own row. Works at every feature
+/// level.
 pub(crate) fn of(tables: &Connection, version: VersionId, first: ClusterNumber) -> rusqlite::Result<Vec<Location>> {
     let rows = if has_replication(tables)? { rows(tables, version)? } else { Vec::new() };
     if !rows.is_empty() || first == ClusterNumber::NONE {

@@ -1,7 +1,7 @@
 //! The tables for copies across clusters (`schema_replication.sql`).
 //!
 //! Invariant: unless a scan is in progress, every version whose locations differ from its policy is in the backlog. The
-//! command that publishes a version adds it there, so no crash can lose the need for a copy.
+//! command that publishes a version adds it there, so a crash cannot cause a needed copy to be forgotten.
 //!
 //! Read `reconcile.rs` first.
 pub(crate) mod backlog;

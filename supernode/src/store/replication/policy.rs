@@ -28,7 +28,7 @@ pub(crate) fn set(tables: &Connection, bucket: BucketId, policy: ClusterPolicy) 
     row::execute(tables, statement, (sql(bucket), policy.clusters, policy.sync))
 }
 
-/// The name of the replicated bucket that needs the most clusters, with that number.
+/// Returns the name of the replicated bucket that needs the most clusters, and how many it needs.
 pub(crate) fn widest(tables: &Connection) -> rusqlite::Result<Option<(String, u32)>> {
     let query = "SELECT name, clusters FROM bucket_policies CROSS JOIN buckets USING (bucket_id)
                  WHERE clusters > 1 ORDER BY clusters DESC, bucket_policies.bucket_id DESC LIMIT 1";

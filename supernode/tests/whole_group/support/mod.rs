@@ -355,7 +355,7 @@ impl Cluster {
         Self::as_node(installation, address, name, number, "leader")
     }
 
-    /// As [`Cluster::new`], with the identity of `node`.
+    /// Like [`Cluster::new`], but calls use the identity of `node`.
     pub fn as_node(installation: &Installation, address: &str, name: &str, number: u8, node: &str) -> Self {
         let identity = installation.node_identity(name, node);
         let node = |node_id: u64| names::NodeStatus {

@@ -352,7 +352,7 @@ fn leaders_with_different_windows_apply_a_key_once() {
     assert_eq!(bench.apply(asked).refusal.unwrap().code, "E_KEY_EXPIRED");
     assert_eq!(bench.code(Command::OpenUpload(opening)), "E_KEY_EXPIRED");
     assert_eq!(bench.count("files"), 1);
-    // No leader can refuse keys that are created in the future.
+    // No leader can raise the cutoff so far that it refuses keys created after the command.
     bench.run(forget(u64::MAX)).unwrap();
     bench.now += 1;
     let fresh = keyed_delete(&bench, "/ada/x", bench.now);

@@ -261,7 +261,7 @@ fn a_path_that_is_gone_stands_in_the_way_of_no_move() {
     let (deep, place) = (vec!["d".repeat(200); 10].join("/"), vec!["p".repeat(200); 12].join("/"));
     bench.put("ada", &format!("/ada/tree/a/{deep}/file"));
     bench.put("ada", &format!("/ada/tree/b/{deep}/file"));
-    // More files than a move may read.
+    // Create more files than a move is allowed to read.
     for name in 0..150 {
         bench.put("ada", &format!("/ada/tree/{name}"));
     }

@@ -63,7 +63,7 @@ fn a_repeated_command_stores_nothing_twice() {
         }
     }
     assert_eq!(bench.count("versions"), 1);
-    // An ordinary upload with the same key finds the stored file. With another path, the key is refused.
+    // An ordinary upload with the same key finds the stored file. If the upload names another path, the key is refused.
     let mut opening = command.upload.clone().unwrap();
     assert_eq!(bench.open_with(opening.clone()).unwrap(), UploadId::new(1));
     opening.path = "/ada/g".to_owned();
