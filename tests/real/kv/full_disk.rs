@@ -19,16 +19,21 @@ async fn a_full_disk_refuses_writes_and_allows_deletes() {
     };
     create_store(&installation, "data", 1, 3);
     let store = open_store(&installation, "data").await;
-    let mut stored = 0;
+    let (mut stored, mut is_uncertain) = (0, false);
     let refusal = loop {
         match store.put(stored.to_string(), VALUE).await {
-            Ok(()) => stored += 1,
+            Ok(()) => (stored, is_uncertain) = (stored + 1, false),
+            // A slow attempt may have been applied before its retry was refused.
+            Err(error) if error.code() == "E_OUTCOME_UNKNOWN" && !is_uncertain => is_uncertain = true,
             Err(error) => break error,
         }
         assert!(stored < VALUES_MAX, "no write was refused");
     };
     assert_eq!(refusal.code(), "E_NO_SPACE", "{refusal:?}");
     assert!(stored > 0);
+    if is_uncertain {
+        store.delete(stored.to_string()).await.unwrap();
+    }
     assert_eq!(store.count().await.unwrap(), stored as u64);
     for key in (0..stored).map(|number| number.to_string()) {
         assert!(store.get(&key).await.unwrap().unwrap() == VALUE);

@@ -1,12 +1,13 @@
 //! Acknowledged writes survive the death of any number of nodes, in whatever order and on whatever ports they return.
 //! They also survive new keys and certificates, and the loss or corruption of one node's replicas.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use client::kv::{Store, VALUE_BYTES_MAX};
 use common::random::Random;
 use dbfs_tests::{Installation, eventually, own_ports, until};
 use proto::kv::v1::operation::Change;
+use rusqlite::{Connection, OpenFlags};
 
 use super::contents::Contents;
 use super::direct::{Direct, Mode, operation};
@@ -118,6 +119,9 @@ async fn lost_and_damaged_replicas_are_restored() {
     for _ in 0..VALUES_BEYOND_LOG {
         store.put("large", vec![1; VALUE_BYTES_MAX]).await.unwrap();
     }
+    for node in ["alpha-2", "alpha-3"] {
+        until("a purged log", || replica_directories(&installation, node).iter().any(|it| has_purged_log(it)));
+    }
     installation.restart("alpha-1", &[]);
     contents.wait_for_replicas(&direct, &["alpha-1"]).await;
     // Each snapshot is installed as a state file with the next number.
@@ -149,6 +153,11 @@ async fn lost_and_damaged_replicas_are_restored() {
         let has_error = |replica: &serde_json::Value| replica["error"].as_str().is_some_and(|text| !text.is_empty());
         info["state"] == "degraded" && rows(&info["shards"][0]["replicas"]).iter().any(has_error)
     });
+}
+
+fn has_purged_log(replica: &Path) -> bool {
+    let log = Connection::open_with_flags(replica.join("log.db"), OpenFlags::SQLITE_OPEN_READ_ONLY);
+    log.and_then(|log| log.query_row("SELECT min(idx) > 1 FROM log", [], |row| row.get(0))).unwrap_or(false)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -71,11 +71,13 @@ const LEFT_OUT: [&str; 9] = [
 ];
 
 /// The placeholders in the runbooks, and their values in the manually created installation.
-const OPEN: [(&str, &str); 7] = [
+const OPEN: [(&str, &str); 9] = [
     ("--ca-dir CA ", "--ca-dir ca "),
     ("CLUSTER", "alpha"),
     ("GROUP", "alpha"),
     ("NODE", "a2"),
+    ("STORE", "sessions"),
+    ("--quota SIZE", "--quota 1GiB"),
     ("HOST", "127.0.0.1"),
     ("DATA_DIR", "a2/data"),
     ("IDENTITY_DIR", "a2/identity"),
@@ -131,6 +133,7 @@ fn what_the_pages_for_operators_say_works() {
 fn what_the_pages_of_alerts_say_works() {
     let mut reader = Reader::new(Shape::ONE_CLUSTER.processes(), &ports());
     reader.follow(BY_HAND);
+    until("a store", || reader.shell.run("dbfs kv info sessions || dbfs kv create sessions --shards 1").1 == 0);
     reader.replaced.extend(OPEN.map(|(word, value)| (word.to_owned(), value.to_owned())));
     reader.follow(ALERTS);
 }

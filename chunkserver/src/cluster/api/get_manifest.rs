@@ -29,7 +29,7 @@ pub(super) async fn get_manifest(
     let limit = match request.limit {
         None => PAGE_CHUNKS,
         Some(0) => {
-            let message = "a page of a manifest has at least one chunk";
+            let message = "the limit for a manifest page must be at least 1 chunk";
             return Err(RpcError::new(Kind::Invalid, ErrorCode::Limit, message));
         }
         Some(limit) => limit.min(PAGE_CHUNKS),

@@ -3,6 +3,8 @@
 use common::ids::{AttemptId, NodeId, UploadId, VersionId};
 use common::time::ClusterTime;
 use proto::cluster_log::v1 as wire;
+use proto::kv::v1::StoreDefinition;
+use proto::kv_log::v1::{Placement, ShardPlacement};
 use rusqlite::Connection;
 use wire::command::Command as C;
 
@@ -14,8 +16,8 @@ use crate::cluster::store::{
 use crate::replica_sum::ReplicaSum;
 
 /// Columns that identify rows. Changing such a column produces a different valid row, not a damaged row.
-const NAMES_OF_ROWS: [&str; 9] =
-    ["node_id", "disk", "number", "upload_id", "version", "idx", "key_id", "value", "shared"];
+const NAMES_OF_ROWS: [&str; 10] =
+    ["store_id", "node_id", "disk", "number", "upload_id", "version", "idx", "key_id", "value", "shared"];
 /// Range sums, and columns that are read only inside SQL statements. A wrong sum only makes the node list the replicas
 /// in that range.
 const UNREAD: [(&str, &str); 4] =
@@ -25,6 +27,12 @@ fn full() -> Log {
     let mut log = Log::with_nodes(2);
     log.apply(C::RotateKeys(wire::RotateKeys { secret: vec![5; 32].into(), kept_max: 2 }));
     log.apply(C::BindNamesGroup(wire::BindNamesGroup { group_id: vec![6; 16].into() }));
+    log.apply(C::PlaceStore(Placement {
+        definition: Some(StoreDefinition { id: 1, ..StoreDefinition::default() }),
+        revision: 1,
+        shards: vec![ShardPlacement::default()],
+        removed: Vec::new(),
+    }));
     log.open(1);
     log.apply(abandon(&[2], None));
     log.sealed(3, &[1, 2]);

@@ -13,8 +13,9 @@ use wire::command::Command as C;
 use super::log::{Log, abandon, attempt_bytes, chunk, open, replica_bytes, seal};
 use crate::cluster::store::schema;
 
-/// Tables with one row, or with one row per node, disk, key or counter.
-const SMALL: [&str; 6] = ["names_group", "nodes", "disks", "keys", "counters", "notices"];
+/// Tables with one row, or with one row per node, disk, key, counter, key-value store or table.
+const SMALL: [&str; 8] =
+    ["names_group", "nodes", "disks", "keys", "counters", "notices", "kv_placements", "sqlite_schema"];
 
 #[test]
 fn no_statement_looks_through_a_table_that_grows() {
