@@ -219,7 +219,7 @@ mod tests {
     fn dashboards_have_no_mistakes() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
         let dashboards = compile(root).unwrap();
-        assert_eq!(dashboards.len(), 6);
+        assert_eq!(dashboards.len(), 7);
         for (file, text) in &dashboards {
             let dashboard: Value = serde_json::from_str(text).unwrap();
             let (mut ids, mut cells) = (BTreeSet::new(), BTreeSet::new());
