@@ -28,6 +28,8 @@ const MAIN_SHAPE: (u32, u32) = (3, 3);
 const IDLE_REPLICAS: u32 = 16;
 /// The pause after a change, in which leaders move to their preferred nodes and start-up work ends.
 const SETTLE: Duration = Duration::from_secs(4);
+/// A group slows its heartbeats after 10 s without writes.
+const BECOME_IDLE: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
 enum Part {
@@ -233,7 +235,7 @@ async fn measure_idle_replicas(lasting: Duration) {
 /// The name of each node, its CPU use in percent of a core, and its resident memory in MiB.
 async fn idle_cost(installation: &Installation, lasting: Duration) -> Vec<(&str, f64, f64)> {
     let clock = Clock::real();
-    clock.sleep(SETTLE).await;
+    clock.sleep(BECOME_IDLE).await;
     let begin = |node: &dbfs_tests::Process| {
         let process = Processes::new(node.pid);
         (process.cpu_time(), process)
