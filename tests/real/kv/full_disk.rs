@@ -8,13 +8,15 @@ use crate::full_disk::SmallDisk;
 const VALUE: &[u8] = &[1; 128 << 10];
 /// More values than the disk can hold.
 const VALUES_MAX: usize = 512;
+/// With this file, the disk of 128 MiB has less free space than the reserve, even if the store is empty.
+const FILLER_BYTES: usize = 25 << 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_refuses_writes_and_allows_deletes() {
-    let installation = start(3, &[("DBFS__CHUNKSERVER__LIMITS__DISK_RESERVE_BYTES", "40MiB")]);
+    let installation = start(3, &[("DBFS__CHUNKSERVER__LIMITS__DISK_RESERVE_BYTES", "104MiB")]);
     let directory = kv_directory(&installation, "alpha-3");
     std::fs::create_dir_all(&directory).unwrap();
-    let Some(_disk) = SmallDisk::mount(directory, "64m") else {
+    let Some(disk) = SmallDisk::mount(directory, "128m") else {
         return;
     };
     create_store(&installation, "data", 1, 3);
@@ -35,10 +37,18 @@ async fn a_full_disk_refuses_writes_and_allows_deletes() {
         store.delete(stored.to_string()).await.unwrap();
     }
     assert_eq!(store.count().await.unwrap(), stored as u64);
+    // Purging the log frees some space. Other data keeps the free space below the reserve during the deletes.
+    let filler = disk.path().join("filler");
+    std::fs::write(&filler, vec![0; FILLER_BYTES]).unwrap();
+    eventually("writes to be refused", async || {
+        store.put("probe", "").await.is_err_and(|it| it.code() == "E_NO_SPACE")
+    })
+    .await;
     for key in (0..stored).map(|number| number.to_string()) {
         assert!(store.get(&key).await.unwrap().unwrap() == VALUE);
         assert!(store.delete(&key).await.unwrap());
     }
+    std::fs::remove_file(filler).unwrap();
     eventually("writes to work again", async || store.put("again", VALUE).await).await;
     wait_until_healthy(&installation, "data");
 }
