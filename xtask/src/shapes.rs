@@ -18,7 +18,8 @@ pub(crate) fn of_requests(descriptors: &FileDescriptorSet) -> Result<String> {
             types.insert(format!(".{}.{}", file.package(), message.name()), message);
         }
     }
-    let mut code = String::from("fn shape_of(path: &str) -> Option<&'static Shape> {\n    Some(match path {\n");
+    let allow = "#[allow(clippy::too_many_lines, reason = \"one line per method\")]\n";
+    let mut code = format!("{allow}fn shape_of(path: &str) -> Option<&'static Shape> {{\n    Some(match path {{\n");
     let mut targets = String::new();
     for file in &descriptors.file {
         for service in &file.service {
@@ -32,6 +33,7 @@ pub(crate) fn of_requests(descriptors: &FileDescriptorSet) -> Result<String> {
         }
     }
     code.push_str("        _ => return None,\n    })\n}\n\n");
+    code.push_str(allow);
     code.push_str("#[cfg(test)]\npub(crate) fn fuzz_targets() -> Vec<dbfs_tests::fuzz::Target> {\n    vec![\n");
     code.push_str(&targets);
     code.push_str("    ]\n}\n");

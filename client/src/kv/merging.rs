@@ -44,7 +44,7 @@ impl OpenStore {
     }
 
     fn queue(&self, shard: u32, is_write: bool) -> &Queue {
-        let (reads, writes) = &self.queues[shard as usize];
+        let (reads, writes) = self.queues.get(shard as usize).expect("there are queues for every shard");
         if is_write { writes } else { reads }
     }
 
