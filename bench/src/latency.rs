@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentiles_are_of_the_sorted() {
+    fn percentiles_are_computed_from_sorted_samples() {
         let mut spans: Vec<Duration> = (1..=1000).rev().map(Duration::from_millis).collect();
         let latency = Latency::of(&mut spans);
         assert_eq!((latency.p50, latency.p90, latency.p99, latency.max), (500.0, 900.0, 990.0, 1000.0));

@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sum_says_which_replicas_there_are() {
+    fn without_recent_ticket_rules_no_ticket_is_accepted() {
         let sum = |replicas: &[(u64, u64)]| -> ReplicaSum {
             replicas.iter().map(|(sequence, generation)| ReplicaSum::of(replica(*sequence, *generation))).sum()
         };

@@ -56,7 +56,7 @@ fn reseal_identity(bytes: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn what_a_disk_returns_is_what_was_written_or_refused() {
+fn mutated_disk_formats_decode_unchanged_or_are_refused() {
     let names = [SEGMENT.file_name(), journal::file_name(0xa), checkpoint_file::file_name(0xb)];
     run(&[
         Target::new("file name", names, |name| name.clone().into_bytes(), file_name),

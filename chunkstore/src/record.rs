@@ -364,7 +364,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn both_ends_round_trip_and_notice_every_flipped_bit() {
+    fn header_and_trailer_round_trip_and_detect_corruption() {
         let head = header().encode(place());
         assert_eq!(head.len(), HEAD_BYTES);
         assert_eq!(Header::decode(&head, place()), Ok(header()));

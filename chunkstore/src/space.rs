@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_keep_free_on_the_file_system_is_not_promised() {
+    fn reserve_of_other_directories_is_not_counted_as_free() {
         let beside = ByteCount::new(300);
         let space = Space::new(Some(ByteCount::new(5_000)), ByteCount::new(100), beside, Clock::real());
         let measured = |available| {

@@ -68,7 +68,7 @@ mod tests {
     use crate::output::failure::Exit;
 
     #[tokio::test]
-    async fn a_question_that_panics_was_not_interrupted() {
+    async fn panic_in_a_prompt_is_not_reported_as_an_interruption() {
         let context = Context::of_process(Options::default(), Environment::of([]), Shutdown::new());
         let asked: Result<(), Failure> = context.answered(|_| panic!("no terminal was ever like this")).await;
         let failure = asked.unwrap_err();

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn buffers_come_back() {
+    fn buffer_returns_to_the_pool_after_its_last_reference() {
         let buffers = Buffers::default();
         let mut buffer = buffers.lease();
         buffer.space()[..3].copy_from_slice(b"abc");

@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_file_system_does_not_have_is_no_failure() {
+    fn unsupported_file_system_operations_are_ignored() {
         let path = Path::new("/mnt/x");
         for errno in [Errno::INVAL, Errno::NOTSUP, Errno::NOLCK, Errno::PERM, Errno::NOSYS] {
             let error = io::Error::from(errno);

@@ -58,7 +58,7 @@ mod tests {
     use common::error::Kind;
 
     #[tokio::test]
-    async fn a_panic_is_told_with_its_message_to_everyone_who_waits() {
+    async fn panic_message_reaches_every_waiter() {
         let watched = TaskHandle::new(tokio::spawn(async { panic!("the wheel came {}", "off") }));
         for waiting in [watched.clone(), watched.clone()] {
             let error = waiting.reason().await;

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_passes_keeps_to_the_limit() {
+    async fn throughput_stays_within_the_limit() {
         let time = ManualTime::default();
         let throttle = std::sync::Arc::new(Throttle::new(time.clock(), Some(ByteCount::mib(1))));
         throttle.pass(1 << 20).await;
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn little_goes_on_at_once_under_a_low_limit() {
+    fn low_bandwidth_limit_reduces_parallelism() {
         assert_eq!(chunks_at_once(Some(BYTES_PER_SECOND_MIN)), 1);
         assert_eq!(chunks_at_once(Some(ByteCount::mib(1))), 8);
         assert_eq!(chunks_at_once(None), usize::MAX);

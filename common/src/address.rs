@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_an_address_is_told_with_what_to_write() {
+    fn invalid_address_is_refused_with_a_suggestion() {
         for (text, read) in
             [("host:7001", ("host", 7001)), ("127.0.0.1:0", ("127.0.0.1", 0)), ("[::1]:9", ("[::1]", 9))]
         {
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_can_connect_to_is_not_announced() {
+    fn unreachable_address_is_not_announced() {
         for text in ["0.0.0.0:1", "[::]:1", "0:1", "0.0:1", "[::ffff:0.0.0.0]:1", "host:0", "host"] {
             assert!(check_reachable(text).is_err(), "{text}");
             assert!(announced(text, "127.0.0.1:1", &[]).is_err(), "{text}");

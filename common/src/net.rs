@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn lasting_ports_lie_beside_those_of_connections() {
+    fn listening_ports_avoid_the_ephemeral_range() {
         assert_eq!(range("32768\t60999\n"), Some(32_768..=60_999));
         assert_eq!(range("60999 32768"), None);
         assert_eq!(range("1024"), None);

@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_others_can_read_is_refused() {
+    fn path_accessible_to_other_users_is_refused() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("node.key");
         std::fs::write(&file, "secret").unwrap();

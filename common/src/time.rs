@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn manual_time_wakes_those_who_are_due() {
+    async fn advancing_manual_time_fires_due_timers() {
         let time = ManualTime::default();
         let clock = time.clock();
         let sleeper = tokio::spawn({

@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn no_estimate_is_above_what_the_next_leader_stamps() {
+    fn estimate_never_exceeds_the_first_time_of_the_next_leader() {
         let time = ManualTime::default();
         let tick = Duration::from_secs(2);
         let (old_position, watched) = watch::channel(at(1_000));

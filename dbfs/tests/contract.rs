@@ -173,7 +173,7 @@ fn main_help_groups_the_commands() {
 }
 
 #[test]
-fn what_is_no_command_line_ends_with_2() {
+fn invalid_command_line_exits_with_status_2() {
     let place = Place::new();
     assert_eq!(place.dbfs(&[]).code(), 2);
     for arguments in [
@@ -197,7 +197,7 @@ fn what_is_no_command_line_ends_with_2() {
 }
 
 #[test]
-fn without_an_installation_the_way_to_one_is_told() {
+fn missing_installation_fails_with_a_hint() {
     let place = Place::new();
     let ended = place.dbfs(&["list"]);
     ended.fails(2, "E_NO_PROFILE").hints();
@@ -225,7 +225,7 @@ fn empty_variables_are_not_set() {
 /// The standard library opens `/dev/null` in place of a closed stream: an upload would store an empty file, and a
 /// download would lose its bytes.
 #[test]
-fn closed_streams_are_noticed() {
+fn closed_standard_streams_are_detected() {
     let place = Place::new();
     let run = |line: &str| {
         let output = Command::new("sh")
@@ -261,7 +261,7 @@ fn a_damaged_profile_is_left_as_it_is() {
 }
 
 #[test]
-fn nobody_there_can_be_tried_again() {
+fn unreachable_server_is_a_retryable_failure() {
     let place = Place::new();
     Authority::open_or_create(place.0.path()).unwrap();
     let unused = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -295,7 +295,7 @@ fn nobody_there_can_be_tried_again() {
 }
 
 #[test]
-fn endpoints_that_are_no_addresses_are_told() {
+fn invalid_endpoints_are_refused_with_a_suggestion() {
     let place = Place::new();
     Authority::open_or_create(place.0.path()).unwrap();
     let ca = place.path("ca.pem");
@@ -352,7 +352,7 @@ fn a_configuration_with_a_mistake_starts_nothing() {
 
 /// Each mistake is reported in one line that names the key, followed by a hint.
 #[test]
-fn mistakes_of_a_configuration_are_told_in_one_line() {
+fn configuration_errors_are_reported_in_one_line() {
     let place = Place::new();
     let file = place.supernode("");
     let good = std::fs::read_to_string(&file).unwrap();
@@ -435,7 +435,7 @@ fn an_identity_that_cannot_be_used_starts_nothing() {
 }
 
 #[test]
-fn a_port_or_directory_in_use_is_told() {
+fn port_or_directory_in_use_is_reported() {
     let place = Place::new();
     let file = place.supernode("");
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -455,7 +455,7 @@ fn a_port_or_directory_in_use_is_told() {
 }
 
 #[test]
-fn up_refuses_what_cannot_keep_its_promise() {
+fn up_refuses_unsafe_shapes_and_unusable_directories() {
     let place = Place::new();
     place.dbfs(&["up", "--nodes", "2"]).fails(2, "E_DURABILITY").hints();
     place.dbfs(&["up", "--supernodes", "1"]).fails(2, "E_DURABILITY").hints();
@@ -569,7 +569,7 @@ fn the_defaults_are_those_of_the_repository() {
 }
 
 #[test]
-fn versions_are_told() {
+fn version_is_printed_as_text_and_json() {
     let place = Place::new();
     let version: serde_json::Value = serde_json::from_str(&place.dbfs(&["version", "--json"]).out()).unwrap();
     assert_eq!(version["version"], env!("CARGO_PKG_VERSION"));

@@ -49,7 +49,7 @@ fn dpkg(root: &Path, action: &str, package: &Path) -> String {
 }
 
 #[test]
-fn the_package_comes_and_goes_and_files_of_users_stay() {
+fn install_and_purge_keep_user_data() {
     if !are_installed(&["dpkg", "dpkg-shlibdeps", "strip", "systemd-sysusers", "systemd-tmpfiles"]) {
         return;
     }
@@ -120,7 +120,7 @@ fn units_restart_slowly_without_limit_and_reload_without_procps() {
 }
 
 #[test]
-fn the_units_leave_the_servers_little_to_do_harm_with() {
+fn units_stay_below_the_exposure_threshold() {
     if !are_installed(&["systemd-analyze"]) {
         return;
     }

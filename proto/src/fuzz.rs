@@ -135,7 +135,7 @@ fn messages_of_the_bulk_protocol_are_refused_or_have_one_meaning() {
 }
 
 #[test]
-fn whatever_was_changed_is_not_authentic() {
+fn mutated_grants_receipts_and_tickets_are_not_authentic() {
     let (node, now) = (NodeId::new(2), ClusterTime::default());
     let key = SigningKey::from_seed(KeyId::new(1), &[9; 32]).unwrap();
     let (verifier, accepted) = (TicketVerifier::new(10), [key.verifying_key()]);

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_callee_takes_a_step_of_its_own() {
+    async fn child_span_keeps_the_trace_and_gets_its_own_id() {
         let random = Random::seeded(1);
         let caller = TraceParent::new(&random);
         let own = caller.child(&random);

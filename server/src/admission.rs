@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_rest_is_told_to_come_back() {
+    async fn requests_beyond_the_queue_are_refused_as_busy() {
         let admission = Admission::new(1, 1, Duration::from_secs(60), Clock::real());
         let first = admission.admit().await.unwrap();
         let waiter = tokio::spawn({
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_waits_for_ever() {
+    async fn waiting_request_times_out() {
         let admission = Admission::new(1, 5, Duration::from_millis(1), Clock::real());
         let _first = admission.admit().await.unwrap();
         for _ in 0..9 {
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_user_does_not_keep_the_others_out() {
+    async fn one_user_cannot_take_all_permits() {
         let admission = Admission::shared(4, 0, Duration::from_secs(60), Clock::real());
         let of = |user| Some(Holder::Principal(common::ids::UserId::new(user)));
         let mut running = Vec::new();

@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn callers_hear_in_time_whether_a_longer_wait_is_worth_it() {
+    async fn timeout_error_precedes_the_deadline_and_reports_a_missing_quorum() {
         let late = async |has_quorum: bool| {
             let clock = Clock::real();
             let dispatcher = Dispatcher { has_quorum: QuorumCheck::new(move || has_quorum), ..dispatcher(&clock) };
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_a_request_that_can_be_repeated_ends_in_an_error_that_says_so() {
+    async fn only_repeatable_requests_get_a_retryable_error() {
         let clock = Clock::real();
         let unlimited = dispatcher(&clock);
         let limited = Dispatcher { request_time_max: Some(Duration::from_millis(1)), ..unlimited.clone() };

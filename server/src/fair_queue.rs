@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_large_request_is_not_overtaken_and_who_gave_up_is_forgotten() {
+    async fn large_request_is_not_overtaken_until_it_is_cancelled() {
         let turns = FairQueue::new(4, 100, WAITING_MAX);
         let held = now(&turns, ANNA, 2).unwrap();
         let large = tokio::spawn({

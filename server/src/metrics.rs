@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_read_is_as_it_is_now() {
+    fn queue_gauges_show_the_value_at_scrape_time() {
         let registry = Registry::new();
         let used = std::sync::Arc::new(std::sync::atomic::AtomicU64::new(1));
         let now = std::sync::Arc::clone(&used);

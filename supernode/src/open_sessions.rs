@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_may_still_get_a_row_is_not_closed() {
+    async fn upload_id_that_may_still_get_a_row_is_not_closed() {
         let sessions = sessions().await;
         let reserved = sessions.numbers(OURS).unwrap();
         assert_eq!(sessions.closed_up_to(OURS, &*reserved.lock().await), 6);

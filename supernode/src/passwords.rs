@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_crowd_of_strangers_delays_no_account_that_is_known() {
+    async fn flood_of_unknown_users_does_not_delay_a_known_account() {
         let passwords = Passwords::new(1, 2, Clock::real(), Random::seeded(5));
         let _checked = passwords.checks.admit_for(Some(stranger(1))).await.unwrap();
         let mut crowd = tokio::task::JoinSet::new();

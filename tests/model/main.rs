@@ -140,22 +140,22 @@ fn a_session_in_memory_is_safe_and_comes_to_rest() {
 }
 
 #[test]
-fn what_a_names_leader_alone_knew_has_to_be_recorded_as_lost() {
+fn unrecorded_sessions_have_to_be_recorded_as_lost() {
     is_noticed(small_session(), Broken::LostNotRecorded, properties::ONE_OUTCOME);
 }
 
 #[test]
-fn a_key_is_looked_at_again_when_its_session_gets_a_row() {
+fn key_is_rechecked_when_its_session_gets_a_row() {
     is_noticed(small_session(), Broken::KeyNotLookedAtAgain, properties::ONE_VERSION_PER_KEY);
 }
 
 #[test]
-fn what_the_leader_alone_knows_is_not_dead() {
+fn unrecorded_upload_is_not_dead() {
     is_noticed(small_file(), Broken::UnrecordedIsDead, properties::READERS_FIND_CHUNKS);
 }
 
 #[test]
-fn a_number_ends_with_the_leader_that_alone_knew_it() {
+fn unrecorded_upload_number_ends_with_its_leader() {
     is_noticed(small_file(), Broken::SealUnderAnOldNumber, properties::READERS_FIND_CHUNKS);
 }
 
@@ -228,7 +228,7 @@ fn only_the_doomed_are_dropped() {
 }
 
 #[test]
-fn dropped_means_tombstoned_on_every_node_for_good() {
+fn dropped_means_permanently_tombstoned_on_every_node() {
     is_noticed(new_file(), Broken::DroppedWithoutTombstones, properties::DROPPED_AFTER_DOOM);
     is_noticed(new_file(), Broken::TombstoneForgotten, properties::DROPPED_AFTER_DOOM);
 }

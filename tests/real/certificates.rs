@@ -67,7 +67,7 @@ fn the_ca_is_replaced_while_people_work() {
 /// The node starts with a new key while the supernodes know only the old one. This happens on Kubernetes after an
 /// outage.
 #[test]
-fn a_node_with_a_new_key_is_heard_by_supernodes_that_start_late() {
+fn node_with_a_new_key_is_accepted_by_supernodes_that_start_late() {
     let mut installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });
     installation.kill_all();
     let path = |name: &str| installation.data().join(name).display().to_string();

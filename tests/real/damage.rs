@@ -175,12 +175,12 @@ fn damage(path: &Path, way: usize, random: &Random) {
 }
 
 #[test]
-fn damage_to_any_file_of_a_node_is_noticed() {
+fn damage_to_any_file_of_a_node_is_detected() {
     damage_each_kind(Damaged::start(12, &[]));
 }
 
 #[test]
-fn damage_to_any_file_of_a_supernode_is_noticed() {
+fn damage_to_any_file_of_a_supernode_is_detected() {
     let installation = Installation::start_with(Shape::ONE_CLUSTER, &[SMALL_SEGMENTS, DROP_SOON].concat());
     let damaged = Damaged::on(installation, 3);
     let leader = damaged.installation.leader_of("names");
@@ -256,7 +256,7 @@ fn copied_bytes(installation: &Installation, nodes: &[&str]) -> f64 {
 /// Rolls back the chunk disk but not the node's log. The disk lacks chunks that the log places on it, and holds chunks
 /// that were deleted.
 #[test]
-fn a_disk_that_holds_what_it_had_earlier_is_brought_up_to_date() {
+fn rolled_back_disk_is_brought_up_to_date() {
     const LATE_BYTES: u64 = 200_000;
     let mut damaged = Damaged::start(12, &[]);
     let disk = damaged.directory().join("data/chunks");

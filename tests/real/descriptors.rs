@@ -66,7 +66,7 @@ fn elections(installation: &Installation, member: &str) -> usize {
 }
 
 #[test]
-fn a_crowd_of_clients_takes_no_process_from_its_group() {
+fn client_flood_does_not_cut_off_any_member_from_its_group() {
     let mut installation = Installation::start_limited(Shape::ONE_CLUSTER, DESCRIPTORS);
     let source = installation.scratch().join("source");
     write_generated(&source, 3 << 20, 1);

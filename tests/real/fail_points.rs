@@ -216,7 +216,7 @@ fn death_at_seal_and_publish_loses_and_doubles_nothing() {
 }
 
 #[test]
-fn death_in_the_middle_of_a_chunk_is_gone_around() {
+fn upload_survives_a_death_in_the_middle_of_a_chunk() {
     let mut walk = Walk::with_one_supernode(SMALL_CHUNKS);
     let source = walk.source.clone();
     walk.digest = write_generated(&source, 2 * CHUNK + CHUNK / 2, 9);
@@ -259,7 +259,7 @@ fn death_at_a_refusal_leaves_the_version_that_came_first() {
 }
 
 #[test]
-fn death_during_reclaim_drops_what_was_deleted_and_nothing_else() {
+fn death_during_reclaim_drops_only_deleted_data() {
     let mut walk = Walk::start(RECLAIM_SOON);
     walk.upload("/admin/kept");
     let points = [
@@ -368,7 +368,7 @@ fn death_while_a_node_is_given_up_loses_nothing() {
 }
 
 #[test]
-fn death_while_a_node_comes_back_loses_nothing() {
+fn death_while_a_node_returns_loses_nothing() {
     // With the default deadlines a node stays suspect for long enough to be seen and to return.
     for (transition, state, deadlines) in [("node.cleared", "suspect", &[][..]), ("node.returned", "dead", NOTICE_SOON)]
     {

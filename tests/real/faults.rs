@@ -30,7 +30,7 @@ fn check_download(installation: &Installation, path: &str, digest: &str) {
 }
 
 #[test]
-fn a_node_dies_while_it_receives_and_the_upload_goes_on() {
+fn upload_survives_the_death_of_a_receiving_node() {
     let mut installation = Installation::with_one_supernode(Shape::ONE_CLUSTER, SMALL_CHUNKS);
     let source = installation.scratch().join("source");
     let digest = write_generated(&source, SOURCE_BYTES, 1);
@@ -54,7 +54,7 @@ fn a_node_dies_while_it_receives_and_the_upload_goes_on() {
 }
 
 #[test]
-fn the_leader_dies_during_an_upload_and_the_upload_goes_on() {
+fn upload_survives_the_death_of_the_cluster_leader() {
     let mut installation = Installation::with_one_supernode(Shape::ONE_CLUSTER, SMALL_CHUNKS);
     let source = installation.scratch().join("source");
     let digest = write_generated(&source, SOURCE_BYTES, 2);
@@ -68,7 +68,7 @@ fn the_leader_dies_during_an_upload_and_the_upload_goes_on() {
 }
 
 #[test]
-fn a_supernode_dies_during_an_upload_and_the_upload_goes_on() {
+fn upload_survives_the_death_of_a_supernode() {
     let mut installation = Installation::start_with(Shape::ONE_CLUSTER, SMALL_CHUNKS);
     let source = installation.scratch().join("source");
     let digest = write_generated(&source, SOURCE_BYTES, 3);
@@ -84,7 +84,7 @@ fn a_supernode_dies_during_an_upload_and_the_upload_goes_on() {
 
 #[test]
 #[allow(clippy::disallowed_methods, reason = "time that passes is the fault here")]
-fn everything_stands_still_for_a_while_and_the_upload_goes_on() {
+fn upload_survives_a_suspension_of_all_processes() {
     let installation = Installation::start_with(Shape::ONE_CLUSTER, SMALL_CHUNKS);
     let source = installation.scratch().join("source");
     let digest = write_generated(&source, SOURCE_BYTES, 6);

@@ -42,7 +42,7 @@ fn in_cluster(installation: &Installation) -> Option<(usize, u64)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn they_move_to_a_cluster_whichever_leader_dies() {
+async fn inline_files_move_to_a_cluster_despite_leader_deaths() {
     let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &[RECLAIM_SOON, &[BUDGET]].concat());
     let client = connect(&installation).await;
     let points = [

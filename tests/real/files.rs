@@ -10,7 +10,7 @@ use crate::settings::{CHUNK, SMALL_CHUNKS};
 const BLOCK: u64 = 64 << 10;
 
 #[test]
-fn every_size_comes_back_identical() {
+fn files_of_every_size_round_trip() {
     let installation = Installation::start_with(Shape::FULL, SMALL_CHUNKS);
     let source = installation.scratch().join("source");
     let copy = installation.scratch().join("copy");
@@ -199,7 +199,7 @@ fn names(installation: &Installation) {
 }
 
 #[test]
-fn a_tree_of_a_thousand_files_comes_back_identical() {
+fn tree_of_a_thousand_files_round_trips() {
     let installation = Installation::start(Shape::ONE_CLUSTER);
     let tree = installation.scratch().join("tree");
     for at in 0..1000_u64 {

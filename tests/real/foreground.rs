@@ -29,7 +29,7 @@ fn says(log: &Path, text: &str) -> bool {
 }
 
 #[test]
-fn up_in_the_foreground_outlives_its_program_and_bears_another_up() {
+fn foreground_up_survives_a_replaced_binary_and_a_second_up() {
     let mut installation = Installation::nothing_yet(&[]);
     let program = installation.scratch().join("dbfs");
     std::fs::copy(dbfs_binary(), &program).unwrap();

@@ -188,7 +188,7 @@ fn used(installation: &Installation) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_quota_limits_what_is_on_the_disks() {
+async fn quota_limits_disk_usage() {
     let shape = Shape { supernodes: 1, clusters: 1, nodes: 3 };
     let installation = Arc::new(Installation::start_with(shape, &TIMINGS));
     let mut hostile = Hostile::new(&installation).await;

@@ -37,7 +37,7 @@ fn wait_for_two_copies(installation: &Installation, path: &str, without: &str) {
 }
 
 #[test]
-fn nothing_is_copied_in_an_outage_until_an_administrator_says_so() {
+fn outage_suspends_repair_until_an_administrator_forces_it() {
     let mut installation = Installation::start_with(
         Shape { supernodes: 1, clusters: 1, nodes: 5 },
         &[SMALL_CHUNKS, SMALL_SEGMENTS, DEAD_SOON].concat(),
@@ -74,7 +74,7 @@ fn nothing_is_copied_in_an_outage_until_an_administrator_says_so() {
 }
 
 #[test]
-fn what_a_dead_node_held_is_copied_and_what_it_brings_back_goes() {
+fn chunks_of_a_dead_node_are_repaired_and_surplus_is_dropped_on_its_return() {
     let mut installation = start(Shape::ONE_CLUSTER, &[DEAD_SOON, DROP_SOON]);
     let source = installation.scratch().join("source");
     let digest = write_generated(&source, 3 * CHUNK + 1, 1);
@@ -238,7 +238,7 @@ fn remove_records(directory: &Path) {
 /// A node has silently lost its records. The other nodes serve the readers. Copies that readers find missing are
 /// repaired long before an inventory or the scrubber would notice.
 #[test]
-fn what_readers_miss_is_copied_again() {
+fn missing_copies_reported_by_readers_are_repaired() {
     // Use long timers, so that neither an inventory nor the node's restart triggers repair.
     let patient =
         &[("DBFS__CHUNKSERVER__TIMINGS__INVENTORY_DELAY", "2h"), ("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "2m")];
@@ -305,7 +305,7 @@ fn a_damaged_copy_is_replaced() {
 
 /// The scrubber finds a damaged copy that no client reads.
 #[test]
-fn rot_that_nobody_reads_is_found_and_replaced() {
+fn scrubbing_finds_and_replaces_unread_corruption() {
     let installation = start(Shape::ONE_CLUSTER, &[DROP_SOON, SCRUB_SOON]);
     let source = installation.scratch().join("source");
     write_generated(&source, 3 << 20, 8);

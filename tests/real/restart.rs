@@ -153,7 +153,7 @@ fn start_in_order(installation: &mut Installation, round: u64) {
 }
 
 #[test]
-fn up_starts_what_was_there_and_down_ends_it() {
+fn up_restarts_an_existing_installation_and_down_stops_it() {
     let mut installation = Installation::start(Shape::ONE_CLUSTER);
     let source = installation.scratch().join("source");
     let digest = write_generated(&source, 70_000, 3);

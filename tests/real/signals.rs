@@ -60,7 +60,7 @@ fn is_at_work_in(path: &Path) -> bool {
 }
 
 #[test]
-fn an_installation_in_the_foreground_ends_as_it_is_told() {
+fn foreground_installation_stops_on_signals() {
     let mut installation = Installation::start(TINY);
     installation.kill_all();
     let data = installation.data();

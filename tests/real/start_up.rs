@@ -37,7 +37,7 @@ fn listing(directory: &Path) -> BTreeMap<String, u64> {
 }
 
 #[test]
-fn what_cannot_start_says_why_and_touches_nothing() {
+fn failed_start_reports_its_reason_and_changes_nothing() {
     let mut installation = Installation::start(Shape { supernodes: 1, clusters: 2, nodes: 1 });
     let config = |name: &str| installation.data().join(name).join("config.yaml");
     let (alpha, beta, supernode) = (config("alpha-1"), config("beta-1"), config("supernode-1"));
@@ -122,7 +122,7 @@ fn address_of(installation: &Installation, name: &str) -> String {
 }
 
 #[test]
-fn fewer_than_three_nodes_must_be_wanted() {
+fn fewer_than_three_nodes_require_reduced_durability() {
     let directory = tempfile::tempdir().unwrap();
     let mut up = Command::new(dbfs_binary());
     up.args(["up", "--detach", "--nodes", "2", "--data"]).arg(directory.path().join("data"));

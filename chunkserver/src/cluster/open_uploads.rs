@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ended_or_was_there_before_is_looked_for_in_the_tables() {
+    fn ended_and_earlier_uploads_are_looked_up_in_the_tables() {
         let uploads = KnownUploads::new(UploadId::new(7));
         assert!(uploads.may_have_row(UploadId::new(7)));
         assert!(!uploads.may_have_row(UPLOAD));

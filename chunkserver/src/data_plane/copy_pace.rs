@@ -146,7 +146,7 @@ mod tests {
     const STEP: Duration = Duration::from_millis(10);
 
     #[tokio::test]
-    async fn a_copy_that_hangs_keeps_no_other_waiting_for_ever() {
+    async fn hung_copy_blocks_others_only_until_the_turn_times_out() {
         let (time, pace) = (ManualTime::default(), CopyPace::default());
         let clock = time.clock();
         (0..BLOCKS_MIN).for_each(|_| pace.record_block_of_user(clock.now()));

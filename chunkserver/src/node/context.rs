@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn time_goes_on_between_heartbeats() {
+    fn time_advances_between_heartbeats() {
         let time = ManualTime::default();
         let context = NodeContext::new(NodeId::new(1), ClusterId::new([1; 16]), time.clock());
         assert!(context.keys().current().is_none());
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deposed_leader_is_not_heard() {
+    fn update_from_a_deposed_leader_is_ignored() {
         let clock = ManualTime::default().clock();
         let context = NodeContext::new(NodeId::new(1), ClusterId::new([1; 16]), clock);
         context.learn(learned(1_000, 5));

@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_issued_to_a_login_ends_with_it() {
+    fn tickets_are_revoked_with_their_login() {
         let clock = ManualTime::default().clock();
         let view = NamesView::new(clock.clone());
         view.learn(clock.now(), rules(0, &[]));
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn without_news_of_the_names_layer_nothing_is_accepted() {
+    fn sum_identifies_the_set_of_replicas() {
         let time = ManualTime::default();
         let clock = time.clock();
         let view = NamesView::new(clock.clone());

@@ -32,7 +32,7 @@ fn idle(cluster: &Cluster) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_block_that_was_changed_under_way_is_refused() {
+async fn block_corrupted_in_transit_is_refused() {
     let cluster = cluster(2).await;
     for (attempt, hint) in [(1, None), (2, Some(200_000))] {
         let sent = content(200_000, attempt);
@@ -155,7 +155,7 @@ async fn a_delegate_that_dies_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_that_goes_away_frees_everything() {
+async fn disconnected_or_aborted_put_frees_its_resources() {
     let cluster = cluster(2).await;
     for attempt in [1, 2] {
         let mut connection = cluster.connect(0).await;
@@ -188,7 +188,7 @@ async fn a_client_that_goes_away_frees_everything() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reader_that_goes_away_stops_the_node() {
+async fn reader_disconnect_stops_the_get() {
     let cluster = cluster(1).await;
     let sent = content(32 << 20, 1);
     put(&mut cluster.connect(0).await, &cluster.begin_at(0, None, 1, None), &sent).await.unwrap();
@@ -205,7 +205,7 @@ async fn a_reader_that_goes_away_stops_the_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_shutdown_is_said() {
+async fn shutdown_closes_connections_and_refuses_new_ones() {
     let cluster = cluster(1).await;
     let mut connection = cluster.connect(0).await;
     cluster.nodes[0].shutdown.trigger();

@@ -24,7 +24,7 @@ use super::{cluster, cluster_with};
 const TIMEOUT: Span = Span::seconds(1);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn writes_beyond_the_memory_are_told_to_come_back() {
+async fn writes_beyond_the_memory_limit_are_refused_as_busy() {
     // Enough frames to exceed the capacity of the socket buffers.
     const FRAMES: u32 = 48;
     let settings = DataPlaneSettings {
@@ -156,7 +156,7 @@ async fn raw_as(cluster: &Cluster, node: usize, me: Option<NodeId>) -> Halves {
 
 /// The client's pool also limits its connections, and reuses only those whose last request is complete.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_pool_has_so_many_connections() {
+async fn pool_limits_its_connections() {
     let cluster = cluster(1).await;
     let limits = Limits { connections_max: 2, wait_max: Duration::from_millis(50), ..Limits::default() };
     let pool = Pool::new(cluster.dialer(), limits);
@@ -175,7 +175,7 @@ async fn a_pool_has_so_many_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_no_frame_ends_the_connection() {
+async fn malformed_frame_closes_the_connection() {
     let cluster = cluster(1).await;
     let garbage = [0x55; HEADER_BYTES];
     let (mut reader, mut stream) = raw(&cluster).await;
@@ -188,7 +188,7 @@ async fn what_is_no_frame_ends_the_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_connection_has_so_many_requests_and_each_its_number() {
+async fn excess_requests_and_reused_request_numbers_are_refused() {
     let settings = DataPlaneSettings { requests_per_connection_max: 2, ..DataPlaneSettings::default() };
     let cluster = cluster_with(1, settings).await;
     let (mut reader, stream) = raw(&cluster).await;
@@ -212,7 +212,7 @@ async fn one_connection_has_so_many_requests_and_each_its_number() {
 
 /// New connections evict those that are silent or have only sent a hello frame, even before the timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn silence_keeps_nobody_out() {
+async fn silent_connections_do_not_lock_out_clients() {
     let settings = DataPlaneSettings {
         unauthenticated_connections_max: 2,
         handshake_timeout: Span::seconds(60),
@@ -257,7 +257,7 @@ async fn a_trickle_of_small_frames_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_get_that_is_taken_back_ends() {
+async fn cancelled_get_stops_sending() {
     // The second get is served once the first has ended.
     let settings = DataPlaneSettings { gets_in_flight_max: 1, ..DataPlaneSettings::default() };
     let cluster = cluster_with(1, settings).await;
@@ -291,7 +291,7 @@ async fn a_get_that_is_taken_back_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn connections_beyond_the_limit_hear_why() {
+async fn connections_beyond_the_limit_are_refused_with_a_reason() {
     let settings =
         DataPlaneSettings { client_connections_max: 1, peer_connections_max: 1, ..DataPlaneSettings::default() };
     let cluster = cluster_with(2, settings).await;

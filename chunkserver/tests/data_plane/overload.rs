@@ -36,7 +36,7 @@ fn cramped() -> DataPlaneSettings {
 /// Sixteen clients compete for the memory of two puts. Each keeps its position in the queue and is served. The clients
 /// would give up on a node that stays silent for long, but they get PROGRESS frames while they wait.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_clients_share_few_places_and_all_succeed() {
+async fn many_clients_share_few_slots_and_all_succeed() {
     let cluster = Arc::new(cluster_with(2, cramped()).await);
     let quick =
         Deadlines { frame: Duration::from_millis(800), answer: Duration::from_millis(1600), ..Deadlines::default() };
@@ -87,7 +87,7 @@ async fn store(cluster: &Cluster, attempt: u64, content: &bytes::Bytes) {
 /// Clients that hold all of a node's client memory must not block puts from other nodes. Otherwise two nodes that wait
 /// for each other would deadlock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_keep_no_node_waiting() {
+async fn client_load_does_not_block_puts_between_nodes() {
     let settings = DataPlaneSettings { admission_wait_max: Span::millis(100), ..cramped() };
     let cluster = cluster_with(2, settings).await;
     let held = hold_all(&cluster).await;
@@ -164,7 +164,7 @@ async fn begin_and_stop(cluster: &Cluster, principal: u64, attempt: u64) -> Conn
 
 /// Two users hold all memory and would keep it for an hour. A third user is served anyway.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn writers_that_do_not_write_give_way_to_those_who_wait() {
+async fn stalled_writer_is_evicted_for_a_waiting_one() {
     let hour = Span::seconds(3600);
     let settings =
         DataPlaneSettings { principal_share_percent: 50, progress_timeout: hour, transfer_grace: hour, ..cramped() };
@@ -179,7 +179,7 @@ async fn writers_that_do_not_write_give_way_to_those_who_wait() {
 
 /// One user has enough stalled readers to use up the read memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn readers_that_do_not_read_keep_no_memory_from_others() {
+async fn stalled_readers_do_not_starve_others_of_memory() {
     let settings = DataPlaneSettings { progress_timeout: Span::seconds(3600), ..DataPlaneSettings::default() };
     let cluster = cluster_with(1, settings).await;
     let sent = content(48 << 20, 1);
@@ -295,7 +295,7 @@ async fn one_user_does_not_take_all_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_shows_no_grant_keeps_nobody_out() {
+async fn connections_without_a_grant_are_evicted_for_authenticated_ones() {
     let cluster = with_connections(3).await;
     let mut silent = cluster.connect(0).await;
     // A client that requests a chunk for which its grant is not valid, and never reads.
@@ -321,7 +321,7 @@ async fn whoever_shows_no_grant_keeps_nobody_out() {
 
 /// A connection is evicted even if it cannot be closed cleanly because its client does not read.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connection_on_which_nobody_listens_gives_way_too() {
+async fn connection_that_never_reads_is_evicted() {
     let cluster = with_connections(1).await;
     let (_reader, stream) = raw(&cluster).await;
     let mut writer = FrameWriter::new(stream);

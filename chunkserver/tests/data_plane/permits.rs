@@ -193,7 +193,7 @@ async fn a_node_is_recognised_on_a_connection_that_began_before_it_was_known() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_grant_ends_a_read_under_way() {
+async fn expired_grant_ends_a_read_in_progress() {
     let cluster = cluster(2).await;
     let sent = content(20 << 20, 1);
     let mut connection = cluster.connect(0).await;
@@ -259,7 +259,7 @@ async fn grants_and_connections_end_with_their_login() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_cluster_and_another_node_are_noticed() {
+async fn connection_to_the_wrong_cluster_or_node_fails() {
     let cluster = cluster(2).await;
     let target = cluster.nodes[0].target();
     let wrong_node = Target { node: NodeId::new(2), ..target.clone() };

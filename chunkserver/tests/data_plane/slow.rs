@@ -143,7 +143,7 @@ async fn a_slow_delegate_is_waited_for() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_link_that_carries_nothing_one_way_is_noticed() {
+async fn link_stalled_in_one_direction_times_out() {
     let cluster = cluster_with(2, impatient()).await;
     let sent = content(LENGTH, 1);
     put(&mut cluster.connect(0).await, &cluster.begin(1, None), &sent).await.unwrap();

@@ -41,7 +41,7 @@ async fn a_file_is_on_two_nodes_and_every_member_knows_where() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_node_leads_and_goes_on_with_uploads() {
+async fn uploads_continue_after_leader_failover() {
     let mut installation = Installation::start().await;
     let done = content(1, 100);
     let request = installation.send(1, &done).await;
@@ -86,7 +86,7 @@ async fn a_leader_that_was_not_answered_for_a_while_leads_again() {
 /// The old leader is cut off while the other nodes elect a new leader. The old leader must not report that a version
 /// does not exist, or that a stored chunk is dead.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deposed_leader_knows_nothing_for_certain() {
+async fn deposed_leader_gives_no_definite_answers() {
     let installation = Installation::start().await;
     let old = installation.leader();
     let control = |node: usize| &installation.nodes[node].config.listen.control;
@@ -154,7 +154,7 @@ async fn everything_is_there_after_all_nodes_were_down() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_released_goes_from_the_disks_and_nothing_else_does() {
+async fn only_released_versions_are_dropped_from_the_disks() {
     let installation = Installation::start_with(|timings| {
         drop_soon(timings);
         timings.mark_undo_window = Span::millis(10);
@@ -182,7 +182,7 @@ async fn what_is_released_goes_from_the_disks_and_nothing_else_does() {
 
 /// Nobody seals or abandons the second upload, and the leader that knew about this upload has stopped.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_leader_finds_what_an_upload_left_behind() {
+async fn new_leader_finds_orphans_of_an_unfinished_upload() {
     let mut installation = Installation::start_with(|timings| {
         timings.inventory_delay = Span::millis(100);
         timings.inventory_period = Span::millis(200);

@@ -33,7 +33,7 @@ async fn copies(wanted: usize, installation: &Installation, node: usize, version
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_chunks_of_a_dead_node_are_copied_and_what_it_brings_back_goes() {
+async fn chunks_of_a_dead_node_are_repaired_and_surplus_is_dropped_on_its_return() {
     let mut installation = Installation::start_with(|timings| {
         dead_soon(timings);
         drop_soon(timings);
@@ -179,7 +179,7 @@ async fn an_empty_disk_gets_its_share() {
 
 /// Some records vanish from a disk, and the node does not notice.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_vanished_from_a_disk_is_missed_and_copied_again() {
+async fn inventory_detects_lost_records_and_repairs_them() {
     let mut installation = Installation::start_with(|timings| timings.inventory_delay = Span::millis(50)).await;
     let sent = content(1, 9 * CHUNK);
     let request = installation.send(1, &sent).await;
@@ -192,7 +192,7 @@ async fn what_vanished_from_a_disk_is_missed_and_copied_again() {
 
 /// Records vanish from a disk long before the next inventory, and a reader reports the missing copies.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_reader_misses_is_copied_again() {
+async fn missing_copy_reported_by_a_reader_is_repaired() {
     let mut installation = Installation::start_with(|timings| timings.inventory_delay = Span::seconds(3600)).await;
     let sent = content(1, 9 * CHUNK);
     let request = installation.send(1, &sent).await;

@@ -100,7 +100,7 @@ async fn ranges_are_covered_by_whole_blocks() {
 }
 
 #[tokio::test]
-async fn what_does_not_fit_is_refused_and_leaves_nothing() {
+async fn invalid_write_is_refused_and_leaves_nothing() {
     on_every_driver(async |lab: Lab| {
         let (store, _) = lab.open().await;
         let used = |store: &super::super::Store| store.usage().iter().map(|disk| disk.used.get()).sum::<u64>();
@@ -203,7 +203,7 @@ async fn an_abandoned_record_gives_its_space_to_the_next() {
 }
 
 #[tokio::test]
-async fn what_is_dropped_stays_away_and_gives_its_space_back() {
+async fn dropped_replica_stays_dropped_and_frees_its_space() {
     on_every_driver(async |lab: Lab| {
         let (store, _) = lab.open().await;
         for sequence in 0..10 {
@@ -337,7 +337,7 @@ async fn a_copy_that_is_planned_for_a_disk_goes_there_or_nowhere() {
 }
 
 #[tokio::test]
-async fn orders_of_a_lower_epoch_are_refused_for_good() {
+async fn orders_of_a_lower_epoch_are_refused_even_after_a_restart() {
     on_every_driver(async |lab: Lab| {
         let (store, _) = lab.open().await;
         write(&store, 0, 100).await.unwrap();
@@ -466,7 +466,7 @@ async fn many_write_at_once() {
 }
 
 #[tokio::test]
-async fn a_strangers_directory_is_refused_and_not_touched() {
+async fn directory_of_another_node_or_cluster_is_refused_and_unchanged() {
     on_every_driver(async |lab: Lab| {
         let (store, _) = lab.open().await;
         write(&store, 0, 100).await.unwrap();

@@ -53,7 +53,7 @@ async fn a_checkpoint_lets_others_run_while_it_copies_the_index() {
 }
 
 #[tokio::test]
-async fn an_inventory_lets_writers_in() {
+async fn inventory_does_not_block_writers() {
     let store = with_many_records().await;
     let (is_written, seen) = (AtomicBool::new(false), AtomicUsize::new(0));
     let (index, written) = (&store.0.index, &is_written);

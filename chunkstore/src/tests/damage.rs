@@ -283,7 +283,7 @@ async fn a_disk_that_is_full_to_the_brim_is_an_error_not_a_loss() {
 }
 
 #[tokio::test]
-async fn a_misdirected_write_is_noticed() {
+async fn misdirected_write_is_detected() {
     for length in [100_000, 3000] {
         let lab = Lab::simulated(12, 1);
         let (store, _) = lab.open().await;
@@ -336,7 +336,7 @@ async fn payload_that_looks_like_a_record_is_not_one() {
 }
 
 #[tokio::test]
-async fn strangers_files_are_refused() {
+async fn directory_with_foreign_files_is_refused() {
     let lab = Lab::simulated(14, 1);
     lab.disk().plant("thesis.tex", b"years of work");
     let (store, _) = lab.open_as(super::lab::IDENTITY).await;

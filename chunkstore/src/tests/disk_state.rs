@@ -16,7 +16,7 @@ fn reason(store: &Store) -> Option<String> {
 }
 
 #[tokio::test]
-async fn a_process_without_descriptors_refuses_says_so_and_recovers() {
+async fn descriptor_exhaustion_refuses_writes_with_a_reason_and_recovers() {
     let lab = Lab::simulated(41, 1);
     let (store, _) = lab.open().await;
     write(&store, 0, 100_000).await.unwrap();
@@ -51,7 +51,7 @@ async fn a_process_without_descriptors_refuses_says_so_and_recovers() {
 }
 
 #[tokio::test]
-async fn a_disk_comes_back_after_write_errors_and_not_after_a_failed_fsync() {
+async fn disk_recovers_from_write_errors_but_not_from_a_failed_fsync() {
     for (call, comes_back) in [(Call::Write, true), (Call::Allocate, true), (Call::Sync, false)] {
         let lab = Lab::simulated(42, 1);
         let (store, _) = lab.open().await;
@@ -79,7 +79,7 @@ async fn a_disk_comes_back_after_write_errors_and_not_after_a_failed_fsync() {
 
 /// Running out of memory or file descriptors, or being denied access, does not mark a record as damaged.
 #[tokio::test]
-async fn only_what_the_medium_says_makes_a_record_suspect() {
+async fn only_media_errors_make_a_record_suspect() {
     for code in [libc::EMFILE, libc::ENOMEM, libc::EACCES, libc::ESTALE, libc::EINTR] {
         for length in [700, 200_000] {
             for from in 1..8 {
@@ -105,7 +105,7 @@ async fn only_what_the_medium_says_makes_a_record_suspect() {
 }
 
 #[tokio::test]
-async fn a_disk_that_refuses_keeps_nobody_elses_drops_waiting() {
+async fn failing_disk_does_not_block_drops_on_other_disks() {
     let lab = Lab::simulated(44, 2);
     let (store, _) = lab.open().await;
     for sequence in 0..12 {
@@ -158,7 +158,7 @@ async fn a_disk_that_is_drained_takes_nothing_new() {
 /// A disk that could not be recovered at startup does not count as empty: a record that may be on it is not reported as
 /// "not found".
 #[tokio::test]
-async fn what_may_lie_on_an_unrecovered_disk_is_not_called_absent() {
+async fn record_is_not_reported_absent_while_a_disk_is_unrecovered() {
     let lab = Lab::simulated(45, 2);
     let (store, _) = lab.open().await;
     for sequence in 0..8 {

@@ -153,7 +153,7 @@ async fn fail_one_start(lab: Lab, from: u64, count: u64, code: i32, met: &mut BT
 }
 
 #[test]
-fn whatever_fails_in_a_start_costs_nothing() {
+fn io_error_at_any_step_of_startup_loses_nothing() {
     let mut met = BTreeSet::new();
     let walk = async {
         let labs = [crashed(0).await, crashed(1).await];
@@ -190,7 +190,7 @@ fn whatever_fails_in_a_start_costs_nothing() {
 
 /// Records after pages that the medium fails to return are neither truncated nor sealed.
 #[tokio::test]
-async fn records_that_cannot_be_read_for_a_while_come_back() {
+async fn temporarily_unreadable_records_are_recovered() {
     let lengths = [100_000, 3000, 150_000];
     for page in 0..70 {
         let lab = Lab::simulated(31, 1);
@@ -278,7 +278,7 @@ async fn fail_one_life(lab: Lab, is_killed: bool, from: u64, count: u64, code: i
 /// After a failed fsync the page cache contains data that the medium lacks. Where direct reads are not supported, the
 /// next process rewrites the data that it finds.
 #[test]
-fn what_a_failed_fsync_left_in_the_cache_is_not_taken_for_durable() {
+fn cached_data_is_not_treated_as_durable_after_a_failed_fsync() {
     let mut met = BTreeSet::new();
     let walk = async {
         for from in 1.. {
@@ -294,7 +294,7 @@ fn what_a_failed_fsync_left_in_the_cache_is_not_taken_for_durable() {
 }
 
 #[test]
-fn whatever_fails_in_operation_costs_nothing() {
+fn io_error_at_any_step_of_operation_loses_nothing() {
     let mut met = BTreeSet::new();
     for (code, count, stride) in [(libc::EIO, 1, 1), (libc::EMFILE, 1, 2), (libc::ENOSPC, 9, 3), (libc::EROFS, 5, 3)] {
         let walk = async {

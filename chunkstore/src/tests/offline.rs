@@ -58,7 +58,7 @@ async fn assert_the_other_works(store: &Store, sequence: u64) {
 }
 
 #[tokio::test]
-async fn a_disk_without_a_readable_identity_comes_back_by_itself() {
+async fn disk_rejoins_once_its_identity_is_readable() {
     let unreadable = Faults { unreadable: vec![("identity".to_owned(), 0)], ..Faults::default() };
     let denied = |disk: &SimulatedDisk| Faults {
         calls_failing: vec![(disk.calls() + 1..u64::MAX, libc::EACCES)],
@@ -139,7 +139,7 @@ async fn a_directory_that_lost_its_identity_gets_no_new_one() {
 
 /// The store refuses a disk of another node and a copy of a directory in use, and keeps using the other disk.
 #[tokio::test]
-async fn strangers_and_copies_take_out_nobody_else() {
+async fn foreign_or_duplicate_disk_does_not_affect_other_disks() {
     let other = Lab::simulated(72, 1);
     let stranger = Identity { node: NodeId::new(77), ..IDENTITY };
     drop(other.open_as(stranger).await);
@@ -241,7 +241,7 @@ async fn a_first_start_that_failed_leaves_a_directory_that_can_be_used() {
 
 /// Tombstones beyond the limit are kept only if their records may be on an offline disk.
 #[test]
-fn a_disk_that_is_away_keeps_no_tombstones_of_others() {
+fn offline_disk_does_not_prevent_trimming_tombstones_of_other_disks() {
     let (here, away) = (DiskNumber(0), DiskNumber(1));
     let mut content = Content::default();
     content.disk(away).held = Some("offline".to_owned());

@@ -60,7 +60,7 @@ async fn a_record_that_the_index_lacks_is_found_in_its_segment() {
 }
 
 #[tokio::test]
-async fn what_was_dropped_does_not_reappear() {
+async fn dropped_records_are_not_reindexed() {
     let lab = Lab::simulated(32, 1);
     let (store, _) = lab.open().await;
     for sequence in 0..9 {

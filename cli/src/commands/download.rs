@@ -407,7 +407,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_was_received_counts_as_verified() {
+    fn only_downloaded_files_count_as_verified() {
         assert_eq!(proof(3, 3), (String::new(), ", every byte verified"));
         assert_eq!(proof(0, 3), (" of 3".to_owned(), ", nothing was downloaded"));
         assert_eq!(proof(2, 3), (" of 3".to_owned(), ", every byte of these verified"));

@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn conditions_are_what_was_asked() {
+    fn flags_map_to_upload_conditions() {
         assert_eq!(condition(false, None), Condition::Any);
         assert_eq!(condition(true, None), Condition::Absent);
         assert_eq!(condition(false, Some(7)), Condition::Version(VersionId::new(7)));

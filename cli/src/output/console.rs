@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn names_act_on_no_terminal_and_stay_what_they_are_elsewhere() {
+    fn control_characters_in_names_are_escaped_only_on_a_terminal() {
         const NAME: &str = "a\u{1b}[2J\u{202e}b";
         for seen in [true, false] {
             let (out, err) = (Written::default(), Written::default());

@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dates_are_of_the_calendar() {
+    fn dates_format_and_parse_as_calendar_dates() {
         for (millis, text) in [
             (0, "1970-01-01 00:00:00"),
             (951_782_400_000, "2000-02-29 00:00:00"),
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn ages_and_dates_are_moments() {
+    fn ages_and_dates_parse_to_times() {
         let now = WallTime::from_millis(10 * 86_400_000);
         assert_eq!(time("7d", now).unwrap(), WallTime::from_millis(3 * 86_400_000));
         assert_eq!(time("1970-01-03", now).unwrap(), WallTime::from_millis(2 * 86_400_000));
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_screen_gets_our_colours_and_nobody_elses_codes() {
+    fn own_colours_are_kept_and_foreign_escape_codes_are_escaped() {
         let ours = "\u{1b}[1;31merror\u{1b}[0m: a\n  b";
         assert_eq!(for_screen(ours), ours);
         let theirs = "no '\u{1b}]0;x\u{7}\u{1b}[2J\u{202e}'\nerror[E_X]: forged";

@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_tells_all_there_is() {
+    fn progress_line_shows_all_known_fields() {
         let elapsed = Duration::from_secs(10);
         let reading = Reading { name: "film.mov".to_owned(), done: Some(25 << 20), total: Some(100 << 20) };
         assert_eq!(line(&reading, elapsed), "film.mov 25% 25 MiB/100 MiB 2.5 MiB/s ETA 30s");

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_kept_comes_back() {
+    fn modification_time_and_execute_bit_round_trip() {
         let place = tempfile::tempdir().unwrap();
         for (name, seconds, nanos, mode, there) in [
             ("new", 1_700_000_000, 123_456_789, 0o755, 0o640),
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_left_out_has_words() {
+    fn skipped_files_are_described_by_kind() {
         assert_eq!(LeftOut::default().words(), None);
         let some = LeftOut { symbolic_links: 1, special_files: 2 };
         assert_eq!(some.words().as_deref(), Some("1 symbolic link and 2 special files"));

@@ -296,7 +296,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rest_is_done_by_a_command_for_a_shell() {
+    fn retry_command_is_quoted_for_the_shell() {
         let failed = ["/me/a", "/me/a b", "/me/it's"].map(str::to_owned);
         let mut retry = Retry { words: vec!["dbfs", "mv"], profile: Some("lab"), last: Some("/me/x*") };
         let options = Options { profile: Some("home".to_owned()), ..Options::default() };

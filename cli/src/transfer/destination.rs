@@ -165,7 +165,7 @@ mod tests {
     use crate::transfer::spool::tests::place_in;
 
     #[test]
-    fn a_destination_means_what_it_says() {
+    fn destination_syntax_selects_into_or_as() {
         for (to, several, expected) in [
             ("/me/x/", false, Some(Meaning::Into)),
             ("/me/x/", true, Some(Meaning::Into)),

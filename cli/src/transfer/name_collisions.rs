@@ -254,7 +254,7 @@ mod tests {
     use crate::transfer::spool::tests::place_in;
 
     #[test]
-    fn what_the_file_system_takes_for_one_is_named() {
+    fn names_that_the_file_system_treats_as_equal_are_reported() {
         let place = tempfile::tempdir().unwrap();
         let scratch = Scratch::near(&place.path().join("not/there/yet")).unwrap();
         assert!(scratch.0.starts_with(place.path().canonicalize().unwrap()) || scratch.0.starts_with(place.path()));

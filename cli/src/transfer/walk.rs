@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_walk_takes_what_is_wanted() {
+    fn walk_applies_selection_and_link_options() {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path();
         for path in ["src/deep/a.rs", "src/b.rs", "target/junk.rs", "notes.txt"] {
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_to_a_directory_above_it_is_not_followed_for_ever() {
+    fn symlink_cycle_is_reported_as_unreadable() {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path();
         std::fs::create_dir_all(root.join("a/b")).unwrap();
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_is_not_text_is_told() {
+    fn non_utf8_name_is_reported() {
         let directory = tempfile::tempdir().unwrap();
         let name = std::ffi::OsStr::from_bytes(b"bad\xff");
         std::fs::write(directory.path().join(name), "x").unwrap();

@@ -462,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_file_is_never_replaced() {
+    fn non_regular_target_is_never_replaced() {
         let directory = tempfile::tempdir().unwrap();
         let target = directory.path().join("f");
         let guard = open(&target, true, 0);

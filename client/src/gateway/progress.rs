@@ -23,13 +23,18 @@ pub struct UploadProgress {
 }
 
 impl Client {
-    /// Advances the offset of a committed upload session, and adds or replaces `parts` in the same step. The offset
-    /// starts at 0. Only the first call stores its `header` (at most 32 KiB). A call takes at most 64 parts of 1 KiB,
-    /// with indexes below 16,384.
+    /// Advances the offset of an open upload, and atomically adds or replaces `parts`. The upload's session must be
+    /// recorded in the supernodes' Raft log, not only in the leader's memory.
+    ///
+    /// The offset starts at 0. Only the first call stores its `header` (at most 32 KiB). A call takes at most 64 parts
+    /// of 1 KiB, with indexes below 16,384.
     ///
     /// # Errors
-    /// `NotFound` unless the caller's user opened the upload and the caller may write at its path. `Conflict` with
-    /// `E_UPLOAD_OFFSET` if the offset is not `from_offset`, or with `E_UPLOAD_ENDED`. `Invalid` or `Full` at a limit.
+    /// - `NotFound` if the session is not recorded, another user opened it, or the caller may not write at its path.
+    /// - `Conflict` with `E_UPLOAD_OFFSET` if the stored offset is not `from_offset`.
+    /// - `Conflict` with `E_UPLOAD_ENDED` if the upload is no longer open.
+    /// - `Invalid` if `to_offset` is less than `from_offset`, or if `header` or `parts` exceeds the limits above.
+    /// - `Full` if the stored progress of all uploads of the user has reached 256 MiB.
     pub async fn save_upload_progress(
         &self,
         upload: UploadId,

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_late_follows_what_is_usual() {
+    fn late_threshold_follows_typical_latency() {
         let health = NodeHealth::new();
         assert_eq!(health.late_after(), LATE_AFTER_MIN);
         (0..ANSWERS).for_each(|_| health.answered(NODE, Duration::from_millis(700)));

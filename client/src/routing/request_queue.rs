@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_keep_their_limits_and_leave_out_what_nobody_awaits() {
+    fn requests_respect_limits_and_skip_cancelled_items() {
         let queue = RequestQueue::<String, ()>::default();
         let mut senders = 0;
         let mut add = |bytes| {

@@ -32,7 +32,7 @@ mod tests {
     use common::time::ManualTime;
 
     #[test]
-    fn time_is_counted_on_for_a_while() {
+    fn cluster_time_is_extrapolated_for_a_limited_period() {
         let time = ManualTime::default();
         let clock = time.clock();
         let names = NamesClock::default();

@@ -36,7 +36,7 @@ fn secret(user: &User, name: &str, text: &[u8]) -> String {
 }
 
 #[tokio::test]
-async fn an_installation_becomes_what_a_file_says_and_stays_it() {
+async fn apply_converges_to_the_file_and_is_idempotent() {
     let user = User::new().await;
     let file = user.write("installation.yaml", FILE.as_bytes());
     secret(&user, "ada.password", b"good enough\n");
@@ -84,7 +84,7 @@ unchanged  bucket me
 }
 
 #[tokio::test]
-async fn what_cannot_be_done_is_refused_before_anything_changes() {
+async fn invalid_file_is_refused_before_any_change() {
     let user = User::new().await;
     let password = secret(&user, "password", b"good enough\n");
     secret(&user, "empty", b"\n");

@@ -47,7 +47,7 @@ async fn interrupted(fake: &Fake, client: &Client, bytes: &[u8]) -> ResumeState 
 
 /// A receipt is valid only for the chunk that was sent, and only with every planned copy (P1).
 #[tokio::test]
-async fn a_receipt_for_less_than_was_planned_is_none() {
+async fn receipt_that_does_not_match_the_plan_is_not_used() {
     for length in [1000, CHUNK] {
         for lie in [|| PutFault::OneCopy, || PutFault::OtherIndex] {
             let fake = Fake::start(1, 3).await;
@@ -74,7 +74,7 @@ async fn an_abort_that_left_the_upload_open_proves_no_failure() {
 
 /// An earlier call with the same key may have published the upload. Only an answer from the servers can rule that out.
 #[tokio::test]
-async fn with_a_key_from_outside_silence_is_no_failure() {
+async fn timeout_with_caller_key_is_outcome_unknown() {
     let fake = Fake::start(1, 3).await;
     let mut settings = fake.settings();
     settings.limits.give_up_after = Duration::from_millis(300);
@@ -93,7 +93,7 @@ async fn with_a_key_from_outside_silence_is_no_failure() {
 /// The servers check the login before they look up the key. They report a missing permission only if no upload has that
 /// key.
 #[tokio::test]
-async fn a_login_that_is_over_says_nothing_of_an_earlier_call() {
+async fn ended_login_with_caller_key_is_outcome_unknown() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     for (code, is_certain) in [("E_TOKEN_REVOKED", false), ("E_UNAUTHENTICATED", false), ("E_DENIED", true)] {
@@ -140,7 +140,7 @@ async fn an_interrupted_comparison_with_a_published_upload_is_no_failure() {
 
 /// While aborting its upload, a failed run finds that an earlier run with the same key published different bytes.
 #[tokio::test]
-async fn what_an_earlier_run_published_is_no_success_of_a_run_with_other_bytes() {
+async fn key_published_with_other_content_is_not_resumable() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     let options = || UploadOptions { on_interrupt: OnInterrupt::Keep, ..UploadOptions::default() };

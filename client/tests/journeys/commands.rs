@@ -49,7 +49,7 @@ async fn status_fails_for_an_unavailable_installation_only_with_check() {
 }
 
 #[tokio::test]
-async fn a_file_goes_up_and_comes_back() {
+async fn file_round_trips_through_upload_and_download() {
     let user = User::new().await;
     let bytes = content(5_000_000, 1);
     let source = user.write("film.mov", &bytes);
@@ -72,7 +72,7 @@ async fn a_file_goes_up_and_comes_back() {
 }
 
 #[tokio::test]
-async fn a_damaged_copy_is_told_by_whatever_reads_the_file() {
+async fn download_and_cat_warn_about_a_damaged_copy() {
     let user = User::new().await;
     let source = user.write("a", b"text\n");
     user.dbfs(&["upload", &source, "/me/a"]).await.done();
@@ -94,7 +94,7 @@ async fn a_damaged_copy_is_told_by_whatever_reads_the_file() {
 }
 
 #[tokio::test]
-async fn what_is_missing_of_a_damaged_file_is_named() {
+async fn skip_damaged_reports_the_missing_ranges() {
     let user = User::new().await;
     let source = user.write("a", &content(5 << 20, 1));
     user.dbfs(&["upload", &source, "/me/a"]).await.done();
@@ -122,7 +122,7 @@ async fn a_file_is_printed_as_often_as_it_is_named() {
 }
 
 #[tokio::test]
-async fn a_tree_goes_up_and_comes_back() {
+async fn tree_round_trips_through_upload_and_download() {
     let user = User::new().await;
     let mut expected = Vec::new();
     for at in 0..40 {
@@ -153,7 +153,7 @@ async fn a_tree_goes_up_and_comes_back() {
 }
 
 #[tokio::test]
-async fn what_fails_alone_is_told_and_the_rest_is_done() {
+async fn failed_file_is_reported_and_the_others_are_uploaded() {
     let user = User::new().await;
     for at in 0..5 {
         user.write(&format!("in/f{at}"), &[at; 10]);
@@ -252,7 +252,7 @@ async fn names_go_into_a_pipe_as_they_are() {
 }
 
 #[tokio::test]
-async fn the_first_login_pins_what_was_compared() {
+async fn first_login_pins_the_verified_fingerprint() {
     let user = User::unknown(Fake::start(1, 1).await);
     let settings = user.fake.settings();
     let address = settings.supernodes[0].clone();
@@ -321,7 +321,7 @@ async fn only_a_local_profile_logs_in_again_by_itself() {
 }
 
 #[tokio::test]
-async fn an_interrupted_large_upload_goes_on_where_it_stopped() {
+async fn interrupted_large_upload_resumes() {
     let mut user = User::new().await;
     user.fake.world.state().chunk_bytes = 4 << 20;
     let bytes = content((64 << 20) + 1, 9);

@@ -318,7 +318,7 @@ async fn when_every_copy_is_bad_nothing_takes_the_name() {
 }
 
 #[tokio::test]
-async fn what_is_left_of_a_damaged_file_is_stored_beside_its_target() {
+async fn intact_parts_of_a_damaged_file_are_stored_beside_the_target() {
     let (fake, client, bytes) = with_file(3, 5 * CHUNK + 9).await;
     let target = fake.directory.path().join("got");
     std::fs::write(&target, b"before").unwrap();
@@ -426,7 +426,7 @@ impl tokio::io::AsyncWrite for Stuck {
 }
 
 #[tokio::test]
-async fn a_slow_reader_is_fetched_for_no_further_than_the_window() {
+async fn prefetch_for_a_slow_reader_stays_within_the_window() {
     let fake = Fake::start(1, 3).await;
     let mut settings = fake.settings();
     settings.limits.download_window_bytes_max = common::units::ByteCount::new(2 * CHUNK as u64);
@@ -446,7 +446,7 @@ async fn a_slow_reader_is_fetched_for_no_further_than_the_window() {
 }
 
 #[tokio::test]
-async fn an_interrupted_download_goes_on_from_its_part() {
+async fn interrupted_download_resumes_from_its_part_file() {
     let (fake, client, bytes) = with_file(3, 10 * CHUNK).await;
     let target = fake.directory.path().join("got");
     let resume = || DownloadOptions { resume: true, ..DownloadOptions::default() };
@@ -524,7 +524,7 @@ async fn placement_shows_every_copy() {
 }
 
 #[tokio::test]
-async fn what_is_not_there_is_not_found() {
+async fn missing_file_is_not_found() {
     let (_fake, client, _) = with_file(3, 1).await;
     let error = client.download(&path("/me/none"), Sink::discard(), DownloadOptions::default()).await.unwrap_err();
     assert_eq!(error.kind(), Kind::NotFound);

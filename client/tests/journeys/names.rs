@@ -99,7 +99,7 @@ async fn a_silent_supernode_costs_less_than_two_seconds() {
 }
 
 #[tokio::test]
-async fn nobody_there_is_said_with_addresses() {
+async fn unreachable_error_lists_the_addresses_tried() {
     let fake = Fake::start(1, 3).await;
     let settings = fake.settings();
     fake.stop_supernode(0);
@@ -161,7 +161,7 @@ async fn refusals_keep_code_hint_and_request() {
 }
 
 #[tokio::test]
-async fn busy_servers_are_asked_again_after_what_they_say() {
+async fn busy_server_is_retried_after_its_requested_delay() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     let wait = Duration::from_millis(300);
@@ -201,7 +201,7 @@ async fn a_delete_whose_answer_was_lost_is_done_once() {
 }
 
 #[tokio::test]
-async fn a_delete_tried_again_spares_what_came_after_it() {
+async fn retried_delete_spares_a_newer_version() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     with_files(&fake, &client, &["/me/a"]).await;

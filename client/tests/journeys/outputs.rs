@@ -53,7 +53,7 @@ async fn listed(user: &User, path: &str) -> usize {
 /// Simulates `dbfs upload -r --json tree /me/ | head -1`, and then output to a full disk. In both cases the report is
 /// lost, but the upload completes.
 #[tokio::test]
-async fn work_goes_on_where_nobody_reads_its_report() {
+async fn changes_complete_when_stdout_fails() {
     let (user, tree) = with_tree().await;
     let open = Closed::default();
     let upload = |to: &'static str| [&["upload", "-r", "--json"], [tree.as_str(), to].as_slice()].concat();
@@ -123,7 +123,7 @@ async fn closed_streams_are_neither_empty_files_nor_places_for_one() {
 }
 
 #[tokio::test]
-async fn a_status_that_is_watched_through_a_file_has_no_codes_of_a_screen() {
+async fn status_watch_writes_no_escape_codes_to_a_file() {
     let (user, file) = (User::new().await, Kept::default());
     let ended = user.dbfs_without(Closed::default(), Box::new(file.clone()), &["status", "--watch"]).await;
     ended.fails(1, "E_OUTPUT");

@@ -73,7 +73,7 @@ impl Story {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_an_earlier_run_stored_is_believed_only_where_the_path_shows_the_local_bytes() {
+async fn earlier_upload_is_reused_only_if_remote_and_local_content_match() {
     let mut story = Story::begin().await;
     let (receipt, err) = story.again().await;
     let (version, shown) = story.shown();
@@ -139,7 +139,7 @@ async fn a_session_that_is_of_no_use_any_more_does_not_fail_the_first_run() {
 }
 
 #[tokio::test]
-async fn a_key_that_published_other_bytes_answers_for_them_alone() {
+async fn published_key_succeeds_again_only_with_the_same_content() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     let options = UploadOptions { key: Some(client.upload_key().await.unwrap()), ..UploadOptions::default() };

@@ -29,7 +29,7 @@ async fn user(bytes: &[u8]) -> User {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_no_file_is_written_through_and_never_replaced() {
+async fn special_file_is_written_to_and_never_replaced() {
     let bytes = content(5_000_000, 1);
     let user = user(&bytes).await;
     let (fifo, link) = (user.local("fifo"), user.local("link"));
@@ -62,7 +62,7 @@ async fn what_is_no_file_is_written_through_and_never_replaced() {
 }
 
 #[tokio::test]
-async fn a_link_stays_and_what_it_leads_to_is_replaced() {
+async fn symlink_is_kept_and_its_target_is_replaced() {
     let bytes = content(100, 1);
     let user = user(&bytes).await;
     let (file, link) = (user.write("deep/file", b"old"), user.local("link"));
@@ -93,7 +93,7 @@ async fn a_file_that_is_replaced_keeps_its_permissions() {
 }
 
 #[tokio::test]
-async fn a_pipe_that_nobody_reads_is_left_at_the_signal_to_end() {
+async fn download_to_an_unread_pipe_is_interruptible() {
     let user = user(b"x").await;
     let fifo = user.local("fifo");
     pipe(&fifo);
@@ -108,7 +108,7 @@ async fn a_pipe_that_nobody_reads_is_left_at_the_signal_to_end() {
 }
 
 #[tokio::test]
-async fn the_longest_names_go_up_and_come_back() {
+async fn names_of_maximum_length_round_trip() {
     let user = User::new().await;
     for name in ["n".repeat(255), "\u{20ac}".repeat(85), "\u{e4}".repeat(118)] {
         let bytes = content(1000, name.len() as u64);
@@ -126,7 +126,7 @@ async fn the_longest_names_go_up_and_come_back() {
 }
 
 #[tokio::test]
-async fn what_a_failed_download_leaves_is_of_use_or_nothing() {
+async fn failed_download_removes_a_useless_part_file() {
     let fake = Fake::start(1, 2).await;
     let client = fake.client().await;
     let bytes = content(4 << 20, 1);

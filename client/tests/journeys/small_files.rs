@@ -28,7 +28,7 @@ async fn put(client: &Client, name: &str, bytes: &[u8], options: UploadOptions) 
 }
 
 #[tokio::test]
-async fn one_request_stores_one_and_one_reads_it() {
+async fn small_file_is_stored_and_read_without_a_session() {
     let (fake, client) = start().await;
     let directory = fake.directory.path();
     for length in [0, 1, MAX as usize] {
@@ -55,7 +55,7 @@ async fn one_request_stores_one_and_one_reads_it() {
 }
 
 #[tokio::test]
-async fn many_share_a_request() {
+async fn concurrent_small_files_share_requests() {
     let (fake, client) = start().await;
     let names: Vec<String> = (0..300).map(|at| format!("/me/f{at}")).collect();
     let stored = join_all(names.iter().map(|name| put(&client, name, name.as_bytes(), UploadOptions::default()))).await;
@@ -76,7 +76,7 @@ async fn a_lost_answer_stores_nothing_twice() {
 
 /// No reply arrives before the client gives up. The client then uses the idempotency key to learn the outcome.
 #[tokio::test]
-async fn silence_is_settled_by_the_key() {
+async fn outcome_after_a_timeout_is_resolved_by_the_key() {
     for (fault, is_stored) in
         [(Fault::LoseAnswer, true), (Fault::Refuse(RpcError::new(Kind::Retry, "E_RETRY", "not now")), false)]
     {
@@ -99,7 +99,7 @@ async fn silence_is_settled_by_the_key() {
 }
 
 #[tokio::test]
-async fn an_interrupted_one_never_appears() {
+async fn interrupted_small_upload_is_aborted() {
     let (fake, client) = start().await;
     fake.world.script("put files", Fault::Silence(Duration::from_secs(60)));
     let shutdown = Shutdown::new();
@@ -115,7 +115,7 @@ async fn an_interrupted_one_never_appears() {
 }
 
 #[tokio::test]
-async fn what_the_supernodes_do_not_keep_goes_to_a_cluster() {
+async fn file_refused_for_inline_storage_is_uploaded_to_a_cluster() {
     let (fake, client) = start().await;
     fake.world.state().inline_file_bytes_max = 0;
     for _ in 0..2 {

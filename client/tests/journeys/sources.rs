@@ -52,7 +52,7 @@ async fn while_uploaded_to(fake: Fake, harm: impl FnOnce(&Path)) -> (Result<Uplo
 }
 
 #[tokio::test]
-async fn what_leaves_the_content_alone_is_no_change() {
+async fn metadata_change_does_not_fail_the_upload() {
     let harmless: [fn(&Path); 4] = [
         |file| std::fs::set_permissions(file, PermissionsExt::from_mode(0o600)).unwrap(),
         |file| std::fs::hard_link(file, file.with_extension("link")).unwrap(),
@@ -69,7 +69,7 @@ async fn what_leaves_the_content_alone_is_no_change() {
 }
 
 #[tokio::test]
-async fn content_that_changes_is_noticed_also_where_its_time_is_set_back() {
+async fn content_change_is_detected_even_if_mtime_is_restored() {
     let change = |file: &Path, set_back: bool| {
         let modified = std::fs::metadata(file).unwrap().modified().unwrap();
         let open = std::fs::File::options().write(true).open(file).unwrap();
@@ -169,7 +169,7 @@ async fn a_panic_is_neither_an_interruption_nor_the_end_of_the_input() {
 }
 
 #[tokio::test]
-async fn a_tree_that_is_told_to_end_says_so_once() {
+async fn interrupted_recursive_upload_reports_one_failure() {
     for json in [true, false] {
         let user = User::new().await;
         for at in 0..60 {

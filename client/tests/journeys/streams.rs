@@ -127,7 +127,7 @@ async fn chunks_are_read_back_no_faster_than_they_are_stored() {
 
 /// Covers corrupt blocks, and blocks that have valid checksums but wrong content.
 #[tokio::test]
-async fn a_copy_that_is_not_what_was_sent_is_never_sent_again() {
+async fn corrupt_copy_is_never_resent() {
     for fault in [GetFault::FlipByte, GetFault::OtherContent] {
         let fake = Fake::start(1, 3).await;
         let client = fake.client().await;
@@ -149,7 +149,7 @@ async fn a_copy_that_is_not_what_was_sent_is_never_sent_again() {
 }
 
 #[tokio::test]
-async fn copies_that_come_back_are_waited_for() {
+async fn stream_waits_for_lost_copies_to_return() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     let bytes = content(3 * CHUNK, 9);
@@ -162,7 +162,7 @@ async fn copies_that_come_back_are_waited_for() {
 }
 
 #[tokio::test]
-async fn a_stream_without_any_copy_left_fails_and_says_so() {
+async fn stream_without_any_copy_left_fails_with_copies_lost() {
     let fake = Fake::start(1, 3).await;
     let mut settings = fake.settings();
     settings.limits.outcome_wait_max = std::time::Duration::from_millis(500);

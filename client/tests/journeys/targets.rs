@@ -237,7 +237,7 @@ async fn everything_is_checked_before_anything_is_done() {
 
 /// Checks of many files use listings instead of one request per file.
 #[tokio::test]
-async fn many_files_take_few_questions() {
+async fn bulk_commands_need_few_stat_requests() {
     const FILES: usize = 100;
     let user = User::with(&["/me/seed"]).await;
     let put = |path: String| {
@@ -267,7 +267,7 @@ async fn many_files_take_few_questions() {
 }
 
 #[tokio::test]
-async fn what_was_done_in_part_lists_both_sides() {
+async fn partial_failure_lists_done_and_failed_paths() {
     let user = User::with(&["/me/a", "/me/b b", "/me/c"]).await;
     let refusal = || Fault::Refuse(RpcError::new(Kind::Denied, "E_DENIED", "not any more"));
     user.fake.world.script("rename", refusal());
@@ -352,7 +352,7 @@ async fn the_trash_is_checked_before_anything_is_restored() {
 
 /// A file that cannot be restored does not prevent the others from being restored.
 #[tokio::test]
-async fn a_pattern_restores_what_can_be_restored() {
+async fn pattern_restores_all_items_without_a_conflict() {
     let user = User::with(&["/me/a", "/me/b", "/me/c"]).await;
     let file = user.write("seed", b"newer");
     for path in ["/me/a", "/me/b", "/me/c"] {
@@ -371,7 +371,7 @@ async fn a_pattern_restores_what_can_be_restored() {
 
 /// Items outside the requested path come first, so the first pages of the listing are empty.
 #[tokio::test]
-async fn what_lies_deep_in_the_trash_is_found() {
+async fn patterns_match_nested_items_in_the_trash() {
     let user = User::with(&["/me/a1", "/me/a[1]", "/me/b/1", "/me/b/2", "/me/c", "/me/d", "/me/e"]).await;
     for path in ["/me/a1", "/me/a[1]", "/me/b/1", "/me/b/2", "/me/c", "/me/d", "/me/e"] {
         user.dbfs(&["delete", path]).await.done();

@@ -358,7 +358,7 @@ async fn a_small_upload_whose_session_is_lost_begins_again_under_its_key() {
 }
 
 #[tokio::test]
-async fn what_is_large_or_read_once_has_its_session_committed_at_once() {
+async fn large_or_streamed_upload_commits_its_session_immediately() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     fake.world.state().sessions_lost = u32::MAX;
@@ -370,7 +370,7 @@ async fn what_is_large_or_read_once_has_its_session_committed_at_once() {
 }
 
 #[tokio::test]
-async fn what_became_of_a_session_that_is_not_known_the_key_tells() {
+async fn outcome_of_an_unknown_session_is_resolved_by_its_key() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     let unknown = || Fault::Refuse(RpcError::new(Kind::NotFound, "E_UPLOAD_NOT_FOUND", "unknown"));
@@ -407,7 +407,7 @@ async fn failure_is_claimed_only_after_an_abort() {
 }
 
 #[tokio::test]
-async fn what_was_published_after_all_is_a_success() {
+async fn upload_published_despite_a_lost_answer_succeeds() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     // The seal is applied, but its answer is lost. Every retry is refused.
@@ -438,7 +438,7 @@ async fn when_nothing_can_be_learned_the_outcome_is_unknown() {
 }
 
 #[tokio::test]
-async fn a_file_that_changes_underfoot_is_refused() {
+async fn file_modified_during_upload_is_refused() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     let file = fake.directory.path().join("source");
@@ -544,7 +544,7 @@ async fn a_stream_is_read_no_further_than_its_window() {
 }
 
 #[tokio::test]
-async fn an_interrupted_upload_goes_on_with_what_is_missing() {
+async fn interrupted_upload_resumes_with_the_missing_chunks() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     let bytes = content(12 * CHUNK, 13);
@@ -576,7 +576,7 @@ async fn an_interrupted_upload_goes_on_with_what_is_missing() {
 }
 
 #[tokio::test]
-async fn a_resumed_upload_sends_what_differs() {
+async fn resumed_upload_sends_only_changed_chunks() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     let mut bytes = content(4 * CHUNK, 14);
@@ -615,7 +615,7 @@ async fn an_aborted_upload_cannot_be_resumed() {
 }
 
 #[tokio::test]
-async fn aborting_what_is_published_is_refused() {
+async fn aborting_a_published_upload_is_refused() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     let receipt = put(&client, b"x", UploadOptions::default()).await.unwrap();

@@ -28,7 +28,7 @@ fn range(first: usize, last: usize) -> DownloadOptions {
 /// A byte range has no digest to verify. To avoid delivering wrong content, the client checks that the manifest still
 /// names the same chunk.
 #[tokio::test]
-async fn a_range_goes_on_only_with_the_chunk_it_began_with() {
+async fn range_download_fails_if_the_manifest_changes_its_chunk() {
     let fake = Fake::start(1, 2).await;
     let client = fake.client().await;
     store(&client, "/me/f", &content(CHUNK, 1)).await;
@@ -62,7 +62,7 @@ async fn a_range_goes_on_only_with_the_chunk_it_began_with() {
 }
 
 #[tokio::test]
-async fn a_manifest_that_does_not_fit_the_path_is_not_believed() {
+async fn inconsistent_manifest_is_a_protocol_error() {
     let fake = Fake::start(1, 2).await;
     let client = fake.client().await;
     store(&client, "/me/f", &content(3 * CHUNK, 1)).await;
@@ -155,7 +155,7 @@ async fn a_download_renews_its_ticket_after_the_file_was_renamed() {
 /// In a whole-file download, the part file stores each byte at its original offset. In a range download, the part file
 /// stores the range at offset 0. Neither kind of download reuses the other's part file.
 #[tokio::test]
-async fn a_range_takes_nothing_from_what_an_interrupted_download_left() {
+async fn range_download_ignores_the_part_file_of_an_interrupted_download() {
     let fake = Fake::start(1, 2).await;
     let client = fake.client().await;
     let bytes = content(6 * CHUNK, 1);

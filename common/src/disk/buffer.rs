@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn waiters_go_on_when_a_buffer_comes_back() {
+    async fn waiter_resumes_when_buffer_is_released() {
         let pool = BufferPool::new(ByteCount::new(0));
         let held = pool.take(BufferSize::Bulk).await;
         let waiter = tokio::spawn({

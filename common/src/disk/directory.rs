@@ -540,7 +540,7 @@ mod tests {
     }
 
     #[test]
-    fn another_file_system_at_the_path_is_noticed() {
+    fn changed_mount_is_detected() {
         let locked = File::open("/proc").unwrap();
         assert!(check_mount(&locked, Path::new("/proc")).is_ok());
         let error = check_mount(&locked, tempfile::tempdir().unwrap().path()).unwrap_err();

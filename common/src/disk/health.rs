@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn what_passes_is_lifted_and_what_an_fsync_left_is_not() {
+    fn probe_clears_transient_errors_but_not_a_failed_fsync() {
         for code in [libc::EMFILE, libc::ENFILE, libc::ENOMEM, libc::ENOSPC, libc::EDQUOT] {
             let health = Health::new("d".to_owned());
             health.unwritten("a", os(code));

@@ -78,7 +78,7 @@ fn a_word_is_looked_for_in_the_name_and_with_a_slash_in_the_path() {
 }
 
 #[test]
-fn what_is_no_pattern_is_refused() {
+fn invalid_pattern_is_refused() {
     for text in ["", "[a", "[", "/", "x/[", &"x".repeat(PATTERN_BYTES_MAX + 1)] {
         assert!(Glob::parse(text).is_err(), "{text}");
     }

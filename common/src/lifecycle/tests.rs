@@ -74,7 +74,7 @@ fn sealed_and_abandoned_exclude_each_other() {
 /// The cluster's row may skip states that are not reported to it, but it never makes a transition that the full life
 /// cycle cannot make.
 #[test]
-fn what_the_cluster_hears_is_a_short_cut_through_the_whole_life() {
+fn cluster_transitions_are_reachable_in_the_full_lifecycle() {
     let reaches = |from: Version, to: Version| {
         let mut seen = BTreeSet::from([from]);
         let mut work = vec![from];

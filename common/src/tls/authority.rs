@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_renewed_with_what_it_states() {
+    fn renewed_certificate_keeps_its_role_hosts_and_lifetime() {
         let directory = tempfile::tempdir().unwrap();
         let authority = Authority::open_or_create(directory.path()).unwrap();
         let own = directory.path().join("own");

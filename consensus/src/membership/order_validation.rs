@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_says_what_follows_and_is_refused_where_nothing_would() {
+    fn order_returns_its_steps_or_is_refused() {
         let four = view(&[1, 2, 3], &[4]);
         let three = view(&[1, 2, 3], &[]);
         let retire = |accept_loss| MemberOrder::Retire { accept_loss, revoke: false };

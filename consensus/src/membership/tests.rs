@@ -27,7 +27,7 @@ pub(super) fn view(voters: &[u64], learners: &[u64]) -> View {
 }
 
 #[test]
-fn a_member_that_leaves_hands_over_what_others_can_do() {
+fn leaving_member_hands_over_leadership_and_vote_if_possible() {
     let mut now = view(&[1, 2, 3], &[]);
     now.departures.leaving.insert(1);
     now.silent.insert(2, Duration::from_secs(1));
@@ -44,7 +44,7 @@ fn a_member_that_leaves_hands_over_what_others_can_do() {
 }
 
 #[test]
-fn a_retired_member_goes_as_soon_as_the_others_can_do_without_it() {
+fn retired_member_is_removed_once_quorum_allows() {
     let mut now = view(&[1, 2, 3], &[]);
     now.departures = Departures { leaving: BTreeSet::from([3]), retired: BTreeSet::from([3]) };
     now.silent.insert(2, AWAY);
@@ -103,7 +103,7 @@ fn without_a_substitute_a_voter_stays() {
 }
 
 #[test]
-fn a_change_under_way_comes_first_and_ends_at_its_target() {
+fn membership_change_in_progress_settles_first() {
     let mut now = view(&[1, 2, 3], &[7]);
     now.configs.push(BTreeSet::from([1, 2, 7]));
     assert_eq!(next_step(&now, &WANTED), Some(Step::Settle));

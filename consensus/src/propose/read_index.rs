@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_asks_during_a_round_is_answered_by_the_next() {
+    async fn request_during_a_round_is_answered_by_the_next_round() {
         let (rounds, may_end) = (Arc::new(AtomicU64::new(0)), Arc::new(Semaphore::new(0)));
         let (begun, ending) = (Arc::clone(&rounds), Arc::clone(&may_end));
         let gate = ReadIndexBatcher::open(16, move || {

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_thread_goes_on_to_the_next_query_without_the_runtime() {
+    async fn thread_runs_queued_queries_without_the_runtime() {
         let lane = QueryLane::new(1);
         let (ended, answers) = mpsc::sync_channel(100);
         for number in 0..100 {
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn no_more_run_at_a_time_than_may_and_a_panic_takes_no_place() {
+    async fn concurrency_is_limited_and_a_panic_frees_its_slot() {
         let lane = QueryLane::new(2);
         let (ended, answers) = mpsc::sync_channel(2);
         let (first, third) = (Arc::new(Mutex::new(())), Arc::new(AtomicBool::new(false)));

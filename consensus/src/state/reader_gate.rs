@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_query_that_does_not_end_keeps_others_waiting_for_a_moment_only() {
+    async fn endless_query_blocks_others_only_until_the_hold_expires() {
         let (time, gate, _asked) = gate();
         let endless = gate.pass().await;
         assert!(gate.hold());
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_reader_that_no_gate_counts_keeps_nobody_waiting() {
+    async fn uncounted_reader_does_not_block_queries() {
         let (_time, gate, _asked) = gate();
         assert!(gate.hold());
         assert!(gate.is_clear());

@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_lags_believes_the_voters_that_it_knows() {
+    fn lagging_member_trusts_keys_from_known_voters() {
         let (keys, position, _members) = keys();
         assert!(keys.has(1, key(1)) && keys.votes(1) && !keys.votes(2));
         assert!(!keys.has(1, key(2)) && !keys.has(3, key(3)));
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn voters_that_are_too_few_are_not_believed_alone() {
+    fn keys_from_unknown_members_are_trusted_if_too_few_known_voters_reply() {
         let (keys, position, members) = keys();
         let row = members.borrow().first().cloned().unwrap();
         let rows = (1..=5).map(|node| {

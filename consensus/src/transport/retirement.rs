@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn marked_refusal_is_recognized_whatever_its_message() {
+    fn marked_refusal_is_recognized_regardless_of_its_message() {
         let refusal = Status::permission_denied("the group has forgotten node 7");
         assert_eq!(recognize(&refusal), None);
         assert_eq!(recognize(&mark(refusal, NodeId::new(7))), Some(NodeId::new(7)));

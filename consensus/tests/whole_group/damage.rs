@@ -265,7 +265,7 @@ async fn a_backup_that_starts_while_nobody_leads_elects_no_leader_that_lacks_ent
 
 /// The member's old votes become invalid only when the group removes it, and that needs a quorum.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_member_waits_for_a_quorum_and_keeps_what_it_has() {
+async fn damaged_member_keeps_its_files_until_a_quorum_is_available() {
     let (_installation, mut nodes) = cluster(3, |settings: &mut Settings| {
         settings.timings.propose_timeout = Duration::from_secs(2);
     })
@@ -290,7 +290,7 @@ async fn a_damaged_member_waits_for_a_quorum_and_keeps_what_it_has() {
 
 /// The member's directory is lost. Its id is known from other data that the node stores.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_without_its_directory_comes_back_under_its_id() {
+async fn member_without_its_directory_is_restored_under_its_id() {
     let (installation, mut nodes) = cluster(3, |_| {}).await;
     introduce(&mut nodes);
     let at = leader(&nodes).await;

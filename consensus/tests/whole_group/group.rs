@@ -47,7 +47,7 @@ async fn many_proposers_and_readers_agree() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_read_anywhere_sees_what_was_acknowledged() {
+async fn read_on_any_member_sees_acknowledged_writes() {
     let (_installation, nodes) = cluster(3, |_| {}).await;
     let at = leader(&nodes).await;
     for round in 1..=50_u64 {
@@ -122,7 +122,7 @@ async fn all_restart_and_nothing_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn time_goes_on_while_nothing_is_proposed() {
+async fn time_advances_without_proposals() {
     let (_installation, nodes) = cluster(3, |settings| settings.timings.tick = Duration::from_millis(400)).await;
     let at = leader(&nodes).await;
     let (applied, now) = (nodes[at].group().status().applied, nodes[at].group().now());
@@ -182,7 +182,7 @@ async fn an_emptied_disk_joins_as_a_new_member_and_ends_as_voter() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_founds_where_a_group_is() {
+async fn founder_joins_an_existing_group_instead_of_founding() {
     let (installation, mut nodes) = cluster(1, |_| {}).await;
     let mut second = Node::new(&installation, "second").await;
     second.settings.found = true;
@@ -206,7 +206,7 @@ fn starting(mut listener: Box<dyn Listen>, greeting: Greeting) -> tokio::task::J
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_founder_waits_for_who_may_have_a_group_and_not_for_who_has_none() {
+async fn founder_waits_only_for_seeds_that_may_have_a_group() {
     let installation = Installation::new();
     let mut founder = Node::new(&installation, "founder").await;
     let listener = Network::tcp(None).bind("127.0.0.1:0").await.unwrap();
@@ -379,7 +379,7 @@ async fn a_leadership_begins_again_under_another_epoch() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_with_a_full_disk_stops_what_adds_and_nothing_else() {
+async fn full_follower_disk_blocks_only_commands_that_add_data() {
     let (_installation, mut nodes) = cluster(3, |settings| {
         // Even half of this reserve is more than any disk has.
         settings.limits.disk_reserve_bytes = if settings.found { 0 } else { u64::MAX };
@@ -410,7 +410,7 @@ async fn a_follower_with_a_full_disk_stops_what_adds_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_that_stay_away_make_room_are_forgotten_and_may_come_back() {
+async fn absent_members_are_set_aside_and_forgotten_but_can_rejoin() {
     let (_installation, mut nodes) = cluster(4, |settings| {
         settings.timings.voter_replace_after = Duration::from_secs(3);
         settings.timings.member_forget_after = Duration::from_secs(4);

@@ -208,7 +208,7 @@ impl Drop for Pausable {
 /// The old leader has long election timeouts, so that it still believes in its lease while the others elect a new
 /// leader. It is paused, isolated and deposed, and clients read from it all the time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_deposed_answers_no_read_from_what_it_has() {
+async fn deposed_leader_serves_no_stale_read() {
     let cuts = Cuts::default();
     let threads = Pausable::new();
     let (_installation, nodes) = cluster_on(Some(threads.handle()), 3, |settings| {
@@ -264,7 +264,7 @@ async fn a_read_waits_until_its_position_is_applied() {
 }
 
 #[test]
-fn the_checker_notices_what_no_order_explains() {
+fn checker_detects_non_linearizable_histories() {
     let operation = |adds, called, answered, value| Operation { adds, called, answer: Some((answered, value)) };
     let add = operation(true, 1, 3, 1);
     assert_eq!(contradiction(&[add, operation(false, 2, 4, 0)]), None, "at once");

@@ -10,7 +10,7 @@ use dbfs_tests::eventually;
 use crate::support::{Set, cluster, count, leader};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scans_keep_no_look_at_a_row_waiting() {
+async fn scans_do_not_block_short_queries() {
     let (_installation, nodes) = cluster(1, |settings| settings.limits.scanners = 2).await;
     leader(&nodes).await;
     let group = nodes[0].group().clone();

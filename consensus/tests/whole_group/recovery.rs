@@ -71,7 +71,7 @@ async fn members_far_behind_are_sent_the_whole_state() {
 /// A snapshot transfer that breaks off resumes where it stopped, although the group keeps committing and its logs are
 /// short.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broken_transfer_goes_on_where_it_stopped() {
+async fn interrupted_snapshot_transfer_resumes() {
     const VALUES: usize = 40;
     const VALUE_BYTES: usize = 200 << 10;
     let cuts = Cuts::default();
@@ -320,7 +320,7 @@ async fn a_leader_that_was_replaced_while_it_was_cut_off_follows_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_cut_off_and_back_disturbs_nobody() {
+async fn returning_follower_does_not_disrupt_the_leader() {
     let cuts = Cuts::default();
     let (_installation, nodes) = cluster(3, |settings| {
         settings.network = cuts.network(&settings.record.control);
@@ -399,7 +399,7 @@ fn without_ticks(settings: &mut Settings) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_identity_lives_once() {
+async fn copy_and_original_of_a_member_never_both_run() {
     let (installation, mut nodes) = cluster(3, without_ticks).await;
     let at = leader(&nodes).await;
     nodes[at].group().propose(set("k")).await.unwrap();
@@ -550,7 +550,7 @@ fn envelope_to(node: &Node) -> pb::Envelope {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn strangers_and_messages_for_others_are_refused_whatever_they_ask() {
+async fn requests_with_the_wrong_role_group_version_or_target_are_refused() {
     let (_installation, nodes) = cluster(1, |_| {}).await;
     let before = nodes[0].group().status();
     let envelope = envelope_to(&nodes[0]);

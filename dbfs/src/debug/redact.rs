@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn what_helps_is_left() {
+    fn lines_without_secrets_are_unchanged() {
         let redactor = Redactor { directories: vec!["/var/lib/dbfs".to_owned()], ..Redactor::default() };
         for line in [
             "  admin: {password_file: /var/lib/dbfs/admin.password}",

@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checkout_is_taken_without_what_is_built() {
+    fn checkout_excludes_build_output_and_git_directory() {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path();
         for path in [".git/HEAD", "target/x.o", "src/a.rs", "b.txt"] {

@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_does_not_listen_is_killed() {
+    async fn process_that_ignores_sigterm_is_killed() {
         let mut deaf = Command::new("sh")
             .args(["-c", "trap '' TERM; while :; do sleep 1; done"])
             .stdin(Stdio::null())

@@ -23,7 +23,7 @@ const RENEW_AGAIN: Duration = Duration::from_secs(5);
 
 pub(super) struct Login {
     key: LoginWithKeyRequest,
-    /// Empty: the store to which the key is limited.
+    /// The name of the store. If it is empty, the supernodes open the store to which the access key is limited.
     store: String,
     token: AsciiMetadataValue,
     ticket: Bytes,

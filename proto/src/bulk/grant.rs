@@ -302,7 +302,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn what_is_not_permitted_is_refused() {
+    fn forged_expired_or_misdirected_grant_is_refused() {
         let keys = keys();
         let sealed = grant(Operation::Read).seal(keys.current().unwrap());
         let open =

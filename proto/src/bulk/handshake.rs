@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn another_protocol_is_noticed() {
+    async fn foreign_protocol_is_refused() {
         let mut reader = FrameReader::new(&b"GET / HTTP/1.1\r\n\r\n"[..]);
         let mut writer = FrameWriter::new(tokio::io::sink());
         let result = answer(&mut reader, &mut writer, &hello()).await;

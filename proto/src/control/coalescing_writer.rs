@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_tasks_of_one_turn_write_leaves_together() {
+    async fn writes_in_one_turn_are_coalesced() {
         let (near, mut far) = tokio::io::duplex(1 << 20);
         let stream = Arc::new(Mutex::new(CoalescingWriter::new(near)));
         let write = |word: &'static str| {
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nothing_is_lost_whatever_its_length_and_at_the_end() {
+    async fn writes_of_any_length_arrive_in_order_before_shutdown() {
         let (near, mut far) = tokio::io::duplex(1000);
         let mut writer = CoalescingWriter::new(near);
         let reading = tokio::spawn(async move {

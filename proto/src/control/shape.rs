@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_malformed_is_refused_and_streams_have_no_shape() {
+    fn malformed_message_is_refused_and_streams_have_no_shape() {
         assert_eq!(decoded_bytes("/dbfs.files.v1.Files/Seal", &[0x1a, 9, 0]), None);
         // A map entry with the wire type of an 8-byte number, which hides the entries after it.
         let hidden = [0x31, 0, 0x32, 0, 0x32, 0, 0x32, 0, 0];

@@ -170,7 +170,7 @@ async fn members_are_served_while_the_threads_of_clients_are_busy() {
 }
 
 #[tokio::test]
-async fn peers_are_told_from_clients_and_services_by_name() {
+async fn callers_are_identified_and_requests_routed_by_service_name() {
     let fixture = Fixture::start(Limits::default()).await;
     let peer = fixture.channel(true, &Role::Supernode);
     let client = fixture.channel(false, &Role::Supernode);
@@ -188,7 +188,7 @@ fn with_slots(unauthenticated_max: usize) -> Limits {
 }
 
 #[tokio::test]
-async fn a_wrong_certificate_is_told_from_silence() {
+async fn untrusted_certificate_is_distinguished_from_an_unreachable_server() {
     let (fixture, other) = (Fixture::start(Limits::default()).await, Fixture::start(Limits::default()).await);
     let ca = std::fs::read_to_string(fixture.directory.path().join("ca.pem")).unwrap();
     let config = Arc::new(tls::client_config(&ca, ALPN_CONTROL).unwrap());
@@ -322,7 +322,7 @@ async fn silent_connections_block_nobody_and_shutdown_ends() {
 }
 
 #[tokio::test]
-async fn an_old_connection_gives_way_to_one_with_the_trust_of_that_time() {
+async fn old_connection_is_replaced_with_one_that_uses_the_current_trust() {
     let limits = Limits { connection_age_max: Duration::from_millis(50), ..Limits::default() };
     let (fixture, other) = (Fixture::start(limits).await, Fixture::start(Limits::default()).await);
     let config = |fixture: &Fixture| {

@@ -42,7 +42,7 @@ fn ended(slots: &[&ConnectionSlot]) -> Vec<bool> {
 }
 
 #[test]
-fn silence_keeps_nobody_out_and_a_crowd_displaces_itself() {
+fn flood_of_silent_connections_evicts_its_own_connections() {
     let time = ManualTime::default();
     let slots = slots(4, &time);
     let alone = enter(&slots, 1).unwrap();
@@ -80,7 +80,7 @@ fn a_handshake_that_has_begun_keeps_its_slot_for_a_while() {
 }
 
 #[test]
-fn strangers_take_no_slot_of_principals_or_members() {
+fn unauthenticated_clients_take_no_slot_of_principals_or_members() {
     let time = ManualTime::default();
     let slots = slots(2, &time);
     let (user, node) = (enter(&slots, 1).unwrap(), enter(&slots, 1).unwrap());
@@ -97,7 +97,7 @@ fn strangers_take_no_slot_of_principals_or_members() {
 }
 
 #[test]
-fn a_principal_has_its_share_and_gives_way_to_those_with_less() {
+fn principal_is_limited_to_its_share_and_evicted_for_smaller_holders() {
     let time = ManualTime::default();
     let slots = slots(4, &time);
     let of = |principal| {
@@ -116,7 +116,7 @@ fn a_principal_has_its_share_and_gives_way_to_those_with_less() {
 }
 
 #[test]
-fn a_connection_with_requests_gives_way_after_the_idle_ones_of_its_holder() {
+fn idle_connections_of_a_holder_are_evicted_before_busy_ones() {
     let time = ManualTime::default();
     let slots = slots(4, &time);
     let of = |principal| {
@@ -131,7 +131,7 @@ fn a_connection_with_requests_gives_way_after_the_idle_ones_of_its_holder() {
 }
 
 #[test]
-fn a_crowd_is_over_when_a_quarter_of_the_slots_is_free() {
+fn overload_ends_when_a_quarter_of_the_slots_is_free() {
     let time = ManualTime::default();
     let slots = slots(8, &time);
     let mut taken: Vec<_> = (0..8).map(|_| enter(&slots, 1).unwrap()).collect();
@@ -149,7 +149,7 @@ fn a_crowd_is_over_when_a_quarter_of_the_slots_is_free() {
 }
 
 #[test]
-fn who_has_the_most_memory_gives_way_to_who_needs_some() {
+fn largest_memory_holder_is_evicted_when_memory_runs_out() {
     let time = ManualTime::default();
     let slots = slots(8, &time);
     let of = |principal| {

@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_count_from_a_birth_on() {
+    fn key_is_admitted_only_within_its_time_window() {
         let code = |born, now, from| admit(at(born), at(now), at(from)).map_err(|refusal| refusal.code().to_owned());
         assert_eq!(code(10, 10, 0), Ok(()));
         assert_eq!(code(10, 9_999, 10), Ok(()));

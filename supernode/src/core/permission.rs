@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn the_matrix() {
+    fn permissions_match_the_matrix_of_actions_and_callers() {
         let path: RemotePath = "/me/x".parse().unwrap();
         let missing = &Refusal::no_bucket("me");
         let upload = UploadId::new(9);

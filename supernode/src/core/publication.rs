@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn the_quota_is_the_last_word() {
+    fn publication_beyond_the_quota_is_refused() {
         let mut full = publication(Target::Nothing, Condition::default());
         full.quota = Quota::new(Some(15), 4, 2);
         assert_eq!(code(&full), "E_QUOTA");

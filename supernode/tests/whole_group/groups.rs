@@ -7,7 +7,7 @@ use dbfs_tests::{eventually, own_ports};
 use proto::names::v1 as names;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_acknowledged_is_there_after_a_restart() {
+async fn acknowledged_changes_survive_a_restart() {
     let installation = Installation::new();
     let config = installation.config("s1");
     let (_, supernode, root, cluster) = small_with(&installation, config.clone()).await;
@@ -234,7 +234,7 @@ async fn small_files_are_kept_by_a_majority() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_of_three_go_on() {
+async fn two_of_three_supernodes_keep_serving() {
     let mut three = Three::start().await;
     let leader = three.leader().await;
     let root = three.client(leader).login("root", ROOT_PASSWORD).await;
@@ -265,7 +265,7 @@ async fn two_of_three_go_on() {
 /// The old leader is isolated, and the other members have elected a new leader. Clients that still reach the old leader
 /// must not get stale answers.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deposed_leader_answers_no_read_from_what_it_has() {
+async fn deposed_leader_serves_no_stale_read() {
     let cuts = Cuts::default();
     let three = Three::start_with(&cuts).await;
     let old = three.leader().await;
@@ -332,7 +332,7 @@ async fn a_deposed_leader_answers_no_read_from_what_it_has() {
 
 /// On a nearly full disk, deletions still work, as do the other requests needed to free space.
 #[tokio::test(flavor = "multi_thread")]
-async fn with_a_nearly_full_disk_only_what_frees_goes_on() {
+async fn nearly_full_disk_accepts_only_changes_that_free_space() {
     let installation = Installation::new();
     let mut config = installation.config("s1");
     let (_, supernode, root, cluster) = small_with(&installation, config.clone()).await;

@@ -62,7 +62,7 @@ fn connections_of_users(supernode: &Supernode) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_of_an_ended_login_gets_no_place_of_a_user() {
+async fn revoked_token_gets_no_user_connection_slot() {
     let (installation, supernode, root, _) = small().await;
     let ada = root.with_user("ada").await;
     let asks = async |token: &str| {
@@ -84,7 +84,7 @@ async fn a_token_of_an_ended_login_gets_no_place_of_a_user() {
 
 /// A stolen key of one node cannot lock out the other nodes.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_reports_itself_alone_does_not_shut_out_its_cluster() {
+async fn rogue_report_of_a_single_member_does_not_lock_out_its_cluster() {
     let (installation, supernode, root, mut alpha) = small().await;
     let key = |node: &str| installation.node_identity("alpha", node).public_key().bytes().to_vec().into();
     for (at, node) in ["leader", "a rogue"].into_iter().enumerate() {

@@ -85,7 +85,7 @@ async fn guessers_are_delayed_and_the_owner_is_not() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn accounts_are_changed_by_those_who_may() {
+async fn account_changes_require_authorization() {
     let (_installation, supernode, root, _) = small().await;
     let ada = root.with_user("ada").await;
     let creating = |name: &str| names::CreateUserRequest {
@@ -276,7 +276,7 @@ async fn numbers_of_many_sessions_never_repeat() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_aborted_upload_is_told_to_its_cluster_and_never_published() {
+async fn aborted_upload_is_sent_to_its_cluster_and_never_published() {
     let (_installation, supernode, root, cluster) = small().await;
     let opening = root.opening("/root/x").await;
     let id = root.open_upload(opening).await.unwrap().upload_id;
@@ -306,7 +306,7 @@ async fn zero_is_a_size_like_any_other(root: &Client, searching: names::SearchRe
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_sees_what_is_not_theirs() {
+async fn data_of_other_users_is_hidden() {
     let (_installation, supernode, root, cluster) = small().await;
     let (ada, bob) = (root.with_user("ada").await, root.with_user("bob").await);
     cluster.put(&ada, "/ada/secret/plan").await;
@@ -392,7 +392,7 @@ async fn trees_are_made_moved_listed_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_deleted_or_replaced_comes_back() {
+async fn deleted_and_replaced_versions_are_restored_from_the_trash() {
     let (_installation, supernode, root, cluster) = small().await;
     let bob = root.with_user("bob").await;
     let first = cluster.put(&root, "/root/x").await;
@@ -418,7 +418,7 @@ async fn what_was_deleted_or_replaced_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_over_quota_makes_room_and_who_is_disabled_learns_the_end() {
+async fn user_over_quota_can_free_space_and_disabled_user_learns_outcomes() {
     let (_installation, supernode, root, cluster) = small().await;
     let request = names::CreateUserRequest {
         name: "bob".to_owned(),
@@ -596,7 +596,7 @@ async fn only_members_speak_for_a_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_login_that_ended_takes_nobody_else_along() {
+async fn logout_ends_only_the_selected_logins() {
     let (_installation, supernode, root, cluster) = small().await;
     let first = root.with_user("ada").await;
     let second = first.login("ada", "password of ada").await;
@@ -621,7 +621,7 @@ async fn a_login_that_ended_takes_nobody_else_along() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clusters_prove_who_they_are() {
+async fn cluster_requests_need_the_right_certificate_id_and_epoch() {
     let (installation, supernode, root, alpha) = small().await;
     // Another cluster with the same name is refused, with the reason.
     let mut twin = Cluster::new(&installation, &supernode.address, "alpha", 9);
@@ -653,7 +653,7 @@ async fn clusters_prove_who_they_are() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_or_missing_cluster_is_said_plainly() {
+async fn full_or_unavailable_cluster_is_reported_with_its_reason() {
     let (_installation, supernode, root, mut alpha) = small().await;
     let opening = root.opening("/root/x").await;
     let first = root.open_upload(opening.clone()).await.unwrap();

@@ -412,7 +412,7 @@ fn memory(installation: &Installation) -> Vec<f64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_honest_client_is_served_in_every_crowd() {
+async fn normal_client_is_served_during_every_flood() {
     let _reservation = reserve(CROWD_PROCESSES);
     let installation = Arc::new(Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 3 }));
     let known = Arc::new(prepare(&installation, "mallory").await);

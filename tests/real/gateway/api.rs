@@ -81,7 +81,7 @@ fn documents_and_pages_equal_the_output_of_the_cli() {
 }
 
 #[test]
-fn changes_affect_only_what_they_name_and_bad_input_changes_nothing() {
+fn changes_affect_only_their_targets_and_bad_input_changes_nothing() {
     let team = Team::start();
     team.change("PATCH buckets/team", json!({"bucket_quota_bytes": 5000, "max_file_bytes": 99}));
     let bucket = team.change("PATCH buckets/team", json!({"max_file_bytes": null}));

@@ -11,7 +11,7 @@ fn share(site: &Site, arguments: &str) -> (String, String) {
 }
 
 #[test]
-fn links_give_only_what_was_shared_and_end() {
+fn links_are_limited_by_scope_downloads_and_expiry() {
     let site = Site::start(2, &[]);
     let web = site.anonymous(0);
     site.admin.send("PUT", "/api/v1/files/admin/private/note.txt", "hello").expect(201);

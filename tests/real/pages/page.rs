@@ -106,7 +106,7 @@ fn match_words(shown: &[String], printed: &[String]) -> bool {
 }
 
 #[test]
-fn a_page_is_read_as_a_reader_does() {
+fn page_parses_into_commands_and_expected_output() {
     let page = "text\n<!-- before: touch f -->\n```console\n$ ls \\\n  f   # one\nf\n$ cat <<'EOF'\na\nEOF\na\n```\n\
                 <!-- not run: slow -->\n```bash\nx\n```\n```yaml\na: 1\n```\n```bash\na\nb\n```\n";
     let command = |text: &str, shown: &str| Command { text: text.to_owned(), shown: shown.to_owned() };

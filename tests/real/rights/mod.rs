@@ -54,7 +54,7 @@ fn every_limit_has_its_row() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_caller_gets_what_the_table_says() {
+async fn access_of_every_caller_matches_the_rights_table() {
     table::check_frames();
     let grants = table::grants();
     let methods = table::methods();

@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_has_ended_is_dead() {
+    fn unreferenced_attempt_is_dead_unless_its_upload_is_open() {
         assert_eq!(fate(false, Some(Upload::Open), 9), AttemptVerdict::Keep);
         assert_eq!(fate(false, Some(Upload::Sealed), 9), AttemptVerdict::Dead);
         assert_eq!(fate(false, Some(Upload::Abandoned), 9), AttemptVerdict::Dead);
@@ -89,14 +89,14 @@ mod tests {
     }
 
     #[test]
-    fn what_a_manifest_may_name_stays() {
+    fn attempt_referenced_by_a_manifest_is_kept() {
         for state in [None, Some(Upload::Sealed), Some(Upload::Abandoned)] {
             assert_eq!(fate(true, state, 9), AttemptVerdict::Keep);
         }
     }
 
     #[test]
-    fn lost_state_is_noticed() {
+    fn attempt_unknown_after_state_loss_is_never_planned() {
         assert_eq!(fate(false, None, 4), AttemptVerdict::NeverPlanned);
         assert_eq!(fate(true, None, 4), AttemptVerdict::NeverPlanned);
         let other = Known { version: VersionId::new(51), state: Upload::Abandoned, since: ClusterTime::default() };
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn the_recently_abandoned_can_still_be_looked_at() {
+    fn recently_abandoned_attempt_is_kept() {
         let known =
             Known { version: VersionId::new(50), state: Upload::Abandoned, since: ClusterTime::from_millis(300) };
         let before = ClusterTime::from_millis(200);

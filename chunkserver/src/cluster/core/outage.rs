@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_operator_accepts_is_repaired() {
+    fn accepting_losses_ends_the_outage() {
         let nodes = nodes(&[Some(9), Some(20), None, None, None], 5);
         assert!(outage(&nodes, ClusterTime::from_millis(9_000)).is_none());
         assert!(outage(&nodes, ClusterTime::from_millis(8_999)).is_some());

@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_is_verified_once_and_a_bad_one_counts_for_nobody() {
+    fn copy_is_verified_once_and_bad_copies_do_not_count_against_the_reporter() {
         let (mut reported, reader) = (ReportedCopies::default(), UserId::new(7));
         for one in 0..1_000 {
             assert!(reported.add(reader, NODE, attempt(one), at(1)), "report {one}");

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_under_way_is_not_asked_about_twice() {
+    fn version_with_a_request_in_progress_is_not_queued_again() {
         let list = Unpublished::default();
         for version in [3, 1, 2] {
             list.add(sealed(version));
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn recorded_outcomes_are_told_once() {
+    fn recorded_outcomes_are_reported_once() {
         let list = Unpublished::default();
         list.recorded([VersionId::new(2), VersionId::new(1)]);
         assert_eq!(list.take_recorded(1), [VersionId::new(1)]);

@@ -53,7 +53,7 @@ async fn only_nodes_of_the_cluster_call_for_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tickets_are_for_what_they_say() {
+async fn ticket_outside_its_scope_is_denied() {
     let member = Member::start().await;
     let (here, elsewhere) = (member.cluster_id(), ClusterId::new([0; 16]));
     let request = member.store(1, &content(10)).await;

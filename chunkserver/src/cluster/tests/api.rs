@@ -88,7 +88,7 @@ async fn a_lost_answer_is_never_a_refusal() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_upload_of_which_nothing_can_be_said_keeps_no_other_back() {
+async fn undecided_upload_does_not_block_others() {
     let member = Member::start().await;
     member.names.puzzle(1, true);
     let mut puzzling = member.store(1, &content(10)).await;
@@ -104,7 +104,7 @@ async fn an_upload_of_which_nothing_can_be_said_keeps_no_other_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_refused_is_reclaimed() {
+async fn refused_version_is_reclaimed() {
     let member = Member::start().await;
     let request = member.store(2, &content(CHUNK + 1)).await;
     member.names.refuse(2);
@@ -120,7 +120,7 @@ async fn what_is_refused_is_reclaimed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_released_is_reclaimed() {
+async fn released_version_is_reclaimed() {
     let member = Member::start().await;
     let request = member.store(3, &content(CHUNK + 1)).await;
     let kept = member.store(4, &content(7)).await;
@@ -168,7 +168,7 @@ async fn an_abandoned_upload_is_never_sealed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_the_names_layer_aborts_is_abandoned() {
+async fn upload_aborted_by_the_supernodes_is_abandoned() {
     let member = Member::start().await;
     let request = member.store(8, &content(10)).await;
     member.names.abort(8);
@@ -192,7 +192,7 @@ async fn silence_ends_an_upload() {
 
 /// An upload whose client keeps sending requests does not become silent.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_upload_that_is_heard_is_recorded_as_heard() {
+async fn upload_activity_is_recorded_in_the_log() {
     let member = Member::start_with(|config| {
         config.timings.upload_silence_max = common::units::Span::seconds(2);
     })
@@ -263,7 +263,7 @@ async fn chunks_on_a_disk_that_is_gone_are_asked_for_again() {
 /// Simulates an upload that existed only in the memory of a leader that died. The client has continued the upload at
 /// the new leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_an_open_upload_stored_under_an_earlier_number_is_kept_until_it_ends() {
+async fn attempt_under_an_earlier_number_is_kept_while_its_upload_is_open() {
     let member = Member::start().await;
     let request = member.store(2, &content(10)).await;
     let number = ClusterUploadSeq::new(request.receipts[0].upload_number);
@@ -286,7 +286,7 @@ async fn what_an_open_upload_stored_under_an_earlier_number_is_kept_until_it_end
 /// Simulates an upload that existed only in the memory of a leader that died. The client has not found the new leader
 /// yet.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_an_earlier_leader_planned_is_kept_until_its_client_had_time_to_come_back() {
+async fn attempt_planned_by_an_earlier_leader_is_kept_for_a_grace_period() {
     let member = Member::start_with(|config| {
         config.timings.mark_undo_window = common::units::Span::seconds(600);
     })
@@ -373,7 +373,7 @@ async fn two_copies_need_two_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_silent_node_is_suspected_and_comes_back() {
+async fn silent_node_is_suspect_until_its_next_heartbeat() {
     let member = Member::start_with(|config| {
         config.timings.suspect_after = common::units::Span::millis(200);
     })

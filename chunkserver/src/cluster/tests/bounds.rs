@@ -36,7 +36,7 @@ async fn uploads_and_plans_have_limits() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_does_not_say_too_much_at_once() {
+async fn oversized_heartbeats_and_inventories_are_refused() {
     let member = Member::start().await;
     let heartbeat = |disks: u8, dropped| {
         let disks: Vec<DiskId> = (0..disks).map(|disk| DiskId::new([disk; 16])).collect();
@@ -58,7 +58,7 @@ async fn a_node_does_not_say_too_much_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_upload_is_no_larger_than_its_ticket_says() {
+async fn upload_larger_than_its_ticket_allows_is_refused() {
     let member = Member::start().await;
     let request = member.store(1, &content(10)).await;
     let ticket = |size_max| {
@@ -73,7 +73,7 @@ async fn an_upload_is_no_larger_than_its_ticket_says() {
 
 /// A client tries to store as much as possible for a user whose quota has room for one chunk.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_quota_limits_what_is_planned_and_never_sealed() {
+async fn quota_limits_planned_but_unsealed_bytes() {
     let member = Member::start_with(|config| {
         config.limits.quota_spare_bytes = ByteCount::new(0);
         config.timings.drop_delay = Span::millis(0);
@@ -144,7 +144,7 @@ async fn without_a_quota_repeated_chunks_take_a_share_of_the_free_space() {
 
 /// Tests the limit on requests in progress, and the limit on requests that wait for an outcome.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn requests_beyond_the_limit_are_told_to_come_back() {
+async fn requests_beyond_the_limit_are_refused_as_busy() {
     let member = Member::start_with(|config| {
         config.limits.requests_in_flight_max = 2;
         config.limits.seals_waiting_max = 1;
@@ -202,7 +202,7 @@ async fn full_chunk_disks_are_a_lack_of_space_and_not_of_nodes() {
 
 /// On a full disk, commands that end or free something are committed, and commands that add something are refused.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_disk_takes_what_frees_and_nothing_else() {
+async fn full_disk_accepts_only_commands_that_free_space() {
     let member = Member::start_with(|config| config.limits.disk_reserve_bytes = ByteCount::new(u64::MAX)).await;
     let cluster = &member.cluster;
     eventually("the disk counts as full", async || cluster.group.check_space().is_err()).await;

@@ -58,7 +58,7 @@ async fn an_outcome_is_not_acknowledged_before_it_is_recorded() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_of_a_node_is_refused_while_the_node_is_heard() {
+async fn second_incarnation_is_refused_while_the_node_sends_heartbeats() {
     let member = Member::start_with(|config| {
         config.timings.heartbeat_period = Span::seconds(60);
         config.timings.suspect_after = Span::seconds(60);

@@ -76,7 +76,7 @@ async fn published(member: &Member, request: wire::SealRequest) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_leader_has_settled_is_not_sent_again() {
+async fn settled_ranges_are_not_reported_again() {
     let member = Member::start().await;
     let reporter = reporter(&member).await;
     let mut settled = SettledRanges::default();
@@ -103,7 +103,7 @@ async fn what_a_leader_has_settled_is_not_sent_again() {
 
 /// A lost drop order leaves an orphan in a settled range. The next leader gets a full report and finds it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_leader_hears_everything_and_finds_orphans() {
+async fn new_leader_receives_the_full_inventory_and_finds_orphans() {
     let member = Member::start().await;
     let reporter = reporter(&member).await;
     let mut settled = SettledRanges::default();

@@ -87,7 +87,7 @@ async fn a_stop_cancels_the_copies_that_a_pause_lets_finish() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_hear_that_an_ordered_pass_is_cancelled() {
+async fn cancelled_scrub_order_is_sent_to_nodes() {
     let member = Member::start().await;
     member.beat().await;
     eventually("the group works at the second level", async || {

@@ -1,7 +1,7 @@
 //! Records which parts of a disk are *settled* (confirmed by the leader), so that they are not reported again.
 //!
 //! The replicas on a disk fall into ranges with fixed bounds, so that a new or a dropped record changes only one range.
-//! Invariant (P8): a range counts as settled only during the leadership that settled all of its replicas, and only
+//! Invariant (P8): a range counts as settled only in the epoch whose leader settled all of its replicas, and only
 //! while the range holds the same replicas.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -36,12 +36,12 @@ impl RangeContent {
     }
 }
 
-/// The ranges that one leadership has settled.
+/// The ranges that the leader of one epoch has settled.
 #[derive(Default, Debug)]
 pub(crate) struct SettledRanges {
     by: Epoch,
     contents: BTreeMap<(DiskId, AttemptId), RangeContent>,
-    /// Disks for which that leadership has compared the sums of all ranges.
+    /// Disks for which the leader of that epoch has compared the sums of all ranges.
     compared: BTreeSet<DiskId>,
 }
 
@@ -167,7 +167,7 @@ mod tests {
     /// The range after a mismatch must be listed too. Otherwise replicas that vanished from the end of the mismatched
     /// range would go unnoticed.
     #[test]
-    fn what_follows_a_range_that_differs_is_listed() {
+    fn range_after_mismatch_is_not_settled() {
         let (epoch, disk) = (Epoch::new(5), DiskId::new([1; 16]));
         let ranges = [0, 1024, 2048, 3072, 4096].map(|first| items(first..first + 3));
         let mut last = None;
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_is_settled_by_one_leadership_as_long_as_it_holds_the_same() {
+    fn range_stays_settled_until_its_replicas_or_the_epoch_change() {
         let epoch = Epoch::new(5);
         let mut settled = SettledRanges::default();
         let (first, second) = (items(0..9), items(1024..1033));

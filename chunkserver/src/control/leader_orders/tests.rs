@@ -108,7 +108,7 @@ async fn a_disk_that_hangs_delays_neither_the_caller_nor_another_disk() {
 }
 
 #[tokio::test]
-async fn a_disk_that_hangs_keeps_no_other_from_being_verified() {
+async fn hung_disk_does_not_block_verification_of_other_disks() {
     let lab = Lab::open(2).await;
     let replicas = lab.fill().await;
     let unknown = ReplicaId::first(AttemptId::new(EPOCH, 1_000));
@@ -144,7 +144,7 @@ async fn an_epoch_is_durable_once_one_disk_has_it() {
 }
 
 #[tokio::test]
-async fn a_task_that_panics_keeps_no_disk_busy() {
+async fn panicking_task_releases_its_permit() {
     let lab = Lab::open(1).await;
     let orders = OrderExecutor::new(lab.store.clone());
     for work in [Work::PersistEpoch, Work::DropOn(lab.store.usage()[0].disk)] {

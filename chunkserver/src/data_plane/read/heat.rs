@@ -103,7 +103,7 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     #[test]
-    fn only_what_is_read_often_and_more_than_the_rest_is_hot() {
+    fn chunk_is_hot_only_if_read_often_and_more_than_others() {
         let (heat, mut now) = (ReadHeat::new(ByteCount::mib(32), Instant::default()), Instant::default());
         let attempt = |number| AttemptId::new(Epoch::new(1), number);
         // Each tuple is a chunk number, the chunk's length, and its number of reads.

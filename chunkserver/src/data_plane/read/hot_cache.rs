@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_stays_within_its_limit_and_empties_when_chunks_cool() {
+    fn cache_stays_within_its_limit_and_evicts_cold_chunks() {
         let (cache, attempt) = (HotCache::new(ByteCount::mib(4)), |number| AttemptId::new(Epoch::new(1), number));
         let part = |byte| Part { first_block: 0, bytes: vec![byte; 1 << 20].into(), checksums: vec![0; 16] };
         cache.insert(attempt(1), 0..16, &part(1));

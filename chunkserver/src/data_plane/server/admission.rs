@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_promise_lasts_until_the_last_buffer_is_back() {
+    async fn reservation_lasts_until_the_last_buffer_is_released() {
         let gauge = IntGauge::new("in_flight", "test").unwrap();
         let bulk = BufferSize::Bulk.bytes() as i64;
         let all = ByteCount::new(2 * bulk as u64);

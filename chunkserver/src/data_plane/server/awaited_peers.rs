@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn the_slowest_of_the_user_with_the_most_gives_way() {
+    fn slowest_peer_of_the_heaviest_user_is_evicted() {
         let peers = AwaitedPeers::new(IntCounter::new("ended", "test").unwrap());
         let ends: Vec<Shutdown> = (0..4).map(|_| Shutdown::new()).collect();
         let wait = |user, since, end: &Shutdown| peers.wait_for(user, at(since), Duration::ZERO, end);

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_delegates_own_word_for_the_same_chunk_confirms_a_copy() {
+    fn only_the_delegates_receipt_for_the_same_chunk_confirms_a_copy() {
         let key = |id, secret| DataPlaneKey::new(KeyId::new(id), &[secret; 32]);
         let keys = DataPlaneKeys::new(vec![key(1, 7)]);
         let statement = Statement {

@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_terminal_shows_what_matters() {
+    fn small_terminal_shows_the_key_figures() {
         let mut screen = Screen::default();
         screen.update(Ok(loaded().into()), at(1)).unwrap();
         let mut more = loaded();
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn it_goes_on_without_supernodes() {
+    fn screen_keeps_running_while_supernodes_are_unreachable() {
         let mut screen = Screen { since: at(0), ..Screen::default() };
         press(&mut screen, KeyCode::End);
         press(&mut screen, KeyCode::Down);

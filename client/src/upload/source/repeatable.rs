@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_file_is_noticed() {
+    fn changed_file_is_detected() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("f");
         std::fs::write(&path, b"one two").unwrap();
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_done_to_a_file_beside_its_content_is_told_apart() {
+    fn metadata_change_is_distinguished_from_content_change() {
         use std::os::unix::fs::PermissionsExt;
         let directory = tempfile::tempdir().unwrap();
         let (path, other) = (directory.path().join("f"), directory.path().join("g"));
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_that_is_not_true_is_not_believed() {
+    fn file_with_a_wrong_stated_length_is_read_sequentially() {
         for path in ["/proc/cpuinfo", "/proc/self/status"] {
             let opened = Repeatable::open(PathBuf::from(path)).unwrap();
             assert!(matches!(opened, Opened::InOrder(_)), "{path}");

@@ -55,7 +55,7 @@ async fn entries_are_lost_until_the_directory_is_synced() {
 }
 
 #[tokio::test]
-async fn a_failed_sync_poisons_for_good() {
+async fn failed_sync_poisons_the_disk_permanently() {
     let simulated = simulated(1);
     let disk = simulated.disk();
     let file = disk.open("a", OpenMode::Create).await.unwrap();
@@ -110,7 +110,7 @@ async fn a_disk_that_refused_a_change_works_again_once_a_probe_succeeds() {
 }
 
 #[tokio::test]
-async fn want_of_descriptors_refuses_and_passes() {
+async fn descriptor_exhaustion_is_a_transient_error() {
     let simulated = simulated(1);
     let disk = simulated.disk();
     let file = disk.open("a", OpenMode::Create).await.unwrap();
@@ -131,7 +131,7 @@ async fn want_of_descriptors_refuses_and_passes() {
 
 /// Shows why a second fsync after a failed one is worthless.
 #[tokio::test]
-async fn no_later_sync_saves_what_a_failed_one_gave_up() {
+async fn later_sync_does_not_persist_pages_of_a_failed_sync() {
     for seed in 0..20 {
         let simulated = simulated(seed);
         let disk = simulated.disk();

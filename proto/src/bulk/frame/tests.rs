@@ -98,7 +98,7 @@ async fn data_that_nobody_reads_is_skipped() {
 }
 
 #[test]
-fn every_flipped_bit_of_a_header_is_noticed() {
+fn every_flipped_bit_of_a_header_is_detected() {
     let bytes = Header::new(FrameType::Data, RequestNumber::new(3), &[0; 12], 100).encode();
     assert!(Header::decode(&bytes).is_ok());
     for bit in 0..HEADER_BYTES * 8 {

@@ -107,7 +107,7 @@ async fn read_on(
 }
 
 #[tokio::test]
-async fn what_was_written_is_read() {
+async fn written_blocks_are_read_back() {
     let length = content().len() as u64;
     assert_eq!(read(runs(), length).await.unwrap(), content());
 }
@@ -212,7 +212,7 @@ async fn written(answer: Receipt, pipelined: bool) -> Result<Receipt, Error> {
 }
 
 #[tokio::test]
-async fn a_writer_believes_only_a_receipt_for_what_it_sent() {
+async fn writer_refuses_a_mismatched_receipt() {
     let digest = Digest::new([3; 32]);
     for pipelined in [false, true] {
         let good = receipt(attempt(), 1000, digest, 2);
@@ -249,7 +249,7 @@ fn small(length: usize) -> SmallPut {
 }
 
 #[tokio::test]
-async fn a_pipeline_sends_so_much_and_then_waits_for_answers() {
+async fn pipeline_limits_unanswered_puts() {
     let clock = common::time::Clock::real();
     // The first case reaches the limit on the number of requests. The second reaches the limit of 4 MiB. The last write
     // carries up to 16 puts, so it may overshoot the 4 MiB.
@@ -272,7 +272,7 @@ async fn a_pipeline_sends_so_much_and_then_waits_for_answers() {
 }
 
 #[tokio::test]
-async fn a_pipeline_notices_that_nothing_is_answered() {
+async fn pipeline_times_out_without_answers() {
     let (connection, _node) = connect();
     let pipeline = Pipeline::start(connection);
     let clock = common::time::Clock::real();
@@ -283,7 +283,7 @@ async fn a_pipeline_notices_that_nothing_is_answered() {
 
 /// Continuous PROGRESS keeps a waiting side alive; silence makes it time out.
 #[tokio::test(start_paused = true)]
-async fn progress_is_heard_and_silence_is_noticed() {
+async fn progress_frames_extend_the_timeout() {
     let (mut connection, mut node) = connect();
     let data = vec![5; 1000];
     let checksums = blocks::checksums(attempt(), 0, &data);

@@ -123,7 +123,7 @@ fn heavy_pages_end_early() {
 }
 
 #[test]
-fn a_page_goes_on_whatever_changed_in_between() {
+fn listing_continues_after_changes_between_pages() {
     let mut bench = bench_with_files();
     let at = path("/ada");
     let asked =
@@ -140,7 +140,7 @@ fn a_page_goes_on_whatever_changed_in_between() {
 }
 
 #[test]
-fn directories_are_listed_before_what_is_in_them_also_where_that_is_nothing() {
+fn directories_precede_their_content_and_empty_ones_are_listed() {
     let mut bench = TestGroup::new();
     for name in ["a", "b/1", "b-c"] {
         bench.put("ada", &format!("/ada/{name}"));
@@ -274,7 +274,7 @@ fn searches_match_names_and_paths() {
 }
 
 #[test]
-fn a_search_goes_on_where_its_rows_ran_out() {
+fn search_resumes_after_its_row_budget_runs_out() {
     let mut bench = TestGroup::new();
     for number in 0..600 {
         bench.put("ada", &format!("/ada/{}/{}/f{number:03}", number % 7, number % 5));
@@ -315,7 +315,7 @@ fn searches_know_size_and_time() {
 }
 
 #[test]
-fn entries_say_what_they_are() {
+fn entries_report_their_kind_and_attributes() {
     let bench = bench_with_files();
     let caller = bench.as_caller("ada");
     let kind = |text| stat(&bench.tables, caller, &path(text)).unwrap().kind;
@@ -376,7 +376,7 @@ fn a_moved_version_is_found_in_its_bucket_until_it_is_released() {
 }
 
 #[test]
-fn uploads_are_shown_to_those_who_opened_them() {
+fn upload_is_visible_to_its_owner_and_not_to_other_users() {
     let mut bench = TestGroup::new();
     let id = bench.open("ada", "/ada/x");
     assert!(get(&bench.tables, bench.as_caller("ada"), id).unwrap().entry.is_none());
@@ -450,7 +450,7 @@ fn the_trash_shows_the_newest_first_and_only_to_its_owner() {
 }
 
 #[test]
-fn a_walk_whose_time_is_up_goes_on_from_where_it_stands() {
+fn walk_resumes_from_its_position_after_its_time_runs_out() {
     let mut bench = TestGroup::new();
     let all = ["ada/a", "ada/b/1", "ada/b/2", "ada/c/d/e", "bob/x"];
     for name in all {

@@ -120,7 +120,7 @@ fn a_slow_disk_gets_few_chunks_unless_all_are_slow_or_its_zone_is_needed() {
 }
 
 #[test]
-fn what_is_missing_is_named() {
+fn refusal_reports_missing_nodes_or_space() {
     let mut candidates = vec![candidate(1, 1, 1), candidate(2, 1, 1)];
     let sets = sets(&candidates);
     let random = Random::seeded(1);

@@ -40,7 +40,7 @@ fn candidate(domain: &Domain, free_bytes: u64) -> Candidate {
 }
 
 #[test]
-fn a_damaged_copy_counts_for_nothing_and_goes_once_it_is_replaced() {
+fn damaged_copy_is_not_counted_and_is_dropped_once_replaced() {
     let damaged = copy(2, 1, Replica::Suspect, ReplicaAvailability::Sound);
     let copies = [sound(1), damaged];
     assert_eq!(missing(&copies, 2), 1);
@@ -52,7 +52,7 @@ fn a_damaged_copy_counts_for_nothing_and_goes_once_it_is_replaced() {
 }
 
 #[test]
-fn what_is_being_written_is_not_planned_again_and_replaces_nothing() {
+fn copy_in_progress_is_not_replanned_and_makes_no_copy_surplus() {
     let coming = copy(3, 2, Replica::Writing, ReplicaAvailability::Sound);
     let copies = [sound(1), copy(2, 1, Replica::Stored, ReplicaAvailability::Draining), coming];
     assert_eq!(missing(&copies, 2), 0);
@@ -61,7 +61,7 @@ fn what_is_being_written_is_not_planned_again_and_replaces_nothing() {
 }
 
 #[test]
-fn a_node_that_fell_silent_lets_no_other_copy_go() {
+fn copy_on_a_silent_node_does_not_allow_dropping_another() {
     let copies = [sound(1), sound(2), copy(3, 1, Replica::Stored, ReplicaAvailability::Silent)];
     assert_eq!(missing(&copies, 3), 0);
     assert!(!may_drop(&copies, &copies[0], 2));
@@ -69,7 +69,7 @@ fn a_node_that_fell_silent_lets_no_other_copy_go() {
 }
 
 #[test]
-fn a_drained_place_keeps_no_copy_that_nobody_else_can_hold() {
+fn draining_copy_is_surplus_if_no_other_node_can_hold_it() {
     let drained = copy(3, 1, Replica::Stored, ReplicaAvailability::Draining);
     let copies = [sound(1), sound(2), drained];
     assert!(!may_drop(&copies, &drained, attainable(3, 3)), "a third node could have one");
@@ -83,7 +83,7 @@ fn a_drained_place_keeps_no_copy_that_nobody_else_can_hold() {
 }
 
 #[test]
-fn what_stays_is_spread() {
+fn surplus_copy_is_chosen_to_keep_zone_spread() {
     let domains = [domain(1, 1, 1), domain(2, 1, 2), domain(3, 2, 1)];
     let of = |node: NodeId| domains.iter().find(|domain| domain.node == node).cloned();
     let free = |disk| if disk == 2 { 5 } else { 9 };

@@ -97,7 +97,7 @@ fn whole_files_pass() {
 }
 
 #[test]
-fn holes_and_wrong_lengths_do_not() {
+fn missing_chunks_and_wrong_lengths_are_refused() {
     let mut case = Case::new(3 * 4096);
     case.receipts.remove(1);
     assert_eq!(case.evaluate(), Err(Refusal::OutOfOrder { at: 1, index: 2 }));
@@ -116,7 +116,7 @@ fn holes_and_wrong_lengths_do_not() {
 }
 
 #[test]
-fn receipts_of_other_numbers_and_uploads_and_forged_ones_do_not() {
+fn stale_foreign_and_forged_receipts_are_not_accepted() {
     let mut case = Case::new(2 * 4096);
     let statement = Statement { upload: ClusterUploadSeq::new(4), ..case.receipts[1].statement };
     case.receipts[1] = signed(statement, &[1, 2]);

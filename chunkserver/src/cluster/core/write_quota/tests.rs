@@ -92,7 +92,7 @@ fn without_a_quota_only_repeated_attempts_are_limited() {
 }
 
 #[test]
-fn what_was_written_without_a_quota_does_not_count_for_one() {
+fn writes_before_a_quota_is_set_are_not_charged() {
     let mut world = World { has_quota: false, ..World::new() };
     world.room = 1000 * ROOM;
     world.plan(1, 0, MIB, NOW).unwrap();
@@ -103,7 +103,7 @@ fn what_was_written_without_a_quota_does_not_count_for_one() {
 }
 
 #[test]
-fn what_an_upload_leaves_counts_until_its_nodes_have_dropped_it() {
+fn leftovers_of_an_upload_are_charged_until_all_nodes_drop_them() {
     let mut world = World::new();
     let planned = [(); 3].map(|()| world.plan(1, 0, ROOM, NOW)).map(Result::unwrap);
     let replicas = vec![ReplicaId::first(planned[0].attempt), ReplicaId::first(planned[1].attempt)];
@@ -123,7 +123,7 @@ fn what_an_upload_leaves_counts_until_its_nodes_have_dropped_it() {
 }
 
 #[test]
-fn a_node_that_is_away_blocks_nobody_for_ever() {
+fn leftovers_on_an_absent_node_stop_being_charged_after_a_timeout() {
     let mut world = World::new();
     world.plan(1, 0, ROOM, NOW).unwrap();
     world.quota.ended(UploadId::new(1), NOW);

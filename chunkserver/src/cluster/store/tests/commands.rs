@@ -215,7 +215,7 @@ fn releases_are_recorded_without_gaps() {
 }
 
 #[test]
-fn a_released_version_goes_step_by_step() {
+fn released_version_is_reclaimed_in_stages() {
     let mut log = Log::with_nodes(2);
     log.sealed(1, &[1, 2, 3]);
     log.outcome(1, true);
@@ -248,7 +248,7 @@ fn a_released_version_goes_step_by_step() {
 }
 
 #[test]
-fn a_live_chunk_is_never_dropped_whatever_a_node_says() {
+fn live_chunk_is_kept_when_a_node_reports_it_dropped() {
     let mut log = Log::with_nodes(2);
     log.sealed(1, &[1]);
     log.outcome(1, true);
@@ -350,7 +350,7 @@ fn held_reclaim_moves_nothing() {
 }
 
 #[test]
-fn nodes_come_and_go_by_the_table() {
+fn node_states_follow_the_transition_table() {
     let mut log = Log::with_nodes(1);
     assert_eq!(log.move_node(1, wire::NodeMove::Die), Some(Node::Live));
     assert_eq!(log.move_node(1, wire::NodeMove::Suspect), Some(Node::Suspect));
@@ -407,7 +407,7 @@ fn reports_concern_one_generation_alone() {
 }
 
 #[test]
-fn keys_rotate_and_the_oldest_go() {
+fn key_rotation_removes_the_oldest_keys() {
     let mut log = Log::new();
     for secret in 1..=4_u8 {
         log.apply(C::RotateKeys(wire::RotateKeys { secret: vec![secret; 32].into(), kept_max: 2 }));
@@ -423,7 +423,7 @@ fn keys_rotate_and_the_oldest_go() {
 }
 
 #[test]
-fn the_past_is_forgotten_once_the_names_layer_knows() {
+fn ended_uploads_are_forgotten_once_the_supernodes_acknowledge_them() {
     let mut log = Log::with_nodes(2);
     log.open(1);
     log.apply(abandon(&[1], None));

@@ -58,7 +58,7 @@ fn a_drain_outlasts_the_death_of_its_node() {
 }
 
 #[test]
-fn what_a_gone_node_held_is_forgotten_step_by_step() {
+fn replicas_of_a_gone_node_are_forgotten_in_batches() {
     let mut log = Log::with_nodes(2);
     log.sealed(1, &[1, 2, 3]);
     log.sealed(2, &[4]);

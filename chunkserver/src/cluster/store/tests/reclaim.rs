@@ -164,7 +164,7 @@ fn attempts_are_found_whether_they_lie_together_or_apart() {
 
 proptest! {
     #[test]
-    fn what_is_in_force_is_whole(steps in proptest::collection::vec(step(), 1..120)) {
+    fn versions_in_force_keep_all_chunks_and_replicas(steps in proptest::collection::vec(step(), 1..120)) {
         let mut log = Log::with_nodes(2);
         let mut released = 0;
         for step in steps {
@@ -182,7 +182,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_not_in_force_goes_in_the_end(steps in proptest::collection::vec(step(), 1..80)) {
+    fn released_and_abandoned_data_is_eventually_reclaimed(steps in proptest::collection::vec(step(), 1..80)) {
         let mut log = Log::with_nodes(2);
         let mut released = 0;
         for step in steps {

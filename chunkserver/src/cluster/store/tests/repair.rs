@@ -41,7 +41,7 @@ pub(super) fn copy(sequence: u64, generation: u64) -> ReplicaId {
 }
 
 #[test]
-fn a_lost_copy_is_replaced_and_the_one_that_returns_goes() {
+fn lost_copy_is_replaced_and_dropped_when_its_node_returns() {
     let mut log = Log::with_nodes(4);
     log.sealed(1, &[1]);
     log.move_node(2, wire::NodeMove::Suspect);
@@ -123,7 +123,7 @@ fn a_surplus_copy_of_a_doomed_chunk_is_dropped_whether_others_are_there_or_not()
 }
 
 #[test]
-fn a_node_can_hold_again_what_was_damaged_there() {
+fn damaged_copy_can_be_replaced_on_the_same_node() {
     let mut log = Log::with_nodes(2);
     log.sealed(1, &[1]);
     let suspect = wire::SuspectReplicas { node_id: 2, replicas: vec![replica_bytes(1)] };
@@ -190,7 +190,7 @@ fn a_drain_ends_where_too_few_nodes_are_left_for_all_copies() {
 
 /// The replicas on a lost disk are forgotten, except those that their chunks still need.
 #[test]
-fn the_rows_of_a_lost_disk_go_once_their_chunks_are_whole() {
+fn rows_of_a_lost_disk_are_deleted_once_their_chunks_are_repaired() {
     let mut log = Log::with_nodes(3);
     log.sealed(1, &[1, 2]);
     let forget = |log: &mut Log| {
@@ -214,7 +214,7 @@ fn the_rows_of_a_lost_disk_go_once_their_chunks_are_whole() {
 }
 
 #[test]
-fn a_chunk_that_nothing_names_is_not_copied_and_its_copies_go() {
+fn unreferenced_chunk_is_not_copied_and_its_copies_are_dropped() {
     let mut log = Log::with_nodes(3);
     log.sealed(1, &[1]);
     let generation = begin(&mut log, 3, 1);

@@ -348,7 +348,7 @@ impl World {
 
 proptest! {
     #[test]
-    fn no_chunk_loses_its_last_copy_and_all_have_theirs_in_the_end(
+    fn no_chunk_loses_its_last_copy_and_repair_converges(
         steps in proptest::collection::vec(step(), 1..150)
     ) {
         let mut world = World::new();

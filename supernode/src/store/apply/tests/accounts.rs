@@ -52,7 +52,7 @@ fn users_are_made_by_administrators_once() {
 }
 
 #[test]
-fn administrators_say_how_many_copies_a_bucket_has() {
+fn only_administrators_set_the_replication_factor() {
     let mut bench = TestGroup::new();
     let set = |bench: &TestGroup, caller: &str, name: &str, copies| {
         let (caller, name) = (Some(bench.caller(caller)), name.to_owned());
@@ -90,7 +90,7 @@ fn administrators_say_how_many_copies_a_bucket_has() {
 }
 
 #[test]
-fn administrators_say_how_much_a_user_may_store() {
+fn only_administrators_set_user_quotas() {
     let mut bench = TestGroup::new();
     let set = |bench: &TestGroup, caller: &str, user_id, quota_bytes| {
         Command::SetQuota(log::SetQuota { caller: Some(bench.caller(caller)), user_id, quota_bytes })
@@ -264,7 +264,7 @@ fn chunkservers_learn_every_end_of_a_login() {
 }
 
 #[test]
-fn a_user_ends_so_many_logins_one_by_one() {
+fn too_many_single_logouts_end_all_logins_of_the_user() {
     let mut bench = TestGroup::new();
     let ada = bench.caller("ada");
     for login_id in 10..1_010 {
@@ -425,7 +425,7 @@ fn keys_rotate_one_at_a_time() {
 }
 
 #[test]
-fn a_user_who_is_disabled_learns_how_uploads_end() {
+fn disabled_user_can_still_learn_upload_outcomes() {
     let mut bench = TestGroup::new();
     let (sealed, open) = (bench.open("ada", "/ada/a"), bench.open("ada", "/ada/b"));
     let of_bob = bench.open("bob", "/bob/x");

@@ -35,7 +35,7 @@ fn a_name_belongs_to_one_cluster() {
 }
 
 #[test]
-fn generations_only_grow_and_fence_what_was_opened_before() {
+fn generations_only_grow_and_fence_earlier_sessions() {
     let mut bench = TestGroup::new();
     let id = bench.open("ada", "/ada/x");
     assert_eq!(bench.code(register("alpha", ALPHA, 2, "a:1")), "ok");
@@ -75,7 +75,7 @@ fn releases_are_gapless_and_sent_until_recorded() {
 }
 
 #[test]
-fn a_cluster_that_is_retired_keeps_nothing_waiting() {
+fn retired_cluster_leaves_no_pending_work() {
     let mut bench = TestGroup::new();
     for name in 0..5 {
         bench.put("ada", &format!("/ada/{name}"));

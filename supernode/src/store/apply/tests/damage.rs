@@ -275,7 +275,7 @@ fn damaged_rows_fail_their_readers() {
 }
 
 #[test]
-fn numbers_that_cannot_be_kept_are_refused_and_stop_nobody() {
+fn numbers_too_large_for_the_tables_do_not_stop_the_member() {
     let mut bench = full();
     let largest = u64::MAX;
     let ada = bench.caller("ada");

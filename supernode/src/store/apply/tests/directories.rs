@@ -109,7 +109,7 @@ fn a_very_deep_tree_costs_no_step_more_than_a_flat_one() {
 }
 
 #[test]
-fn deletions_name_what_they_meant() {
+fn delete_checks_the_version_and_kind_of_its_target() {
     let mut bench = TestGroup::new();
     let old = bench.put("ada", "/ada/x");
     bench.put("ada", "/ada/x");
@@ -189,7 +189,7 @@ fn restore(bench: &mut TestGroup, user: &str, trash_id: u64, to: &str) -> String
 }
 
 #[test]
-fn what_is_in_the_trash_comes_back() {
+fn trash_items_are_restored_by_id() {
     let mut bench = TestGroup::new();
     bench.put("ada", "/ada/f");
     bench.put("ada", "/ada/t/1");
@@ -256,7 +256,7 @@ fn the_trash_is_emptied_by_path() {
 }
 
 #[test]
-fn a_path_that_is_gone_stands_in_the_way_of_no_move() {
+fn deleted_long_paths_do_not_block_a_move() {
     let mut bench = TestGroup::new();
     let (deep, place) = (vec!["d".repeat(200); 10].join("/"), vec!["p".repeat(200); 12].join("/"));
     bench.put("ada", &format!("/ada/tree/a/{deep}/file"));

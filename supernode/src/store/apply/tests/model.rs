@@ -185,7 +185,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 150, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_tables_say_what_a_map_says(
+    fn tables_match_a_map_model(
         operations in prop::collection::vec(operation(), 1..40),
         limit in 1_usize..5,
     ) {

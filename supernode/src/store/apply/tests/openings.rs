@@ -46,7 +46,7 @@ fn a_publication_makes_the_row_of_its_session() {
 }
 
 #[test]
-fn what_stands_against_a_publication_is_its_outcome() {
+fn refusal_of_a_publication_is_its_final_outcome() {
     let mut bench = TestGroup::new();
     let mut upload = bench.opening("ada", "/ada/x");
     upload.condition = Some(log::Condition { if_absent: true, ..log::Condition::default() });
@@ -65,7 +65,7 @@ fn what_stands_against_a_publication_is_its_outcome() {
 }
 
 #[test]
-fn what_a_leader_alone_knew_is_lost_with_it() {
+fn unrecorded_session_is_lost_on_leader_change() {
     let mut bench = TestGroup::new();
     let before = bench.put("ada", "/ada/before");
     let upload = bench.opening("ada", "/ada/x");
@@ -125,7 +125,7 @@ fn a_session_that_lasts_is_like_any_other() {
 }
 
 #[test]
-fn an_abort_of_what_the_leader_alone_knows_is_committed() {
+fn abort_of_an_unrecorded_session_is_committed() {
     let mut bench = TestGroup::new();
     let upload = bench.opening("ada", "/ada/x");
     let opening = bench.unrecorded(upload);
@@ -149,7 +149,7 @@ fn an_abort_of_what_the_leader_alone_knows_is_committed() {
 }
 
 #[test]
-fn only_what_is_closed_is_forgotten() {
+fn only_closed_sessions_are_forgotten() {
     let mut bench = TestGroup::new();
     let upload = bench.opening("ada", "/ada/x");
     let opening = bench.unrecorded(upload);
@@ -172,7 +172,7 @@ fn only_what_is_closed_is_forgotten() {
 }
 
 #[test]
-fn lost_numbers_are_forgotten_in_the_end() {
+fn lost_numbers_are_eventually_forgotten() {
     let mut bench = TestGroup::new();
     let upload = bench.opening("ada", "/ada/x");
     let gone = bench.unrecorded(upload);

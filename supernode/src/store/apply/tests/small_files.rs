@@ -29,7 +29,7 @@ fn put(bench: &mut TestGroup, command: &log::PutFile) -> String {
 }
 
 #[test]
-fn they_are_stored_read_replaced_restored_and_released() {
+fn inline_files_are_stored_read_replaced_restored_and_released() {
     let mut bench = TestGroup::new();
     let old = bench.put_small("ada", "/ada/dir/f", b"old");
     assert_eq!(read(&bench, "/ada/dir/f").unwrap(), b"old");
@@ -115,7 +115,7 @@ fn every_check_of_an_upload_is_made() {
 }
 
 #[test]
-fn what_the_group_may_not_keep_is_left_to_a_cluster() {
+fn file_beyond_the_inline_limits_is_refused_as_not_inline() {
     let mut bench = TestGroup::new();
     let mut command = bench.putting("ada", "/ada/f", b"1234");
     command.inline_bytes_max = 3;

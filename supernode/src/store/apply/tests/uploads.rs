@@ -201,7 +201,7 @@ fn an_administrator_writes_into_the_owners_quota() {
 }
 
 #[test]
-fn a_user_who_was_disabled_publishes_nothing() {
+fn disabled_user_cannot_publish() {
     let mut bench = TestGroup::new();
     let id = bench.open("ada", "/ada/x");
     bench.tables.execute("UPDATE users SET enabled = 0 WHERE name = 'ada'", []).unwrap();
@@ -266,7 +266,7 @@ fn a_batch_has_an_outcome_for_each() {
 }
 
 #[test]
-fn of_some_nothing_can_be_said_and_that_keeps_no_other_back() {
+fn undecidable_uploads_do_not_block_the_rest_of_a_batch() {
     let mut bench = TestGroup::new();
     // The outcome was recorded, the row deleted, and the version released.
     let gone = bench.open("ada", "/ada/gone");
@@ -419,7 +419,7 @@ fn a_user_has_a_bounded_number_of_open_uploads() {
 }
 
 #[test]
-fn only_the_one_who_opened_it_knows_of_an_upload() {
+fn upload_of_another_user_appears_not_to_exist() {
     let mut bench = TestGroup::new();
     let id = bench.open("ada", "/ada/x");
     let hidden = bench.abort("bob", id).unwrap_err();
