@@ -23,6 +23,14 @@ network:
   # commands read DBFS_CONGESTION_CONTROL instead.
   congestion_control: ""
 
+# Encryption at rest, for supernodes and chunkservers. Set one of the two keys. At its next start, the server encrypts
+# its existing data, and from then on it does not start without the master key.
+encryption:
+  # File with the master keys, one per line, the current one first. `dbfs encryption create-key` writes one.
+  key_file: ""
+  # Program and arguments that print the content of such a file, for example [pass, show, dbfs]. It runs at each start.
+  key_command: []
+
 # A supernode: dbfs supernode --config FILE
 supernode:
   # Display name of this supernode.
@@ -82,6 +90,8 @@ supernode:
     interval: 6h
     # Number of scheduled backups that the directory keeps.
     keep: 8
+    # The name of a tier that gets a copy of each scheduled backup, and keeps as many. Empty: none.
+    tier: ""
   # Choice of the cluster for new files.
   placement:
     # A cluster gets no new files once its disk usage exceeds this percentage.
@@ -245,6 +255,30 @@ chunkserver:
     hot_bytes_per_second_min: 32 MiB
     # Cache memory for hot chunks. 0: they are read through the page cache like other chunks.
     hot_cache_bytes_max: 128 MiB
+  # The read cache, which keeps chunks of other clusters and of S3 tiers.
+  cache:
+    # Where the cached chunks are kept. Empty: cache under data_dir.
+    directory: ""
+    # The disk budget. With 0, the node relays chunks without keeping them.
+    bytes_max: 10 GiB
+    # The cache shrinks to keep this percentage of its file system free, in addition to the node's reserves.
+    free_percent_min: 15
+    # A chunk that has not been read for this long is deleted.
+    unused_max: 7d
+    # How many links of the cluster graph a search follows.
+    hops_max: 8
+  # The transfers to and from S3 tiers.
+  tier:
+    # How often the leader looks for new chunks. The small chunks of one period share an object.
+    period: 5s
+    # Concurrent uploads or verifications per tier. An upload holds one chunk in memory.
+    transfers_max: 4
+    # How long an S3 server may be silent. An upload gets 4 s more per MiB.
+    timeout: 20s
+    # How long the data of a deleted chunk may stay in an object that it shares with others.
+    repack_after: 1d
+    # How often the leader lists a tier to find missing and leftover objects.
+    audit_period: 1d
   # The port that serves key-value stores through the Redis protocol.
   kv:
     # host:port, bound once the cluster has a store. Empty: any free port on the host of listen.control.
@@ -333,7 +367,7 @@ gateway:
   name: ""
   # Directory with ca.pem, node.pem and node.key, from `dbfs cert issue --gateway`.
   identity_dir: ""
-  # Addresses of supernodes.
+  # Addresses of supernodes, or of chunkservers whose cluster becomes the gateway's home.
   supernodes: []
   # host:port to bind.
   listen: 127.0.0.1:7080

@@ -23,6 +23,7 @@
         - {type: names, title: Leaders, unit: short, queries: {'{{cluster}}: {{node}}': 'dbfs_raft_leads{@} == 1'}}
         - {title: Nodes by state, unit: short, queries: {'{{cluster}} {{state}}': 'count by (cluster, state) (dbfs_node_state{@})'}}
         - {title: Leader changes in 5 minutes, unit: short, queries: {'{{cluster}}': 'sum by (cluster) (increase(dbfs_raft_leaderships_total{@}[5m]))'}}
+        - {title: Servers by master key, unit: short, queries: {'{{key}}': 'count by (key) (dbfs_encrypted{@})'}}
     - row: Capacity and growth
       panels:
         - {title: Space used, unit: bytes, queries: {'{{cluster}}': 'dbfs_cluster_used_bytes{@}', '{{cluster}}: capacity': 'dbfs_cluster_capacity_bytes{@}'}}
@@ -47,6 +48,11 @@
         - {title: Age of the oldest file behind, unit: s, queries: {lag: 'max(dbfs_replication_lag_seconds{@namespace})'}}
         - {title: Bytes received, unit: Bps, queries: {'{{cluster}}': 'sum by (cluster) (rate(dbfs_replication_received_bytes_total{@}[5m]))'}}
         - {title: Failed copies, unit: ops, queries: {'{{cluster}}': 'sum by (cluster) (rate(dbfs_replication_failures_total{@}[5m]))'}}
+    - row: Read caches
+      panels:
+        - {title: Read cache size, unit: bytes, queries: {'{{cluster}}': 'sum by (cluster) (dbfs_read_cache_bytes{@})'}}
+        - {title: Gets from read caches, unit: ops, queries: {'{{cluster}} {{outcome}}': 'sum by (cluster, outcome) (rate(dbfs_read_cache_gets_total{@}[5m]))'}}
+        - {title: Bytes fetched for readers, unit: Bps, queries: {'{{cluster}}': 'sum by (cluster) (rate(dbfs_read_cache_fetched_bytes_total{@}[5m]))'}}
     - row: Backups
       panels:
         - {title: Age of the latest backup, unit: s, queries: {age: 'max(dbfs_backup_age_seconds{@namespace})'}}

@@ -12,7 +12,9 @@ use common::units::{ByteCount, Span};
 use serde::{Deserialize, Serialize};
 use server::config::{Invalid, Section};
 
+use crate::cache::config::CacheConfig;
 use crate::data_plane::server::settings::DataPlaneSettings;
+use crate::tiering::config::TierConfig;
 use chunkstore::config::StoreConfig;
 
 pub(crate) const SECTION: Section = Section("chunkserver");
@@ -56,6 +58,9 @@ common::settings! {
         pub store: StoreConfig = StoreConfig::default(),
         /// Limits and deadlines of the bulk data plane.
         pub data_plane: DataPlaneSettings = DataPlaneSettings::default(),
+        /// The read cache for the chunks of other clusters and of tiers.
+        pub cache: CacheConfig = CacheConfig::default(),
+        pub tier: TierConfig = TierConfig::default(),
         /// The Redis protocol of key-value stores.
         pub kv: kv::Config = kv::Config::default(),
         pub timings: Timings = Timings::default(),
@@ -176,6 +181,12 @@ impl Config {
         self.data_dir.join("mounts")
     }
 
+    /// Where the node keeps its read cache.
+    pub fn cache_dir(&self) -> PathBuf {
+        let configured = &self.cache.directory;
+        if configured.as_os_str().is_empty() { self.data_dir.join("cache") } else { configured.clone() }
+    }
+
     /// Checks the constraints that the types cannot express.
     /// Errors: the first unusable key, and the reason.
     pub fn validate(&self) -> Result<(), Invalid> {
@@ -202,6 +213,15 @@ impl Config {
         self.store.validate().map_err(|error| SECTION.invalid("store", error.to_string()))?;
         let data_plane = self.data_plane.validate();
         data_plane.map_err(|(key, reason)| SECTION.invalid("data_plane", format!("{key} {reason}")))?;
+        let is_separate = !self.store.directories.iter().any(|disk| self.cache.directory.starts_with(&disk.path));
+        require(is_separate, "cache.directory", "must be outside the directories of `store`")?;
+        require(self.cache.free_percent_min <= 100, "cache.free_percent_min", "must be 0 to 100")?;
+        require(!self.cache.unused_max.get().is_zero(), "cache.unused_max", "must not be zero")?;
+        require((1..=64).contains(&self.tier.transfers_max), "tier.transfers_max", "must be 1 to 64")?;
+        let TierConfig { period, timeout, audit_period, .. } = self.tier;
+        for (key, span) in [("tier.period", period), ("tier.timeout", timeout), ("tier.audit_period", audit_period)] {
+            require((Span::millis(1)..=Span::seconds(365 * 86_400)).contains(&span), key, "must be 1ms to 365d")?;
+        }
         self.kv.validate()?;
         self.timings.validate()?;
         self.limits.validate()
@@ -331,9 +351,11 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_together_is_named() {
+    fn inconsistent_settings_are_reported_by_key() {
         type Spoil = fn(&mut Config);
-        let cases: [(&str, Spoil); 12] = [
+        let cases: [(&str, Spoil); 14] = [
+            ("cache.directory", |config| config.cache.directory = "/tmp/a/chunks/cache".into()),
+            ("cache.free_percent_min", |config| config.cache.free_percent_min = 101),
             ("voters", |config| config.voters = 2),
             ("voters", |config| config.voters = 1),
             ("cluster", |config| config.cluster = "Al pha".to_owned()),

@@ -1,7 +1,8 @@
 //! A chunkserver: one process per machine of a cluster, which keeps chunks and takes part in the cluster's file layer.
 //!
 //! **Owns**: the file layer of one cluster (manifests, replicas, nodes, clean-up), the chunk store on this machine's
-//! disks, the bulk data plane between clients and disks, and the process around them ([`run`]).
+//! disks, the bulk data plane between clients and disks, the read cache, the transfers to S3 tiers, and the
+//! process around them ([`run`]).
 //!
 //! **Never knows**: paths, user names, permissions. It sees version numbers, and tickets signed by the names layer,
 //! which state an upload's owner and remaining quota.
@@ -17,6 +18,11 @@ pub mod node;
 
 mod control;
 
+mod cache;
+mod overlay;
+mod peers;
+mod tiering;
+
 pub mod config;
 pub mod metrics;
 
@@ -28,9 +34,11 @@ mod id_list;
 mod replica_sum;
 mod run;
 
+pub use cache::config::CacheConfig;
 #[cfg(all(feature = "measurements", not(test)))]
 pub use cluster::store::measurement::measure_inventory;
 pub use config::Config;
 pub use run::{RestoredNode, open_stopped, restore, run};
 pub use server::seams::Seams;
 pub use service::process::Error;
+pub use tiering::config::TierConfig;

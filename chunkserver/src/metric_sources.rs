@@ -9,6 +9,7 @@ use proto::names::v1::{ClusterStatus, GroupMember, NodeStatus};
 use server::metrics::{MetricTable, PrometheusError, register_queue};
 use service::raft_metrics::member_names;
 
+use crate::cache::ReadCache;
 use crate::cluster::Cluster;
 use crate::control::load::LoadView;
 use crate::control::scrub::ScrubProgress;
@@ -67,6 +68,7 @@ pub(crate) struct NodeSources {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) store: Store,
     pub(crate) plane: DataPlane,
+    pub(crate) cache: Arc<ReadCache>,
     pub(crate) load: LoadView,
     pub(crate) scrubbed: ScrubProgress,
 }
@@ -77,6 +79,7 @@ impl NodeSources {
             metrics.cpu.set([], f64::from(self.load.cpu_permille()) / 1000.0);
             metrics.memory.set([], f64::from(self.load.memory_permille()) / 1000.0);
             self.show_disks(metrics);
+            metrics.read_cache_bytes.set([], self.cache.bytes() as f64);
             let (manifests, hot) = (&self.cluster.manifests, self.plane.hot_cache());
             for (cache, bytes, lookups, hits) in [
                 (["manifests"], manifests.bytes(), manifests.lookups(), manifests.hits()),

@@ -33,6 +33,17 @@ server::metrics! {
         replication_bytes: IntCounter = "dbfs_replication_received_bytes_total",
         /// Failed attempts to copy a file from another cluster.
         replication_failures: IntCounter = "dbfs_replication_failures_total",
+        /// Gets from the read cache, by outcome: `hit`, `miss` (fetched and kept) or `relayed` (fetched and not
+        /// kept).
+        cache_reads: IntCounterVec = "dbfs_read_cache_gets_total" ["outcome"],
+        /// Bytes that this node has fetched from other clusters for its clients.
+        cache_fetched_bytes: IntCounter = "dbfs_read_cache_fetched_bytes_total",
+        /// Bytes of the objects that this node has written to tiers and verified, as leader.
+        tier_written_bytes: IntCounter = "dbfs_tier_written_bytes_total",
+        /// Bytes of chunks that this node has read from tiers, not counting verification.
+        tier_read_bytes: IntCounter = "dbfs_tier_read_bytes_total",
+        /// Reads of a chunk from a bucket of a tier that failed.
+        tier_read_failures: IntCounter = "dbfs_tier_read_failures_total",
         /// Uploads abandoned.
         abandoned: IntCounter = "dbfs_uploads_abandoned_total",
         /// Chunks processed by reclamation, by step.
@@ -103,6 +114,8 @@ server::metrics! {
         slack: ReadGauge = "dbfs_disk_slack_bytes" ["disk"],
         /// Time since the least recently verified chunk was verified.
         unverified: ReadGauge = "dbfs_disk_unverified_seconds" ["disk"],
+        /// Disk space used by the read cache.
+        read_cache_bytes: ReadGauge = "dbfs_read_cache_bytes",
         /// Memory used by a cache.
         cache_bytes: ReadGauge = "dbfs_cache_bytes" ["cache"],
         /// Cache lookups.

@@ -10,6 +10,7 @@ mod restore;
 use std::sync::Arc;
 
 use chunkstore::config::StoreConfig;
+use common::encryption::{Cipher, key_file};
 use common::shutdown::Shutdown;
 use common::tls::{Identity, Role};
 use consensus::{Group, Settings};
@@ -18,6 +19,7 @@ use proto::CONTROL_MESSAGE_BYTES_MAX;
 use proto::backup::v1::cluster_metadata_server::ClusterMetadataServer;
 use proto::files::v1::files_server::FilesServer;
 use proto::nodes::v1::nodes_server::NodesServer;
+use proto::overlay::v1::overlay_server::OverlayServer;
 use proto::server::v1::server_server::ServerServer;
 use server::control::Routes;
 use server::metrics::MetricTable;
@@ -38,6 +40,8 @@ use crate::credentials::Credentials;
 use crate::metric_sources;
 use crate::metrics::Metrics;
 use crate::node::{NamesView, NodeContext};
+use crate::overlay::api::OverlayService;
+use crate::overlay::node::Overlay;
 use disks::Node;
 pub use restore::{RestoredNode, open_stopped, restore};
 
@@ -52,8 +56,13 @@ pub fn run(config: Config, disks: watch::Receiver<StoreConfig>, seams: Seams) ->
     Box::pin(run_on_own_threads(config, disks, seams))
 }
 
-async fn run_on_own_threads(config: Config, disks: watch::Receiver<StoreConfig>, seams: Seams) -> Result<(), Error> {
+async fn run_on_own_threads(
+    mut config: Config,
+    disks: watch::Receiver<StoreConfig>,
+    seams: Seams,
+) -> Result<(), Error> {
     config.validate()?;
+    config.store.keys.clone_from(&seams.keys);
     let mut threads = Threads::default();
     let mut start = |name, count: u32| threads.start(name, count as usize).map_err(Error::part("the start of threads"));
     let data = start("dbfs-data", config.limits.data_threads)?;
@@ -89,13 +98,16 @@ async fn run_on_control(
     let cluster = cluster(config, &seams, process.group.clone(), metrics);
     metric_sources::register_cluster(&seams.metrics, &cluster)?;
     let kv = kv_node::create(&cluster, &process, &settings, &seams)?;
-    process.serve(listener, credentials.control_server.clone(), kv::routes(&kv, routes(&cluster)))?;
+    let cipher = cache_cipher(&settings)?;
+    let overlay = Overlay::new(Arc::clone(&cluster), seams.network.clone(), credentials.data_client.clone(), cipher);
+    process.serve(listener, credentials.control_server.clone(), kv::routes(&kv, routes(&cluster, &overlay)))?;
     let leading = lead::run(Arc::clone(&cluster), process.ending.clone());
     process.run_on(&Handle::current(), "the leader's loops", leading);
     process.run("the rules for tickets", ticket_rules::run(Arc::clone(&cluster)));
+    process.run("the upkeep of the read cache", Arc::clone(&overlay).maintain());
     kv_node::start(&kv, &cluster, &mut process, &data).await;
 
-    let node = Node { cluster, kv, credentials, disks, seams, data };
+    let node = Node { cluster, kv, overlay, credentials, disks, seams, data };
     let (store, started) = match node.start(&mut process, data_listener).await {
         Ok(store) => (store, Ok(())),
         Err(error) => (None, Err(error)),
@@ -116,6 +128,7 @@ fn settings(
     let announced = config.announced(&control, &data)?;
     Ok(Settings {
         directory: config.data_dir.join("group"),
+        keys: seams.keys.clone(),
         // Binds the data directory and the member to one cluster permanently.
         label: format!("cluster-{}", config.cluster),
         role: Role::Chunkserver(config.cluster.clone()),
@@ -144,6 +157,13 @@ fn settings(
     })
 }
 
+/// The read cache shares the data key of the Raft directory, which must be open.
+fn cache_cipher(settings: &Settings) -> Result<Cipher, Error> {
+    let unlocked =
+        key_file::read(&settings.directory, settings.keys.as_ref()).map_err(Error::part("the read cache"))?;
+    Ok(unlocked.map_or(Cipher::NONE, |unlocked| Cipher::new(&unlocked.key)))
+}
+
 fn cluster(config: Arc<Config>, seams: &Seams, group: Group<ClusterMachine>, metrics: Metrics) -> Arc<Cluster> {
     let (status, clock) = (group.status(), &seams.clock);
     let tls = group.client_tls();
@@ -165,7 +185,7 @@ fn cluster(config: Arc<Config>, seams: &Seams, group: Group<ClusterMachine>, met
     })
 }
 
-fn routes(cluster: &Arc<Cluster>) -> Routes {
+fn routes(cluster: &Arc<Cluster>, overlay: &Arc<Overlay>) -> Routes {
     let files = FilesServer::new(FilesService(Arc::clone(cluster)))
         .max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(CONTROL_MESSAGE_BYTES_MAX);
@@ -178,5 +198,11 @@ fn routes(cluster: &Arc<Cluster>) -> Routes {
         dispatcher: cluster.dispatcher.clone(),
         lane: cluster.requests.clone(),
     };
-    Routes::new().with(files).with(ServerServer::new(inspect)).with_internal(nodes).with_internal(metadata)
+    let overlay = OverlayServer::new(OverlayService(Arc::clone(overlay)));
+    Routes::new()
+        .with(files)
+        .with(overlay)
+        .with(ServerServer::new(inspect))
+        .with_internal(nodes)
+        .with_internal(metadata)
 }

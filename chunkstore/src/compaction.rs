@@ -167,7 +167,11 @@ async fn compact(disk: &StoreDisk, id: SegmentId, mut dropped: DroppedRecords, l
 
 /// Copies all of `source` except the sorted `dropped` records. Bytes that no index entry covers are copied too, because
 /// they may hold unindexed records ([`super::unindexed`]).
-async fn copy_except(source: &DiskFile, target: &DiskFile, dropped: &[(Extent, ReplicaId)]) -> Result<(), Error> {
+pub(super) async fn copy_except(
+    source: &DiskFile,
+    target: &DiskFile,
+    dropped: &[(Extent, ReplicaId)],
+) -> Result<(), Error> {
     let end = source.length().await?.next_multiple_of(PAGE);
     let mut from = 0;
     for (extent, _) in dropped {

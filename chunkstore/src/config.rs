@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use common::disk::simulated::SimulatedDisk;
+use common::encryption::MasterKeys;
 use common::units::{ByteCount, Span};
 
 use super::error::Error;
@@ -33,6 +34,9 @@ common::settings! {
         /// Directory that records the file system of each data directory. Derived from the node's own data directory.
         #[serde(skip)]
         pub mounts_dir: Option<PathBuf> = None,
+        /// The master keys of this process. With them, all directories are encrypted.
+        #[serde(skip)]
+        pub keys: Option<MasterKeys> = None,
         /// In-memory disks for simulation. Each replaces the directory of the same name.
         #[serde(skip)]
         pub simulated: Vec<SimulatedDisk> = Vec::new(),

@@ -14,7 +14,7 @@ use common::ids::{ClusterId, DiskId, NodeId};
 use common::random::Random;
 
 use super::error::Error;
-use super::schema::{FORMAT_VERSION, PAGE, refuse_version};
+use super::schema::{ENCRYPTED_FORMAT, FORMAT_VERSION, PAGE, refuse_version};
 use super::segment::Owner;
 
 pub(super) const NAME: &str = "identity";
@@ -34,7 +34,7 @@ pub(super) async fn claim(disk: &Disk, who: Identity, random: &Random) -> Result
     let names = disk.list().await?;
     let foreign_file = foreign_file(&names);
     if names.iter().any(|name| name == NAME) {
-        let owner = parse(&read(disk).await?).map_err(|reason| refuse(disk, reason))?;
+        let owner = parse(&read_page(disk, NAME).await?).map_err(|reason| refuse(disk, reason))?;
         check(owner, who).map_err(|reason| refuse(disk, reason))?;
         if foreign_file.is_none() {
             // Only the identity file exists, so the first startup did not complete. It may have failed to sync the
@@ -60,7 +60,7 @@ pub async fn owner_at(path: &Path) -> Result<Option<Identity>, Error> {
     let disk = disk.map_err(|error| Error::Directory { path: path.to_owned(), reason: error.to_string() })?;
     let names = disk.list().await?;
     let found = match foreign_file(&names) {
-        _ if names.iter().any(|name| name == NAME) => parse(&read(&disk).await?).map(Some),
+        _ if names.iter().any(|name| name == NAME) => parse(&read_page(&disk, NAME).await?).map(Some),
         None => Ok(None),
         Some(foreign_file) => Err(unknown(foreign_file)),
     };
@@ -101,18 +101,27 @@ fn refuse(disk: &Disk, reason: String) -> Error {
     Error::Directory { path: disk.describe().into(), reason }
 }
 
-async fn read(disk: &Disk) -> Result<Vec<u8>, Error> {
-    let file = disk.open(NAME, OpenMode::ReadDirect).await?;
+/// Makes builds without encryption refuse the directory. They would otherwise take it for an empty disk.
+pub(super) async fn mark_encrypted(disk: &Disk, owner: Owner) -> Result<(), Error> {
+    let marked = print_format(owner, ENCRYPTED_FORMAT);
+    if read_page(disk, NAME).await? == marked.as_slice() { Ok(()) } else { replace(disk, NAME, marked).await }
+}
+
+/// Reads the first page of the file `name`.
+pub(super) async fn read_page(disk: &Disk, name: &str) -> Result<Vec<u8>, Error> {
+    let file = disk.open(name, OpenMode::ReadDirect).await?;
     let buffer = file.read(0, BYTES_MAX, AlignedBuf::unpooled(BYTES_MAX)).await?;
     Ok(buffer.as_slice().to_vec())
 }
 
 /// Encodes the identity as readable lines and a checksum over them, padded to a page with newlines.
 pub(super) fn print(owner: Owner) -> AlignedBuf {
-    let mut text = format!(
-        "{TITLE}\nformat: {FORMAT_VERSION}\ncluster: {}\nnode: {}\ndisk: {}\n",
-        owner.cluster, owner.node, owner.disk
-    );
+    print_format(owner, FORMAT_VERSION)
+}
+
+fn print_format(owner: Owner, format: u16) -> AlignedBuf {
+    let mut text =
+        format!("{TITLE}\nformat: {format}\ncluster: {}\nnode: {}\ndisk: {}\n", owner.cluster, owner.node, owner.disk);
     let sum = crc64(text.as_bytes());
     text.push_str(&format!("check: {sum:016x}\n"));
     let mut page = vec![b'\n'; BYTES_MAX];
@@ -135,7 +144,7 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Owner, String> {
         lines.find(|(key, _)| *key == name).map(|(_, value)| value).ok_or_else(damaged)
     };
     let format: u16 = field("format")?.parse().map_err(|_| damaged())?;
-    if format != FORMAT_VERSION {
+    if ![FORMAT_VERSION, ENCRYPTED_FORMAT].contains(&format) {
         return Err(format!("it is {}", refuse_version(format)));
     }
     Ok(Owner {
@@ -206,7 +215,7 @@ mod tests {
             damaged[at] ^= 1;
             assert!(parse(&damaged).map_or(true, |read| read == owner), "byte {at}");
         }
-        for (format, remedy) in [(3, "newer version"), (1, "an empty directory")] {
+        for (format, remedy) in [(4, "newer version"), (1, "an empty directory")] {
             let other = format!("dbfs data directory\nformat: {format}\n");
             let other = format!("{other}check: {:016x}\n", crc64(other.as_bytes()));
             assert!(parse(other.as_bytes()).unwrap_err().contains(remedy));

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use common::disk;
 use common::error::Kind;
 use common::ids::{AttemptId, Epoch};
+use common::units::ByteCount;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -15,6 +16,12 @@ pub enum Error {
         /// The cause and the remedy.
         reason: String,
     },
+    /// The key of an encrypted data directory is unavailable.
+    #[error("cannot unlock a disk")]
+    Encryption(#[from] common::encryption::Error),
+    /// An unencrypted data directory is too full to be converted. It is unchanged.
+    #[error("encrypting {disk} needs {needed} of free space; start without a master key, and free that much first")]
+    NoRoomToEncrypt { disk: String, needed: ByteCount },
     /// No disk accepts the record, because all of them are full.
     #[error("no disk of this node has room for {bytes} more bytes; add a disk or delete data")]
     Full { bytes: u64 },
@@ -91,8 +98,8 @@ impl Error {
     /// Maps the error to the reaction that a caller should choose.
     pub const fn kind(&self) -> Kind {
         match self {
-            Error::Directory { .. } => Kind::Fatal,
-            Error::Full { .. } => Kind::Full,
+            Error::Directory { .. } | Error::Encryption(_) => Kind::Fatal,
+            Error::Full { .. } | Error::NoRoomToEncrypt { .. } => Kind::Full,
             Error::Unwritable { .. } | Error::Unresponsive { .. } | Error::Unrecovered { .. } | Error::Closed => {
                 Kind::Retry
             }

@@ -52,6 +52,7 @@ mod directories;
 mod disk;
 mod disk_handle;
 mod disk_retry;
+mod encryption;
 mod index;
 mod journal;
 mod maintenance;
@@ -119,7 +120,11 @@ impl Store {
     /// changes nothing in them, and [`Store::maintain`] attaches them once they are usable. A directory that does not
     /// answer delays the start by a few seconds, and joins once it answers.
     /// Must be called within a runtime, which also runs the store's tasks.
-    /// Errors: [`Error::Invalid`] if the configuration is invalid.
+    ///
+    /// With [`StoreConfig::keys`], the store is encrypted. This call then waits until existing files are encrypted too.
+    ///
+    /// Errors: [`Error::Invalid`] if the configuration is invalid; [`Error::Encryption`] if the master key of a
+    /// directory is missing; [`Error::NoRoomToEncrypt`].
     pub async fn open(
         config: &StoreConfig,
         identity: Identity,
@@ -128,7 +133,13 @@ impl Store {
     ) -> Result<(Self, Vec<Recovered>), Error> {
         let slots = open::configured_slots(config)?;
         let (inner, reports) = open::open(config, identity, clock, random, slots).await;
-        Ok((Self(inner), reports))
+        let store = Self(inner);
+        if let Some(error) = store.0.slots.iter().find_map(|slot| slot.take_encryption_failure()) {
+            // The first error is the one to report.
+            let _ = store.close().await;
+            return Err(error);
+        }
+        Ok((store, reports))
     }
 
     /// Like [`Store::open`], but on `disks` (each with an optional capacity limit) instead of the configured

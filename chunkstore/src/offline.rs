@@ -7,12 +7,13 @@
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use bytes::Buf;
 use common::checksum::block_checksum;
 use common::disk::PAGE_BYTES;
+use common::disk::encrypted::{SUFFIX, domain_of};
+use common::encryption::{Cipher, Domain};
 use common::ids::{AttemptId, Digest, VersionId};
 
 use crate::record::{Layout, Trailer, trailer_bytes};
@@ -46,6 +47,8 @@ pub struct SegmentFile {
     file: File,
     seed: u64,
     length: u64,
+    cipher: Cipher,
+    domain: Domain,
 }
 
 /// Whether `path` has the name of a segment file.
@@ -54,7 +57,13 @@ pub fn is_segment(path: &Path) -> bool {
 }
 
 fn name_of(path: &Path) -> Option<SegmentName> {
-    SegmentName::parse(path.file_name()?.to_str()?)
+    let name = path.file_name()?.to_str()?;
+    SegmentName::parse(name.strip_suffix(SUFFIX).unwrap_or(name))
+}
+
+/// Whether the segment file at `path` is encrypted.
+fn is_encrypted(path: &Path) -> bool {
+    path.to_string_lossy().ends_with(SUFFIX)
 }
 
 /// Whether the identity file of the data directory `path` states format 1.
@@ -64,10 +73,13 @@ pub fn has_first_format(path: &Path) -> bool {
 }
 
 impl SegmentFile {
-    pub fn open(path: &Path) -> io::Result<Self> {
+    /// `cipher` is that of the segment's directory, which may still hold unencrypted segments too.
+    pub fn open(path: &Path, cipher: &Cipher) -> io::Result<Self> {
         let name = name_of(path).ok_or_else(|| io::Error::other("the file is not a segment"))?;
         let file = File::open(path)?;
-        Ok(Self { seed: name.seed, length: file.metadata()?.len(), file })
+        let (cipher, domain) =
+            (if is_encrypted(path) { cipher.clone() } else { Cipher::NONE }, domain_of(&name.file_name()));
+        Ok(Self { seed: name.seed, length: file.metadata()?.len(), file, cipher, domain })
     }
 
     /// Finds all records. Skips pages that cannot be read.
@@ -107,8 +119,7 @@ impl SegmentFile {
     }
 
     fn read(&self, at: u64, length: usize) -> Option<Vec<u8>> {
-        let mut bytes = vec![0; length];
-        self.file.read_exact_at(&mut bytes, at).ok().map(|()| bytes)
+        self.cipher.read_at(self.domain, &self.file, at, length).ok()
     }
 
     /// Whether `bytes` end with their checksum for the record at `offset`.

@@ -1,6 +1,7 @@
 //! Opens the store: attaches the disks, recovers each, merges the results into one index, and starts the tasks.
 //!
 //! Invariant: a slow or hanging disk delays startup only for a bounded time. It joins the store when it is ready.
+//! The exception is a disk whose files are being encrypted.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -23,6 +24,7 @@ use super::directories::Directories;
 use super::disk::{ANSWER_MAX, StoreDisk};
 use super::disk_handle::DiskHandle;
 use super::disk_identity::{Identity, claim};
+use super::encryption::unlock;
 use super::error::Error;
 use super::index::{Content, DiskNumber, Index, State};
 use super::journal::Journal;
@@ -109,7 +111,12 @@ pub(super) async fn open(
         }
     });
     let opened = inner.open_disks().await;
+    let converting: Vec<_> = inner.slots.iter().filter(|slot| slot.is_converting()).collect();
     let reports = inner.recover_disks(opened).await;
+    // A node that became ready now would let a rolling restart continue, which takes a second replica offline.
+    for slot in converting {
+        drop(slot.lock_recovery().await);
+    }
     (inner, reports)
 }
 
@@ -247,7 +254,7 @@ impl StoreState {
         let mut answered = in_time(&self.clock, ANSWER_MAX, opening, late).await;
         // Sorted so that, if two directories are copies of one disk, every start picks the same one.
         answered.sort_by_key(|(slot, ..)| slot.number);
-        for slot in self.slots.iter() {
+        for slot in self.slots.iter().filter(|slot| !slot.is_converting()) {
             if !answered.iter().any(|(known, ..)| known.number == slot.number) {
                 tracing::error!(disk = slot.path(), "the disk is not responding; starting the store without it");
             }
@@ -296,16 +303,15 @@ impl StoreState {
         reports
     }
 
-    /// Opens the disk of `slot` and checks its owner.
+    /// Opens the disk of `slot` checks its owner, and unlocks it.
     pub(super) async fn open_disk(&self, slot: &DataDirectory) -> Opened {
         let (disk, beside) = slot.open().await.map_err(|error| (None, error))?;
-        match claim(&disk, self.identity, &self.random).await {
-            Ok((owner, is_new)) => {
-                slot.with_mounts(Mounts::remember).await;
-                Ok(OwnDisk { disk, beside, owner, is_new })
-            }
-            Err(error) => Err((Some(disk), error)),
-        }
+        let claimed = async {
+            let (owner, is_new) = claim(&disk, self.identity, &self.random).await?;
+            slot.with_mounts(Mounts::remember).await;
+            Ok(OwnDisk { disk: unlock(slot, &disk, owner, self.config.keys.as_ref()).await?, beside, owner, is_new })
+        };
+        claimed.await.map_err(|error| (Some(disk), error))
     }
 
     /// Starts the tasks of an opened disk. Returns the disk's handle and whether the disk is new. The disk is held
@@ -325,7 +331,7 @@ impl StoreState {
                 let handle = self.start(slot, own, &mut tasks);
                 ("it has not been read yet".to_owned(), Some((slot.fill(handle), is_new)))
             }
-            Err((disk, error)) => (slot.leave(disk.as_ref(), &error), None),
+            Err((disk, error)) => (slot.leave(disk.as_ref(), error), None),
         };
         // The directory may have been removed from the configuration while it was being opened.
         let is_released = slot.is_released();

@@ -26,6 +26,8 @@ pub(super) const CHECKPOINT_TAG: [u8; 8] = *b"DBFS.chk";
 
 /// The version that this build writes in all of the structures above and in the identity file.
 pub(super) const FORMAT_VERSION: u16 = 2;
+/// The version in the identity file of an encrypted directory. The structures inside its files are unchanged.
+pub(super) const ENCRYPTED_FORMAT: u16 = 3;
 
 /// Length of the fixed-size heads (segment, record, checkpoint). Their last 8 bytes are the checksum.
 pub(super) const HEAD_BYTES: usize = 512;

@@ -49,6 +49,17 @@ pub(super) struct DataDirectory {
     offline: Mutex<Offline>,
     /// Set when the directory is removed from the configuration.
     released: AtomicBool,
+    /// Set while the directory's files are being encrypted.
+    converting: AtomicBool,
+}
+
+/// Marks a directory as being encrypted until it is dropped.
+pub(super) struct Conversion<'a>(&'a AtomicBool);
+
+impl Drop for Conversion<'_> {
+    fn drop(&mut self) {
+        self.0.store(false, Ordering::SeqCst);
+    }
 }
 
 /// Where the disk comes from.
@@ -66,11 +77,18 @@ struct Offline {
     reason: String,
     retry: Retry,
     poisoned: bool,
+    /// The last error, if it must prevent the store from starting.
+    encryption_failure: Option<Error>,
 }
 
 impl DataDirectory {
     pub(super) fn new(number: DiskNumber, place: DiskOrigin, capacity: Option<ByteCount>) -> Arc<Self> {
-        let offline = Offline { reason: NOT_RESPONDING.to_owned(), retry: Retry::default(), poisoned: false };
+        let offline = Offline {
+            reason: NOT_RESPONDING.to_owned(),
+            retry: Retry::default(),
+            poisoned: false,
+            encryption_failure: None,
+        };
         Arc::new(Self {
             number,
             capacity,
@@ -79,7 +97,24 @@ impl DataDirectory {
             handle: OnceLock::new(),
             offline: Mutex::new(offline),
             released: AtomicBool::new(false),
+            converting: AtomicBool::new(false),
         })
+    }
+
+    pub(super) fn begin_conversion(&self) -> Conversion<'_> {
+        self.offline.lock().reason = "its files are being encrypted".to_owned();
+        self.converting.store(true, Ordering::SeqCst);
+        Conversion(&self.converting)
+    }
+
+    pub(super) fn is_converting(&self) -> bool {
+        self.converting.load(Ordering::SeqCst)
+    }
+
+    /// Returns the reason why the directory is offline, if the cause is the process's encryption settings and not the
+    /// disk.
+    pub(super) fn take_encryption_failure(&self) -> Option<Error> {
+        self.offline.lock().encryption_failure.take()
     }
 
     /// Waits until no other task is opening, recovering or probing the disk.
@@ -152,12 +187,18 @@ impl DataDirectory {
 
     /// Takes the directory offline because of `error`, and returns the reason. `disk` is the directory's handle, if it
     /// was opened.
-    pub(super) fn leave(&self, disk: Option<&Disk>, error: &Error) -> String {
-        let reason = match error {
+    pub(super) fn leave(&self, disk: Option<&Disk>, error: Error) -> String {
+        let reason = match &error {
             Error::Directory { reason, .. } => reason.clone(),
+            Error::Encryption(error) => error.to_string(),
+            Error::NoRoomToEncrypt { .. } => error.to_string(),
             other => format!("{}; check the disk and this process's permissions on it", chain(other)),
         };
         let mut offline = self.offline.lock();
+        offline.encryption_failure = Some(error).filter(|error| match error {
+            Error::Encryption(error) => error.needs_master_key(),
+            other => matches!(other, Error::NoRoomToEncrypt { .. }),
+        });
         if let Some(disk) = disk {
             offline.poisoned |= matches!(disk.state(), DiskState::Poisoned(_));
             disk.close();

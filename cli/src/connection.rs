@@ -214,6 +214,9 @@ impl Context {
         if !has_news || profile.data_dir.is_some() || !self.options.endpoints.is_empty() {
             return;
         }
+        // The nodes of the home cluster keep their place before the supernodes.
+        let home = profile.supernodes.iter().filter(|address| client.home().is_some() && !known.contains(address));
+        let known = home.chain(&known).cloned().collect();
         let change = |profiles: &mut Profiles| {
             if let Some(stored) = profiles.profiles.get_mut(name).filter(|stored| *stored == profile) {
                 stored.supernodes = known;

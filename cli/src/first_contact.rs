@@ -23,7 +23,7 @@ const HANDSHAKE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10
 pub(crate) async fn presented_ca(seams: &Seams, address: &str) -> Result<String, Failure> {
     let unreachable = |reason: String| {
         Failure::new(Exit::Unavailable, ErrorCode::Unreachable, format!("cannot reach {address}: {reason}"))
-            .hint("check the address and that a supernode runs there")
+            .hint("check the address and that a supernode or chunkserver runs there")
     };
     let mut config = common::tls::client_builder()
         .dangerous()
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_there_is_told() {
+    async fn unreachable_server_is_a_retryable_failure() {
         let seams = Seams::real();
         let address = seams.network.bind("127.0.0.1:0").await.unwrap().address();
         let failure = presented_ca(&seams, &address).await.unwrap_err();

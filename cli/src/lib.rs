@@ -13,6 +13,7 @@ pub mod options;
 
 pub mod certificates;
 pub mod connection;
+pub mod encryption;
 mod first_contact;
 pub mod secret;
 
@@ -33,8 +34,9 @@ use std::time::Duration;
 #[cfg(test)]
 use client::names;
 use commands::{
-    apply, audit, bucket, cluster, delete, download, explain, grant, group, heal, key, kv, leader, list, login, mkdir,
-    mv, node, placement, rebalance, replication, scrub, search, share, stat, status, top, trash, update, upload, user,
+    apply, audit, bucket, cluster, delete, download, explain, grant, group, heal, key, kv, leader, list, locate, login,
+    mkdir, mv, node, placement, rebalance, replication, scrub, search, share, stat, status, tier, top, trash, update,
+    upload, user,
 };
 use context::Context;
 use futures::future::BoxFuture;
@@ -65,6 +67,7 @@ pub enum Command {
     Stat(stat::Args),
     Cat(download::CatArgs),
     Placement(placement::Args),
+    Locate(locate::Args),
     Kv(kv::Args),
     Status(status::Args),
     Top(top::Args),
@@ -86,6 +89,7 @@ pub enum Command {
     #[command(skip)]
     Node(node::Verb),
     Replication(replication::Args),
+    Tier(tier::Args),
     Heal(heal::Args),
     Rebalance(rebalance::Args),
     Scrub(scrub::Args),
@@ -115,12 +119,15 @@ const fn changes_something(command: &Command) -> bool {
         Command::Apply(args) => args.changes_something(),
         Command::Rebalance(args) => args.changes_something(),
         Command::Replication(args) => args.changes_something(),
+        Command::Tier(args) => args.changes_something(),
+        Command::Cluster(args) => args.changes_something(),
         Command::Node(verb) => verb.changes_something(),
         Command::List(_)
         | Command::Search(_)
         | Command::Stat(_)
         | Command::Cat(_)
         | Command::Placement(_)
+        | Command::Locate(_)
         | Command::Status(_)
         | Command::Top(_)
         | Command::Leader(_)
@@ -189,6 +196,7 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::Stat(args) => stat::run(context, args).await,
         Command::Cat(args) => download::cat(context, args).await,
         Command::Placement(args) => placement::run(context, args).await,
+        Command::Locate(args) => locate::run(context, args).await,
         Command::Kv(args) => kv::run(context, args).await,
         Command::Status(args) => status::run(context, args).await,
         Command::Top(args) => top::run(context, args).await,
@@ -207,6 +215,7 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::Cluster(args) => cluster::run(context, args).await,
         Command::Node(verb) => node::run(context, verb).await,
         Command::Replication(args) => replication::run(context, args).await,
+        Command::Tier(args) => tier::run(context, args).await,
         Command::Heal(args) => heal::run(context, args).await,
         Command::Rebalance(args) => rebalance::run(context, args).await,
         Command::Scrub(args) => scrub::run(context, args).await,

@@ -83,7 +83,8 @@ pub struct Options {
     /// The profile to use: an installation and a user
     #[arg(long, global = true, value_name = "NAME", env = "DBFS_PROFILE", help_heading = "Every command")]
     pub profile: Option<String>,
-    /// Comma-separated supernode addresses (host:port); one reachable address is enough
+    /// Comma-separated addresses (host:port) of supernodes, or of the home cluster's chunkservers; one reachable
+    /// address is enough
     #[arg(
         long,
         global = true,

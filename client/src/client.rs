@@ -25,14 +25,15 @@ const REPORTS_TIME_MAX: Duration = Duration::from_secs(1);
 pub struct Client(pub(crate) Arc<Router>);
 
 impl Client {
-    /// Connects to a supernode that answers, and learns the addresses of the others from it.
+    /// Connects to a supernode that answers, and learns the addresses of the others from it. If the settings name a
+    /// chunkserver, the client asks it for the supernodes, and its cluster becomes the [home](crate::overlay).
     ///
     /// # Errors
     /// `Unreachable` if none answers, `Tls` if the CA certificate is invalid, `Protocol` if the protocol versions are
     /// incompatible.
     pub async fn connect(settings: Settings) -> Result<Self, Error> {
         let router = Router::new(settings)?;
-        router.hello().await?;
+        router.enter().await?;
         Ok(Self(Arc::new(router)))
     }
 
@@ -50,6 +51,14 @@ impl Client {
     /// descriptors that were free when the client connected.
     pub fn files_at_once(&self) -> usize {
         self.0.descriptors.files_at_once()
+    }
+
+    /// Returns the clusters from which a file would be read, and their distance from the home cluster.
+    ///
+    /// # Errors
+    /// `NotFound`, `NotAFile`, `Unreachable` if the home cluster does not answer.
+    pub async fn locate(&self, path: &RemotePath, version: Option<VersionId>) -> Result<download::Location, Error> {
+        Box::pin(download::locate(&self.0, path, version)).await
     }
 
     /// Returns each chunk of a file with the location of its copies.

@@ -5,6 +5,7 @@ mod gateways;
 mod replication;
 mod safety;
 mod stores;
+mod tiers;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -422,7 +423,7 @@ mod tests {
     use common::units::ByteCount;
 
     #[test]
-    fn a_disk_that_takes_no_writes_is_told() {
+    fn disk_that_refuses_writes_is_reported() {
         let mut stopped = installation();
         stopped.clusters[0].nodes[1].disks = vec![disk("it could not fsync segment-1")];
         let (health, problems) = assess(&stopped);
@@ -440,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_chunks_are_told_from_those_at_risk() {
+    fn lost_and_at_risk_chunks_are_reported_separately() {
         let mut losing = installation();
         losing.clusters[0].under_replicated_chunks = 9;
         losing.clusters[0].repair = Repair {
@@ -473,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn a_supernode_that_may_be_switched_off_is_no_trouble() {
+    fn drained_supernode_does_not_degrade_health() {
         let mut drained = installation();
         let member = &mut drained.names.members[2];
         (member.vote_policy, member.replication) = (VotePolicy::Excluded, Replication::Silent);
@@ -485,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_several_running_members_have_is_told() {
+    fn duplicate_names_of_running_members_are_reported() {
         let mut twins = installation();
         "supernode-1".clone_into(&mut twins.names.members[1].name);
         "alpha-1".clone_into(&mut twins.clusters[0].nodes[1].member.name);
@@ -500,7 +501,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told() {
+    fn faults_lower_the_health_and_are_listed() {
         assert_eq!(assess(&installation()), (Health::Healthy, Vec::new()));
         let mut one_down = installation();
         one_down.clusters[0].nodes[2].state = NodeState::Dead;

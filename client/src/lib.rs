@@ -37,8 +37,10 @@ pub mod download;
 pub mod gateway;
 pub mod kv;
 pub mod names;
+pub mod overlay;
 pub mod replication;
 mod routing;
+pub mod tier;
 pub mod upload;
 
 pub use client::Client;

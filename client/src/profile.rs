@@ -47,7 +47,7 @@ fn cannot_write(path: &Path, source: std::io::Error) -> Error {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Profile {
-    /// Control addresses (`host:port`) of supernodes.
+    /// Control addresses (`host:port`) of supernodes, preceded by those of the [home](crate::overlay) cluster if any.
     pub supernodes: Vec<String>,
     /// The CA certificate, pinned at the first login.
     pub ca_pem: String,

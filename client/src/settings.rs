@@ -12,7 +12,8 @@ use proto::trace::TraceParent;
 #[derive(Clone)]
 pub struct Settings {
     /// Control addresses (`host:port`) of supernodes. One reachable supernode is enough, because it returns the
-    /// addresses of the others.
+    /// addresses of the others. Chunkservers of one cluster may be listed instead, or before the supernodes: that
+    /// cluster becomes the client's [home](crate::overlay).
     pub supernodes: Vec<String>,
     /// The installation's CA certificate, PEM. The client trusts no other CA.
     pub ca_pem: String,

@@ -5,6 +5,7 @@ use std::str::from_utf8;
 use dbfs_tests::fuzz::{Target, run};
 
 use crate::address;
+use crate::encryption::{DataKey, MasterKeys, WrappedKey};
 use crate::glob::Pattern;
 use crate::ids::{AttemptId, ClusterId, NodeId};
 use crate::path::RemotePath;
@@ -22,8 +23,19 @@ fn match_itself(bytes: &[u8]) -> Option<String> {
     Some(text.to_owned())
 }
 
+/// Keys have no printed form either.
+fn read_master_keys(bytes: &[u8]) -> Option<String> {
+    MasterKeys::read(bytes).ok().and(from_utf8(bytes).ok()).map(str::to_owned)
+}
+
+fn parse_wrapped_key(bytes: &[u8]) -> Option<WrappedKey> {
+    crate::encryption::key_file::decode(bytes).or_else(|_| String::from_utf8_lossy(bytes).parse()).ok()
+}
+
 #[test]
 fn texts_are_refused_or_have_one_meaning() {
+    let key = "# key\nAAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=\n";
+    let wrapped = DataKey::generate().wrap(&MasterKeys::read(key.as_bytes()).unwrap());
     run(&[
         Target::text::<RemotePath>("remote path", &["/", "/me/a b/\u{e9}"]),
         Target::new("pattern", ["**/[!a-z]?*.rs".to_owned()], |text| text.clone().into_bytes(), match_itself),
@@ -43,5 +55,7 @@ fn texts_are_refused_or_have_one_meaning() {
         Target::text::<NodeId>("counter", &["7"]),
         Target::text::<ClusterId>("token", &["00ff00ff00ff00ff00ff00ff00ff00ff"]),
         Target::text::<AttemptId>("attempt", &["3-7"]),
+        Target::new("master keys", [key.to_owned()], |text| text.clone().into_bytes(), read_master_keys),
+        Target::new("wrapped key", [wrapped], |key| key.to_string().into_bytes(), parse_wrapped_key),
     ]);
 }

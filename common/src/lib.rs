@@ -1,8 +1,8 @@
 //! The vocabulary and the system interfaces that every other crate builds on.
 //!
 //! **Owns**: identifiers and units; error kinds; the interfaces to time, randomness, disk and network (tests can
-//! substitute a manual clock, a seeded generator and a simulated disk); TLS material; configuration loading; fail
-//! points; telemetry set-up.
+//! substitute a manual clock, a seeded generator and a simulated disk); TLS material; keys and ciphers for stored data;
+//! configuration loading; fail points; telemetry set-up.
 //!
 //! **Never knows**: how other crates use these parts to handle files, chunks or clusters. This crate makes no policy
 //! decisions.
@@ -29,6 +29,7 @@ pub mod time;
 
 pub mod address;
 pub mod disk;
+pub mod encryption;
 pub mod net;
 pub mod private;
 pub mod tls;

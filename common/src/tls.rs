@@ -25,7 +25,7 @@ use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
-use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig, WantsVerifier};
+use rustls::{CertificateError, ClientConfig, ConfigBuilder, RootCertStore, ServerConfig, WantsVerifier};
 
 use crate::ids::Digest;
 use crate::private::check_private;
@@ -209,6 +209,17 @@ pub fn untrusted_peer(error: &std::io::Error) -> Option<String> {
     let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
     matches!(error, rustls::Error::InvalidCertificate(_) | rustls::Error::NoCertificatesPresented)
         .then(|| error.to_string())
+}
+
+/// If a handshake failed only because the server has another role in this installation, returns that role. It is a hint
+/// for the next connection, which verifies it.
+pub fn presented_role(error: &std::io::Error) -> Option<Role> {
+    let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
+    let rustls::Error::InvalidCertificate(CertificateError::NotValidForNameContext { presented, .. }) = error else {
+        return None;
+    };
+    // rustls formats each name as `DnsName("...")`.
+    presented.iter().flat_map(|name| name.split('"')).find_map(Role::of_name)
 }
 
 /// A TLS configuration that can be replaced while it is in use; existing connections continue. Clones share it.

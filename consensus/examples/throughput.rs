@@ -57,6 +57,7 @@ async fn start(root: &Path, identity: &Arc<Identity>, name: &str, join: Vec<Stri
     let address = listener.address();
     let settings = Settings {
         directory: root.join(name),
+        keys: None,
         label: "names".to_owned(),
         role: Role::Supernode,
         identity: Arc::clone(identity),

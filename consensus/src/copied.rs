@@ -7,12 +7,15 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
+use common::encryption::{Cipher, DataKey};
 use common::ids::{ClusterId, Epoch, LogIndex};
 use common::time::ClusterTime;
 use prost::Message;
 use rusqlite::Connection;
 
+use crate::backup_file::BackupFile;
 use crate::machine::{CommandContext, FeatureLevel, Machine};
+use crate::member::conversion::copy_encrypting;
 use crate::schema::{self, Entry, Identity, Kind, Leadership, LogId, Membership, Owner, Position, meta_key};
 use crate::sqlite::{self, failure};
 use crate::state::with_suffix;
@@ -32,14 +35,16 @@ pub fn recorded_end(log: &Path) -> Option<EntryId> {
 }
 
 /// Copies the database `from` and its write-ahead log to the new file `to`, and opens the copy.
-fn open_copy(from: &Path, to: &Path) -> io::Result<Connection> {
-    io::copy(&mut File::open(from)?, &mut File::create_new(to)?)?;
+/// The copy is encrypted with `cipher`, the cipher of the member's directory, even if the member was only partly
+/// converted.
+fn open_copy(from: &Path, to: &Path, cipher: &Cipher) -> io::Result<Connection> {
+    copy_encrypting(&File::open(from)?, &mut File::create_new(to)?, cipher)?;
     match File::open(with_suffix(from, "-wal")) {
-        Ok(mut wal) => drop(io::copy(&mut wal, &mut File::create_new(with_suffix(to, "-wal"))?)?),
+        Ok(wal) => copy_encrypting(&wal, &mut File::create_new(with_suffix(to, "-wal"))?, cipher)?,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(error),
     }
-    sqlite::open_copy(to)
+    sqlite::open_copy(to, cipher)
 }
 
 fn read_sealed<T: Message + Default>(connection: &Connection, query: &str) -> io::Result<T> {
@@ -62,8 +67,8 @@ impl LogCopy {
     ///
     /// # Errors
     /// The copy fails, or the log's owner cannot be read.
-    pub fn open(from: &Path, to: &Path) -> io::Result<Self> {
-        let connection = open_copy(from, to)?;
+    pub fn open(from: &Path, to: &Path, cipher: &Cipher) -> io::Result<Self> {
+        let connection = open_copy(from, to, cipher)?;
         let query = format!("SELECT value FROM meta WHERE key = '{}'", meta_key::OWNER);
         let owner: Owner = read_sealed(&connection, &query)?;
         let last = connection.query_row("SELECT term, idx FROM log ORDER BY idx DESC LIMIT 1", [], |row| {
@@ -100,8 +105,22 @@ impl StateCopy {
     ///
     /// # Errors
     /// The copy fails, or the position cannot be read.
-    pub fn open(from: &Path, to: &Path) -> io::Result<Self> {
-        let tables = open_copy(from, to)?;
+    pub fn open(from: &Path, to: &Path, cipher: &Cipher) -> io::Result<Self> {
+        Self::of(open_copy(from, to, cipher)?)
+    }
+
+    /// Copies a database from a backup to the new file `to`. The copy of an encrypted backup is encrypted with a key
+    /// that is never stored.
+    ///
+    /// # Errors
+    /// The copy fails, or the position cannot be read.
+    pub fn of_backup(file: &BackupFile, to: &Path) -> io::Result<Self> {
+        let cipher = file.sealed_with.as_ref().map_or(Cipher::NONE, |_| Cipher::new(&DataKey::generate()));
+        file.extract(to, &cipher)?;
+        Self::of(sqlite::open_copy(to, &cipher)?)
+    }
+
+    fn of(tables: Connection) -> io::Result<Self> {
         let mut position: Position = read_sealed(&tables, "SELECT position FROM consensus_state")?;
         position.level = position.level.max(FeatureLevel::FIRST.get());
         let voters = count_voters(&read_sealed(&tables, "SELECT membership FROM consensus_state")?);
@@ -113,7 +132,7 @@ impl StateCopy {
     /// # Errors
     /// The file cannot be written.
     pub fn empty(machine: &impl Machine, path: &Path) -> io::Result<Self> {
-        let mut tables = sqlite::open_copy(path)?;
+        let mut tables = sqlite::open_copy(path, &Cipher::NONE)?;
         let tx = tables.transaction().map_err(failure)?;
         machine.create(&tx).and_then(|()| tx.commit()).map_err(failure)?;
         let position =

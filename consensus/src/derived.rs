@@ -1,9 +1,10 @@
 //! Databases that a member derives from its state machine and can rebuild, such as an index. They are not replicated.
-//! Their pages have checksums, like those of the state machine.
+//! Their pages have checksums, like those of the state machine. Open them with [`crate::Group::cipher`].
 
 use std::io;
 use std::path::Path;
 
+use common::encryption::Cipher;
 use rusqlite::Connection;
 
 use crate::free_pages::FreePages;
@@ -11,13 +12,13 @@ use crate::sqlite::{self, Sync};
 use crate::state::{remove_if_there, with_suffix};
 
 /// Opens the database at `path` for writing, creating it if absent. A power cut may lose its latest commits.
-pub fn open_writer(path: &Path) -> io::Result<Connection> {
-    sqlite::open_writer(path, Sync::Normal)
+pub fn open_writer(path: &Path, cipher: &Cipher) -> io::Result<Connection> {
+    sqlite::open_writer(path, cipher, Sync::Normal)
 }
 
 /// Opens the database at `path` for queries, which do not wait for the writer.
-pub fn open_reader(path: &Path) -> io::Result<Connection> {
-    sqlite::open_reader(path)
+pub fn open_reader(path: &Path, cipher: &Cipher) -> io::Result<Connection> {
+    sqlite::open_reader(path, cipher)
 }
 
 /// Returns the free pages of a database to the file system, if it has many. `writer` must have no open transaction.

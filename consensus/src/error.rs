@@ -78,6 +78,9 @@ pub enum Error {
         /// The problem and the remedy.
         reason: String,
     },
+    /// The key of the encrypted data directory is unavailable. The directory is unchanged.
+    #[error("cannot unlock the data directory")]
+    Encryption(#[from] common::encryption::Error),
     /// The settings are invalid.
     #[error("settings: {reason}")]
     Settings {
@@ -136,7 +139,7 @@ impl Error {
             Error::Order { .. } => Kind::Conflict,
             Error::Refused { .. } => Kind::Denied,
             Error::Retired { refusal, .. } => refusal.kind(),
-            Error::Directory { .. } | Error::Fatal { .. } => Kind::Fatal,
+            Error::Directory { .. } | Error::Encryption(_) | Error::Fatal { .. } => Kind::Fatal,
         }
     }
 

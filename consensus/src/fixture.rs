@@ -22,6 +22,7 @@ pub(crate) fn settings(directory: &Path) -> Settings {
     authority.issue(&common::tls::Role::Supernode, &[], &own).unwrap();
     Settings {
         directory: directory.to_owned(),
+        keys: None,
         label: "names".to_owned(),
         role: common::tls::Role::Supernode,
         identity: Arc::new(common::tls::Identity::load(&own).unwrap()),

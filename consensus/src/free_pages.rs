@@ -94,6 +94,8 @@ fn room_pages(connection: &Connection) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use common::encryption::Cipher;
+
     use std::os::unix::fs::FileExt;
 
     use super::*;
@@ -108,9 +110,9 @@ mod tests {
     fn deleted_rows_shrink_a_database() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("a.db");
-        let writer = open_writer(&path, Sync::Normal).unwrap();
+        let writer = open_writer(&path, &Cipher::NONE, Sync::Normal).unwrap();
         writer.execute_batch(FILL).unwrap();
-        let reader = open_reader(&path).unwrap();
+        let reader = open_reader(&path, &Cipher::NONE).unwrap();
         let bytes = || reader.query_row("SELECT sum(length(v)) FROM t", [], |row| row.get::<_, i64>(0)).unwrap();
         assert_eq!(bytes(), 12_000_000);
         writer.execute_batch("DELETE FROM t WHERE k % 100 != 0").unwrap();
@@ -122,14 +124,14 @@ mod tests {
         assert!(checkpoint(&writer).unwrap() && !free.can_shrink());
         assert!(std::fs::metadata(&path).unwrap().len() < 1 << 20);
         assert_eq!(bytes(), 120_000);
-        assert_eq!(find_damaged_page(&path).unwrap(), None);
+        assert_eq!(find_damaged_page(&path, &Cipher::NONE).unwrap(), None);
     }
 
     #[test]
     fn a_damaged_free_page_only_prevents_shrinking() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("a.db");
-        let writer = open_writer(&path, Sync::Normal).unwrap();
+        let writer = open_writer(&path, &Cipher::NONE, Sync::Normal).unwrap();
         writer.execute_batch("CREATE TABLE first (v)").unwrap();
         writer.execute_batch(FILL).unwrap();
         writer.execute_batch("INSERT INTO first VALUES (zeroblob(400000)); DELETE FROM t").unwrap();
@@ -137,9 +139,9 @@ mod tests {
         // The damaged page is free, but lies within the roughly 100 pages that the rewrite overwrites.
         let file = std::fs::File::options().write(true).open(&path).unwrap();
         file.write_all_at(b"damage", 50 * PAGE_BYTES as u64 + 77).unwrap();
-        assert_eq!(find_damaged_page(&path).unwrap(), None);
+        assert_eq!(find_damaged_page(&path, &Cipher::NONE).unwrap(), None);
 
-        let (writer, free) = (open_writer(&path, Sync::Normal).unwrap(), FreePages::default());
+        let (writer, free) = (open_writer(&path, &Cipher::NONE, Sync::Normal).unwrap(), FreePages::default());
         assert!(free.measure(&writer).unwrap());
         free.shrink(&writer).unwrap();
         assert!(free.has_damage() && free.bytes() > 10 << 20, "{free:?}");

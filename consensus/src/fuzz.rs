@@ -5,6 +5,7 @@ use std::fmt::Debug;
 
 use bytes::{Buf, Bytes};
 use common::checksum::crc64;
+use common::encryption::Cipher;
 use common::time::ClusterTime;
 use dbfs_tests::fuzz::{Target, run};
 use openraft::entry::RaftEntry;
@@ -67,7 +68,8 @@ fn reseal_page(bytes: &[u8]) -> Vec<u8> {
 
 fn write_ahead_log() -> Vec<u8> {
     let directory = tempfile::tempdir().unwrap();
-    let writer = crate::sqlite::open_writer(&directory.path().join("db"), crate::sqlite::Sync::Normal).unwrap();
+    let writer =
+        crate::sqlite::open_writer(&directory.path().join("db"), &Cipher::NONE, crate::sqlite::Sync::Normal).unwrap();
     writer.execute_batch("CREATE TABLE t (v); INSERT INTO t VALUES (1)").unwrap();
     std::fs::read(directory.path().join("db-wal")).unwrap()
 }
@@ -78,7 +80,7 @@ fn membership() -> Membership {
 }
 
 #[test]
-fn what_a_disk_returns_is_what_was_written_or_refused() {
+fn mutated_disk_formats_decode_unchanged_or_are_refused() {
     let applied = Some(LogId { term: 2, index: 5 });
     let members = schema::tagged(schema::TAG_MEMBERSHIP, &membership());
     run(&[
@@ -114,7 +116,7 @@ fn what_a_disk_returns_is_what_was_written_or_refused() {
 }
 
 #[test]
-fn what_members_send_is_refused_or_has_one_meaning() {
+fn peer_messages_are_refused_or_have_one_meaning() {
     let commands = schema::Commands { commands: vec![schema::Command { epoch: Some(5), body: "ab".into() }] };
     let entry = schema::encode_entry(ClusterTime::from_millis(300), schema::Kind::Commands(commands));
     let append = |index| pb::AppendRequest {

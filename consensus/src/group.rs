@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use common::encryption::{Cipher, MasterKeys};
 use common::ids::{Digest, Epoch, LogIndex, NodeId};
 use common::shutdown::Shutdown;
 use common::time::ClusterTime;
@@ -55,11 +56,22 @@ pub struct Group<M: Machine> {
 #[derive(Debug)]
 pub struct ExportedState {
     /// The copy. It has no name, so closing it frees its space.
-    pub file: std::fs::File,
+    file: std::fs::File,
+    cipher: Cipher,
     /// Its length in bytes.
     pub length: u64,
     /// Its BLAKE3 digest.
     pub digest: Digest,
+}
+
+impl ExportedState {
+    /// Reads and decrypts `length` bytes at `offset`. Blocks the thread.
+    ///
+    /// # Errors
+    /// The operating system's error.
+    pub fn read_at(&self, offset: u64, length: usize) -> std::io::Result<Vec<u8>> {
+        self.cipher.read_at(crate::vfs::layout::PAGES, &self.file, offset, length)
+    }
 }
 
 struct Inner<M: Machine> {
@@ -270,7 +282,17 @@ impl<M: Machine> Group<M> {
         self.barrier().await?;
         let exported = self.inner.state.export().await;
         let (file, length, digest) = exported.map_err(|error| refusal(&self.inner.settings.directory, error))?;
-        Ok(ExportedState { file, length, digest })
+        Ok(ExportedState { file, cipher: self.cipher().clone(), length, digest })
+    }
+
+    /// The master keys that this member was opened with.
+    pub fn master_keys(&self) -> Option<&MasterKeys> {
+        self.inner.settings.keys.as_ref()
+    }
+
+    /// The cipher of the databases in this member's directory.
+    pub fn cipher(&self) -> &Cipher {
+        self.inner.state.shared.files.cipher()
     }
 
     /// The group's current feature level.

@@ -20,6 +20,7 @@ mod timeline;
 
 mod figures;
 
+mod backup_file;
 pub mod copied;
 pub mod derived;
 pub mod error;

@@ -43,6 +43,9 @@ pub(crate) const LOG_FORMAT: u32 = 1;
 pub(crate) const STATE_FORMAT: u32 = 5;
 /// Version of [`Identity`].
 pub(crate) const IDENTITY_FORMAT: u32 = 1;
+/// Version of [`Identity`] in an encrypted directory. Builds without encryption refuse it, instead of treating the
+/// databases as damaged.
+pub(crate) const ENCRYPTED_IDENTITY_FORMAT: u32 = 2;
 /// Version of [`Entry`]. A member that reads a higher version fails, and must be upgraded.
 pub(crate) const ENTRY_FORMAT: u32 = 1;
 
@@ -233,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flipped_bit_is_noticed() {
+    fn flipped_bit_is_detected() {
         let vote = Vote { term: 7, node: 3, committed: true };
         let sealed = seal(&vote);
         assert_eq!(open::<Vote>("vote", &sealed).unwrap(), vote);

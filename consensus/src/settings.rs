@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::encryption::MasterKeys;
 use common::net::{Greeting, Network};
 use common::random::Random;
 use common::shutdown::Shutdown;
@@ -23,6 +24,8 @@ const MESSAGE_OVERHEAD_BYTES: usize = 2 << 20;
 pub struct Settings {
     /// The data directory of this member, created if absent. One process at a time can use it.
     pub directory: PathBuf,
+    /// With master keys, the directory is encrypted. Existing files are converted before the member starts.
+    pub keys: Option<MasterKeys>,
     /// The name of the group: `names`, `cluster-alpha`. Members and directories with another label are refused.
     pub label: String,
     /// The role that the certificate of every member must carry.

@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use common::encryption::Cipher;
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, ErrorCode, OpenFlags, ffi};
 
@@ -34,9 +35,9 @@ pub(crate) enum Sync {
 }
 
 /// Opens `path` for writing, creating it if absent.
-pub(crate) fn open_writer(path: &Path, sync: Sync) -> io::Result<Connection> {
+pub(crate) fn open_writer(path: &Path, cipher: &Cipher, sync: Sync) -> io::Result<Connection> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    open(path, flags, |connection| {
+    open(path, cipher, flags, |connection| {
         let synchronous = match sync {
             Sync::Full => "FULL",
             Sync::Normal => "NORMAL",
@@ -53,13 +54,14 @@ pub(crate) fn open_writer(path: &Path, sync: Sync) -> io::Result<Connection> {
 }
 
 /// Opens `path` for queries only.
-pub(crate) fn open_reader(path: &Path) -> io::Result<Connection> {
+pub(crate) fn open_reader(path: &Path, cipher: &Cipher) -> io::Result<Connection> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    open(path, flags, |connection| connection.pragma_update(None, "query_only", "ON"))
+    open(path, cipher, flags, |connection| connection.pragma_update(None, "query_only", "ON"))
 }
 
 fn open(
     path: &Path,
+    cipher: &Cipher,
     flags: OpenFlags,
     tune: impl FnOnce(&Connection) -> rusqlite::Result<()>,
 ) -> io::Result<Connection> {
@@ -69,7 +71,7 @@ fn open(
             rusqlite::version()
         )));
     }
-    let connection = vfs::open(path, flags).map_err(failure)?;
+    let connection = vfs::open(path, cipher, flags).map_err(failure)?;
     connection.set_prepared_statement_cache_capacity(STATEMENTS_MAX);
     connection
         .busy_timeout(BUSY_TIMEOUT)
@@ -82,9 +84,9 @@ fn open(
 
 /// Opens an empty database file as the target of a copy. It never fsyncs: a caller that needs the copy to be durable
 /// syncs the file.
-pub(crate) fn open_copy(path: &Path) -> io::Result<Connection> {
+pub(crate) fn open_copy(path: &Path, cipher: &Cipher) -> io::Result<Connection> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    open(path, flags, |connection| connection.pragma_update(None, "synchronous", "OFF"))
+    open(path, cipher, flags, |connection| connection.pragma_update(None, "synchronous", "OFF"))
 }
 
 /// Copies as much of the WAL into the database as is possible without waiting, and truncates the WAL unless a reader
@@ -120,9 +122,9 @@ mod tests {
     fn a_checkpoint_waits_for_no_reader() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("a.db");
-        let mut writer = open_writer(&path, Sync::Normal).unwrap();
+        let mut writer = open_writer(&path, &Cipher::NONE, Sync::Normal).unwrap();
         writer.execute_batch("CREATE TABLE t (k); INSERT INTO t VALUES (1)").unwrap();
-        let reader = open_reader(&path).unwrap();
+        let reader = open_reader(&path, &Cipher::NONE).unwrap();
         reader.execute_batch("BEGIN; SELECT count(*) FROM t").unwrap();
         writer.execute_batch("INSERT INTO t VALUES (2)").unwrap();
         static HAS_WAITED: AtomicBool = AtomicBool::new(false);

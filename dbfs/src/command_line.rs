@@ -9,7 +9,8 @@ use cli::options::Options;
 use cli::output::failure::{Exit, Failure};
 
 use crate::{
-    backup, bench, cert, completion, debug, demo, doctor, help, k8s, local, man, monitoring, node, role, salvage,
+    backup, bench, cert, completion, debug, demo, doctor, encryption, help, k8s, local, man, monitoring, node, role,
+    salvage,
 };
 
 /// A replicated, self-healing distributed file system in one binary.
@@ -60,6 +61,7 @@ pub(crate) enum Command {
     /// Runs a web gateway in the foreground
     Gateway(role::ServerArgs),
     Cert(cert::Args),
+    Encryption(encryption::Args),
     Monitoring(monitoring::Args),
     K8s(k8s::Args),
     /// Prints a commented configuration file with all defaults

@@ -11,6 +11,8 @@ use cli::output::failure::Failure;
 use proto::error::ErrorCode;
 use serde::{Deserialize, Serialize};
 
+use crate::encryption::source::KeySource;
+
 /// `config.yaml` at the root of the repository.
 pub(crate) const DEFAULTS_TEXT: &str = include_str!("../../config.yaml");
 
@@ -29,6 +31,7 @@ pub(crate) struct Config {
     pub(crate) log: Log,
     pub(crate) metrics: server::probes::Config,
     pub(crate) network: Network,
+    pub(crate) encryption: KeySource,
     pub(crate) supernode: supernode::Config,
     pub(crate) chunkserver: chunkserver::Config,
     pub(crate) gateway: gateway::Config,
@@ -119,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_says_what_the_code_does() {
+    fn default_file_matches_the_defaults_in_code() {
         let parsed: Config = common::config::parse(DEFAULTS_TEXT).unwrap();
         assert_eq!(parsed, Config::default());
     }

@@ -21,12 +21,30 @@ const GROUPS: [(&str, &[&str]); 6] = [
             "delete",
             "trash",
             "placement",
+            "locate",
         ],
     ),
     ("Key-value stores", &["kv"]),
     ("Access", &["login", "logout", "whoami", "user", "group", "bucket", "grant", "key", "share", "audit", "apply"]),
-    ("Cluster", &["status", "top", "leader", "node", "cluster", "replication", "heal", "rebalance", "scrub", "backup"]),
-    ("Servers", &["up", "down", "supernode", "chunkserver", "gateway", "cert", "config-defaults", "k8s", "monitoring"]),
+    (
+        "Cluster",
+        &["status", "top", "leader", "node", "cluster", "replication", "tier", "heal", "rebalance", "scrub", "backup"],
+    ),
+    (
+        "Servers",
+        &[
+            "up",
+            "down",
+            "supernode",
+            "chunkserver",
+            "gateway",
+            "cert",
+            "encryption",
+            "config-defaults",
+            "k8s",
+            "monitoring",
+        ],
+    ),
     ("Tools", &["demo", "bench", "doctor", "debug", "salvage", "explain", "version", "completion", "man"]),
 ];
 

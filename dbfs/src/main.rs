@@ -17,6 +17,7 @@ mod streams;
 
 mod cert;
 mod completion;
+mod encryption;
 mod k8s;
 
 mod backup;
@@ -170,6 +171,7 @@ async fn run(context: &Context, line: CommandLine) -> Result<(), Failure> {
         Command::Node(args) => node::run(context, args).await,
         Command::Backup(args) => run_interruptible(context, grace, Box::pin(backup::run(context, args))).await,
         Command::Cert(args) => cert::run(context, args).await,
+        Command::Encryption(args) => run_interruptible(context, grace, encryption::run(context, args)).await,
         Command::Monitoring(args) => monitoring::run(context, args),
         Command::K8s(args) => k8s::run(context, args),
         Command::ConfigDefaults => config::print_defaults(context),

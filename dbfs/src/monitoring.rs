@@ -8,6 +8,7 @@ use cli::output::failure::Failure;
 use proto::error::ErrorCode;
 use serde_json::json;
 use server::metrics::{Description, Section, section};
+use service::encryption_metrics::EncryptionMetrics;
 use service::raft_metrics::RaftMetrics;
 
 use crate::local::layout::{Plan, installation_dir};
@@ -85,6 +86,7 @@ fn configuration(plan: &Plan, rules: Option<String>) -> String {
 fn page() -> String {
     let mut sections = server::metrics::sections();
     sections.push(section::<RaftMetrics>());
+    sections.push(section::<EncryptionMetrics>());
     sections.extend(supernode::metrics::sections());
     sections.extend(chunkserver::metrics::sections());
     sections.extend(kv::metrics::sections());

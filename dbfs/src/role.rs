@@ -14,6 +14,7 @@ use chunkstore::config::StoreConfig;
 use clap::builder::NonEmptyStringValueParser;
 use cli::context::Context;
 use cli::output::failure::{Exit, Failure};
+use common::encryption::{self, MasterKeys};
 use common::error::{Kind, chain};
 use common::private::{check_private, check_private_files};
 use common::tls::Identity;
@@ -81,7 +82,7 @@ pub(crate) async fn supernode(context: &Context, args: Args) -> Result<(), Failu
     check(own.validate(), &own.identity_dir, &own.data_dir)?;
     check_private(&own.admin.password_file)?;
     warn_if_root(&own.data_dir);
-    let seams = observe(context, &config, &owner).await?;
+    let seams = observe(context, &config, &owner, config.encryption.load(context).await?).await?;
     let directories = args.rejoin_if_retired.then(|| Directories::of_supernode(own));
     let readiness = seams.readiness.clone();
     let ended = rejoin::run(context, directories, readiness, supernode::run(config.supernode, seams)).await?;
@@ -102,8 +103,13 @@ fn owner(cluster: &str, names: &[&String]) -> probes::Owner {
 }
 
 /// Starts the endpoint for metrics and probes, and returns the server's dependencies.
-async fn observe(context: &Context, config: &Config, owner: &probes::Owner) -> Result<supernode::Seams, Failure> {
-    let mut seams = seams(context);
+async fn observe(
+    context: &Context,
+    config: &Config,
+    owner: &probes::Owner,
+    keys: Option<MasterKeys>,
+) -> Result<supernode::Seams, Failure> {
+    let mut seams = seams(context, keys);
     probes::serve(&config.metrics, owner, &seams).await.map_err(|error| match error {
         probes::Error::Listen { .. } => Failure::of(ErrorCode::Address, chain(&error))
             .hint("configure another address at metrics.listen, or leave it empty"),
@@ -116,7 +122,7 @@ async fn observe(context: &Context, config: &Config, owner: &probes::Owner) -> R
 }
 
 /// The dependencies that this process provides to a server.
-pub(crate) fn seams(context: &Context) -> supernode::Seams {
+pub(crate) fn seams(context: &Context, keys: Option<MasterKeys>) -> supernode::Seams {
     supernode::Seams {
         clock: context.seams.clock.clone(),
         random: context.seams.random.clone(),
@@ -125,6 +131,7 @@ pub(crate) fn seams(context: &Context) -> supernode::Seams {
         metrics: Registry::new(),
         readiness: Readiness::default(),
         reload: context.reload.clone(),
+        keys,
     }
 }
 
@@ -139,7 +146,7 @@ pub(crate) async fn chunkserver(context: &Context, args: Args) -> Result<(), Fai
     check(own.validate(), &own.identity_dir, &own.data_dir)?;
     check_private_files(&own.data_dir.join("group"))?;
     warn_if_root(&own.data_dir);
-    let seams = observe(context, &config, &owner).await?;
+    let seams = observe(context, &config, &owner, config.encryption.load(context).await?).await?;
     let (disks, configured) = watch::channel(config.chunkserver.store.clone());
     let rereading = reread_disks(context, &args.server, own.data_dir.join(RELOAD_FILE), &disks);
     let directories = args.rejoin_if_retired.then(|| Directories::of_node(own));
@@ -161,7 +168,7 @@ pub(crate) async fn gateway(context: &Context, args: ServerArgs) -> Result<(), F
     })?;
     config.gateway.validate().map_err(|error| Failure::of(ErrorCode::Config, chain(&error)))?;
     check_identity(&config.gateway.identity_dir)?;
-    let seams = observe(context, &config, &owner).await?;
+    let seams = observe(context, &config, &owner, None).await?;
     gateway::run(config.gateway, seams).await.map_err(|error| match error {
         gateway::Error::Identity(_) => {
             Failure::of(ErrorCode::Identity, chain(&error)).hint("`dbfs cert issue --gateway` writes an identity")
@@ -246,6 +253,9 @@ fn check_identity(directory: &Path) -> Result<(), Failure> {
 /// causes are recognized by their OS error.
 pub(crate) fn explain(role: &str, kind: Kind, error: &(dyn Error + 'static)) -> Failure {
     let causes = || std::iter::successors(Some(error), |&error| error.source());
+    if let Some(error) = causes().find_map(|error| error.downcast_ref::<encryption::Error>()) {
+        return error.clone().into();
+    }
     if let Some(consensus::Error::Directory { path, reason }) = causes().find_map(|error| error.downcast_ref()) {
         let text = format!("cannot use the data directory {}: {reason}", path.display());
         let in_use = reason.starts_with("another process");

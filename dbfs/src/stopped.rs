@@ -43,7 +43,7 @@ impl Server {
     pub(crate) async fn open(&self, context: &Context) -> Result<StoppedMember, Failure> {
         // Only the server's own user may read its files (P9).
         rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
-        let seams = role::seams(context);
+        let seams = role::seams(context, self.config.encryption.load(context).await?);
         let opened = if self.group == proto::SUPERNODES {
             let own = &self.config.supernode;
             role::check(own.validate(), &own.identity_dir, &own.data_dir)?;

@@ -20,7 +20,7 @@ common::settings! {
         pub name: String = String::new(),
         /// Directory with `ca.pem`, `node.pem` and `node.key`.
         pub identity_dir: PathBuf = PathBuf::new(),
-        /// Addresses of supernodes.
+        /// Addresses of supernodes, or of chunkservers whose cluster becomes the gateway's home.
         pub supernodes: Vec<String> = Vec::new(),
         /// Address to bind: `host:port`.
         pub listen: String = "127.0.0.1:7080".to_owned(),

@@ -110,6 +110,7 @@ impl Replica {
         let timings = shared.timings;
         Settings {
             directory: self.assignment.directory.clone(),
+            keys: seams.keys.clone(),
             label: label(&self.assignment),
             role: node.role(),
             identity: node.cluster.identity(),

@@ -92,6 +92,13 @@ pub mod gateway {
 
 pub mod kv;
 
+pub mod overlay;
+
+/// Administrator -> supernode -> cluster: S3 tiers.
+pub mod tier {
+    generated!(pub, "tier");
+}
+
 /// Client -> cluster.
 pub mod files {
     generated!(pub, "files");
@@ -125,6 +132,11 @@ pub mod raft_log {
 /// Internal: the commands of a cluster's Raft log.
 pub mod cluster_log {
     generated!(pub, "cluster_log");
+}
+
+/// Internal: the commands of a cluster's Raft log that concern tiers.
+pub mod tier_log {
+    generated!(pub, "tier_log");
 }
 
 /// Internal: the commands of a key-value shard's Raft log, and the placement of shards.

@@ -200,7 +200,7 @@ mod tests {
                 version: 3,
                 cluster_id: vec![1; 16].into(),
                 stored_as: None,
-                others: Vec::new(),
+                ..v1::Read::default()
             })),
         }
     }
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_is_noticed() {
+    fn every_flipped_bit_is_detected() {
         let key = SigningKey::from_seed(KeyId::new(1), &[9; 32]).unwrap();
         let keys = [key.verifying_key()];
         let ticket = key.sign(&body());

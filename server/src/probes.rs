@@ -209,6 +209,7 @@ mod tests {
             metrics: Registry::new(),
             readiness: Readiness::default(),
             reload: common::reload::Reload::default(),
+            keys: None,
         }
     }
 

@@ -1,13 +1,14 @@
 //! The external dependencies of a server process, for both tiers.
 
 use crate::readiness::Readiness;
+use common::encryption::MasterKeys;
 use common::net::Network;
 use common::random::Random;
 use common::reload::Reload;
 use common::shutdown::Shutdown;
 use common::time::Clock;
 
-/// The process's access to time, randomness, the network and signals. Tests substitute their own.
+/// The process's access to time, randomness, the network, signals and keys. Tests substitute their own.
 #[derive(Clone, Debug)]
 pub struct Seams {
     pub clock: Clock,
@@ -21,4 +22,6 @@ pub struct Seams {
     pub readiness: Readiness,
     /// Delivers requests to reload certificates and disks while the process runs.
     pub reload: Reload,
+    /// The master keys. With them, the server encrypts everything that it stores.
+    pub keys: Option<MasterKeys>,
 }

@@ -22,6 +22,7 @@ pub fn group_error(error: &Error) -> RpcError {
         Error::Full { .. } => ErrorCode::NoSpace,
         Error::Query { .. }
         | Error::Directory { .. }
+        | Error::Encryption(_)
         | Error::Settings { .. }
         | Error::Refused { .. }
         | Error::Retired { .. }
@@ -61,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_member_keeps_its_reasons_to_itself() {
+    fn fatal_error_hides_its_reason_from_clients() {
         let shown = group_error(&Error::Fatal { reason: "a secret path".to_owned() });
         assert_eq!((shown.kind, shown.code.as_str()), (Kind::Retry, "E_GROUP"));
         assert!(!shown.message.contains("secret"));

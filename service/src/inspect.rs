@@ -1,4 +1,4 @@
-//! The `Inspect` RPC: each server reports its own version, feature levels and wall clock.
+//! The `Inspect` RPC: each server reports its own version, feature levels, wall clock and master key id.
 
 use consensus::{Group, Machine};
 use proto::server::v1::server_server::Server;
@@ -26,6 +26,7 @@ impl<M: Machine> Server for InspectService<M> {
                 feature_level: status.level.get(),
                 feature_level_known: status.member(status.node_id).map_or(0, |own| own.level.get()),
                 wall_time_millis: clock.wall().as_millis(),
+                master_key_id: group.master_keys().map(|keys| keys.current().to_string()).unwrap_or_default(),
             })
         };
         self.dispatcher.serve(&self.lane, "Inspect", request, handler).await

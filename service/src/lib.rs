@@ -9,6 +9,7 @@
 
 pub mod process;
 
+pub mod encryption_metrics;
 pub mod group_error;
 pub mod inspect;
 pub mod raft_metrics;

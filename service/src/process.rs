@@ -13,6 +13,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::encryption::MasterKeys;
 use common::error::{Kind, chain};
 use common::net::{Listen, Network, reject_connections_until};
 use common::reload::follow_identity;
@@ -25,6 +26,7 @@ use server::control::{Limits, Routes, serve};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
+use crate::encryption_metrics::register_encryption;
 use crate::raft_metrics::register_group;
 use server::config::Invalid;
 use server::metrics::{CertificateState, register_certificate, register_connections};
@@ -126,6 +128,7 @@ impl<M: Machine> Process<M> {
         let asked = group.clone();
         seams.readiness.set_quorum(move || asked.sees_quorum());
         register_group(&seams.metrics, &group)?;
+        register_encryption(&seams.metrics, group.master_keys().map(MasterKeys::current))?;
         let status = group.status();
         tracing::info!(
             group = %status.cluster_id, node = %status.node_id, control = record.control, data = record.data,

@@ -151,19 +151,22 @@ impl ClusterReports {
     }
 
     /// Chooses a cluster for a file of `size_hint` bytes (`None`: unknown) and adds the file to the cluster's
-    /// in-flight bytes.
+    /// in-flight bytes. The client's `home` cluster is chosen if it can take the file.
     /// Errors: `Full` or `Retry`: see [`choose`].
     pub(crate) fn assign(
         &self,
         ours: Epoch,
         size_hint: Option<u64>,
+        home: Option<ClusterId>,
         policy: Policy,
         random: &Random,
     ) -> Result<ClusterId, Refusal> {
         let now = self.clock.now();
         let mut current = self.current(ours);
         let candidates: Vec<_> = current.reports.iter().map(|(id, report)| report.candidate(*id, now)).collect();
-        let chosen = choose(&candidates, size_hint, policy, random).map_err(|refusal| current.explain(refusal))?;
+        let home = candidates.iter().find(|one| Some(one.id) == home && one.can_take(size_hint, policy));
+        let chosen = home.map_or_else(|| choose(&candidates, size_hint, policy, random), |home| Ok(home.id));
+        let chosen = chosen.map_err(|refusal| current.explain(refusal))?;
         if let Some(Report { assigned_since, .. }) = current.reports.get_mut(&chosen) {
             assigned_since.load = assigned_since.load.saturating_add(load_bytes(size_hint));
             assigned_since.known = assigned_since.known.saturating_add(size_hint.unwrap_or(0));
@@ -331,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_leader_of_a_cluster_is_believed() {
+    fn report_from_an_earlier_cluster_epoch_is_refused() {
         let time = ManualTime::default();
         let reports = ClusterReports::new(time.clock());
         reports.record_report(OURS, Epoch::new(7), FeatureLevel::FIRST, status(3), row(1)).unwrap();
@@ -344,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_shuts_out_a_leader_with_a_later_epoch() {
+    fn forged_high_epoch_locks_out_the_leader_only_temporarily() {
         let time = ManualTime::default();
         let reports = ClusterReports::new(time.clock());
         let mut accepted = Vec::new();
@@ -371,7 +374,7 @@ mod tests {
         }
         let mut counts = BTreeMap::new();
         for _ in 0..10 {
-            let chosen = reports.assign(OURS, Some(200 << 20), POLICY, &random).unwrap();
+            let chosen = reports.assign(OURS, Some(200 << 20), None, POLICY, &random).unwrap();
             *counts.entry(chosen).or_insert(0) += 1;
         }
         assert_eq!(counts.into_values().collect::<Vec<_>>(), [5, 5]);
@@ -389,10 +392,10 @@ mod tests {
         reports.record_report(OURS, Epoch::new(1), FeatureLevel::FIRST, small, row(1)).unwrap();
         for size in [Some(0), None, Some(1000)] {
             for _ in 0..1000 {
-                reports.assign(OURS, size, POLICY, &random).unwrap();
+                reports.assign(OURS, size, None, POLICY, &random).unwrap();
             }
         }
-        let refusal = reports.assign(OURS, Some(100 << 20), POLICY, &random).unwrap_err();
+        let refusal = reports.assign(OURS, Some(100 << 20), None, POLICY, &random).unwrap_err();
         assert_eq!(refusal.code(), "E_NO_SPACE");
     }
 
@@ -411,7 +414,7 @@ mod tests {
     fn a_cluster_with_full_disks_is_full_and_not_unavailable() {
         let time = ManualTime::default();
         let reports = ClusterReports::new(time.clock());
-        let assign = || reports.assign(OURS, Some(1), POLICY, &Random::seeded(1)).unwrap_err();
+        let assign = || reports.assign(OURS, Some(1), None, POLICY, &Random::seeded(1)).unwrap_err();
         for refuses_because in [no_space::CHUNK_DISKS.to_owned(), no_space::node_metadata("alpha-2")] {
             let full = ClusterStatus { accepts_files: false, refuses_because, ..status(1) };
             reports.record_report(OURS, Epoch::new(1), FeatureLevel::FIRST, full, row(1)).unwrap();
@@ -423,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_and_new_leaderships_are_noticed() {
+    fn reports_expire_after_silence_or_an_epoch_change() {
         let time = ManualTime::default();
         let reports = ClusterReports::new(time.clock());
         let random = Random::seeded(4);
@@ -431,10 +434,10 @@ mod tests {
         assert!(reports.all(POLICY)[&id(1)].refuses_because.is_none());
         time.advance(Duration::from_secs(6));
         assert!(reports.all(POLICY)[&id(1)].refuses_because.as_ref().unwrap().contains("no heartbeat"));
-        assert!(reports.assign(OURS, Some(1), POLICY, &random).is_err());
+        assert!(reports.assign(OURS, Some(1), None, POLICY, &random).is_err());
         reports.record_report(OURS, Epoch::new(1), FeatureLevel::FIRST, status(1), row(1)).unwrap();
-        assert!(reports.assign(OURS, Some(1), POLICY, &random).is_ok());
-        assert!(reports.assign(Epoch::new(9), Some(1), POLICY, &random).is_err());
+        assert!(reports.assign(OURS, Some(1), None, POLICY, &random).is_ok());
+        assert!(reports.assign(Epoch::new(9), Some(1), None, POLICY, &random).is_err());
         assert!(reports.all(POLICY).is_empty());
     }
 }

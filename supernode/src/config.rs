@@ -54,6 +54,8 @@ common::settings! {
         pub interval: Span = Span::seconds(6 * 3600),
         /// How many scheduled backups the directory keeps.
         pub keep: u32 = 8,
+        /// The tier that gets a copy of each scheduled backup. Empty: none.
+        pub tier: String = String::new(),
     }
 }
 
@@ -177,7 +179,8 @@ impl Config {
     }
 
     fn check_backup(&self) -> Result<(), Invalid> {
-        let Backup { directory, interval, keep } = &self.backup;
+        let Backup { directory, interval, keep, tier } = &self.backup;
+        SECTION.require(tier.is_empty() || self.backup.is_scheduled(), "backup.tier", "set backup.directory too")?;
         SECTION.require(
             !directory.starts_with(&self.data_dir),
             "backup.directory",
@@ -310,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_named() {
+    fn invalid_settings_are_reported_by_key() {
         type Spoil = fn(&mut Config);
         let cases: [(&str, Spoil); 9] = [
             ("voters", |config| config.voters = 2),

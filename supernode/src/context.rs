@@ -80,6 +80,8 @@ pub(crate) struct Context {
     pub(crate) metrics: Metrics,
     /// Guards the last count of files and users.
     pub(crate) census: Mutex<Option<Census>>,
+    /// Guards the status of the tiers that the metrics show.
+    pub(crate) tiers: Mutex<Vec<proto::tier::v1::TierStatus>>,
     /// Wakes the trash expiry loop when an item is expired early.
     pub(crate) trash_due: Arc<tokio::sync::Notify>,
 }

@@ -52,6 +52,8 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         | Command::Logout(_)
         | Command::SetBucket(_)
         | Command::ChangeReplication(_)
+        | Command::ChangeTiers(_)
+        | Command::ForgetTier(_)
         | Command::RegisterCluster(_)
         | Command::RotateSigningKey(_) => SpaceUse::Frees,
     }

@@ -41,6 +41,7 @@ pub mod metrics;
 mod metric_sources;
 
 mod run;
+mod tier_status;
 
 #[cfg(test)]
 mod fuzz;

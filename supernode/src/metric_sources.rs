@@ -6,7 +6,7 @@ use prometheus::Registry;
 use server::metrics::{MetricTable, PrometheusError, register_queue};
 
 use crate::context::Context;
-use crate::metrics::{BackupMetrics, CensusMetrics, ClusterMetrics, GatewayMetrics, ReplicationMetrics};
+use crate::metrics::{BackupMetrics, CensusMetrics, ClusterMetrics, GatewayMetrics, ReplicationMetrics, TierMetrics};
 use crate::store::read::totals::Census;
 use crate::store::replication::backlog::Need;
 
@@ -30,6 +30,8 @@ pub(crate) fn register(registry: &Registry, context: &Arc<Context>) -> Result<()
     ClusterMetrics::read_with(registry, &[], move |metrics| show_clusters(metrics, &shared))?;
     let shared = Arc::clone(context);
     ReplicationMetrics::read_with(registry, &[], move |metrics| show_replication(metrics, &shared))?;
+    let shared = Arc::clone(context);
+    TierMetrics::read_with(registry, &[], move |metrics| show_tiers(metrics, &shared))?;
     let shared = Arc::clone(context);
     GatewayMetrics::read_with(registry, &[], move |metrics| show_gateways(metrics, &shared))?;
     let shared = Arc::clone(context);
@@ -103,5 +105,15 @@ fn show_gateways(metrics: &GatewayMetrics, context: &Context) {
     let gateways = context.gateways.list(ours, context.clock.now());
     for (state, live) in [("live", true), ("silent", false)] {
         metrics.gateways.set([state], gateways.iter().filter(|gateway| gateway.live == live).count() as f64);
+    }
+}
+
+fn show_tiers(metrics: &TierMetrics, context: &Context) {
+    for tier in context.tiers.lock().iter().filter(|_| context.group.epoch().is_some()) {
+        let (name, usage) = ([tier.name.as_str()], tier.usage.unwrap_or_default());
+        metrics.failing.set(name, f64::from(u8::from(!tier.problems.is_empty() || usage.damaged_chunks > 0)));
+        metrics.bytes.set(name, usage.bytes as f64);
+        metrics.moved_bytes.set(name, usage.moved_bytes as f64);
+        metrics.waiting_bytes.set(name, usage.waiting_bytes as f64);
     }
 }

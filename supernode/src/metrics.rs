@@ -8,6 +8,7 @@ pub fn sections() -> Vec<Section> {
     vec![
         section::<Metrics>(),
         section::<ClusterMetrics>(),
+        section::<TierMetrics>(),
         section::<BackupMetrics>(),
         section::<GatewayMetrics>(),
         section::<CensusMetrics>(),
@@ -127,5 +128,19 @@ server::metrics! {
     pub(crate) struct GatewayMetrics {
         /// Registered gateways by state: `live`, or `silent` after 5 seconds without a heartbeat.
         gateways: ReadGauge = "dbfs_gateways" ["state"],
+    }
+}
+
+server::metrics! {
+    /// S3 tiers, on the leader of the supernodes
+    pub(crate) struct TierMetrics {
+        /// 1 while requests to the tier fail or time out, or it has lost chunks, otherwise 0.
+        failing: ReadGauge = "dbfs_tier_failing" ["tier"],
+        /// Size of the objects that hold chunks.
+        bytes: ReadGauge = "dbfs_tier_bytes" ["tier"],
+        /// Bytes of the chunks whose replicas are dropped.
+        moved_bytes: ReadGauge = "dbfs_tier_moved_bytes" ["tier"],
+        /// Bytes of the chunks that wait for their upload.
+        waiting_bytes: ReadGauge = "dbfs_tier_waiting_bytes" ["tier"],
     }
 }

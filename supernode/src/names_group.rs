@@ -5,7 +5,7 @@ use std::time::Duration;
 use common::error::Kind;
 use common::ids::{ClusterId, Epoch};
 use common::time::ClusterTime;
-use consensus::Group;
+use consensus::{FeatureLevel, Group};
 use proto::audit::v1::Source;
 use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
@@ -43,6 +43,19 @@ impl NamesGroup {
             let other = self.group.other_leader();
             RpcError::not_leader(other.map(|leader| leader.record.control)).retry_after(RETRY_AFTER)
         })
+    }
+
+    /// Checks that this supernode is the leader, and that its group has the `level` that `features` need. The error is
+    /// retryable if the group is about to raise its feature level.
+    pub(crate) fn require_level(&self, level: FeatureLevel, features: &str) -> Result<(), RpcError> {
+        self.leading()?;
+        if self.group.level() >= level {
+            return Ok(());
+        }
+        let is_due = self.group.status().members.iter().all(|member| !member.active || member.record.level >= level);
+        let kind = if is_due { Kind::Retry } else { Kind::Invalid };
+        let message = format!("{features} need feature level {}", level.get());
+        Err(RpcError::new(kind, ErrorCode::FeatureLevel, message).hint("upgrade all supernodes"))
     }
 
     /// Waits until this supernode is no longer the leader, and returns the error of [`NamesGroup::leading`].

@@ -19,6 +19,7 @@ use proto::names::v1::names_server::NamesServer;
 use proto::registry::v1::registry_server::RegistryServer;
 use proto::replication::v1::replication_server::ReplicationServer;
 use proto::server::v1::server_server::ServerServer;
+use proto::tier::v1::tiers_server::TiersServer;
 use proto::trash::v1::trash_server::TrashServer;
 use server::admission::Admission;
 use server::control::{CLIENT_REQUEST_BYTES_MAX, Routes};
@@ -29,7 +30,9 @@ use service::inspect::InspectService;
 use service::process::{Error, Process, bind, member_record};
 
 use crate::active_users::ActiveUsers;
-use crate::api::{AccessService, AuditService, NamesService, RegistryService, ReplicationService, TrashService};
+use crate::api::{
+    AccessService, AuditService, NamesService, RegistryService, ReplicationService, TiersService, TrashService,
+};
 use crate::api::{BackupsService, GatewaysService, StoresService};
 use crate::audit_queue::AuditQueue;
 use crate::background;
@@ -113,6 +116,7 @@ fn settings(config: &Config, seams: &Seams, identity: Identity, bound: &str) -> 
     let control = config.announced(bound)?;
     Ok(Settings {
         directory: config.data_dir.clone(),
+        keys: seams.keys.clone(),
         label: "names".to_owned(),
         role: Role::Supernode,
         identity: Arc::new(identity),
@@ -146,7 +150,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         conflicts: GroupConflicts::new(clock.clone()),
         gateways: GatewayRegistry::default(),
         sessions: OpenSessions::default(),
-        search_index: Arc::new(SearchIndex::new(&config.data_dir)),
+        search_index: Arc::new(SearchIndex::new(&config.data_dir, group.cipher().clone())),
         passwords: Passwords::new(
             limits.password_checks_max,
             limits.password_checks_queued_max,
@@ -180,6 +184,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         random: seams.random.clone(),
         metrics,
         census: parking_lot::Mutex::default(),
+        tiers: parking_lot::Mutex::default(),
         names: NamesGroup { group, entries_per_user_max: limits.entries_per_user_max },
         config,
     }
@@ -217,6 +222,7 @@ fn routes(context: &Arc<Context>) -> Routes {
         .with(access)
         .with(replication)
         .with(stores)
+        .with(TiersServer::new(TiersService(Arc::clone(context))).max_decoding_message_size(CLIENT_REQUEST_BYTES_MAX))
         .with(GatewaysServer::new(GatewaysService(Arc::clone(context))))
         .with(ServerServer::new(inspect))
         .with_internal(registry)

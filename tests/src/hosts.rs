@@ -63,6 +63,18 @@ impl Hosts {
         Self { numbers }
     }
 
+    /// Cuts the test and its clients off from `servers`, and reconnects them to all others. Traffic between servers is
+    /// not affected.
+    ///
+    /// # Panics
+    /// The network cannot be changed.
+    pub fn cut_clients_from(&self, servers: &[&str]) {
+        for (name, number) in &self.numbers {
+            let mac = mac(if servers.contains(&name.as_str()) { NOWHERE } else { *number });
+            run(&format!("ip neighbour replace 10.0.0.{number} dev switch lladdr {mac} nud permanent"));
+        }
+    }
+
     /// Replaces all rules. [`Effect::Slow`] limits a server's outgoing or incoming bandwidth.
     ///
     /// # Panics

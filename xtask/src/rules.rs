@@ -11,16 +11,17 @@ const EMPTY_NAMES: [&str; 8] =
     ["utils.rs", "util.rs", "helpers.rs", "helper.rs", "misc.rs", "types.rs", "manager.rs", "common.rs"];
 
 /// The crates of this workspace that each crate may depend on, in layers.
-const EDGES: [(&str, &[&str]); 14] = [
+const EDGES: [(&str, &[&str]); 15] = [
     ("common", &[]),
     ("proto", &["common"]),
     ("server", &["common", "proto"]),
     ("consensus", &["common", "proto", "server"]),
     ("service", &["common", "proto", "server", "consensus"]),
-    ("supernode", &["common", "proto", "server", "consensus", "service"]),
+    ("tier", &["common", "proto"]),
+    ("supernode", &["common", "proto", "server", "consensus", "service", "tier"]),
     ("chunkstore", &["common"]),
     ("kv", &["common", "proto", "server", "consensus", "service"]),
-    ("chunkserver", &["common", "proto", "server", "consensus", "service", "chunkstore", "kv"]),
+    ("chunkserver", &["common", "proto", "server", "consensus", "service", "chunkstore", "kv", "tier"]),
     ("client", &["common", "proto"]),
     ("gateway", &["common", "proto", "server", "client"]),
     ("bench", &["common", "proto", "client"]),

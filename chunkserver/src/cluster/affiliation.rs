@@ -52,6 +52,7 @@ impl Cluster {
             cluster: self.config.cluster.clone(),
             cluster_id: self.cluster_id().bytes().to_vec().into(),
             revocations_known: self.names.revocations_known(),
+            wants_graph: false,
         })
     }
 

@@ -80,6 +80,7 @@ fn transitions(command: &C) -> Vec<&'static str> {
         | C::AdoptReplicas(_)
         | C::ConfirmRecovery(_)
         | C::PlaceStore(_)
+        | C::Tier(_)
         | C::ForgetUploads(_)
         | C::ReserveNumbers(_)
         | C::HoldReclaim(_) => Vec::new(),

@@ -4,6 +4,7 @@
 use consensus::SpaceUse;
 use proto::cluster_log::v1::Command;
 use proto::cluster_log::v1::command::Command as C;
+use proto::tier_log::v1::step::Step;
 
 /// Classifies `command`. The match is exhaustive, so that a new command does not compile until it is classified.
 pub(super) fn space_use(command: &Command) -> SpaceUse {
@@ -12,6 +13,10 @@ pub(super) fn space_use(command: &Command) -> SpaceUse {
     };
     match command {
         C::ReserveNumbers(_) | C::OpenUpload(_) | C::Seal(_) | C::BeginCopies(_) => SpaceUse::Adds,
+        C::Tier(step) => match step.step {
+            Some(Step::Scan(_) | Step::Assign(_) | Step::BeginObject(_)) => SpaceUse::Adds,
+            _ => SpaceUse::Frees,
+        },
         // These record decisions about existing rows.
         C::PublishOutcomes(_)
         | C::TouchUploads(_)

@@ -62,6 +62,8 @@ pub(crate) struct Leadership {
     pub(crate) last_status: Mutex<ClusterStatus>,
     /// Guards the ids of the dropped key-value stores that the next heartbeat acknowledges.
     pub(crate) stores_dropped: Mutex<Vec<u64>>,
+    /// Guards the current failures of the tiers, by tier and by the source of the failure.
+    pub(crate) tier_problems: Mutex<BTreeMap<(u64, u8), String>>,
     /// Guards the copies that readers could not read.
     pub(crate) reported: Mutex<ReportedCopies>,
     /// Guards the disk space charged to each user.
@@ -153,6 +155,7 @@ impl Leadership {
             moves_wait: AtomicBool::new(false),
             replicates: AtomicBool::new(false),
             stores_dropped: Mutex::default(),
+            tier_problems: Mutex::default(),
             attempts: Mutex::default(),
             nodes: Mutex::default(),
             rivals: Mutex::default(),
@@ -378,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn only_live_nodes_that_were_heard_and_take_writes_are_candidates() {
+    fn only_live_writable_nodes_with_a_heartbeat_are_candidates() {
         let leadership = leadership();
         let topology = topology(&[Node::Live, Node::Suspect, Node::Live, Node::Live, Node::Draining]);
         for (node, refuses) in [(1, false), (2, false), (3, true), (5, false)] {
@@ -404,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_planned_takes_room_until_heartbeats_say_otherwise() {
+    fn planned_bytes_reduce_free_space_and_decay_with_heartbeats() {
         let leadership = leadership();
         let topology = topology(&[Node::Live]);
         let node = NodeId::new(1);
@@ -444,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn one_identity_lives_once() {
+    fn second_incarnation_is_a_rival_until_the_first_is_silent() {
         let leadership = leadership();
         let node = NodeId::new(1);
         let fence = Duration::from_millis(1500);

@@ -22,6 +22,7 @@ mod leadership;
 mod open_uploads;
 mod query_cache;
 mod supernodes;
+mod tiers;
 
 pub(crate) mod api;
 mod publish;
@@ -33,5 +34,6 @@ pub(crate) mod background;
 mod tests;
 
 pub(crate) use handle::{Cluster, Parts};
+pub(crate) use leadership::Leadership;
 pub(crate) use store::ClusterMachine;
 pub(crate) use supernodes::Supernodes;

@@ -136,6 +136,16 @@ impl Supernodes {
         Ok(self.client.ask(call, || PATIENCE, send).await?)
     }
 
+    /// Returns the tier policies of versions.
+    /// Errors: the same as [`Supernodes::heartbeat`].
+    pub(crate) async fn tier_rules(&self, request: &wire::TierRulesRequest) -> Result<wire::TierRulesReply, RpcError> {
+        let send = |member: MemberChannel| {
+            let request = member.request(request.clone());
+            async move { registry(member).get_tier_rules(request).await }
+        };
+        Ok(self.client.ask(CallSpec::leader("tier rules", &self.group), || PATIENCE, send).await?)
+    }
+
     /// Requests the publication of sealed versions. Returns the outcomes.
     /// Errors: the same as [`Supernodes::heartbeat`].
     pub(crate) async fn publish(&self, request: &wire::PublishRequest) -> Result<wire::PublishReply, RpcError> {

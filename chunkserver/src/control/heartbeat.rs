@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use common::ids::{AttemptId, Epoch, KeyId, NodeId, ReplicaId};
 use common::time::ClusterTime;
+use common::units::ByteCount;
 use consensus::GroupStatus;
 use prometheus::IntGauge;
 use proto::bulk::grant::{DataPlaneKey, DataPlaneKeys};
@@ -24,12 +25,13 @@ use super::LeaderLink;
 use super::leader_orders::OrderExecutor;
 use super::load::LoadView;
 use super::scrub::ScrubProgress;
+use crate::cache::ReadCache;
 use crate::cluster::Cluster;
 use crate::cluster::api::heartbeat::REPORTS_PER_REQUEST_MAX;
 use crate::disk_totals;
 use crate::id_list;
 use crate::node::HeartbeatUpdate;
-use chunkstore::Store;
+use chunkstore::{DiskUsage, Store};
 
 /// If this process is refused as a duplicate for longer than this time, another process with the same identity must be
 /// running.
@@ -45,6 +47,8 @@ pub(crate) struct HeartbeatSender {
     pub(crate) store: Store,
     /// `None` sends no reports about key-value stores.
     pub(crate) kv: Option<Arc<kv::Node>>,
+    /// `None` reports no read cache.
+    pub(crate) cache: Option<Arc<ReadCache>>,
     pub(crate) orders: OrderExecutor,
     /// Notified when the leader has copy jobs to hand out.
     pub(crate) copies_wait: Arc<Notify>,
@@ -188,7 +192,10 @@ fn collect_suspects(beat: &HeartbeatSender, unreported: &mut Unreported) {
 }
 
 fn request(beat: &HeartbeatSender, unreported: &Unreported) -> wire::HeartbeatRequest {
-    let (usage, now) = (beat.store.usage(), beat.cluster.context.now());
+    let (mut usage, now) = (beat.store.usage(), beat.cluster.context.now());
+    if let Some(cache) = &beat.cache {
+        usage.iter_mut().for_each(|disk| count_as_free(disk, cache.bytes_on(disk.file_system.file_system)));
+    }
     let used = usage.iter().map(|disk| wire::DiskReport {
         disk_id: disk.disk.bytes().to_vec().into(),
         capacity_bytes: disk.capacity.get(),
@@ -231,6 +238,8 @@ fn request(beat: &HeartbeatSender, unreported: &Unreported) -> wire::HeartbeatRe
             free_bytes: space.free_bytes,
             in_flight_bytes: u64::try_from(beat.in_flight_bytes.get()).unwrap_or(0),
             requests_queued: beat.cluster.lookups.queued() + (beat.transfers_queued)(),
+            cache_bytes: beat.cache.as_ref().map_or(0, |cache| cache.bytes()),
+            cache_bytes_max: beat.cache.as_ref().map_or(0, |cache| cache.bytes_max()),
         }),
         disks,
         kv: beat.kv.as_ref().and_then(|kv| kv.report()),
@@ -239,6 +248,17 @@ fn request(beat: &HeartbeatSender, unreported: &Unreported) -> wire::HeartbeatRe
         suspect_replicas: id_list::encode(suspect.map(|replica| replica.to_bytes())),
         verified_replicas: id_list::encode(beat.orders.verified().into_iter().map(ReplicaId::to_bytes)),
     }
+}
+
+/// Adds the space of the read cache to the free space of `disk`, because the cache releases it as the disk fills.
+fn count_as_free(disk: &mut DiskUsage, cached_bytes: u64) {
+    let available = ByteCount::new(disk.file_system.available.get() + cached_bytes);
+    // Otherwise the configured capacity limits the disk, not its file system.
+    if disk.free == disk.file_system.available {
+        let unused = ByteCount::new(disk.capacity.get().saturating_sub(disk.used.get()));
+        disk.free = available.min(unused).max(disk.free);
+    }
+    disk.file_system.available = available;
 }
 
 fn micros(span: Duration) -> u64 {

@@ -21,6 +21,8 @@ use crate::control::{LeaderLink, copies, heartbeat, inventory, leader_orders, lo
 use crate::credentials::Credentials;
 use crate::data_plane::server::{DataPlane, Parts, counters::DataPlaneCounters, serve};
 use crate::metric_sources::NodeSources;
+use crate::overlay::node::Overlay;
+use crate::tiering::{self, node::Tiering};
 
 /// How often to check whether a disk that was removed from the configuration can be released.
 const RELEASE_AGAIN: Duration = Duration::from_secs(1);
@@ -29,6 +31,7 @@ const RELEASE_AGAIN: Duration = Duration::from_secs(1);
 pub(super) struct Node {
     pub(super) cluster: Arc<Cluster>,
     pub(super) kv: Arc<kv::Node>,
+    pub(super) overlay: Arc<Overlay>,
     pub(super) credentials: Credentials,
     /// The directories that are configured now.
     pub(super) disks: watch::Receiver<StoreConfig>,
@@ -57,7 +60,7 @@ impl Node {
         let tls = self.credentials.data_client.clone();
         let copying = replication::run(Arc::clone(&self.cluster), self.seams.network.clone(), tls, self.data.clone());
         process.run("the copies from other clusters", copying);
-        let Self { cluster, kv, disks, seams, data, .. } = self;
+        let Self { cluster, kv, overlay, disks, seams, data, .. } = self;
         process.run("the changes of the disks", follow(store.clone(), disks, cluster.clock.clone()));
         let link = LeaderLink::new(Arc::clone(&cluster), seams.network, cluster.group.client_tls());
         let link = Arc::new(link);
@@ -82,6 +85,7 @@ impl Node {
             cluster: Arc::clone(&cluster),
             store: store.clone(),
             plane: plane.clone(),
+            cache: Arc::clone(&overlay.cache),
             load: view.clone(),
             scrubbed: progress.clone(),
         };
@@ -91,6 +95,7 @@ impl Node {
             cluster: Arc::clone(&cluster),
             link: Arc::clone(&link),
             kv: Some(kv),
+            cache: Some(Arc::clone(&overlay.cache)),
             copies_wait: waiting,
             inventory_wanted: Arc::clone(&wanted),
             store: store.clone(),
@@ -159,6 +164,10 @@ impl Node {
             settings: config.data_plane.clone(),
             counters,
         })?;
+        let (network, tls) = (self.seams.network.clone(), self.credentials.data_client.clone());
+        let tiering = Tiering::new(Arc::clone(&self.cluster), Arc::clone(&self.overlay.cache), network, tls);
+        plane.serve_cache((Arc::clone(&self.overlay) as _, Arc::clone(&tiering) as _));
+        process.run("the work for tiers", tiering::lead::run(tiering, self.data.clone()));
         let (credentials, group) = (self.credentials.clone(), self.cluster.group.clone());
         let cluster = Arc::clone(&self.cluster);
         let supernodes_answer = move || cluster.supernodes.is_empty() || cluster.names.is_current();

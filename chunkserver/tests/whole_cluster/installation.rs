@@ -200,6 +200,7 @@ impl Installation {
             metrics: metrics.clone(),
             readiness: server::readiness::Readiness::default(),
             reload: common::reload::Reload::default(),
+            keys: None,
         };
         let config = self.nodes[node].config.clone();
         let (_, disks) = tokio::sync::watch::channel(config.store.clone());

@@ -6,6 +6,8 @@
 //! - a replica whose drop was acknowledged is absent, now and later;
 //! - the epoch is at least the highest acknowledged one;
 //! - no record is suspect or lost: a crash damages nothing.
+//!
+//! A quarter of the random scripts run on encrypted disks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -171,7 +173,10 @@ impl Model {
 
 /// Runs the script. In each run of the process, the power fails if the process reaches the step given in `cuts`.
 async fn run(script: &Script) {
-    let lab = Lab::simulated(script.seed, script.disks);
+    let mut lab = Lab::simulated(script.seed, script.disks);
+    if script.seed.is_multiple_of(4) {
+        lab.config_mut().keys = super::encrypted::keys(&['a']);
+    }
     let mut model = Model::default();
     let mut cuts = script.cuts.iter();
     let mut store = lab.open().await.0;
@@ -284,7 +289,7 @@ fn a_crash_of_the_first_start_leaves_a_directory_that_can_be_used() {
 /// A process that is killed between a write and its fsync leaves unsynced records and journal entries. The next startup
 /// finds them, and must make them durable before it makes them visible.
 #[test]
-fn what_a_start_has_shown_survives_a_power_cut() {
+fn records_recovered_at_startup_survive_a_power_cut() {
     for seed in 0..20 {
         let lab = Lab::simulated(seed, 1);
         in_runtime(async {
@@ -337,7 +342,7 @@ fn the_journal_of_an_earlier_process_is_never_written_over() {
 /// A checkpoint may omit a dropped record only after the record's hole is durable. Once the journals are deleted,
 /// nothing else records the drop.
 #[test]
-fn what_a_checkpoint_no_longer_names_is_gone_for_good() {
+fn dropped_records_stay_dropped_after_checkpoints_are_lost() {
     for seed in 0..30 {
         let lab = Lab::simulated(seed, 1);
         in_runtime(async {

@@ -10,6 +10,7 @@
 //! - [`offline`]: directories that cannot be used at all;
 //! - [`hanging`]: disks that do not respond;
 //! - [`unindexed`]: records that are missing from the index;
+//! - [`encrypted`]: keys, and the conversion of unencrypted directories;
 //! - [`fixtures`]: old formats that must stay readable.
 
 mod compaction;
@@ -20,6 +21,7 @@ mod damage;
 mod damaged_blocks;
 mod directories;
 mod disk_state;
+mod encrypted;
 mod faults;
 mod fixtures;
 mod hanging;

@@ -9,9 +9,10 @@ use client::Client;
 use client::access::{BucketChange, BucketDetails};
 use client::names::{DeleteOptions, ListOptions};
 use client::replication::{ClusterAck, PolicyChange};
+use client::tier::{TierMode, TierPolicyChange};
 use common::error::Kind;
 use common::path::RemotePath;
-use common::units::ByteCount;
+use common::units::{ByteCount, Span};
 use futures::{StreamExt, TryStreamExt};
 use proto::account::check_name_of;
 use proto::error::ErrorCode;
@@ -19,7 +20,7 @@ use serde_json::json;
 
 use crate::commands::preflight::{self, parse_name, print_planned};
 use crate::commands::quota::Quota;
-use crate::commands::trash;
+use crate::commands::{tier, trash};
 use crate::connection::Connection;
 use crate::context::Context;
 use crate::output::console::Console;
@@ -81,6 +82,15 @@ struct SetArgs {
     /// Acknowledge an upload when all of its clusters have it (sync), or when one has it (async, the initial mode)
     #[arg(long, value_name = "MODE")]
     cluster_ack: Option<ClusterAck>,
+    /// Keep every file, including the existing ones, in this S3 tier. `none` brings the data back
+    #[arg(long, value_name = "TIER", value_parser = tier::parse_name)]
+    tier: Option<String>,
+    /// Keep the replicas of a file that is in the tier (mirror, the initial mode), or drop them (move)
+    #[arg(long, value_name = "MODE")]
+    tier_mode: Option<TierMode>,
+    /// In move mode, keep the replicas until the file is this old, for example 30d. Initially 0s
+    #[arg(long, value_name = "AGE")]
+    tier_after: Option<Span>,
     /// The bucket's quota, for example 500GiB, or `none`. Existing files are kept even if they exceed it
     #[arg(long, value_name = "SIZE")]
     quota: Option<Quota>,
@@ -165,26 +175,43 @@ async fn create(console: &Console, connection: &Connection, args: CreateArgs) ->
     console.answer(&details, || row(console, &details).join("  "))
 }
 
+impl SetArgs {
+    /// The requested changes, for display.
+    fn settings(&self) -> Vec<String> {
+        let settings = [
+            self.copies.map(|copies| format!("copies {copies}")),
+            self.clusters.map(|clusters| format!("clusters {clusters}")),
+            self.cluster_ack.map(|ack| format!("cluster-ack {}", human::word(&ack))),
+            self.tier.as_ref().map(|tier| format!("tier {tier}")),
+            self.tier_mode.map(|mode| format!("tier-mode {}", human::word(&mode))),
+            self.tier_after.map(|after| format!("tier-after {after}")),
+            self.quota.map(|quota| format!("quota {quota}")),
+            self.owner.as_ref().map(|owner| format!("owner {owner}")),
+            self.audit_reads.map(|audit_reads| format!("audit-reads {audit_reads}")),
+            self.max_file_size.map(|size| format!("max-file-size {size}")),
+            self.allowed_extensions.as_ref().map(|list| match list.0.as_slice() {
+                [] => "allowed-extensions any".to_owned(),
+                list => format!("allowed-extensions {}", list.join(",")),
+            }),
+        ];
+        settings.into_iter().flatten().collect()
+    }
+
+    fn tier_change(&self) -> Option<TierPolicyChange> {
+        let mut change = TierPolicyChange::default();
+        change.tier = self.tier.clone().map(|name| (name != "none").then_some(name));
+        (change.mode, change.after) = (self.tier_mode, self.tier_after.map(Span::get));
+        (change != TierPolicyChange::default()).then_some(change)
+    }
+}
+
 async fn set(console: &Console, client: &Client, args: SetArgs) -> Result<(), Failure> {
+    let (settings, tier_change) = (args.settings(), args.tier_change());
     let SetArgs { name, copies, clusters, cluster_ack, quota, owner, audit_reads, dry_run, .. } = args;
-    let settings = [
-        copies.map(|copies| format!("copies {copies}")),
-        clusters.map(|clusters| format!("clusters {clusters}")),
-        cluster_ack.map(|ack| format!("cluster-ack {}", human::word(&ack))),
-        quota.map(|quota| format!("quota {quota}")),
-        owner.as_ref().map(|owner| format!("owner {owner}")),
-        audit_reads.map(|audit_reads| format!("audit-reads {audit_reads}")),
-        args.max_file_size.map(|size| format!("max-file-size {size}")),
-        args.allowed_extensions.as_ref().map(|list| match list.0.as_slice() {
-            [] => "allowed-extensions any".to_owned(),
-            list => format!("allowed-extensions {}", list.join(",")),
-        }),
-    ];
-    let settings: Vec<String> = settings.into_iter().flatten().collect();
     if settings.is_empty() {
         return Err(Failure::usage(
-            "nothing to change: use --copies, --clusters, --cluster-ack, --quota, --owner, --audit-reads, \
-             --max-file-size or --allowed-extensions",
+            "nothing to change: use --copies, --clusters, --cluster-ack, --tier, --tier-mode, --tier-after, --quota, \
+             --owner, --audit-reads, --max-file-size or --allowed-extensions",
         ));
     }
     let mut policy = PolicyChange::default();
@@ -192,6 +219,9 @@ async fn set(console: &Console, client: &Client, args: SetArgs) -> Result<(), Fa
     let sets_policy = policy != PolicyChange::default();
     if sets_policy {
         client.set_cluster_policy(&name, policy, true).await?;
+    }
+    if let Some(change) = tier_change.clone() {
+        client.set_tier_policy(&name, change, true).await?;
     }
     if dry_run {
         preflight::require_admin(client).await?;
@@ -204,8 +234,8 @@ async fn set(console: &Console, client: &Client, args: SetArgs) -> Result<(), Fa
     change.max_file_bytes = args.max_file_size.map(|size| size.0.map(ByteCount::get));
     change.allowed_extensions = args.allowed_extensions.map(|list| list.0);
     let updates = change != BucketChange::default();
-    // This update runs first, so that nothing changes if the servers refuse it. The replication factor and the cluster
-    // policy can be set afterwards because they are already validated.
+    // This update runs first, so that nothing changes if the servers refuse it. The replication factor and the
+    // policies can be set afterwards because they are already validated.
     if updates {
         client.update_bucket(&name, change).await?;
     }
@@ -215,8 +245,14 @@ async fn set(console: &Console, client: &Client, args: SetArgs) -> Result<(), Fa
     if sets_policy {
         client.set_cluster_policy(&name, policy, false).await?;
     }
+    if let Some(change) = tier_change.clone() {
+        client.set_tier_policy(&name, change, false).await?;
+    }
     let details = preflight::find_bucket(client, &name).await?;
     if !console.is_json() {
+        if tier_change.is_some() {
+            console.note("existing files follow in the background: see `dbfs tier status`");
+        }
         if clusters.is_some_and(|clusters| clusters > 1) {
             console.note("existing files are copied in the background: see `dbfs replication status`");
         } else if cluster_ack.is_some() && details.cluster_policy.clusters == 1 {
@@ -224,7 +260,7 @@ async fn set(console: &Console, client: &Client, args: SetArgs) -> Result<(), Fa
         }
     }
     console.answer(&details, || {
-        if updates || sets_policy {
+        if updates || sets_policy || tier_change.is_some() {
             return row(console, &details).join("  ");
         }
         format!("{name}  {} of each file that is uploaded from now on; earlier files keep theirs", copies_of(&details))
@@ -322,6 +358,11 @@ fn row(console: &Console, details: &BucketDetails) -> Vec<String> {
     ];
     let (clusters, ack) = (details.cluster_policy.clusters, human::word(&details.cluster_policy.cluster_ack));
     row.extend((clusters > 1).then(|| format!("{clusters} clusters, {ack}")));
+    row.extend(details.tier.as_ref().map(|tier| match (tier.mode, tier.after_millis) {
+        (TierMode::Move, 0) => format!("moves to {}", tier.name),
+        (TierMode::Move, after) => format!("moves to {} after {}", tier.name, Span::millis(after)),
+        _ => format!("mirrors to {}", tier.name),
+    }));
     row.extend(details.audit_reads.then(|| "reads audited".to_owned()));
     row.extend(details.max_file_bytes.map(|bytes| format!("files up to {}", ByteCount::new(bytes))));
     row.extend(

@@ -1,15 +1,16 @@
-//! `dbfs cluster`: removes a cluster, and changes the voters and the leader of a cluster or of the supernodes.
+//! `dbfs cluster`: links and removes clusters, and changes the voters and the leader of a cluster or of the supernodes.
 
 use client::names::{NodeOrder, Replication, VotePolicy};
 use proto::error::ErrorCode;
 
+use crate::commands::cluster_links::{self, LinkArgs};
 use crate::commands::cluster_removal::{self, DrainArgs, RetireArgs};
 use crate::commands::node;
 use crate::connection::Connection;
 use crate::context::Context;
 use crate::output::failure::Failure;
 
-/// Drains and retires clusters, and changes Raft voters and leaders.
+/// Links, drains and retires clusters, and changes Raft voters and leaders.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Args {
     #[command(subcommand)]
@@ -18,6 +19,13 @@ pub struct Args {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Verb {
+    /// Makes two clusters neighbours in the search for a file's nearest copy (admin). Once a link exists, only linked
+    /// clusters are neighbours
+    Link(LinkArgs),
+    /// Removes the link between two clusters (admin)
+    Unlink(LinkArgs),
+    /// Lists the links between clusters
+    Links,
     /// Moves all files out of a cluster, so that it can be retired without loss (admin)
     Drain(DrainArgs),
     /// Retires a lost or drained cluster permanently (admin). Replicated files get new copies; its other files are lost
@@ -49,8 +57,17 @@ struct MemberArgs {
     dry_run: bool,
 }
 
+impl Args {
+    pub(crate) const fn changes_something(&self) -> bool {
+        !matches!(self.verb, Verb::Links)
+    }
+}
+
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     match args.verb {
+        Verb::Link(args) => cluster_links::change(context, args, true).await,
+        Verb::Unlink(args) => cluster_links::change(context, args, false).await,
+        Verb::Links => cluster_links::list(context).await,
         Verb::Drain(args) => cluster_removal::drain(context, args).await,
         Verb::Retire(args) => cluster_removal::retire(context, args).await,
         Verb::AddVoter(member) => order(context, member, NodeOrder::AddVoter, "chosen to vote").await,

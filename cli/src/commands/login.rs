@@ -12,9 +12,12 @@ use crate::options::ACCESS_KEY_ID;
 use crate::output::console::Console;
 use crate::output::failure::{Exit, Failure};
 use crate::secret;
+use client::Client;
 use client::profile::{Profile, is_profile_name};
 
 const PORT_DEFAULT: u16 = 7001;
+/// How many other nodes of the home cluster a profile keeps, in case the node of the login is down.
+const SPARE_HOME_NODES_MAX: usize = 3;
 
 /// Logs in to an installation and saves the token in a profile.
 #[derive(Clone, Debug, clap::Args)]
@@ -25,7 +28,8 @@ fingerprint.
 
 The password is read from a prompt, from DBFS_PASSWORD, or from stdin with --password-stdin.")]
 pub struct Args {
-    /// A supernode's address: host:port or https://host:port (default: from the profile)
+    /// The address of a supernode, or of a chunkserver whose cluster becomes the profile's home: host:port or
+    /// https://host:port (default: from the profile)
     #[arg(value_name = "URL")]
     url: Option<String>,
     /// The login name (default: from the profile)
@@ -78,10 +82,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let client = context.connect(&target, earlier.and_then(|(_, profile)| profile.token.clone())).await?;
     let password = secret::password(context, &user, args.password_stdin).await?;
     let login = context.log_in(&client, &user, &password).await?;
-    let mut supernodes = client.supernodes();
-    if !supernodes.contains(&address) {
-        supernodes.push(address);
-    }
+    let supernodes = endpoints(&client, address);
     let expires = expiry(context.seams.clock.wall(), &login);
     let profile = Profile::new(supernodes, ca_pem, user.clone()).with_token(login.token.clone(), expires);
     store.update(|all| {
@@ -96,7 +97,24 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             "profile": name, "user": user, "token_expires_in_seconds": login.expires_in.as_secs(),
         }));
     }
-    context.console.line(&format!("logged in as {user}; profile '{name}' is the default now"))
+    let home = client.home().map(|home| format!(" with home cluster {home}")).unwrap_or_default();
+    context.console.line(&format!("logged in as {user}{home}; profile '{name}' is the default now"))
+}
+
+/// The addresses for the profile of a login at `address`. The nodes of a home cluster come first, so that the
+/// supernodes are greeted directly only if none of these nodes runs.
+fn endpoints(client: &Client, address: String) -> Vec<String> {
+    let mut endpoints = client.home_nodes();
+    endpoints.retain(|node| *node != address);
+    endpoints.truncate(SPARE_HOME_NODES_MAX);
+    if client.home().is_some() {
+        endpoints.insert(0, address.clone());
+    }
+    endpoints.extend(client.supernodes());
+    if !endpoints.contains(&address) {
+        endpoints.push(address);
+    }
+    endpoints
 }
 
 /// Revokes the login and deletes the token. If the revocation fails, still deletes the token and returns an error.

@@ -305,9 +305,10 @@ async fn list(context: &Context, connection: &Connection, only: Option<String>) 
             stored(format!("{} free", node.load.free)),
             node.member.zone.clone(),
             if stores { node.member.data.clone() } else { node.member.control.clone() },
+            node.member.control.clone(),
         ]);
     }
-    let header = ["NODE", "NUMBER", "CLUSTER", "STATE", "ROLE", "COPIES", "SPACE", "ZONE", "ADDRESS"];
+    let header = ["NODE", "NUMBER", "CLUSTER", "STATE", "ROLE", "COPIES", "SPACE", "ZONE", "ADDRESS", "CONTROL"];
     console.table_with_header(&header, &rows, &[])
 }
 

@@ -64,7 +64,10 @@ fn row(context: &Context, chunk: &PlacedChunk) -> Vec<String> {
         chunk.index.to_string(),
         chunk.size.to_string(),
         chunk.digest.to_string().chars().take(12).collect(),
-        format!("{} of {}", counted(chunk), chunk.copies_wanted),
+        match chunk.copies_wanted {
+            0 => "in S3".to_owned(),
+            wanted => format!("{} of {wanted}", counted(chunk)),
+        },
         chunk.copies.iter().map(copy).collect::<Vec<_>>().join(", "),
     ]
 }

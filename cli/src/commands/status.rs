@@ -5,13 +5,13 @@ use std::time::Duration;
 use common::units::ByteCount;
 use proto::error::ErrorCode;
 
-use crate::certificates;
 use crate::commands::kv;
 use crate::commands::replication::summarize;
 use crate::context::Context;
 use crate::output::console::{Colour, Console};
 use crate::output::failure::{Exit, Failure};
 use crate::output::human;
+use crate::{certificates, encryption};
 use client::access::AccessStatus;
 use client::health::Health;
 use client::names::{
@@ -37,15 +37,15 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let connection = context.connection_without_quorum().await?;
     let console = &context.console;
     let mut first = true;
-    let mut expiring = None;
+    let (mut expiring, mut keys) = (None, None);
     loop {
         let status = connection.client.report().await;
-        // Certificates are checked only once, because the check needs a connection to every server.
+        // Certificates and keys are checked only once, because that needs a connection to every server.
         if let Ok(Report { installation, .. }) = &status
             && expiring.is_none()
         {
-            let wanted = is_for_administrators(installation);
-            expiring = Some(if wanted { certificates::expiring(context, installation).await? } else { Vec::new() });
+            let (warnings, summary) = ask_servers(context, installation).await?;
+            (expiring, keys) = (Some(warnings), summary);
         }
         let expiring = expiring.as_deref().unwrap_or_default();
         let health = status.as_ref().map_or(Health::Unavailable, |report| report.assess().0);
@@ -63,6 +63,9 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
                 }
                 first = false;
                 lines(console, &report, expiring).iter().try_for_each(|line| console.line(line))?;
+                if let Some(keys) = &keys {
+                    console.line(&format!("{}  {keys}", console.paint_out(Colour::Bold, "encryption")))?;
+                }
             }
             // With `--watch`, temporary errors are printed and the command continues.
             Err(error) if args.watch && error.kind().is_passing() => console.failure(&error.into()),
@@ -74,6 +77,20 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         }
         context.seams.clock.sleep(WATCH_PERIOD).await;
     }
+}
+
+/// Returns the warnings about certificates and the summary of the master keys. Only administrators get them.
+async fn ask_servers(context: &Context, installation: &Installation) -> Result<(Vec<String>, Option<String>), Failure> {
+    if !is_for_administrators(installation) {
+        return Ok((Vec::new(), None));
+    }
+    let keys = async {
+        match context.console.is_json() {
+            true => Ok(None),
+            false => Ok(encryption::summarize(&encryption::ask_servers(context, installation).await?)),
+        }
+    };
+    tokio::try_join!(certificates::expiring(context, installation), keys)
 }
 
 /// The result of `--check`.
@@ -121,6 +138,15 @@ fn lines(console: &Console, report: &Report, expiring: &[String]) -> Vec<String>
     for cluster in &installation.clusters {
         lines.push(String::new());
         lines.extend(cluster_lines(console, cluster, report.safety_of(&cluster.name).misplaced_chunks));
+    }
+    let overlay = super::cluster_links::status_lines(console, report);
+    if !overlay.is_empty() {
+        lines.extend([String::new(), console.paint_out(Colour::Bold, "overlay")]);
+        lines.extend(overlay);
+    }
+    if !report.tiers.is_empty() {
+        lines.extend([String::new(), console.paint_out(Colour::Bold, "tiers")]);
+        lines.extend(super::tier::status_lines(console, &report.tiers, "  "));
     }
     if !report.stores.is_empty() {
         lines.extend([String::new(), console.paint_out(Colour::Bold, "key-value stores")]);

@@ -105,6 +105,8 @@ codes! {
     DataDir, Usage, "The data directory belongs to another installation, cluster or role. Nothing was \
         changed.", "check data_dir in the configuration: each process needs its own directory";
     DataDirInUse, Conflict, "Another process uses the data directory. This process exited without changing anything.", "stop the other process, or configure another data_dir";
+    DataKey, Integrity, "Both copies of an encrypted directory's data key are damaged or missing, so its data cannot be \
+        read.", "restore the file data-key from a copy of the directory, or replace the directory as if its disk had failed";
     DataPlane, Unavailable, "The connection to a node broke during a transfer. The client tries another node \
         or copy.", "";
     Deadline, Unavailable, "The server did not finish the request in time. The request may still be applied.",
@@ -216,6 +218,9 @@ codes! {
     MediaType, Usage, "The HTTP request has a Content-Type that this route does not accept.",
         "/openapi.json lists the type for each route";
     MemberKey, Denied, "A process claims to be a member of a Raft group, but its key differs from the key registered for that member.", "start it with its original identity, or with an empty data directory";
+    MasterKey, Usage, "The master key cannot be read, or is not the one that the data or backup is encrypted with. The \
+        data is intact.", "supply that key with encryption.key_file or encryption.key_command, or with --key-file; a key \
+        file can hold several keys";
     Metadata, Usage, "The metadata has too many or too long keys or values, or misuses a reserved key (prefix dbfs.).", "use fewer or shorter --meta values";
     Method, Usage, "The route does not support this HTTP method.",
         "/openapi.json lists the methods of each route";
@@ -273,6 +278,8 @@ codes! {
         shows the nodes of the cluster";
     NoProfile, Usage, "No profile has this name, or no profile exists yet.", "`dbfs up` starts one on this \
         machine; `dbfs login HOST:PORT` connects to another";
+    NoRoute, Unavailable, "The home cluster cannot fetch the file. Either no copy is within its hop limit, or the \
+        clusters that have one do not answer.", "`dbfs cluster links` shows the graph, and `dbfs status` the clusters";
     NoSource, NotFound, "A chunk cannot be repaired, because no node has a copy of it.", "`dbfs heal status` \
         shows the damaged chunks";
     NoSpace, Full, "The disks of the cluster, or of the nodes that could store a copy, are full.", "delete \
@@ -375,6 +382,11 @@ codes! {
     TicketPurpose, Denied, "A ticket was used for an operation that it does not permit.", "";
     TicketRevoked, Denied, "A cluster rejected a ticket because the login or access key was revoked.", "log in again with `dbfs \
         login`";
+    Tier, Unavailable, "The S3 bucket of a tier cannot be reached, or it refuses a request.", "check the endpoint, the \
+        bucket and the credentials; `dbfs tier status` shows the current problems";
+    TierExists, Conflict, "A tier with this name exists, and it has another location or is being removed.", "use \
+        --replace to change it";
+    TierNotFound, NotFound, "No tier has this name.", "`dbfs tier list` shows the tiers";
     Tls, Other, "TLS cannot be set up: a certificate or key is missing, damaged, or does not match the \
         others.", "";
     TokenExpired, Denied, "Your login has expired. Profiles that `dbfs up` created log in again \

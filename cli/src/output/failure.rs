@@ -301,6 +301,12 @@ impl From<common::tls::Error> for Failure {
     }
 }
 
+impl From<common::encryption::Error> for Failure {
+    fn from(error: common::encryption::Error) -> Self {
+        Self::of(if error.needs_master_key() { ErrorCode::MasterKey } else { ErrorCode::DataKey }, error.to_string())
+    }
+}
+
 impl From<common::private::Exposed> for Failure {
     fn from(error: common::private::Exposed) -> Self {
         Self::of(ErrorCode::Exposed, error.to_string())
@@ -312,7 +318,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kinds_end_with_the_numbers_of_the_contract() {
+    fn error_kinds_map_to_the_documented_exit_statuses() {
         let pairs = [
             (Kind::Retry, 5),
             (Kind::NotLeader, 5),
@@ -333,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_words_reach_the_user() {
+    fn server_message_and_hint_reach_the_user() {
         let refusal = |hint: &str| {
             let source = proto::error::RpcError::new(Kind::Full, "E_QUOTA", "over quota").hint(hint);
             Failure::from(client::Error::Call { call: "open upload", source: Box::new(source) })

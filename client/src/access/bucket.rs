@@ -11,6 +11,7 @@ use crate::json;
 use crate::names::Bucket;
 use crate::replication::ClusterPolicy;
 use crate::routing::rpc;
+use crate::tier::TierPolicy;
 
 /// A bucket with its own quota and usage.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -37,6 +38,8 @@ pub struct BucketDetails {
     pub max_file_bytes: Option<u64>,
     /// The extensions that new files may have, in lower case and without the leading dot. Empty allows every name.
     pub allowed_extensions: Vec<String>,
+    /// `None` if the bucket uses no S3 tier.
+    pub tier: Option<TierPolicy>,
 }
 
 /// New settings of a bucket. Fields that are `None` stay unchanged.
@@ -126,6 +129,7 @@ impl From<names::Bucket> for BucketDetails {
             cluster_policy: wire.cluster_policy.map(ClusterPolicy::from).unwrap_or_default(),
             max_file_bytes: wire.max_file_bytes,
             allowed_extensions: wire.allowed_extensions.clone(),
+            tier: wire.tier_policy.clone().map(TierPolicy::from),
             bucket: wire.into(),
         }
     }

@@ -270,10 +270,11 @@ impl CopyReader {
         Ok(())
     }
 
-    /// Orders the copies for reading: stored before suspect, reachable before unreachable, otherwise random.
+    /// Orders the copies for reading: stored before suspect, reachable before unreachable, near before far, otherwise
+    /// random. Read caches keep the order of their route, so that all clients use the same one.
     fn order(&self, chunk: &Chunk, distrusted: &[CopyId], seams: &Seams) -> Vec<ChunkCopy> {
         let avoided = chunk.cluster.health.avoided(NodeProblem::Late, seams.clock.now());
-        let mut ranked: Vec<(u8, u64, &ChunkCopy)> = chunk
+        let mut ranked: Vec<(u8, (u8, u64), &ChunkCopy)> = chunk
             .copies
             .iter()
             .filter(|copy| !distrusted.contains(&copy.id()))
@@ -281,11 +282,22 @@ impl CopyReader {
                 let doubtful = copy.state != ReplicaState::Stored;
                 let silent = matches!(copy.node_state, NodeState::Suspect | NodeState::Dead | NodeState::Gone);
                 let failed = avoided.contains(&copy.target.node);
-                (u8::from(doubtful) + 2 * u8::from(silent) + 4 * u8::from(failed), seams.random.number(), copy)
+                let preference = if chunk.is_routed { (0, 0) } else { (self.distance(copy), seams.random.number()) };
+                (u8::from(doubtful) + 2 * u8::from(silent) + 4 * u8::from(failed), preference, copy)
             })
             .collect();
-        ranked.sort_by_key(|(rank, chance, _)| (*rank, *chance));
+        ranked.sort_by_key(|(rank, preference, _)| (*rank, *preference));
         ranked.into_iter().map(|(_, _, copy)| copy.clone()).collect()
+    }
+
+    /// 0 for a copy on the entry node's host, 1 for a copy in its zone, and 2 for any other.
+    fn distance(&self, copy: &ChunkCopy) -> u8 {
+        let distance = self.router.with_home(|home| match home.location.name == copy.cluster.name {
+            true if home.host == copy.host => 0,
+            true if home.zone == copy.zone => 1,
+            _ => 2,
+        });
+        distance.unwrap_or(2)
     }
 
     fn report(&self, chunk: &Chunk, copy: &ChunkCopy, error: &DataError) -> BadCopy {
@@ -308,7 +320,9 @@ impl CopyReader {
         if out_of_reach {
             copy.cluster.health.avoid(bad.node, NodeProblem::Down, self.router.settings.seams.clock.now());
         }
-        if !is_transient(error) && self.note(copy.id(), bad.clone()) && is_of_copy(error) {
+        // A node repairs its read cache by itself.
+        let is_cache = copy.is_from_tier || chunk.is_routed && copy.cluster.id == chunk.cluster.id;
+        if !is_cache && !is_transient(error) && self.note(copy.id(), bad.clone()) && is_of_copy(error) {
             self.router.report_copy(&copy.cluster, &copy.grant);
         }
         bad

@@ -1,7 +1,8 @@
 //! The clusters that store a version, and hedged requests to them.
 //!
 //! Invariant: a cluster that fails or hangs delays a request by at most [`HEDGE_AFTER`] if another cluster has the
-//! version. The client remembers the failure, so that its other downloads ask that cluster last.
+//! version. The client remembers the failure, so that its other downloads ask that cluster last. The home cluster comes
+//! first, even if it has to fetch the version. In that case it gets [`FETCH_PATIENCE`] to answer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,12 +13,16 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
+use proto::error::ErrorCode;
 
 use crate::error::Error;
 use crate::routing::Cluster;
 
 /// How long a cluster may take to answer before the next one is asked too.
 const HEDGE_AFTER: Duration = Duration::from_millis(300);
+/// How long a home cluster that fetches the version may be silent before the read goes elsewhere. It exceeds the period
+/// of a waiting node's PROGRESS frames, so that a slow link between clusters does not cause a second fetch.
+pub(super) const FETCH_PATIENCE: Duration = Duration::from_secs(3);
 /// The minimum time between two searches for new holders. It doubles with each search, to limit the load on the
 /// supernodes.
 const REFRESH_PAUSE_FIRST: Duration = Duration::from_millis(500);
@@ -28,6 +33,9 @@ const REFRESH_WAIT: Duration = Duration::from_secs(1);
 /// The clusters that store a version. Replication, drains and repairs change them during a download.
 pub(super) struct Holders {
     clock: Clock,
+    home: Option<Arc<Cluster>>,
+    /// Whether the home cluster is asked even if it does not store the version.
+    reads_through_home: bool,
     state: Mutex<State>,
 }
 
@@ -39,9 +47,22 @@ struct State {
 }
 
 impl Holders {
-    pub(super) fn new(clusters: Vec<Arc<Cluster>>, clock: &Clock) -> Self {
+    pub(super) fn new(clusters: Vec<Arc<Cluster>>, home: Option<Arc<Cluster>>, clock: &Clock) -> Self {
         let state = State { clusters, refreshed: clock.now(), refresh_pause: REFRESH_PAUSE_FIRST };
-        Self { clock: clock.clone(), state: Mutex::new(state) }
+        Self { clock: clock.clone(), home, reads_through_home: false, state: Mutex::new(state) }
+    }
+
+    pub(super) const fn read_through_home(&mut self) {
+        self.reads_through_home = true;
+    }
+
+    pub(super) fn stores(&self, cluster: ClusterId) -> bool {
+        self.state.lock().clusters.iter().any(|holder| holder.id == cluster)
+    }
+
+    /// Whether `cluster` is the home cluster and would have to fetch the version.
+    pub(super) fn fetches(&self, cluster: ClusterId) -> bool {
+        self.reads_through_home && self.home.as_ref().is_some_and(|home| home.id == cluster) && !self.stores(cluster)
     }
 
     pub(super) fn replace(&self, clusters: Vec<Arc<Cluster>>) {
@@ -50,8 +71,9 @@ impl Holders {
 
     /// The first holder outside `skipped` that has not failed recently, or else the one with the oldest failure.
     pub(super) fn best(&self, skipped: &[ClusterId]) -> Option<Arc<Cluster>> {
+        let home = self.home.iter().find(|home| self.reads_through_home || self.stores(home.id));
         let (state, now) = (self.state.lock(), self.clock.now());
-        let others = state.clusters.iter().filter(|cluster| !skipped.contains(&cluster.id));
+        let others = home.into_iter().chain(&state.clusters).filter(|cluster| !skipped.contains(&cluster.id));
         others.min_by_key(|cluster| cluster.recent_failure(now)).cloned()
     }
 
@@ -65,11 +87,14 @@ impl Holders {
     ) -> Result<T, Error> {
         let (mut asked, mut answers) = (Vec::<Arc<Cluster>>::new(), FuturesUnordered::new());
         let mut failure = None::<Error>;
+        // A home cluster that finds no copy of this version still works for other versions.
+        let mut without_route = None;
         loop {
             let is_waiting = !answers.is_empty();
             let next = async {
                 if is_waiting {
-                    self.clock.sleep(HEDGE_AFTER).await;
+                    let is_fetching = asked.last().is_some_and(|cluster| self.fetches(cluster.id));
+                    self.clock.sleep(if is_fetching { FETCH_PATIENCE } else { HEDGE_AFTER }).await;
                 }
                 if self.best(&skipped).is_none() && self.take_refresh() {
                     self.clock.timeout(REFRESH_WAIT, refresh()).await;
@@ -93,10 +118,15 @@ impl Holders {
             };
             let Err(error) = answer else {
                 let slower = asked.iter().take_while(|cluster| cluster.id != id);
+                let slower = slower.filter(|cluster| Some(cluster.id) != without_route);
                 slower.for_each(|cluster| cluster.record_failure(self.clock.now()));
                 return answer;
             };
             tracing::debug!(cluster = %id, %error, "a cluster that stores the file failed");
+            if error.error_code() == ErrorCode::NoRoute && !error.kind().is_passing() {
+                without_route = Some(id);
+                continue;
+            }
             // A temporary error takes precedence, because that cluster may still have the version.
             if failure.is_none() || error.kind().is_passing() {
                 failure = Some(error);

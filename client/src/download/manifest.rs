@@ -18,6 +18,7 @@ use futures::future::BoxFuture;
 use proto::bulk::dial::Target;
 use proto::files::v1 as files;
 use proto::names::v1 as names;
+use proto::overlay::v1 as overlay;
 use serde::Serialize;
 
 use super::holders::Holders;
@@ -32,6 +33,8 @@ pub(super) const PAGE_CHUNKS_MAX: u32 = 1024;
 const OTHER_CLUSTER_WAIT: Duration = Duration::from_secs(5);
 /// Replaces [`OTHER_CLUSTER_WAIT`] if the other clusters have failed recently.
 const FAILED_CLUSTER_WAIT: Duration = Duration::from_secs(1);
+/// The timeout of a request for a route. The search may wait for clusters that do not answer.
+const ROUTE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A resolved version.
 pub(super) struct Version {
@@ -66,6 +69,8 @@ pub(crate) struct Chunk {
     pub(crate) copies: Vec<ChunkCopy>,
     pub(crate) copies_wanted: u32,
     pub(crate) cluster: Arc<Cluster>,
+    /// Whether `copies` are read caches of the home cluster, which fetch the chunk on a miss.
+    pub(super) is_routed: bool,
 }
 
 /// A copy of a chunk on one node.
@@ -78,6 +83,8 @@ pub(crate) struct ChunkCopy {
     pub(crate) state: ReplicaState,
     pub(crate) node_state: NodeState,
     pub(crate) grant: Bytes,
+    /// The node has no replica, but reads the chunk from a tier.
+    pub(super) is_from_tier: bool,
     pub(super) cluster: Arc<Cluster>,
     /// The attempt id is kept per copy, because each cluster stores the chunk under its own id.
     pub(super) attempt: AttemptId,
@@ -151,7 +158,7 @@ pub(super) async fn find(
         size,
         digest,
         content,
-        holders: Holders::new(holders, &router.settings.seams.clock),
+        holders: Holders::new(holders, router.home_cluster()?, &router.settings.seams.clock),
         ticket: TicketCache::new(ticket_of(router, &reply)),
         router: Arc::clone(router),
         entry,
@@ -219,6 +226,9 @@ impl Version {
         limit: u32,
         busy_give_up_after: Option<Duration>,
     ) -> Result<Page, Error> {
+        if self.holders.fetches(cluster.id) {
+            return Ok(self.route(&cluster, first, limit, false).await?.0);
+        }
         let message = |ticket| files::GetManifestRequest {
             ticket,
             version: self.version.get(),
@@ -240,7 +250,31 @@ impl Version {
         }
         let reply = reply?;
         self.router.record_bytes_moved();
-        self.check(&cluster, reply, first, limit)
+        self.check(&cluster, reply, first, limit, false)
+    }
+
+    /// Asks the `home` cluster to find a page of chunks in other clusters. Also returns the nearest copy of each chunk.
+    pub(super) fn route<'a>(
+        &'a self,
+        home: &'a Arc<Cluster>,
+        first: u32,
+        limit: u32,
+        fresh_graph: bool,
+    ) -> BoxFuture<'a, Result<(Page, Vec<overlay::Source>), Error>> {
+        Box::pin(async move {
+            let message = |ticket| overlay::GetRouteRequest { ticket, first_index: first, limit, fresh_graph };
+            let spec = CallSpec::any("get route", &home.group).within(ROUTE_TIMEOUT);
+            let ask =
+                || self.ticket.ask(&self.router, spec, || self.request_ticket(), message, rpc!(overlay.get_route));
+            let mut reply = ask().await;
+            // The version may have moved since the ticket was issued.
+            if reply.as_ref().is_err_and(|error| error.kind() == Kind::NotFound) && self.resolve_again().await {
+                reply = ask().await;
+            }
+            let overlay::GetRouteReply { manifest, sources } = reply?;
+            self.router.record_bytes_moved();
+            Ok((self.check(home, manifest.unwrap_or_default(), first, limit, true)?, sources))
+        })
     }
 
     /// Updates the ticket and the holders. Returns whether it succeeded.
@@ -266,6 +300,7 @@ impl Version {
         reply: files::GetManifestReply,
         first: u32,
         limit: u32,
+        is_routed: bool,
     ) -> Result<Page, Error> {
         let wrong = |what: &str| Error::protocol(format!("a manifest of {} with {what}", self.path));
         let same = reply.version == self.version.get()
@@ -291,7 +326,7 @@ impl Version {
             if wire.index != index || wire.length != length || length == 0 {
                 return Err(wrong("non-contiguous chunks"));
             }
-            chunk(wire, offset, cluster).map(Arc::new)
+            Ok(Arc::new(Chunk { is_routed, ..chunk(wire, offset, cluster)? }))
         });
         Ok(Page {
             cluster: Arc::clone(cluster),
@@ -315,6 +350,7 @@ pub(crate) fn chunk(wire: files::ChunkLocation, offset: u64, cluster: &Arc<Clust
         host: replica.host,
         zone: replica.zone,
         grant: replica.grant,
+        is_from_tier: replica.from_tier,
         cluster: Arc::clone(cluster),
         attempt,
     });
@@ -327,5 +363,6 @@ pub(crate) fn chunk(wire: files::ChunkLocation, offset: u64, cluster: &Arc<Clust
         copies: copies.collect(),
         copies_wanted: wire.copies_wanted,
         cluster: Arc::clone(cluster),
+        is_routed: false,
     })
 }

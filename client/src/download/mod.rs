@@ -13,6 +13,7 @@ mod direct;
 mod fetch;
 mod holders;
 mod in_order;
+mod location;
 mod manifest;
 mod options;
 mod output_kind;
@@ -34,6 +35,8 @@ use common::units::ByteCount;
 #[allow(deprecated, reason = "kept for existing callers")]
 pub use crate::deprecated::leftover_parts;
 pub(crate) use fetch::CopyReader;
+pub(crate) use location::locate;
+pub use location::{Location, Source};
 pub use manifest::ReplicaState;
 pub(crate) use manifest::{Chunk, chunk as located_chunk};
 pub use options::{DamagedFile, DownloadOptions, DownloadReport, MissingRange};
@@ -77,6 +80,10 @@ async fn read_version(
     options: DownloadOptions,
 ) -> Result<DownloadReport, Error> {
     let mut version = manifest::find(router, path, options.version).await?;
+    // Only a cluster that stores a chunk can confirm that the chunk is damaged.
+    if !options.skip_damaged {
+        version.holders.read_through_home();
+    }
     let collector = if options.range.is_none() { cached::look_up(&mut version).await } else { None };
     let version = Arc::new(version);
     let extent = match options.range {

@@ -44,7 +44,7 @@ pub struct PlacedChunk {
     /// The attempt that stored the chunk.
     #[serde(serialize_with = "json::text")]
     pub attempt: AttemptId,
-    /// How many copies the chunk should have.
+    /// How many copies the chunk should have; 0 if it was moved to a tier.
     pub copies_wanted: u32,
     /// All copies of the chunk.
     pub copies: Vec<PlacedCopy>,
@@ -102,7 +102,7 @@ impl Placement {
             digest: chunk.digest,
             attempt: chunk.attempt,
             copies_wanted: chunk.copies_wanted,
-            copies: chunk.copies.iter().map(PlacedCopy::from).collect(),
+            copies: chunk.copies.iter().filter(|copy| !copy.is_from_tier).map(PlacedCopy::from).collect(),
         }));
     }
 }

@@ -23,6 +23,7 @@ use proto::bulk::message::GetRequest;
 use proto::bulk::pool::Pooled;
 use proto::trace::TraceParent;
 
+use super::holders::FETCH_PATIENCE;
 use super::manifest::{Chunk, ChunkCopy};
 use super::range::Extent;
 use crate::buffer::Buffers;
@@ -121,7 +122,7 @@ impl<'a> Race<'a> {
         }
         let (mut silent_for, mut search) = (Duration::ZERO, None::<Search<'a>>);
         loop {
-            let late_after = self.chunk.cluster.health.late_after();
+            let late_after = if self.chunk.is_routed { FETCH_PATIENCE } else { self.chunk.cluster.health.late_after() };
             let moved = || {
                 let connections = self.asked.iter().filter_map(|(_, activity)| activity.get());
                 connections.map(Activity::read).fold(0, u64::wrapping_add)

@@ -68,6 +68,7 @@ impl GatewayLink {
     /// `Unreachable` without a leader, `Denied` without a gateway certificate, `Invalid` for a bad name or URL.
     pub async fn heartbeat(&self, report: &GatewayReport) -> Result<(), Error> {
         self.0.maintain_login_pools();
+        Box::pin(self.0.enter()).await?;
         let GatewayReport {
             name,
             url,

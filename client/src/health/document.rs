@@ -27,6 +27,8 @@ impl Report {
             "replication": self.replication,
             "gateways": self.gateways,
             "stores": self.stores,
+            "overlay": self.overlay,
+            "tiers": self.tiers,
         });
         merge(json!(self.installation), extra)
     }

@@ -17,6 +17,7 @@ impl Report {
             super::replication::check(status, &mut found);
         }
         self.stores.iter().for_each(|store| super::stores::check(store, &mut found));
+        self.tiers.iter().for_each(|tier| super::tiers::check(tier, &mut found));
         super::gateways::check(&self.gateways, &mut found);
         let remedy = "see \"Group founded twice\" in docs/operate/recovery.md";
         found.extend(

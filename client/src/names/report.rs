@@ -13,8 +13,10 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::health::REPORT_AGE_MAX;
 use crate::kv::{StoreState, StoreSummary};
+use crate::overlay::OverlayStatus;
 use crate::replication::ReplicationStatus;
 use crate::routing::{CallSpec, rpc};
+use crate::tier::TierStatus;
 
 /// Everything that the servers report about the installation.
 #[derive(Clone, PartialEq, Debug)]
@@ -37,6 +39,10 @@ pub struct Report {
     pub gateways: Vec<GatewayStatus>,
     /// The key-value stores that the clusters report, in order of name. Empty if the caller is not an administrator.
     pub stores: Vec<StoreSummary>,
+    /// The links between the clusters, and their read caches.
+    pub overlay: OverlayStatus,
+    /// The S3 tiers, in order of name. Empty if the caller is not an administrator.
+    pub tiers: Vec<TierStatus>,
 }
 
 /// Details about the safety of one cluster's data. The reasons are empty for users who are not administrators.
@@ -72,6 +78,8 @@ impl From<Installation> for Report {
             replication: None,
             gateways: Vec::new(),
             stores: Vec::new(),
+            overlay: OverlayStatus::default(),
+            tiers: Vec::new(),
         }
     }
 }
@@ -87,6 +95,8 @@ impl TryFrom<wire::StatusReply> for Report {
         let safety = wire.clusters.iter().map(|cluster| (cluster.name.clone(), Safety::from(cluster))).collect();
         let mut stores: Vec<StoreSummary> = wire.clusters.iter().flat_map(stores_of).collect();
         stores.sort_by(|a, b| a.name.cmp(&b.name));
+        let overlay = OverlayStatus::from(&wire);
+        let tiers = wire.tiers.drain(..).map(TierStatus::from).collect();
         Ok(Self {
             installation: Installation::try_from(wire)?,
             safety,
@@ -96,6 +106,8 @@ impl TryFrom<wire::StatusReply> for Report {
             replication,
             gateways,
             stores,
+            overlay,
+            tiers,
         })
     }
 }

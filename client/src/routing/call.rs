@@ -20,7 +20,9 @@ use proto::kv::v1::kv_client::KvClient;
 use proto::kv::v1::stores_client::StoresClient;
 use proto::names::v1 as names;
 use proto::names::v1::names_client::NamesClient;
+use proto::overlay::v1::overlay_client::OverlayClient;
 use proto::replication::v1::replication_client::ReplicationClient;
+use proto::tier::v1::tiers_client::TiersClient;
 use proto::trace::TRACE_PARENT_HEADER;
 use proto::trash::v1::trash_client::TrashClient;
 use proto::{
@@ -45,9 +47,19 @@ macro_rules! rpc {
             attempt.replication().$call(request).await.map_err($crate::routing::explain_unimplemented)
         }
     };
+    (tiers.$call:ident) => {
+        |attempt: $crate::routing::Attempt, request| async move {
+            attempt.tiers().$call(request).await.map_err($crate::routing::explain_unimplemented)
+        }
+    };
     (gateways.$call:ident) => {
         |attempt: $crate::routing::Attempt, request| async move {
             attempt.gateways().$call(request).await.map_err($crate::routing::explain_unimplemented)
+        }
+    };
+    (overlay.$call:ident) => {
+        |attempt: $crate::routing::Attempt, request| async move {
+            attempt.overlay().$call(request).await.map_err($crate::routing::explain_unimplemented)
         }
     };
     (stores.$call:ident) => {
@@ -61,12 +73,12 @@ macro_rules! rpc {
 }
 pub(crate) use rpc;
 
-/// Converts `Unimplemented` to `E_FEATURE_LEVEL`: the supernode is too old to have the requested service.
+/// Converts `Unimplemented` to `E_FEATURE_LEVEL`: the server is too old to have the requested service.
 pub(crate) fn explain_unimplemented(status: Status) -> Status {
     if status.code() != Code::Unimplemented {
         return status;
     }
-    RpcError::new(Kind::Invalid, ErrorCode::FeatureLevel, "a supernode runs a version without this feature").into()
+    RpcError::new(Kind::Invalid, ErrorCode::FeatureLevel, "a server runs a version without this feature").into()
 }
 
 /// The idempotency key of one change, with the cluster time of its creation.
@@ -83,6 +95,10 @@ pub(crate) struct Attempt {
 }
 
 impl Attempt {
+    pub(super) fn address(&self) -> &str {
+        &self.member.address
+    }
+
     /// Adds the deadline and the token to `message`.
     pub(crate) fn request<M>(&self, message: M) -> Request<M> {
         let mut request = self.member.request(message);
@@ -113,6 +129,10 @@ impl Attempt {
         AccessClient::new(self.member.channel.clone()).max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX)
     }
 
+    pub(crate) fn tiers(&self) -> TiersClient<Channel> {
+        TiersClient::new(self.member.channel.clone())
+    }
+
     pub(crate) fn replication(&self) -> ReplicationClient<Channel> {
         ReplicationClient::new(self.member.channel.clone()).max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX)
     }
@@ -135,6 +155,10 @@ impl Attempt {
 
     pub(crate) fn kv(&self) -> KvClient<Channel> {
         KvClient::new(self.member.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    pub(crate) fn overlay(&self) -> OverlayClient<Channel> {
+        OverlayClient::new(self.member.channel.clone()).max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX)
     }
 
     pub(crate) fn files(&self) -> FilesClient<Channel> {
@@ -205,13 +229,21 @@ impl Router {
 
     /// Reads the names group's members and cluster time from a supernode, and checks the protocol version.
     pub(crate) async fn hello(&self) -> Result<ClusterTime, Error> {
+        self.hello_with(rpc!(names.hello)).await
+    }
+
+    /// Like [`Router::hello`], but `send` makes each attempt.
+    pub(super) async fn hello_with<A: Future<Output = Result<Response<names::HelloReply>, Status>>>(
+        &self,
+        send: impl Fn(Attempt, Request<names::HelloRequest>) -> A,
+    ) -> Result<ClusterTime, Error> {
         let request = names::HelloRequest {
             protocol_version_min: PROTOCOL_VERSION_MIN,
             protocol_version_max: PROTOCOL_VERSION,
             agent: self.settings.agent.clone(),
         };
         let ask = CallSpec::member("hello", self.supernodes());
-        let reply: names::HelloReply = self.ask(ask, request, rpc!(names.hello)).await?;
+        let reply: names::HelloReply = self.ask(ask, request, send).await?;
         let understood = PROTOCOL_VERSION_MIN..=PROTOCOL_VERSION;
         if !understood.contains(&reply.protocol_version) {
             return Err(Error::protocol(format!(

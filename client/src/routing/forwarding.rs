@@ -37,6 +37,7 @@ impl Router {
             groups: self.groups.clone(),
             data_tls: self.data_tls.clone(),
             supernodes: Arc::clone(&self.supernodes),
+            entry: Arc::clone(&self.entry),
             login_pools: self.login_pools.clone(),
             shared_cache: self.shared_cache.clone(),
             names_clock: Arc::clone(&self.names_clock),

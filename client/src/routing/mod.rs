@@ -10,7 +10,9 @@ mod batches;
 mod call;
 mod cluster;
 mod copy_reports;
+mod enter;
 mod forwarding;
+mod home;
 mod key_login;
 mod login_pools;
 mod node_health;
@@ -61,6 +63,7 @@ pub(crate) struct Router {
     groups: GroupClient,
     data_tls: Reloadable<ClientConfig>,
     supernodes: Arc<RemoteGroup>,
+    entry: Arc<home::Entry>,
     clusters: Mutex<BTreeMap<ClusterId, Arc<Cluster>>>,
     /// Replaces `clusters` in a gateway.
     login_pools: Option<Arc<LoginPools>>,
@@ -110,6 +113,7 @@ impl Router {
             groups,
             data_tls,
             supernodes: Arc::new(supernodes),
+            entry: Arc::default(),
             clusters: Mutex::default(),
             login_pools: None,
             forwarded_for: None,
@@ -157,6 +161,7 @@ impl Router {
     /// Returns the cluster at `location`, which is cached by id. Updates the cluster's members from `location`.
     pub(crate) fn cluster(&self, location: &names::ClusterLocation) -> Result<Arc<Cluster>, Error> {
         let id = Self::cluster_id(location)?;
+        self.learn_home(location);
         let create =
             |pooled| Cluster::new(&self.settings, &self.data_tls, id, location, self.descriptors.pool_limits(pooled));
         if let Some(pools) = &self.login_pools {

@@ -104,6 +104,7 @@ pub(super) async fn open(
         metadata: options.metadata.clone().into_iter().collect(),
         repeatable: expected.repeatable,
         chunk_bytes_max: expected.chunk_bytes_max,
+        home_cluster_id: router.home_id(),
     };
     let wire = send_open(router, &request).await?;
     let outcome = UploadOutcome::of(wire.status.clone().unwrap_or_default())?;

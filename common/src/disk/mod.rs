@@ -3,7 +3,8 @@
 //! The module has two parts. [`write_durably`], [`rename_durably`] and [`sync_directory`] are for small files that are
 //! written at startup or by a command. [`Disk`] is one data directory of the chunk store. It offers page-aligned reads
 //! and writes at an offset, preallocation, holes, and explicit syncs. It has two drivers: [`directory`] uses a real
-//! directory, and [`simulated`] keeps data in memory and loses, tears or damages it on demand.
+//! directory, and [`simulated`] keeps data in memory and loses, tears or damages it on demand. [`encrypted`] wraps
+//! either of them.
 //!
 //! Invariant (P11): after a failed fsync the disk is poisoned until the process exits: every later change fails with
 //! [`Error::Poisoned`]. After any other change that the medium refuses, the disk is stopped: every later change fails
@@ -27,6 +28,7 @@
 
 pub mod buffer;
 pub mod directory;
+pub mod encrypted;
 mod error;
 pub mod health;
 mod operations;

@@ -46,7 +46,7 @@ impl Role {
     }
 
     /// The role with this DNS name.
-    fn of_name(name: &str) -> Option<Self> {
+    pub(super) fn of_name(name: &str) -> Option<Self> {
         match name.strip_suffix(ROLES_DOMAIN)?.strip_suffix('.')?.split_once('.') {
             None => [Role::Supernode, Role::Gateway].into_iter().find(|role| role.server_name() == name),
             Some((cluster, "chunkserver")) if is_cluster_name(cluster) => Some(Role::Chunkserver(cluster.to_owned())),

@@ -8,16 +8,17 @@
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::encryption::Cipher;
 use common::time::Instant;
 
 use crate::blocking::blocking;
 use crate::member::integrity;
 use crate::state::Shared;
+use crate::vfs::layout::PAGES;
 use crate::vfs::{PAGE_BYTES, is_intact};
 
 /// The minimum number of pages read per step.
@@ -60,9 +61,9 @@ impl Scrubber {
             return;
         };
         let files = &self.state.files;
-        let (current, steps) = (files.current(), self.steps);
+        let (current, cipher, steps) = (files.current(), files.cipher().clone(), self.steps);
         let databases = [files.directory().join("log.db"), current.clone()];
-        match blocking(move || read(&databases, next, steps)).await {
+        match blocking(move || read(&databases, &cipher, next, steps)).await {
             Ok(Read::Sound(next)) => self.next = next,
             // A snapshot has replaced and deleted the file that was read.
             Ok(Read::Damaged(_)) if files.current() != current => {}
@@ -79,14 +80,14 @@ enum Read {
 }
 
 /// Reads one step's share of pages, starting at `next`. The share is sized to cover all `databases` in `steps` steps.
-fn read(databases: &[PathBuf], mut next: NextPage, steps: u64) -> io::Result<Read> {
+fn read(databases: &[PathBuf], cipher: &Cipher, mut next: NextPage, steps: u64) -> io::Result<Read> {
     let pages_of = |path: &PathBuf| -> io::Result<u64> { Ok(std::fs::metadata(path)?.len() / PAGE_BYTES as u64) };
     let pages: Vec<u64> = databases.iter().map(pages_of).collect::<io::Result<_>>()?;
     let mut left = pages.iter().sum::<u64>().div_ceil(steps).max(STEP_PAGES_MIN);
     while let (Some(path), Some(pages)) = (databases.get(next.files_done), pages.get(next.files_done)) {
         let upto = (*pages).min(next.page.saturating_add(left));
-        if !are_intact(path, next.page..upto)?
-            && let Some(damage) = integrity::find_damaged_page(path)?
+        if !are_intact(path, cipher, next.page..upto)?
+            && let Some(damage) = integrity::find_damaged_page(path, cipher)?
         {
             return Ok(Read::Damaged(damage));
         }
@@ -100,15 +101,14 @@ fn read(databases: &[PathBuf], mut next: NextPage, steps: u64) -> io::Result<Rea
     Ok(Read::Sound(None))
 }
 
-fn are_intact(path: &Path, pages: std::ops::Range<u64>) -> io::Result<bool> {
+fn are_intact(path: &Path, cipher: &Cipher, pages: std::ops::Range<u64>) -> io::Result<bool> {
     let file = File::open(path)?;
-    let mut page = [0; PAGE_BYTES];
     for number in pages {
         let offset = number * PAGE_BYTES as u64;
-        match file.read_exact_at(&mut page, offset) {
-            Ok(()) if is_intact(&page, offset) => {}
+        match cipher.read_at(PAGES, &file, offset, PAGE_BYTES) {
+            Ok(page) if is_intact(&page, offset) => {}
             // The page is damaged or unreadable, or the file was truncated in the meantime.
-            Ok(()) | Err(_) => return Ok(false),
+            Ok(_) | Err(_) => return Ok(false),
         }
     }
     Ok(true)
@@ -116,6 +116,8 @@ fn are_intact(path: &Path, pages: std::ops::Range<u64>) -> io::Result<bool> {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::FileExt;
+
     use super::*;
     use crate::sqlite::{Sync, checkpoint, open_writer};
 
@@ -124,14 +126,14 @@ mod tests {
         let place = tempfile::tempdir().unwrap();
         let databases = ["log.db", "state-1.db"].map(|name| place.path().join(name));
         for path in &databases {
-            let writer = open_writer(path, Sync::Full).unwrap();
+            let writer = open_writer(path, &Cipher::NONE, Sync::Full).unwrap();
             writer.execute_batch("CREATE TABLE rest AS SELECT zeroblob(400000) AS data").unwrap();
             assert!(checkpoint(&writer).unwrap());
         }
         let pass = || {
             let (mut next, mut steps) = (Some(NextPage::default()), 0);
             while let Some(page) = next {
-                match read(&databases, page, 1000).unwrap() {
+                match read(&databases, &Cipher::NONE, page, 1000).unwrap() {
                     Read::Sound(page) => next = page,
                     Read::Damaged(damage) => return Err(damage),
                 }

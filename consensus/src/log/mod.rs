@@ -28,6 +28,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use common::encryption::Cipher;
 use common::time::Clock;
 use futures::stream::{self, Stream};
 use openraft::alias::VoteOf;
@@ -65,7 +66,7 @@ pub(crate) struct LogStore {
 impl LogStore {
     /// Opens the log at `path`. With `create`, first creates it for `owner` if it does not exist.
     pub(crate) fn open(
-        path: &Path,
+        (path, cipher): (&Path, &Cipher),
         owner: schema::Owner,
         create: bool,
         cache_bytes_max: usize,
@@ -73,7 +74,7 @@ impl LogStore {
         health: Health,
         clock: Clock,
     ) -> io::Result<Self> {
-        let (rows, opened, connection) = Rows::open(path, &owner, create)?;
+        let (rows, opened, connection) = Rows::open(path, cipher, &owner, create)?;
         let mark = EndMark::create(path, rows::end(&connection)?)?;
         let Opened { first, last, purged, vote, committed } = opened;
         let shared = Arc::new(Shared {

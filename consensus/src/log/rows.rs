@@ -4,6 +4,7 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use common::encryption::Cipher;
 use openraft::entry::RaftEntry;
 use parking_lot::Mutex;
 use prost::Message;
@@ -44,19 +45,25 @@ pub(crate) struct Opened {
 /// Reads the file through its own connections.
 pub(crate) struct Rows {
     path: PathBuf,
+    cipher: Cipher,
     /// Guards only the list of idle connections.
     idle: Mutex<Vec<Connection>>,
 }
 
 impl Rows {
-    pub(crate) fn open(path: &Path, owner: &schema::Owner, create: bool) -> io::Result<(Self, Opened, Connection)> {
+    pub(crate) fn open(
+        path: &Path,
+        cipher: &Cipher,
+        owner: &schema::Owner,
+        create: bool,
+    ) -> io::Result<(Self, Opened, Connection)> {
         if !create && !path.exists() {
             return Err(io::Error::new(
                 io::ErrorKind::NotFound,
                 "log.db is missing although this member has already participated in the group",
             ));
         }
-        let mut connection = sqlite::open_writer(path, Sync::Full)?;
+        let mut connection = sqlite::open_writer(path, cipher, Sync::Full)?;
         let tx = connection.transaction().map_err(failure)?;
         tx.execute_batch(schema::LOG_TABLES).map_err(failure)?;
         match meta::<schema::Owner>(&tx, meta_key::OWNER)? {
@@ -94,7 +101,7 @@ impl Rows {
         // damage.
         sqlite::checkpoint(&connection)?;
         common::disk::sync_directory(path.parent().unwrap_or(Path::new(".")))?;
-        let rows = Self { path: path.to_owned(), idle: Mutex::new(Vec::new()) };
+        let rows = Self { path: path.to_owned(), cipher: cipher.clone(), idle: Mutex::new(Vec::new()) };
         Ok((rows, opened, connection))
     }
 
@@ -154,7 +161,7 @@ impl Rows {
         let idle = self.idle.lock().pop();
         let connection = match idle {
             Some(connection) => connection,
-            None => sqlite::open_reader(&self.path)?,
+            None => sqlite::open_reader(&self.path, &self.cipher)?,
         };
         let outcome = work(&connection);
         let mut idle = self.idle.lock();

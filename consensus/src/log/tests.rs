@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use common::encryption::Cipher;
 use common::ids::ClusterId;
 use common::time::Clock;
 use openraft::entry::RaftEntry;
@@ -49,7 +50,7 @@ struct Stores {
 fn open(directory: &Path, create: bool, cache_bytes: usize) -> io::Result<Stores> {
     let (durable, health) = (Arc::new(AtomicU64::new(0)), Health::new());
     let state = StateMachine::open(
-        directory,
+        (directory, &Cipher::NONE),
         ClusterId::new([1; 16]),
         Nothing,
         create,
@@ -58,7 +59,15 @@ fn open(directory: &Path, create: bool, cache_bytes: usize) -> io::Result<Stores
         health.clone(),
     )?;
     let path = log_path(directory);
-    let log = LogStore::open(&path, owner(), create, cache_bytes, Arc::clone(&durable), health.clone(), Clock::real())?;
+    let log = LogStore::open(
+        (&path, &Cipher::NONE),
+        owner(),
+        create,
+        cache_bytes,
+        Arc::clone(&durable),
+        health.clone(),
+        Clock::real(),
+    )?;
     Ok(Stores { log, state, durable, health })
 }
 
@@ -142,7 +151,7 @@ async fn truncated_entries_are_replaced_and_stay_readable() {
 }
 
 #[tokio::test]
-async fn what_the_state_machine_could_lose_is_not_purged() {
+async fn entries_are_purged_only_once_the_state_machine_is_durable() {
     let directory = tempfile::tempdir().unwrap();
     let stores = open(directory.path(), true, 0).unwrap();
     let mut log = stores.log;
@@ -160,12 +169,12 @@ fn power_cut(directory: &Path) -> (tempfile::TempDir, LogStore) {
         std::fs::copy(directory.join(name), image.path().join(name)).unwrap();
     }
     let path = log_path(image.path());
-    let log = LogStore::open(&path, owner(), false, 0, Arc::default(), Health::new(), Clock::real());
+    let log = LogStore::open((&path, &Cipher::NONE), owner(), false, 0, Arc::default(), Health::new(), Clock::real());
     (image, log.unwrap())
 }
 
 #[tokio::test]
-async fn what_was_answered_survives_a_power_cut() {
+async fn acknowledged_writes_survive_a_power_cut() {
     let directory = tempfile::tempdir().unwrap();
     let mut log = open(directory.path(), true, 0).unwrap().log;
     for round in 0..10 {
@@ -183,7 +192,7 @@ async fn what_was_answered_survives_a_power_cut() {
     assert_eq!(after.last(), Some(id(5, 11)));
     after.close().await;
     // 2 is FULL: SQLite fsyncs the write-ahead log before it reports a transaction as committed.
-    let (_, _, connection) = Rows::open(&log_path(image.path()), &owner(), false).unwrap();
+    let (_, _, connection) = Rows::open(&log_path(image.path()), &Cipher::NONE, &owner(), false).unwrap();
     let synchronous = connection.query_row("PRAGMA synchronous", [], |row| row.get::<_, u32>(0));
     assert_eq!(synchronous, Ok(2));
 }
@@ -195,7 +204,7 @@ async fn after_a_write_that_failed_nothing_more_is_written() {
     let mut log = stores.log;
     append(&mut log, [tick(1, 0)]).await;
     let flags = rusqlite::OpenFlags::SQLITE_OPEN_READ_WRITE;
-    let file = crate::vfs::open(&log_path(directory.path()), flags).unwrap();
+    let file = crate::vfs::open(&log_path(directory.path()), &Cipher::NONE, flags).unwrap();
     file.execute_batch("ALTER TABLE meta RENAME TO gone").unwrap();
     assert!(log.save_vote(&Vote::new(2, 1)).await.is_err());
     assert!(stores.health.reason().unwrap().contains("cannot be written"));
@@ -214,7 +223,7 @@ async fn a_rotten_row_is_never_handed_out() {
     log.close().await;
     stores.state.close().await;
     let flags = rusqlite::OpenFlags::SQLITE_OPEN_READ_WRITE;
-    let file = crate::vfs::open(&log_path(directory.path()), flags).unwrap();
+    let file = crate::vfs::open(&log_path(directory.path()), &Cipher::NONE, flags).unwrap();
     file.execute("UPDATE log SET term = 2 WHERE idx = 7", []).unwrap();
     file.execute("DELETE FROM log WHERE idx = 12", []).unwrap();
     drop(file);
@@ -234,7 +243,8 @@ async fn stores_of_others_are_refused() {
     stores.state.close().await;
     let path = log_path(directory.path());
     let refusal = |owner: Owner| {
-        let opened = LogStore::open(&path, owner, false, 0, Arc::default(), Health::new(), Clock::real());
+        let opened =
+            LogStore::open((&path, &Cipher::NONE), owner, false, 0, Arc::default(), Health::new(), Clock::real());
         opened.err().unwrap().to_string()
     };
     let of_group = Owner { cluster: vec![2; 16].into(), ..owner() };
@@ -242,12 +252,12 @@ async fn stores_of_others_are_refused() {
     assert!(refusal(of_group).contains("another member"));
     assert!(refusal(of_node).contains("another member"));
     let newer = Owner { format: LOG_FORMAT + 1, ..owner() };
-    let (_, _, connection) = Rows::open(&directory.path().join("newer.db"), &newer, true).unwrap();
+    let (_, _, connection) = Rows::open(&directory.path().join("newer.db"), &Cipher::NONE, &newer, true).unwrap();
     drop(connection);
-    let refused = Rows::open(&directory.path().join("newer.db"), &owner(), false);
+    let refused = Rows::open(&directory.path().join("newer.db"), &Cipher::NONE, &owner(), false);
     assert!(refused.err().unwrap().to_string().contains("this build reads up to"));
     let refused = StateMachine::open(
-        directory.path(),
+        (directory.path(), &Cipher::NONE),
         ClusterId::new([2; 16]),
         Nothing,
         false,

@@ -9,6 +9,10 @@
 use std::io;
 use std::path::Path;
 
+use common::encryption::Cipher;
+
+use crate::vfs::layout::Layout;
+
 const HEADER: usize = 32;
 const FRAME_HEADER: usize = 24;
 /// The last bit of the magic number says whether checksums read big-endian words.
@@ -40,9 +44,12 @@ fn number(bytes: &[u8], at: usize) -> u32 {
 }
 
 /// Whether the write-ahead log at `path` lost durable transactions. Returns false if the file does not exist.
-pub(crate) fn has_lost_commits(path: &Path) -> io::Result<bool> {
+pub(crate) fn has_lost_commits(path: &Path, cipher: &Cipher) -> io::Result<bool> {
     match std::fs::read(path) {
-        Ok(wal) => Ok(lost_commits(&wal)),
+        Ok(mut wal) => {
+            Layout::Wal.decrypt(cipher, 0, &mut wal);
+            Ok(lost_commits(&wal))
+        }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(error) => Err(error),
     }
@@ -85,7 +92,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("log.db");
         let wal = path.with_extension("db-wal");
-        let writer = open_writer(&path, Sync::Full).unwrap();
+        let writer = open_writer(&path, &Cipher::NONE, Sync::Full).unwrap();
         writer.execute_batch("CREATE TABLE t (v)").unwrap();
         let mut begins = Vec::new();
         for _ in 0..8 {
@@ -121,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_of_an_earlier_use_is_not_missed() {
+    fn stale_frames_of_an_earlier_log_are_not_lost_commits() {
         let (mut wal, begins) = written();
         let (earlier, _) = written();
         wal.truncate(begins[3]);

@@ -1,15 +1,21 @@
 //! A member's data directory. A lock file admits one process at a time; the `identity` file permanently binds the
 //! directory to one member.
+//!
+//! Invariant: if the directory has a data key, locking it requires the master key, and all its databases are encrypted
+//! once it is locked. A missing or wrong master key therefore never looks like damage.
 
 use std::fs::{File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
 use common::disk::{create_directories, rename_durably, sync_directory, write_durably};
+use common::encryption::key_file::{self, Unlocked};
+use common::encryption::{Cipher, DataKey, MasterKeys};
 use common::net::Greeting;
 
 use crate::error::Error;
-use crate::schema::{self, IDENTITY_FORMAT, Identity, Stage};
+use crate::member::conversion::{database_files, encrypt_files};
+use crate::schema::{self, ENCRYPTED_IDENTITY_FORMAT, IDENTITY_FORMAT, Identity, Stage};
 use crate::state::remove_if_there;
 
 const LOCK: &str = "lock";
@@ -28,12 +34,13 @@ const INSTALLING: &str = "rebuild.installing";
 /// A locked directory. Unlocked when dropped.
 pub(crate) struct DataDir {
     path: PathBuf,
+    cipher: Cipher,
     _lock: File,
 }
 
 impl DataDir {
-    /// Locks the directory at `path`, creating it if absent.
-    pub(crate) fn lock(path: &Path) -> Result<Self, Error> {
+    /// Locks the directory at `path`, creating it if absent. Completes an interrupted rebuild or conversion.
+    pub(crate) fn lock(path: &Path, keys: Option<&MasterKeys>) -> Result<Self, Error> {
         let refuse = |reason: String| refusal(path, reason);
         // Mode 0700: the directory holds keys and password hashes.
         create_directories(path, 0o700).map_err(|error| refuse(format!("cannot be created: {error}")))?;
@@ -45,10 +52,16 @@ impl DataDir {
             .map_err(|error| refuse(format!("cannot be locked: {error}")))?;
         match file.try_lock() {
             Ok(()) => {
-                let directory = Self { path: path.to_owned(), _lock: file };
+                let unlocked = key_file::read(path, keys)?;
+                let mut directory = Self { path: path.to_owned(), cipher: Cipher::NONE, _lock: file };
                 directory
                     .finish_rebuild()
                     .map_err(|error| refuse(format!("its rebuild cannot be completed: {error}")))?;
+                match unlocked {
+                    Some(Unlocked { key, .. }) => directory.encrypt_with(&key)?,
+                    None if directory.has_encrypted_databases() => return Err(key_file::lost(path).into()),
+                    None => {}
+                }
                 Ok(directory)
             }
             Err(TryLockError::WouldBlock) => Err(refuse("another process is using it".to_owned())),
@@ -58,6 +71,43 @@ impl DataDir {
 
     pub(crate) fn path(&self) -> &Path {
         &self.path
+    }
+
+    pub(crate) const fn cipher(&self) -> &Cipher {
+        &self.cipher
+    }
+
+    /// Encrypts the directory if it has no data key yet, and wraps its data key with the current master key.
+    pub(crate) fn protect(&mut self, keys: &MasterKeys) -> Result<(), Error> {
+        let found = key_file::read(&self.path, Some(keys))?;
+        let Unlocked { key, is_current } =
+            found.unwrap_or_else(|| Unlocked { key: DataKey::generate(), is_current: false });
+        for name in key_file::NAMES.into_iter().filter(|_| !is_current) {
+            write_durably(&self.path.join(name), &key_file::encode(&key, keys), 0o600)
+                .map_err(|error| refusal(&self.path, format!("its data key cannot be written: {error}")))?;
+        }
+        if self.cipher.is_active() { Ok(()) } else { self.encrypt_with(&key) }
+    }
+
+    /// Marks the identity, and encrypts all unencrypted files with `key`, which is durable.
+    fn encrypt_with(&mut self, key: &DataKey) -> Result<(), Error> {
+        self.cipher = Cipher::new(key);
+        match read_identity(&self.path) {
+            Ok(identity) if identity.format < ENCRYPTED_IDENTITY_FORMAT => self.save(&identity)?,
+            // The caller refuses a newer format when it reads the identity.
+            Ok(identity) if identity.format > ENCRYPTED_IDENTITY_FORMAT => return Ok(()),
+            Ok(_) | Err(_) => {}
+        }
+        encrypt_files(&self.path, &self.cipher)
+            .map_err(|error| refusal(&self.path, format!("its databases cannot be encrypted: {error}")))
+    }
+
+    pub(crate) fn has_databases(&self) -> bool {
+        !database_files(&self.path).is_ok_and(|files| files.is_empty())
+    }
+
+    fn has_encrypted_databases(&self) -> bool {
+        read_identity(&self.path).is_ok_and(|found| found.format == ENCRYPTED_IDENTITY_FORMAT) && self.has_databases()
     }
 
     pub(crate) fn log_path(&self) -> PathBuf {
@@ -93,7 +143,7 @@ impl DataDir {
     }
 
     fn check(&self, identity: Identity, label: &str) -> Result<Identity, Error> {
-        if identity.format > IDENTITY_FORMAT {
+        if identity.format > ENCRYPTED_IDENTITY_FORMAT {
             return Err(refusal(&self.path, "it was written by a newer version"));
         }
         if identity.group != label {
@@ -102,8 +152,13 @@ impl DataDir {
         Ok(identity)
     }
 
+    fn seal(&self, identity: &Identity) -> Vec<u8> {
+        let format = if self.cipher.is_active() { ENCRYPTED_IDENTITY_FORMAT } else { IDENTITY_FORMAT };
+        schema::seal(&Identity { format, ..identity.clone() })
+    }
+
     pub(crate) fn save(&self, identity: &Identity) -> Result<(), Error> {
-        write_durably(&self.path.join(IDENTITY), &schema::seal(identity), 0o600)
+        write_durably(&self.path.join(IDENTITY), &self.seal(identity), 0o600)
             .map_err(|error| refusal(&self.path, format!("its identity cannot be written: {error}")))
     }
 
@@ -162,7 +217,7 @@ impl DataDir {
     /// Replaces the member's files with the staged ones. After a crash, the next [`DataDir::lock`] finds either the
     /// old files or the new ones.
     pub(crate) fn commit_rebuild(&self, identity: &Identity) -> io::Result<()> {
-        write_durably(&self.staging_path().join(IDENTITY), &schema::seal(identity), 0o600)?;
+        write_durably(&self.staging_path().join(IDENTITY), &self.seal(identity), 0o600)?;
         common::fail::point("rebuild.staged");
         rename_durably(&self.staging_path(), &self.path.join(COMMITTED))?;
         common::fail::point("rebuild.committed");
@@ -198,7 +253,7 @@ impl DataDir {
         for entry in std::fs::read_dir(&self.path).map_err(unreadable)? {
             let name = entry.map_err(unreadable)?.file_name();
             let name = name.to_string_lossy();
-            if name != LOCK && !name.starts_with(IDENTITY) {
+            if name != LOCK && !key_file::NAMES.iter().chain([&IDENTITY]).any(|own| name.starts_with(own)) {
                 return Ok(Some(name.into_owned()));
             }
         }
@@ -239,14 +294,14 @@ mod tests {
     #[test]
     fn a_directory_of_another_group_or_a_newer_build_is_refused() {
         let place = tempfile::tempdir().unwrap();
-        let directory = DataDir::lock(place.path()).unwrap();
+        let directory = DataDir::lock(place.path(), None).unwrap();
         let mut identity = Identity { format: IDENTITY_FORMAT, group: "names".to_owned(), ..Identity::default() };
         directory.save(&identity).unwrap();
         assert_eq!(directory.identity("names").unwrap(), Some(identity.clone()));
         let refused = directory.identity("cluster-alpha").unwrap_err();
         assert!(refused.to_string().contains("the group 'names'"), "{refused}");
-        identity.format += 1;
-        directory.save(&identity).unwrap();
+        identity.format = ENCRYPTED_IDENTITY_FORMAT + 1;
+        std::fs::write(place.path().join(IDENTITY), schema::seal(&identity)).unwrap();
         let refused = directory.identity("names").unwrap_err();
         assert!(refused.to_string().contains("newer version"), "{refused}");
     }

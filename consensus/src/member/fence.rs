@@ -19,11 +19,14 @@ use crate::transport::{Described, Seed};
 
 pub(crate) const REASON: &str = "its group was rebuilt from another member or from a backup";
 
-/// How long the check may delay startup. `background/fencing.rs` covers the members that do not answer in time.
+/// How long the check may delay startup. If other members do not answer in time, this member starts anyway, and
+/// `background/fencing.rs` repeats the check while it runs.
 const STARTUP_WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// Returns the identity of a fenced member that must join `timeline`. The nonce is cleared, so that an older build also
-/// rejoins before it takes part in the group.
+/// Returns the identity of a fenced member that must join `timeline`.
+///
+/// An older build ignores `superseded`, but treats an empty nonce as lost data. The nonce is therefore cleared, so that
+/// such a build also rejoins before it takes part in the group.
 pub(crate) fn fenced(identity: Identity, timeline: Timeline) -> Identity {
     Identity { timeline: timeline.get(), superseded: true, nonce: Bytes::new(), ..identity }
 }
@@ -36,7 +39,7 @@ pub(crate) async fn check_startup(
     identity: &Identity,
 ) -> Result<Option<Identity>, Error> {
     // Unreadable tables are reported when the stores are opened.
-    let members = stored_members(directory.path()).unwrap_or_default();
+    let members = stored_members(directory.path(), directory.cipher()).unwrap_or_default();
     let found = describe_all(settings, seed, addresses(settings, &members), STARTUP_WAIT_MAX).await;
     let latest = latest_timeline(&found, &identity.cluster, &members);
     if latest.get() <= identity.timeline {

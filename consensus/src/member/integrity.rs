@@ -8,6 +8,7 @@
 use std::io;
 use std::path::Path;
 
+use common::encryption::Cipher;
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags, ffi};
 
@@ -25,8 +26,8 @@ const OF_A_STATE: &str = "SELECT position FROM consensus_state WHERE id = 1";
 /// Describes the damaged or missing data in a member's directory, if there is any.
 /// Errors: the files could not be checked.
 pub(crate) fn find_damage(directory: &DataDir) -> io::Result<Option<String>> {
-    let is_thorough = directory.is_marked();
-    let state = match Files::open(directory.path(), false) {
+    let (is_thorough, cipher) = (directory.is_marked(), directory.cipher());
+    let state = match Files::open(directory.path(), cipher, false) {
         Ok(files) => files.current(),
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData) => {
             return Ok(Some(error.to_string()));
@@ -50,12 +51,12 @@ pub(crate) fn find_damage(directory: &DataDir) -> io::Result<Option<String>> {
     };
     // Check the write-ahead log first: opening a connection would recover its intact part and hide the loss.
     let wal = with_suffix(&directory.log_path(), "-wal");
-    if wal::has_lost_commits(&wal)? {
+    if wal::has_lost_commits(&wal, cipher)? {
         return Ok(Some(format!("{}: it is damaged before its last transaction", wal.display())));
     }
-    let found = match check(&directory.log_path(), of_the_log)? {
+    let found = match check(&directory.log_path(), cipher, of_the_log)? {
         Some(damage) => Some(damage),
-        None => check(&state, of_the_state)?,
+        None => check(&state, cipher, of_the_state)?,
     };
     if found.is_none() {
         directory.clear_mark()?;
@@ -80,18 +81,19 @@ fn lost_end(log: &Connection, path: &Path) -> Option<String> {
 }
 
 /// Reads every used page of the database at `path` and describes any damage. Other connections may be open.
-pub(crate) fn find_damaged_page(path: &Path) -> io::Result<Option<String>> {
-    check(path, damaged_page)
+pub(crate) fn find_damaged_page(path: &Path, cipher: &Cipher) -> io::Result<Option<String>> {
+    check(path, cipher, damaged_page)
 }
 
 /// Runs `find` on the database at `path` without changing its files.
 fn check(
     path: &Path,
+    cipher: &Cipher,
     find: impl FnOnce(&Connection) -> rusqlite::Result<Option<String>>,
 ) -> io::Result<Option<String>> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let read = || {
-        let connection = vfs::open(path, flags)?;
+        let connection = vfs::open(path, cipher, flags)?;
         // Without this setting, closing the last connection would checkpoint the whole write-ahead log.
         connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
         find(&connection)
@@ -130,15 +132,15 @@ mod tests {
     #[test]
     fn every_kind_of_loss_is_found_and_a_sound_member_is_left_alone() {
         let place = tempfile::tempdir().unwrap();
-        let directory = DataDir::lock(&place.path().join("group")).unwrap();
+        let directory = DataDir::lock(&place.path().join("group"), None).unwrap();
         let begin = || {
             directory.remove_stores().unwrap();
-            let files = Files::open(directory.path(), true).unwrap();
+            let files = Files::open(directory.path(), &Cipher::NONE, true).unwrap();
             for (path, row) in [
                 (directory.log_path(), A_LOG),
                 (files.current(), "CREATE TABLE consensus_state AS SELECT 1 AS id, 1 AS position"),
             ] {
-                let writer = open_writer(&path, Sync::Full).unwrap();
+                let writer = open_writer(&path, &Cipher::NONE, Sync::Full).unwrap();
                 writer.execute_batch(row).unwrap();
                 writer.execute_batch("CREATE TABLE rest AS SELECT zeroblob(40000) AS data").unwrap();
                 assert!(checkpoint(&writer).unwrap());
@@ -160,7 +162,7 @@ mod tests {
         assert!(find_damage(&directory).unwrap().unwrap().contains("state-1.db"));
 
         begin();
-        let log = open_writer(&directory.log_path(), Sync::Full).unwrap();
+        let log = open_writer(&directory.log_path(), &Cipher::NONE, Sync::Full).unwrap();
         log.execute_batch("INSERT INTO log VALUES (7, 1, x'01', 5)").unwrap();
         assert_eq!(find_damage(&directory).unwrap(), None);
         directory.leave_mark();

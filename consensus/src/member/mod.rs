@@ -1,6 +1,7 @@
 //! One member of a group: how it founds, joins or resumes the group ([`start`]), its data directory, its health and
 //! disk space, and how it answers requests of its peers.
 
+pub(crate) mod conversion;
 pub(crate) mod data_dir;
 pub(crate) mod fence;
 pub(crate) mod founding;

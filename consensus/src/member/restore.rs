@@ -45,7 +45,8 @@ pub async fn restore_member(
     dry_run: bool,
 ) -> Result<Restored, Error> {
     let is_there = settings.directory.exists();
-    let directory = (is_there || !dry_run).then(|| DataDir::lock(&settings.directory)).transpose()?;
+    let directory =
+        (is_there || !dry_run).then(|| DataDir::lock(&settings.directory, settings.keys.as_ref())).transpose()?;
     let before = directory.as_ref().map_or(Ok(None), |directory| directory.readable_identity(&settings.label))?;
     let described = ask_group(settings, cluster).await?;
     let known = described.members.iter().find(|member| member.node == node.get());

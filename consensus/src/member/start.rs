@@ -98,8 +98,11 @@ struct Identified {
 /// group. The future is boxed for the same reason as in [`run`].
 fn identify(settings: &Settings) -> BoxFuture<'_, Result<Identified, Error>> {
     Box::pin(async move {
-        let directory = DataDir::lock(&settings.directory)?;
+        let mut directory = DataDir::lock(&settings.directory, settings.keys.as_ref())?;
         let known = directory.identity(&settings.label)?;
+        if let Some(keys) = &settings.keys {
+            directory.protect(keys)?;
+        }
         let own_key = OwnKey::open(directory.path(), &settings.identity)?;
         let seed = Seed::new(settings, &own_key.identity())?;
         let identity = match known {
@@ -405,12 +408,19 @@ fn open_stores<M: Machine>(
     let cluster = cluster_of(directory, identity)?;
     let create = identity.stage() != Stage::Member;
     let durable = Arc::new(AtomicU64::new(0));
-    let state =
-        StateMachine::open(directory.path(), cluster, machine, create, settings, Arc::clone(&durable), health.clone())
-            .map_err(refuse)?;
+    let state = StateMachine::open(
+        (directory.path(), directory.cipher()),
+        cluster,
+        machine,
+        create,
+        settings,
+        Arc::clone(&durable),
+        health.clone(),
+    )
+    .map_err(refuse)?;
     let owner = Owner { format: LOG_FORMAT, cluster: identity.cluster.clone(), node: identity.node };
     let log = LogStore::open(
-        &directory.log_path(),
+        (&directory.log_path(), directory.cipher()),
         owner,
         create,
         settings.limits.log_cache_bytes,
@@ -459,7 +469,7 @@ mod tests {
     async fn a_first_start_that_was_interrupted_leaves_nothing_behind() {
         let place = tempfile::tempdir().unwrap();
         let settings = fixture::settings(place.path());
-        let directory = DataDir::lock(place.path()).unwrap();
+        let directory = DataDir::lock(place.path(), None).unwrap();
         let joined = Identity {
             format: IDENTITY_FORMAT,
             group: settings.label.clone(),

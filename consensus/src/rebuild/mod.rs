@@ -10,10 +10,12 @@ mod staging;
 use std::io;
 use std::time::Duration;
 
+use common::encryption::MasterKeys;
 use common::ids::{ClusterId, LogIndex, NodeId};
 use prost::bytes::Bytes;
 use proto::error::ErrorCode;
 
+pub use crate::backup_file::BackupFile;
 use crate::error::Error;
 use crate::machine::Machine;
 use crate::member::data_dir::{DataDir, refusal};
@@ -22,7 +24,6 @@ use crate::schema::{IDENTITY_FORMAT, Identity, Stage};
 use crate::settings::Settings;
 use crate::timeline::Timeline;
 use crate::transport::Seed;
-pub use staging::BackupFile;
 use staging::{Source, Staged};
 
 /// The timeout for checking whether other members are still running.
@@ -48,7 +49,7 @@ impl StoppedMember {
     /// # Errors
     /// [`Error::Directory`] if the member is running, or the directory belongs to another group.
     pub fn open<M: Machine + Default>(settings: Settings) -> Result<Self, Error> {
-        let directory = DataDir::lock(&settings.directory)?;
+        let directory = DataDir::lock(&settings.directory, settings.keys.as_ref())?;
         let identity = directory.readable_identity(&settings.label)?.filter(|identity| identity.node != 0);
         let owner = identity.as_ref().and_then(|identity| {
             Some((ClusterId::try_from(identity.cluster.as_ref()).ok()?, NodeId::new(identity.node)))
@@ -71,6 +72,11 @@ impl StoppedMember {
     /// The member's configured name.
     pub fn name(&self) -> &str {
         &self.settings.record.name
+    }
+
+    /// The member's configured master keys.
+    pub const fn master_keys(&self) -> Option<&MasterKeys> {
+        self.settings.keys.as_ref()
     }
 
     /// Describes the loss if the member has no usable copy of its group's data.
@@ -103,7 +109,7 @@ impl StoppedMember {
     ///
     /// # Errors
     /// [`Error::Order`] if another member is running. [`Error::Directory`] if the source is unusable.
-    pub async fn prepare(self, backup: Option<BackupFile>) -> Result<Rebuild, Error> {
+    pub async fn prepare(mut self, backup: Option<BackupFile>) -> Result<Rebuild, Error> {
         let source = match backup {
             Some(file) => {
                 self.check_group(file.group)?;
@@ -118,6 +124,10 @@ impl StoppedMember {
                 }
             },
         };
+        // Unencrypted databases stay unchanged here. The next start converts them together with the new ones.
+        if let Some(keys) = self.settings.keys.as_ref().filter(|_| !self.directory.has_databases()) {
+            self.directory.protect(keys)?;
+        }
         let staged = (self.stage)(&self.settings, &self.directory, &source).map_err(|error| self.refuse(error))?;
         self.check_others_stopped(&staged).await?;
         Ok(Rebuild { member: self, staged })

@@ -2,15 +2,17 @@
 
 use std::fs::File;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use common::disk::{create_directories, sync_file};
-use common::ids::{ClusterId, JoinNonce, NodeId};
-use common::time::{ClusterTime, WallTime};
+use common::encryption::Cipher;
+use common::ids::{JoinNonce, NodeId};
+use common::time::ClusterTime;
 use prost::bytes::Bytes;
 
+use crate::backup_file::BackupFile;
 use crate::log::READ_BYTES_MAX;
 use crate::log::rows::{self, Rows};
 use crate::machine::{Machine, RebuildContext};
@@ -26,17 +28,6 @@ use crate::timeline::Timeline;
 /// A rebuild advances cluster time by the age of the source plus this margin. The margin is needed because the lost
 /// history may have reached a later time: elections advance cluster time, and the survivor may have lagged.
 const TIME_MARGIN: Duration = Duration::from_secs(600);
-
-/// The database of one group in a verified backup.
-#[derive(Clone, Debug)]
-pub struct BackupFile {
-    /// The file, as [`crate::Group::export`] produced it.
-    pub path: PathBuf,
-    /// The id of the group.
-    pub group: ClusterId,
-    /// When the backup began.
-    pub created: WallTime,
-}
 
 pub(super) enum Source {
     Survivor(Identity),
@@ -60,14 +51,14 @@ pub(super) fn stage<M: Machine + Default>(
     directory: &DataDir,
     source: &Source,
 ) -> io::Result<Staged> {
-    let staging = directory.staging_path();
+    let (staging, cipher) = (directory.staging_path(), directory.cipher());
     create_directories(&staging, 0o700)?;
-    let path = Files::open(&staging, true)?.current();
+    let path = Files::open(&staging, cipher, true)?.current();
     let written = copy_tables(directory, source, &path)?;
-    if let Some(damage) = find_damaged_page(&path)? {
+    if let Some(damage) = find_damaged_page(&path, cipher)? {
         return Err(invalid(format!("the database is damaged ({damage})")));
     }
-    let mut state = StagedState::open(M::default(), &path)?;
+    let mut state = StagedState::open(M::default(), &path, cipher)?;
     let (group, node, known) = match source {
         Source::Survivor(own) => {
             replay_log(&mut state, directory, own)?;
@@ -102,17 +93,17 @@ pub(super) fn stage<M: Machine + Default>(
     let now = ClusterTime::from_millis(state.position.cluster_time) + age;
     let at = RebuildContext { timeline, now, from_backup: matches!(source, Source::Backup { .. }) };
     state.start_timeline(&at, first, &identity, &Record::from(&record))?;
-    create_log(&staging, &identity, first)?;
+    create_log(&staging, cipher, &identity, first)?;
     Ok(Staged { identity, last, members })
 }
 
 /// Copies the source's database to `target`. Returns the time of the source's last write, counted from 1970.
 fn copy_tables(directory: &DataDir, source: &Source, target: &Path) -> io::Result<Duration> {
     if let Source::Backup { file, .. } = source {
-        copy(&file.path, target)?;
+        file.extract(target, directory.cipher())?;
         return Ok(Duration::from_millis(file.created.as_millis()));
     }
-    let own = Files::open(directory.path(), false)?.current();
+    let own = Files::open(directory.path(), directory.cipher(), false)?.current();
     copy(&own, target)?;
     let (mut written, wal) = (own.metadata()?.modified()?, with_suffix(&own, "-wal"));
     if wal.exists() && wal.metadata()?.len() > 0 {
@@ -122,7 +113,6 @@ fn copy_tables(directory: &DataDir, source: &Source, target: &Path) -> io::Resul
     Ok(written.duration_since(UNIX_EPOCH).unwrap_or_default())
 }
 
-/// Unlike [`std::fs::copy`], does not copy the permissions: a backup may be read-only.
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
     let mut target = File::create_new(to)?;
     io::copy(&mut File::open(from)?, &mut target)?;
@@ -132,7 +122,7 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
 /// Applies all remaining entries of the survivor's log, even those not known to be committed. The leader may have
 /// acknowledged an entry before this member learned of the commit (P1).
 fn replay_log<M: Machine>(state: &mut StagedState<M>, directory: &DataDir, own: &Identity) -> io::Result<()> {
-    let (rows, opened, _connection) = Rows::open(&directory.log_path(), &owner(own), false)?;
+    let (rows, opened, _connection) = Rows::open(&directory.log_path(), directory.cipher(), &owner(own), false)?;
     let end = opened.last.map_or(0, |last| last.index() + 1);
     loop {
         let next = state.position.applied.map_or(0, |applied| applied.index + 1);
@@ -144,8 +134,8 @@ fn replay_log<M: Machine>(state: &mut StagedState<M>, directory: &DataDir, own: 
 }
 
 /// Creates a log that is purged up to `first`, so that every other member receives a snapshot.
-fn create_log(staging: &Path, own: &Identity, first: LogId) -> io::Result<()> {
-    let (_, _, mut connection) = Rows::open(&staging.join("log.db"), &owner(own), true)?;
+fn create_log(staging: &Path, cipher: &Cipher, own: &Identity, first: LogId) -> io::Result<()> {
+    let (_, _, mut connection) = Rows::open(&staging.join("log.db"), cipher, &owner(own), true)?;
     let tx = connection.transaction().map_err(failure)?;
     rows::purge(&tx, &first)?;
     rows::put_meta(&tx, meta_key::COMMITTED, &first)?;

@@ -11,6 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use common::encryption::Cipher;
 use common::ids::{ClusterId, Epoch, LogIndex, NodeId};
 use common::time::ClusterTime;
 use openraft::EntryPayload;
@@ -52,8 +53,8 @@ struct Changes {
 }
 
 impl<M: Machine> Applier<M> {
-    pub(crate) fn open(machine: M, path: &Path, cluster: ClusterId, create: bool) -> io::Result<Self> {
-        let mut connection = sqlite::open_writer(path, Sync::Normal)?;
+    pub(crate) fn open(machine: M, path: &Path, cipher: &Cipher, cluster: ClusterId, create: bool) -> io::Result<Self> {
+        let mut connection = sqlite::open_writer(path, cipher, Sync::Normal)?;
         let tx = connection.transaction().map_err(failure)?;
         tx.execute_batch(schema::STATE_TABLES).map_err(failure)?;
         let (position, membership) = match tables::load(&tx)? {
@@ -232,9 +233,9 @@ impl<M: Machine> Applier<M> {
 
     fn install(&mut self, meta: &SnapshotMeta, snapshot: SnapshotFile, shared: &Shared) -> io::Result<()> {
         let received = snapshot.into_file(shared.files.directory())?;
-        check_snapshot(received.path(), self.cluster, meta)?;
+        check_snapshot(received.path(), shared.files.cipher(), self.cluster, meta)?;
         let (generation, path) = shared.files.stage_next(received.path())?;
-        let mut connection = sqlite::open_writer(&path, Sync::Normal)?;
+        let mut connection = sqlite::open_writer(&path, shared.files.cipher(), Sync::Normal)?;
         let tx = connection.transaction().map_err(failure)?;
         let (position, membership) =
             tables::load(&tx)?.ok_or_else(|| schema::invalid("the snapshot holds no position"))?;
@@ -307,8 +308,8 @@ pub(super) fn check_level<M: Machine>(machine: &M, level: u32) -> io::Result<()>
 }
 
 /// Checks that the file at `path` is a state machine of `cluster` at the position that `meta` names.
-fn check_snapshot(path: &Path, cluster: ClusterId, meta: &SnapshotMeta) -> io::Result<()> {
-    let connection = sqlite::open_reader(path)?;
+fn check_snapshot(path: &Path, cipher: &Cipher, cluster: ClusterId, meta: &SnapshotMeta) -> io::Result<()> {
+    let connection = sqlite::open_reader(path, cipher)?;
     let (position, _) = tables::load(&connection)?.ok_or_else(|| schema::invalid("the snapshot holds no position"))?;
     if position.cluster.as_ref() != cluster.bytes() {
         return Err(schema::invalid("the snapshot belongs to another group"));

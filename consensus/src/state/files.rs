@@ -10,6 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use common::disk::{rename_durably, sync_directory, sync_file, write_durably};
+use common::encryption::Cipher;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::schema::invalid;
@@ -19,6 +20,7 @@ const FIRST: u64 = 1;
 
 pub(crate) struct Files {
     directory: PathBuf,
+    cipher: Cipher,
     /// The number of the generation in use.
     current: Mutex<u64>,
     /// Held while the current generation is opened, synced or replaced, which may take as long as an fsync.
@@ -26,7 +28,7 @@ pub(crate) struct Files {
 }
 
 impl Files {
-    pub(crate) fn open(directory: &Path, create: bool) -> io::Result<Self> {
+    pub(crate) fn open(directory: &Path, cipher: &Cipher, create: bool) -> io::Result<Self> {
         let pointer = directory.join(POINTER);
         let current = match std::fs::read_to_string(&pointer) {
             Ok(text) => text.trim().parse().map_err(|_| invalid("state.current holds no number"))?,
@@ -42,7 +44,12 @@ impl Files {
             }
             Err(error) => return Err(error),
         };
-        let files = Self { directory: directory.to_owned(), current: Mutex::new(current), replacing: Mutex::new(()) };
+        let files = Self {
+            directory: directory.to_owned(),
+            cipher: cipher.clone(),
+            current: Mutex::new(current),
+            replacing: Mutex::new(()),
+        };
         if !create && !files.current().exists() {
             return Err(io::Error::new(
                 io::ErrorKind::NotFound,
@@ -55,6 +62,11 @@ impl Files {
 
     pub(crate) fn directory(&self) -> &Path {
         &self.directory
+    }
+
+    /// The cipher of all databases and snapshots in the directory.
+    pub(crate) const fn cipher(&self) -> &Cipher {
+        &self.cipher
     }
 
     pub(crate) fn current(&self) -> PathBuf {
@@ -157,7 +169,7 @@ mod tests {
     #[test]
     fn a_sync_that_meets_a_replacement_ends_before_it() {
         let directory = tempfile::tempdir().unwrap();
-        let files = Arc::new(Files::open(directory.path(), true).unwrap());
+        let files = Arc::new(Files::open(directory.path(), &Cipher::NONE, true).unwrap());
         std::fs::write(files.current(), "one").unwrap();
         let staged = directory.path().join("incoming-1");
         std::fs::write(&staged, "two").unwrap();

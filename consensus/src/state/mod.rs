@@ -34,6 +34,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use common::encryption::Cipher;
 use common::ids::{ClusterId, Digest};
 use common::time::Clock;
 use futures::{Stream, StreamExt};
@@ -84,7 +85,7 @@ pub(crate) struct StateMachine {
 impl StateMachine {
     /// Opens the state machine in `directory` and fsyncs it, so that it is durable up to its position.
     pub(crate) fn open<M: Machine>(
-        directory: &Path,
+        (directory, cipher): (&Path, &Cipher),
         cluster: ClusterId,
         machine: M,
         create: bool,
@@ -92,14 +93,14 @@ impl StateMachine {
         durable: Arc<AtomicU64>,
         health: Health,
     ) -> io::Result<Self> {
-        let files = Files::open(directory, create)?;
-        let applier = Applier::open(machine, &files.current(), cluster, create)?;
+        let files = Files::open(directory, cipher, create)?;
+        let applier = Applier::open(machine, &files.current(), cipher, cluster, create)?;
         files.sync_current()?;
         let (applied, members) = applier.position_and_members()?;
         durable.store(applied.index().get(), Ordering::SeqCst);
         let (jobs, waiting) = mpsc::channel(JOBS_WAITING_MAX);
         let to_ask = jobs.downgrade();
-        let readers = Readers::new(files.current(), settings, health.clone(), move || {
+        let readers = Readers::new(&files, settings, health.clone(), move || {
             if let Some(jobs) = to_ask.upgrade() {
                 // If the queue is full, a commit follows soon, and that commit also attempts a checkpoint.
                 let _ = jobs.try_send(Job::ReadersDrained);
@@ -152,8 +153,7 @@ impl StateMachine {
         let shared = Arc::clone(&self.shared);
         let pinned = blocking(move || {
             let _held = shared.files.hold();
-            let directory = shared.files.directory().to_owned();
-            snapshot::pin(&shared.files.current(), directory, shared.reserve_bytes)
+            snapshot::pin(&shared.files, shared.reserve_bytes)
         });
         let pinned = pinned.await?;
         self.shared.make_durable().await?;

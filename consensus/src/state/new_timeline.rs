@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use common::encryption::Cipher;
 use prost::Message;
 use proto::names::v1::VotePolicy;
 use rusqlite::config::DbConfig;
@@ -19,8 +20,8 @@ use crate::state::member_row::MemberRow;
 use crate::state::tables;
 
 /// The members in the tables of the stopped member in `directory`.
-pub(crate) fn stored_members(directory: &Path) -> io::Result<Arc<[MemberRow]>> {
-    let connection = sqlite::open_reader(&Files::open(directory, false)?.current())?;
+pub(crate) fn stored_members(directory: &Path, cipher: &Cipher) -> io::Result<Arc<[MemberRow]>> {
+    let connection = sqlite::open_reader(&Files::open(directory, cipher, false)?.current(), cipher)?;
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true).map_err(failure)?;
     tables::members(&connection)
 }
@@ -34,8 +35,8 @@ pub(crate) struct StagedState<M> {
 }
 
 impl<M: Machine> StagedState<M> {
-    pub(crate) fn open(machine: M, path: &Path) -> io::Result<Self> {
-        let mut connection = sqlite::open_writer(path, Sync::Full)?;
+    pub(crate) fn open(machine: M, path: &Path, cipher: &Cipher) -> io::Result<Self> {
+        let mut connection = sqlite::open_writer(path, cipher, Sync::Full)?;
         let loaded = tables::load(&connection)?;
         let (position, membership) = loaded.ok_or_else(|| schema::invalid("the state machine is empty"))?;
         check_level(&machine, position.level)?;

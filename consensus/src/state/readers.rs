@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use common::encryption::Cipher;
 use common::time::Clock;
 use parking_lot::Mutex;
 use rusqlite::Connection;
@@ -19,6 +20,7 @@ use crate::error::Error;
 use crate::member::health::Health;
 use crate::settings::{Settings, Timings};
 use crate::sqlite::{self, is_damage};
+use crate::state::files::Files;
 use crate::state::query_lane::QueryLane;
 use crate::state::reader_gate::ReaderGate;
 
@@ -49,13 +51,14 @@ pub(crate) struct Readers {
 
 struct Pool {
     path: PathBuf,
+    cipher: Cipher,
     idle: Vec<Connection>,
 }
 
 impl Readers {
-    /// Runs queries on the file at `path`. `ask` requests a checkpoint.
+    /// Runs queries on the current file of `files`. `ask` requests a checkpoint.
     pub(crate) fn new(
-        path: PathBuf,
+        files: &Files,
         settings: &Settings,
         health: Health,
         ask: impl Fn() + Send + Sync + 'static,
@@ -63,7 +66,11 @@ impl Readers {
         Self {
             rows: QueryLane::new(settings.limits.readers),
             scans: QueryLane::new(settings.limits.scanners),
-            pool: Arc::new(Mutex::new(Pool { path, idle: Vec::new() })),
+            pool: Arc::new(Mutex::new(Pool {
+                path: files.current(),
+                cipher: files.cipher().clone(),
+                idle: Vec::new(),
+            })),
             timings: settings.timings,
             clock: settings.clock.clone(),
             gate: Arc::new(ReaderGate::new(settings.clock.clone(), ask)),
@@ -160,14 +167,14 @@ fn run_query<T>(
     limit: std::time::Duration,
     query: impl FnOnce(&Connection) -> rusqlite::Result<T>,
 ) -> Result<T, Error> {
-    let (path, idle) = {
+    let (path, cipher, idle) = {
         let mut pool = pool.lock();
-        (pool.path.clone(), pool.idle.pop())
+        (pool.path.clone(), pool.cipher.clone(), pool.idle.pop())
     };
     let refused = |error: &dyn std::fmt::Display| Error::Query { reason: error.to_string() };
     let mut connection = match idle {
         Some(connection) => connection,
-        None => sqlite::open_reader(&path).map_err(|error| refused(&error))?,
+        None => sqlite::open_reader(&path, &cipher).map_err(|error| refused(&error))?,
     };
     let until = clock.now() + limit;
     let watcher = clock.clone();

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use common::encryption::Cipher;
 use common::ids::Digest;
 use common::random::Random;
 use rusqlite::Connection;
@@ -10,15 +11,19 @@ use rusqlite::backup::{Backup, StepResult};
 
 use crate::engine::{self, SnapshotMeta};
 use crate::sqlite::{self, failure};
-use crate::state::files::{remove_if_there, with_suffix};
+use crate::state::files::{Files, remove_if_there, with_suffix};
 use crate::state::tables;
+use crate::vfs::layout::PAGES;
 
 /// Pages copied per step.
 const BACKUP_PAGES: i32 = 4096;
+/// Bytes hashed per read.
+const HASHED_BYTES: u64 = 256 << 10;
 
 pub(crate) struct Pinned {
     connection: Connection,
     directory: PathBuf,
+    cipher: Cipher,
     /// Bytes of disk space that a copy must leave free.
     reserve_bytes: u64,
 }
@@ -50,9 +55,9 @@ impl Drop for TemporaryFile {
     }
 }
 
-/// Pins the current state of the state machine at `path`; `None` if nothing was applied yet.
-pub(crate) fn pin(path: &Path, directory: PathBuf, reserve_bytes: u64) -> io::Result<Option<(SnapshotMeta, Pinned)>> {
-    let connection = sqlite::open_reader(path)?;
+/// Pins the current state of the state machine; `None` if nothing was applied yet.
+pub(crate) fn pin(files: &Files, reserve_bytes: u64) -> io::Result<Option<(SnapshotMeta, Pinned)>> {
+    let connection = sqlite::open_reader(&files.current(), files.cipher())?;
     // The read transaction lives as long as the connection, so the position does not change during the copy.
     connection.execute_batch("BEGIN").map_err(failure)?;
     let Some((position, membership)) = tables::load(&connection)? else {
@@ -65,7 +70,8 @@ pub(crate) fn pin(path: &Path, directory: PathBuf, reserve_bytes: u64) -> io::Re
         last_log_id: position.applied.map(engine::log_id),
         last_membership: engine::stored_membership(&membership)?,
     };
-    let pinned = Pinned { connection, directory, reserve_bytes };
+    let pinned =
+        Pinned { connection, directory: files.directory().to_owned(), cipher: files.cipher().clone(), reserve_bytes };
     Ok(Some((meta, pinned)))
 }
 
@@ -87,13 +93,13 @@ impl Pinned {
             .map_err(failure)?;
         check_space(&self.directory, pages, self.reserve_bytes)?;
         let file = self.copy_to(&self.directory)?;
-        let (length, digest) = digest_of(file.path())?;
+        let (length, digest) = digest_of(file.path(), &self.cipher)?;
         Ok(Copy { file, length, digest })
     }
 
     pub(super) fn copy_to(&self, directory: &Path) -> io::Result<TemporaryFile> {
         let file = TemporaryFile::new(directory, "outgoing");
-        let mut target = sqlite::open_copy(file.path())?;
+        let mut target = sqlite::open_copy(file.path(), &self.cipher)?;
         {
             let backup = Backup::new(&self.connection, &mut target).map_err(failure)?;
             loop {
@@ -120,8 +126,13 @@ pub(crate) fn check_space(directory: &Path, bytes: u64, reserve_bytes: u64) -> i
     Ok(())
 }
 
-pub(crate) fn digest_of(path: &Path) -> io::Result<(u64, Digest)> {
-    let mut hasher = blake3::Hasher::new();
-    hasher.update_reader(std::fs::File::open(path)?)?;
+/// The length and the digest of a snapshot's decrypted content.
+pub(crate) fn digest_of(path: &Path, cipher: &Cipher) -> io::Result<(u64, Digest)> {
+    let (file, mut hasher) = (std::fs::File::open(path)?, blake3::Hasher::new());
+    let length = file.metadata()?.len();
+    while hasher.count() < length {
+        let offset = hasher.count();
+        hasher.update(&cipher.read_at(PAGES, &file, offset, (length - offset).min(HASHED_BYTES) as usize)?);
+    }
     Ok((hasher.count(), Digest::new(*hasher.finalize().as_bytes())))
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use common::encryption::Cipher;
 use common::ids::{ClusterId, Digest};
 use openraft::storage::RaftStateMachine;
 use parking_lot::Mutex;
@@ -75,7 +76,7 @@ fn open(directory: &Path, cluster: ClusterId, machine: &Noting) -> io::Result<(S
     let create = !directory.join("state.current").exists();
     let settings = settings(directory);
     let state = StateMachine::open(
-        directory,
+        (directory, &Cipher::NONE),
         cluster,
         machine.clone(),
         create,
@@ -195,7 +196,7 @@ async fn an_announcement_needs_a_key_of_its_member() {
 
 /// Changes the position that is stored in the copy at `path`.
 fn forge(path: &Path, change: impl FnOnce(&mut schema::Position)) {
-    let mut file = sqlite::open_writer(path, Sync::Full).unwrap();
+    let mut file = sqlite::open_writer(path, &Cipher::NONE, Sync::Full).unwrap();
     let tx = file.transaction().unwrap();
     let (mut position, _) = tables::load(&tx).unwrap().unwrap();
     change(&mut position);
@@ -205,7 +206,7 @@ fn forge(path: &Path, change: impl FnOnce(&mut schema::Position)) {
 }
 
 #[tokio::test]
-async fn a_snapshot_that_is_not_what_it_says_replaces_nothing() {
+async fn invalid_snapshot_replaces_nothing() {
     let mut source = Bench::new(OURS);
     source.apply((1..=5).map(|index| tick(1, index))).await;
     let mut foreign = Bench::new(ClusterId::new([2; 16]));
@@ -274,8 +275,7 @@ async fn members_that_lag_together_are_sent_one_copy_if_there_is_space_for_it() 
     assert_eq!(bench.state.shared.transfers.held(), Some(3), "the log after it is kept");
     drop(sent);
     assert_eq!((copies(&bench), bench.state.shared.transfers.held()), (0, None));
-    let directory = bench.directory.path().to_owned();
-    let (_, pinned) = snapshot::pin(&bench.state.shared.files.current(), directory, u64::MAX).unwrap().unwrap();
+    let (_, pinned) = snapshot::pin(&bench.state.shared.files, u64::MAX).unwrap().unwrap();
     assert_eq!(pinned.copy().err().unwrap().kind(), io::ErrorKind::StorageFull);
     assert_eq!(copies(&bench), 0);
 }
@@ -303,7 +303,7 @@ async fn the_current_snapshot_is_durable() {
 /// Replaces each file in turn with one that cannot be synced, so a call that still succeeds has skipped that file's
 /// fsync.
 #[tokio::test]
-async fn only_what_both_files_of_the_tables_have_synced_is_durable() {
+async fn state_is_durable_only_after_database_and_wal_are_synced() {
     for name in ["state-1.db-wal", "state-1.db"] {
         let mut bench = Bench::new(OURS);
         bench.apply((1..=3).map(|index| tick(1, index))).await;
@@ -327,7 +327,7 @@ async fn tables_without_their_pointer_are_not_begun_anew() {
     std::fs::remove_file(bench.directory.path().join("state.current")).unwrap();
     let settings = settings(bench.directory.path());
     let opened = StateMachine::open(
-        bench.directory.path(),
+        (bench.directory.path(), &Cipher::NONE),
         OURS,
         Noting::default(),
         false,

@@ -2,10 +2,10 @@
 
 use std::future::Future;
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::encryption::Cipher;
 use common::time::Clock;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, Stream, StreamExt};
@@ -34,6 +34,8 @@ use crate::transport::peers::{Client, Peers};
 use crate::transport::plausible_progress::PlausibleProgress;
 use crate::transport::probation::Probation;
 use crate::transport::wire;
+use crate::vfs::PAGE_BYTES;
+use crate::vfs::layout::PAGES;
 
 /// Snapshot parts read ahead of the network.
 const SNAPSHOT_PARTS_AHEAD: usize = 2;
@@ -212,11 +214,11 @@ impl PeerConnection {
             offset: held,
         };
         tracing::info!(target_node = self.target, bytes = copy.length, held, "sending a snapshot");
-        let opening = open_at(copy.file.path(), held).await;
+        let opening = tokio::fs::File::open(copy.file.path()).await;
         let file = opening.map_err(|error| broken(&error))?;
         let first = pb::SnapshotPart { part: Some(pb::snapshot_part::Part::Header(header)) };
         let (parts, receiver) = tokio::sync::mpsc::channel(SNAPSHOT_PARTS_AHEAD);
-        let feeding = feed(file, first, parts);
+        let feeding = feed(file, self.links.state.files.cipher(), held, first, parts);
         let parts = futures::stream::unfold(receiver, |mut receiver| async move {
             receiver.recv().await.map(|part| (part, receiver))
         });
@@ -230,21 +232,20 @@ impl PeerConnection {
     }
 }
 
-async fn open_at(path: &Path, offset: u64) -> io::Result<tokio::fs::File> {
-    let mut file = tokio::fs::File::open(path).await?;
-    file.seek(io::SeekFrom::Start(offset)).await?;
-    Ok(file)
-}
-
-/// Sends `first`, then the file, through `parts`. Stops early if the receiver is dropped.
+/// Sends `first`, then the decrypted file from `offset`, through `parts`. Stops early if the receiver is dropped.
 async fn feed(
     mut file: tokio::fs::File,
+    cipher: &Cipher,
+    mut offset: u64,
     first: pb::SnapshotPart,
     parts: tokio::sync::mpsc::Sender<pb::SnapshotPart>,
 ) -> io::Result<()> {
     if parts.send(first).await.is_err() {
         return Ok(());
     }
+    // The receiver may hold part of a page, but only whole pages can be decrypted.
+    let mut skip = (offset % PAGE_BYTES as u64) as usize;
+    offset = file.seek(io::SeekFrom::Start(offset - skip as u64)).await?;
     loop {
         let mut buffer = prost::bytes::BytesMut::with_capacity(SNAPSHOT_PART_BYTES);
         while buffer.len() < SNAPSHOT_PART_BYTES {
@@ -256,7 +257,10 @@ async fn feed(
         if buffer.is_empty() {
             return Ok(());
         }
-        let part = pb::SnapshotPart { part: Some(pb::snapshot_part::Part::Bytes(buffer.freeze())) };
+        cipher.decrypt(PAGES, offset, &mut buffer);
+        offset += buffer.len() as u64;
+        let bytes = buffer.split_off(std::mem::take(&mut skip).min(buffer.len())).freeze();
+        let part = pb::SnapshotPart { part: Some(pb::snapshot_part::Part::Bytes(bytes)) };
         if parts.send(part).await.is_err() {
             return Ok(());
         }
@@ -421,7 +425,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn news_of_commits_goes_along_with_entries() {
+    async fn commit_notifications_are_piggybacked_on_entries() {
         // Requests 1 and 6 are not dropped: the first probes the log, and no request follows the last.
         let requests = vec![
             request(1, None),

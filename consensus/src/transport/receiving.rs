@@ -1,9 +1,10 @@
 //! Receives a snapshot. It is written to a file named after the digest of the whole snapshot, so that a transfer that
-//! broke off can resume.
+//! broke off can resume. An encrypted member writes only whole pages.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
+use common::encryption::Cipher;
 use common::ids::Digest;
 use proto::raft::v1 as pb;
 use tokio::io::AsyncWriteExt;
@@ -11,7 +12,9 @@ use tonic::Streaming;
 
 use crate::blocking::blocking;
 use crate::schema;
-use crate::state::{TemporaryFile, check_space, digest_of};
+use crate::state::{Files, TemporaryFile, check_space, digest_of};
+use crate::vfs::PAGE_BYTES;
+use crate::vfs::layout::PAGES;
 
 const PREFIX: &str = "incoming-";
 
@@ -20,23 +23,28 @@ fn name(digest: Digest) -> String {
 }
 
 /// The number of bytes already received for the snapshot with this digest and length.
-pub(crate) fn held(directory: &Path, digest: Digest, length: u64) -> u64 {
-    let found = std::fs::metadata(directory.join(name(digest)));
-    found.map_or(0, |found| found.len()).min(length)
+pub(crate) fn held(files: &Files, digest: Digest, length: u64) -> u64 {
+    let found = std::fs::metadata(files.directory().join(name(digest)));
+    writable(files.cipher(), found.map_or(0, |found| found.len())).min(length)
+}
+
+/// Rounds `bytes` down to the unit in which snapshots are written.
+const fn writable(cipher: &Cipher, bytes: u64) -> u64 {
+    if cipher.is_active() { bytes - bytes % PAGE_BYTES as u64 } else { bytes }
 }
 
 /// Appends `parts` to the bytes received earlier and verifies the digest. If the transfer fails, the file is kept for
 /// the next attempt, unless the digest is wrong.
 pub(crate) async fn receive(
-    directory: &Path,
+    files: &Files,
     reserve_bytes: u64,
     header: &pb::SnapshotHeader,
     mut parts: Streaming<pb::SnapshotPart>,
 ) -> io::Result<TemporaryFile> {
     let announced = Digest::try_from(header.digest.as_ref()).map_err(schema::invalid)?;
-    let path = directory.join(name(announced));
-    let mut file = begin(&path, directory, reserve_bytes, header).await?;
-    let mut received = header.offset;
+    let (path, cipher) = (files.directory().join(name(announced)), files.cipher().clone());
+    let mut file = begin(&path, files, reserve_bytes, header).await?;
+    let (mut received, mut unwritten) = (header.offset, Vec::new());
     while let Some(part) = parts.message().await.map_err(io::Error::other)? {
         let Some(pb::snapshot_part::Part::Bytes(bytes)) = part.part else {
             return Err(schema::invalid("a snapshot part holds no bytes"));
@@ -45,7 +53,11 @@ pub(crate) async fn receive(
         if received > header.length {
             return Err(schema::invalid("the snapshot is longer than announced"));
         }
-        file.write_all(&bytes).await?;
+        unwritten.extend_from_slice(&bytes);
+        let offset = received - unwritten.len() as u64;
+        let rest = unwritten.split_off(writable(&cipher, unwritten.len() as u64) as usize);
+        cipher.encrypt(PAGES, offset, &mut unwritten);
+        file.write_all(&std::mem::replace(&mut unwritten, rest)).await?;
         // Flushed after each part, so that the bytes count as received even if the next part never comes.
         file.flush().await?;
     }
@@ -55,7 +67,7 @@ pub(crate) async fn receive(
     }
     let scratch = TemporaryFile::at(path.clone());
     blocking(move || {
-        if digest_of(&path)? != (received, announced) {
+        if digest_of(&path, &cipher)? != (received, announced) {
             return Err(schema::invalid("the snapshot arrived damaged"));
         }
         common::disk::sync_file(&std::fs::File::open(path)?)?;
@@ -67,11 +79,11 @@ pub(crate) async fn receive(
 /// Checks that there is disk space for the remaining bytes, then opens the file for appending at the sender's offset.
 async fn begin(
     path: &Path,
-    directory: &Path,
+    files: &Files,
     reserve_bytes: u64,
     header: &pb::SnapshotHeader,
 ) -> io::Result<tokio::fs::File> {
-    let (path, directory) = (path.to_owned(), directory.to_owned());
+    let (path, directory, cipher) = (path.to_owned(), files.directory().to_owned(), files.cipher().clone());
     let (offset, length) = (header.offset, header.length);
     let file = blocking(move || {
         if offset == 0 {
@@ -79,9 +91,10 @@ async fn begin(
         }
         check_space(&directory, length.saturating_sub(offset), reserve_bytes)?;
         let file = std::fs::File::options().create(true).append(true).open(path)?;
-        if file.metadata()?.len() != offset {
+        if writable(&cipher, file.metadata()?.len()) != offset {
             return Err(schema::invalid("the partial snapshot's length differs from the sender's offset"));
         }
+        file.set_len(offset)?;
         Ok(file)
     });
     Ok(tokio::fs::File::from_std(file.await?))
@@ -101,12 +114,13 @@ mod tests {
     #[tokio::test]
     async fn a_snapshot_without_space_is_refused_before_its_first_byte() {
         let directory = tempfile::tempdir().unwrap();
+        let files = Files::open(directory.path(), &Cipher::NONE, true).unwrap();
         let path = directory.path().join("incoming-x");
         let header = pb::SnapshotHeader { length: 1 << 20, ..pb::SnapshotHeader::default() };
-        let refused = begin(&path, directory.path(), u64::MAX, &header).await;
+        let refused = begin(&path, &files, u64::MAX, &header).await;
         assert_eq!(refused.err().unwrap().kind(), io::ErrorKind::StorageFull);
         assert!(!path.exists());
-        begin(&path, directory.path(), 0, &header).await.unwrap();
+        begin(&path, &files, 0, &header).await.unwrap();
         assert!(path.exists());
     }
 }

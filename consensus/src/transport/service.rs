@@ -194,7 +194,7 @@ impl RaftRpc for RaftService {
         self.gate.member(&caller, request.envelope.as_ref())?;
         let digest =
             Digest::try_from(request.digest.as_ref()).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let bytes = receiving::held(self.state.files.directory(), digest, request.length);
+        let bytes = receiving::held(&self.state.files, digest, request.length);
         Ok(Response::new(pb::SnapshotHeldReply { bytes }))
     }
 
@@ -218,8 +218,7 @@ impl RaftRpc for RaftService {
         let Ok(_receiving) = self.receiving.try_acquire() else {
             return Err(Status::unavailable("another snapshot is being received"));
         };
-        let (directory, reserve_bytes) = (self.state.files.directory(), self.state.reserve_bytes);
-        let received = receiving::receive(directory, reserve_bytes, &header, parts).await;
+        let received = receiving::receive(&self.state.files, self.state.reserve_bytes, &header, parts).await;
         let received = received.map_err(|error| {
             tracing::warn!(%error, "could not receive a snapshot");
             Status::unavailable(error.to_string())
@@ -285,7 +284,8 @@ impl RaftRpc for RaftService {
         if let Some(node) = returning {
             self.peer_requests.leading().map_err(status)?;
             let keys = &self.gate.peers.keys;
-            // A forgotten member's key is stored only in the tables, so it is checked when the entry is applied.
+            // This check skips forgotten members, because their keys are stored only in the tables. Their keys are
+            // checked when the entry is applied.
             if keys.contradicts_committed_keys(node, caller.public_key) && !keys.has(node, caller.public_key) {
                 return Err(not_the_member(node));
             }
@@ -309,7 +309,8 @@ impl RaftRpc for RaftService {
         let node = request.envelope.as_ref().map_or(0, |envelope| envelope.from_node);
         let record = own_record(&caller, request.member)?;
         self.peer_requests.leading().map_err(status)?;
-        // A forgotten member's key is stored only in the tables, so it is checked when the entry is applied.
+        // This check skips forgotten members, because their keys are stored only in the tables. Their keys are checked
+        // when the entry is applied.
         let mut is_another = self.gate.peers.keys.contradicts_committed_keys(node, caller.public_key);
         if is_another {
             // A refusal makes the member fail, so confirm leadership first: a deposed leader may lack the member's new

@@ -12,6 +12,10 @@
 //! Not covered: pages that are still in the write-ahead log. That log has its own checksums, but SQLite verifies them
 //! only during recovery, not on reads.
 //!
+//! With an active [`Cipher`], the main file and the write-ahead log are encrypted below the checksums (`layout.rs`).
+//! SQLite then writes no content to any other file: temporary tables stay in memory, and a rollback journal refuses
+//! pages.
+//!
 //! If a write finds the disk full, space comes from the ballast (`ballast.rs`).
 //!
 //! `shim.rs` contains the C interface, the only unsafe code of this crate.
@@ -20,6 +24,7 @@
 mod shim;
 
 pub(crate) mod ballast;
+pub(crate) mod layout;
 
 #[cfg(test)]
 #[allow(unsafe_code, reason = "as `shim`")]
@@ -29,6 +34,7 @@ mod tests;
 
 use std::path::Path;
 
+use common::encryption::Cipher;
 use rusqlite::{Connection, OpenFlags};
 
 /// The page size of all databases of this crate, in bytes.
@@ -40,9 +46,12 @@ const LOCK_PAGE_AT: u64 = 1 << 30;
 
 /// Opens or creates a database whose pages carry checksums.
 /// Errors: errors of SQLite, and `SQLITE_NOTADB` for a database that was created without checksums.
-pub(crate) fn open(path: &Path, flags: OpenFlags) -> rusqlite::Result<Connection> {
+pub(crate) fn open(path: &Path, cipher: &Cipher, flags: OpenFlags) -> rusqlite::Result<Connection> {
     shim::register();
-    let connection = Connection::open_with_flags_and_vfs(path, flags, shim::NAME)?;
+    let connection = shim::with_cipher(cipher, || Connection::open_with_flags_and_vfs(path, flags, shim::NAME))?;
+    if cipher.is_active() {
+        connection.pragma_update(None, "temp_store", "MEMORY")?;
+    }
     connection.pragma_update(None, "mmap_size", 0)?;
     connection.pragma_update(None, "page_size", PAGE_BYTES as u32)?;
     shim::reserve_checksum_bytes(&connection)?;

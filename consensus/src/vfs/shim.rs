@@ -11,15 +11,18 @@
 //! call returns in three cases: SQLite writes the page of a commit frame, it writes at a non-sequential offset, or it
 //! runs any other operation on the file except locking.
 
+use std::cell::RefCell;
 use std::ffi::{CStr, OsStr, c_int, c_void};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::ptr;
 use std::sync::Once;
 
+use common::encryption::Cipher;
 use rusqlite::Connection;
 use rusqlite::ffi;
 
+use super::layout::Layout;
 use super::{CHECKSUM_BYTES, PAGE_BYTES, ballast, is_intact, stamp};
 
 /// The name under which the VFS is registered.
@@ -35,12 +38,28 @@ const FRAME_COMMIT_AT: std::ops::Range<usize> = 4..8;
 /// The buffer is written when it reaches this size. The default VFS takes at most 128 KiB in one write.
 const GATHERED_BYTES_MAX: usize = 64 << 10;
 
+thread_local! {
+    /// The cipher for the database that this thread is opening. SQLite reads the header before it returns the
+    /// connection, and has no way to pass an argument to `xOpen`.
+    static OPENING: RefCell<Cipher> = const { RefCell::new(Cipher::NONE) };
+}
+
+/// Runs `open`, which opens a database that is encrypted with `cipher`.
+pub(super) fn with_cipher<T>(cipher: &Cipher, open: impl FnOnce() -> T) -> T {
+    OPENING.set(cipher.clone());
+    let opened = open();
+    OPENING.set(Cipher::NONE);
+    opened
+}
+
 #[repr(C)]
 struct ShimFile {
     base: ffi::sqlite3_file,
     is_main: bool,
     is_poisoned: bool,
     space: SpaceSource,
+    /// The cipher of the database that the file belongs to.
+    cipher: Cipher,
     /// The buffer; only a write-ahead log has one.
     gathered: Option<BufferedFrames>,
 }
@@ -76,6 +95,7 @@ struct BufferedFrames {
     end: i64,
     /// Whether the last frame header ends a transaction.
     commits: bool,
+    cipher: Cipher,
 }
 
 /// What to do after a write to the write-ahead log.
@@ -100,7 +120,7 @@ impl BufferedFrames {
         if !follows {
             return Step::FlushAndPass;
         }
-        self.bytes.extend_from_slice(bytes);
+        self.append(bytes, offset);
         if is_head {
             Step::Held
         } else if self.commits || self.bytes.len() >= GATHERED_BYTES_MAX {
@@ -108,6 +128,12 @@ impl BufferedFrames {
         } else {
             Step::Held
         }
+    }
+
+    fn append(&mut self, bytes: &[u8], offset: i64) {
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(bytes);
+        Layout::Wal.encrypt(&self.cipher, offset as u64, self.bytes.split_at_mut(start).1);
     }
 }
 
@@ -191,17 +217,23 @@ unsafe extern "C" fn open(
     out_flags: *mut c_int,
 ) -> c_int {
     // SAFETY: `file` points to `szOsFile` bytes for us to initialise. The default VFS gets the bytes after our
-    // `ShimFile`.
+    // `ShimFile`. SQLite opens a write-ahead log or a journal through the VFS of its open main file.
     unsafe {
         let shim = file.cast::<ShimFile>();
         let is_main = flags & ffi::SQLITE_OPEN_MAIN_DB != 0;
+        let cipher = if flags & (ffi::SQLITE_OPEN_WAL | ffi::SQLITE_OPEN_MAIN_JOURNAL) != 0 {
+            (*ffi::sqlite3_database_file_object(name).cast::<ShimFile>()).cipher.clone()
+        } else {
+            OPENING.with_borrow(Cipher::clone)
+        };
         // `pMethods` stays null for now, so that SQLite does not call `xClose` after a failed open.
         shim.write(ShimFile {
             base: ffi::sqlite3_file { pMethods: ptr::null() },
             is_main,
             is_poisoned: false,
             space: SpaceSource { name, may_take: flags & ffi::SQLITE_OPEN_WAL != 0 },
-            gathered: (flags & ffi::SQLITE_OPEN_WAL != 0).then(BufferedFrames::default),
+            cipher: Cipher::NONE,
+            gathered: None,
         });
         let default = ffi::sqlite3_vfs_find(ptr::null());
         let Some(real_open) = (*default).xOpen else {
@@ -211,6 +243,10 @@ unsafe extern "C" fn open(
         if code != ffi::SQLITE_OK {
             return code;
         }
+        // Set only now, because nothing drops the fields after a failed open.
+        let frames = || BufferedFrames { cipher: cipher.clone(), ..BufferedFrames::default() };
+        (*shim).gathered = (flags & ffi::SQLITE_OPEN_WAL != 0).then(frames);
+        (*shim).cipher = cipher;
         (*shim).base.pMethods = &raw const METHODS;
         code
     }
@@ -292,11 +328,18 @@ fn gather(
     offset: i64,
 ) -> c_int {
     let before = gathered.end;
+    let range = offset as u64..offset as u64 + bytes.len() as u64;
+    if gathered.cipher.is_active() && Layout::Wal.covering(range.start, bytes.len()) != range {
+        return ffi::SQLITE_IOERR_WRITE;
+    }
     match gathered.take(bytes, offset) {
         Step::Held => ffi::SQLITE_OK,
         Step::Flush => flush_before(file, space, gathered, gathered.end),
         Step::FlushAndPass => match flush_before(file, space, gathered, before) {
-            ffi::SQLITE_OK => write_real(file, space, bytes.as_ptr().cast(), bytes.len() as c_int, offset),
+            ffi::SQLITE_OK => {
+                gathered.append(bytes, offset);
+                flush_before(file, space, gathered, gathered.end)
+            }
             code => code,
         },
     }
@@ -315,7 +358,8 @@ macro_rules! flush_and_pass {
 unsafe extern "C" fn close(file: *mut ffi::sqlite3_file) -> c_int {
     let flushed = flush(file);
     // SAFETY: this VFS opened `file`, and SQLite does not use it again. The default VFS's part is closed below.
-    unsafe { (*file.cast::<ShimFile>()).gathered = None };
+    let shim = unsafe { &mut *file.cast::<ShimFile>() };
+    (shim.gathered, shim.cipher) = (None, Cipher::NONE);
     let closed = pass!(file, xClose);
     if closed == ffi::SQLITE_OK { flushed } else { closed }
 }
@@ -326,12 +370,25 @@ unsafe extern "C" fn read(
     amount: c_int,
     offset: ffi::sqlite3_int64,
 ) -> c_int {
-    let code = flush_and_pass!(file, xRead, buffer, amount, offset);
-    // SAFETY: this VFS opened `file`. The real read has filled `amount` bytes of `buffer` (with zeros beyond the end of
-    // the file).
-    let (is_main, bytes) = unsafe {
-        ((*file.cast::<ShimFile>()).is_main, std::slice::from_raw_parts(buffer.cast::<u8>(), amount as usize))
+    let flushed = flush(file);
+    if flushed != ffi::SQLITE_OK {
+        return flushed;
+    }
+    // SAFETY: this VFS opened `file`, and only one thread uses it at a time.
+    let shim = unsafe { &*file.cast::<ShimFile>() };
+    let is_main = shim.is_main;
+    let layout = if is_main { Some(Layout::Main) } else { shim.gathered.as_ref().map(|_| Layout::Wal) };
+    let code = match layout.filter(|_| shim.cipher.is_active()) {
+        None => pass!(file, xRead, buffer, amount, offset),
+        Some(layout) => {
+            let (code, bytes) = read_decrypted(file, layout, &shim.cipher, offset as u64, amount as usize);
+            // SAFETY: both buffers have `amount` bytes.
+            unsafe { ptr::copy_nonoverlapping(bytes.as_ptr(), buffer.cast::<u8>(), bytes.len()) };
+            code
+        }
     };
+    // SAFETY: the read has filled `amount` bytes of `buffer` (with zeros beyond the end of the file).
+    let bytes = unsafe { std::slice::from_raw_parts(buffer.cast::<u8>(), amount as usize) };
     match code {
         ffi::SQLITE_OK if is_main => verify_read(bytes, offset as u64),
         // SQLite would treat a page beyond the end of the file as zeros, but it never needs such a page. The pages that
@@ -339,6 +396,23 @@ unsafe extern "C" fn read(
         ffi::SQLITE_IOERR_SHORT_READ if is_main && !is_head(bytes, offset as u64) => ffi::SQLITE_IOERR_DATA,
         code => code,
     }
+}
+
+/// Reads the units that cover `length` bytes at `offset`. Returns SQLite's code and exactly those bytes, decrypted.
+fn read_decrypted(
+    file: *mut ffi::sqlite3_file,
+    layout: Layout,
+    cipher: &Cipher,
+    offset: u64,
+    length: usize,
+) -> (c_int, Vec<u8>) {
+    let units = layout.covering(offset, length);
+    let mut bytes = vec![0; (units.end - units.start) as usize];
+    let code = pass!(file, xRead, bytes.as_mut_ptr().cast(), bytes.len() as c_int, units.start as i64);
+    layout.decrypt(cipher, units.start, &mut bytes);
+    bytes.drain(..(offset - units.start) as usize);
+    bytes.truncate(length);
+    (code, bytes)
 }
 
 /// Whether a read of `bytes` at `offset` covers only the database header. SQLite reads the whole first page again
@@ -376,6 +450,10 @@ unsafe extern "C" fn write(
         return gather(file, shim.space, gathered, bytes, offset);
     }
     if !shim.is_main {
+        // A rollback journal is not encrypted. It is used only for an empty database, which has no pages to save.
+        if shim.cipher.is_active() && bytes.len() >= PAGE_BYTES {
+            return ffi::SQLITE_IOERR_WRITE;
+        }
         return pass!(file, xWrite, buffer, amount, offset);
     }
     // Only whole pages may be written to the main file: anything else would have no checksum.
@@ -383,6 +461,7 @@ unsafe extern "C" fn write(
         return ffi::SQLITE_IOERR_WRITE;
     };
     stamp(&mut page, offset as u64);
+    Layout::Main.encrypt(&shim.cipher, offset as u64, &mut page);
     write_real(file, shim.space, page.as_ptr().cast(), amount, offset)
 }
 

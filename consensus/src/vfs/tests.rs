@@ -5,13 +5,19 @@ use std::fs::OpenOptions;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
+use common::encryption::{Cipher, DataKey};
 use rusqlite::{Connection, OpenFlags, ffi};
 
 use super::{PAGE_BYTES, ballast, faulty, open};
+use crate::log::wal::has_lost_commits;
 use crate::sqlite::{Sync, open_writer};
 
 fn fill(path: &Path, rows: u32) -> Connection {
-    let connection = open(path, OpenFlags::default()).unwrap();
+    fill_with(path, &Cipher::NONE, rows)
+}
+
+fn fill_with(path: &Path, cipher: &Cipher, rows: u32) -> Connection {
+    let connection = open(path, cipher, OpenFlags::default()).unwrap();
     connection.pragma_update(None, "journal_mode", "WAL").unwrap();
     connection.execute_batch("CREATE TABLE IF NOT EXISTS t (k INTEGER PRIMARY KEY, v BLOB) STRICT").unwrap();
     for key in 0..rows {
@@ -34,17 +40,22 @@ fn the_bundled_sqlite_has_no_wal_reset_bug() {
 }
 
 #[test]
-fn what_is_committed_is_in_the_files() {
+fn committed_transactions_are_written_to_the_files() {
+    commit_and_read_copies(&Cipher::NONE);
+    commit_and_read_copies(&Cipher::new(&DataKey::generate()));
+}
+
+fn commit_and_read_copies(cipher: &Cipher) {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("a.db");
-    let mut writer = fill(&path, 1);
+    let mut writer = fill_with(&path, cipher, 1);
     // Large transactions spill from the cache before their commit, and rewrite frames.
     writer.pragma_update(None, "cache_size", 3).unwrap();
     for round in 1..12_u32 {
         // Continues a log that an earlier connection has begun.
         if round % 4 == 0 {
             drop(writer);
-            writer = fill(&path, 0);
+            writer = fill_with(&path, cipher, 0);
         }
         let tx = writer.transaction().unwrap();
         for key in 0..round * round * 3 {
@@ -56,9 +67,17 @@ fn what_is_committed_is_in_the_files() {
         for name in ["a.db", "a.db-wal"] {
             std::fs::copy(directory.path().join(name), image.join(name)).unwrap();
         }
-        let copy = open(&image.join("a.db"), OpenFlags::default()).unwrap();
+        let wal = std::fs::read(image.join("a.db-wal")).unwrap();
+        assert_eq!(wal.windows(16).any(|window| window == [1; 16]), !cipher.is_active());
+        assert!(!has_lost_commits(&image.join("a.db-wal"), cipher).unwrap());
+        if round == 3 {
+            let damaged = image.join("damaged-wal");
+            std::fs::write(&damaged, [&wal[..100], &[!wal[100]], &wal[101..]].concat()).unwrap();
+            assert!(has_lost_commits(&damaged, cipher).unwrap());
+        }
+        let copy = open(&image.join("a.db"), cipher, OpenFlags::default()).unwrap();
         assert_eq!(count(&copy), Ok(round * round * 3));
-        let reader = open(&path, OpenFlags::default()).unwrap();
+        let reader = open(&path, cipher, OpenFlags::default()).unwrap();
         assert_eq!(count(&reader), Ok(round * round * 3));
     }
 }
@@ -68,25 +87,26 @@ fn databases_survive_reopening_and_backup() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("a.db");
     let first = fill(&path, 500);
-    let reader = open(&path, OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX).unwrap();
+    let reader =
+        open(&path, &Cipher::NONE, OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX).unwrap();
     assert_eq!(count(&reader), Ok(500));
     checkpoint(&first);
     drop((first, reader));
     let again = fill(&path, 600);
     assert_eq!(count(&again), Ok(600));
     let copy_path = directory.path().join("b.db");
-    let mut copy = open(&copy_path, OpenFlags::default()).unwrap();
+    let mut copy = open(&copy_path, &Cipher::NONE, OpenFlags::default()).unwrap();
     rusqlite::backup::Backup::new(&again, &mut copy).unwrap().step(-1).unwrap();
     drop(copy);
-    let copy = open(&copy_path, OpenFlags::default()).unwrap();
+    let copy = open(&copy_path, &Cipher::NONE, OpenFlags::default()).unwrap();
     assert_eq!(count(&copy), Ok(600));
     let vacuumed = directory.path().join("c.db");
     again.execute("VACUUM INTO ?1", [vacuumed.to_str().unwrap()]).unwrap();
-    assert_eq!(count(&open(&vacuumed, OpenFlags::default()).unwrap()), Ok(600));
+    assert_eq!(count(&open(&vacuumed, &Cipher::NONE, OpenFlags::default()).unwrap()), Ok(600));
 }
 
 #[test]
-fn a_flipped_bit_in_any_page_is_noticed() {
+fn flipped_bit_in_any_page_is_detected() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("a.db");
     checkpoint(&fill(&path, 200));
@@ -98,11 +118,11 @@ fn a_flipped_bit_in_any_page_is_noticed() {
         let mut byte = [0];
         file.read_exact_at(&mut byte, at).unwrap();
         file.write_all_at(&[byte[0] ^ 0x10], at).unwrap();
-        let outcome = open(&path, OpenFlags::default()).and_then(|connection| count(&connection));
+        let outcome = open(&path, &Cipher::NONE, OpenFlags::default()).and_then(|connection| count(&connection));
         assert!(outcome.is_err(), "page {page} of {pages}: {outcome:?}");
         file.write_all_at(&byte, at).unwrap();
     }
-    assert_eq!(count(&open(&path, OpenFlags::default()).unwrap()), Ok(200));
+    assert_eq!(count(&open(&path, &Cipher::NONE, OpenFlags::default()).unwrap()), Ok(200));
 }
 
 /// Bytes of a value that fills a leaf's cell and four overflow pages.
@@ -129,7 +149,7 @@ fn read_large(connection: &Connection) -> rusqlite::Result<bool> {
 }
 
 fn reopen_large(path: &Path) -> rusqlite::Result<bool> {
-    open(path, OpenFlags::default()).and_then(|connection| read_large(&connection))
+    open(path, &Cipher::NONE, OpenFlags::default()).and_then(|connection| read_large(&connection))
 }
 
 /// A database of large values, all in its main file, and the number of its pages.
@@ -144,7 +164,7 @@ fn large_database(directory: &Path) -> (std::path::PathBuf, std::fs::File, u64) 
 }
 
 #[test]
-fn a_flipped_byte_in_any_page_of_a_large_value_is_noticed() {
+fn flipped_byte_in_any_page_of_a_large_value_is_detected() {
     let directory = tempfile::tempdir().unwrap();
     let (path, file, pages) = large_database(directory.path());
     for page in 0..pages {
@@ -162,7 +182,7 @@ fn a_flipped_byte_in_any_page_of_a_large_value_is_noticed() {
 }
 
 #[test]
-fn a_flipped_byte_in_the_header_is_noticed() {
+fn flipped_byte_in_the_header_is_detected() {
     let directory = tempfile::tempdir().unwrap();
     let (path, file, _) = large_database(directory.path());
     for at in 0..100 {
@@ -178,7 +198,7 @@ fn a_flipped_byte_in_the_header_is_noticed() {
 }
 
 #[test]
-fn a_page_that_became_a_hole_is_noticed() {
+fn zeroed_page_is_detected() {
     let directory = tempfile::tempdir().unwrap();
     let (path, file, pages) = large_database(directory.path());
     let mut kept = vec![0; PAGE_BYTES];
@@ -193,10 +213,10 @@ fn a_page_that_became_a_hole_is_noticed() {
 }
 
 #[test]
-fn a_file_that_lost_its_end_is_noticed() {
+fn truncated_file_is_detected() {
     let directory = tempfile::tempdir().unwrap();
     let (path, file, _) = large_database(directory.path());
-    let writer = open(&path, OpenFlags::default()).unwrap();
+    let writer = open(&path, &Cipher::NONE, OpenFlags::default()).unwrap();
     // The file ends in the middle of a value. SQLite itself detects a missing leaf page, but not missing content.
     writer.execute_batch("CREATE TABLE last (v BLOB)").unwrap();
     writer.execute("INSERT INTO last VALUES (?1)", [large(0)]).unwrap();
@@ -216,7 +236,7 @@ fn a_file_that_lost_its_end_is_noticed() {
         let cut = OpenOptions::new().write(true).open(&copy).unwrap();
         cut.set_len(kept * PAGE_BYTES as u64).unwrap();
         // Use one connection for both queries, because closing it removes the write-ahead log.
-        let reader = open(&copy, OpenFlags::default()).unwrap();
+        let reader = open(&copy, &Cipher::NONE, OpenFlags::default()).unwrap();
         let outcome = read_large(&reader);
         assert_ne!(outcome, Ok(false), "{kept} pages of {pages} are left");
         let last = reader.query_row("SELECT v FROM last", [], |row| row.get::<_, Vec<u8>>(0));
@@ -225,7 +245,7 @@ fn a_file_that_lost_its_end_is_noticed() {
 }
 
 #[test]
-fn nothing_that_sqlite_does_by_itself_looks_like_damage() {
+fn normal_sqlite_operations_report_no_corruption() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("a.db");
     let random = common::random::Random::seeded(7);
@@ -238,7 +258,7 @@ fn nothing_that_sqlite_does_by_itself_looks_like_damage() {
             writer.pragma_update(None, "cache_size", 5).unwrap();
             writer.pragma_update(None, "wal_autocheckpoint", 40).unwrap();
         }
-        let reader = open(&path, OpenFlags::default()).unwrap();
+        let reader = open(&path, &Cipher::NONE, OpenFlags::default()).unwrap();
         if round % 3 == 0 {
             reader.execute_batch("BEGIN; SELECT count(*) FROM t").unwrap();
         }
@@ -269,13 +289,13 @@ fn nothing_that_sqlite_does_by_itself_looks_like_damage() {
             model = changed;
         }
         drop(reader);
-        assert_eq!(lengths(&open(&path, OpenFlags::default()).unwrap()), model, "round {round}");
+        assert_eq!(lengths(&open(&path, &Cipher::NONE, OpenFlags::default()).unwrap()), model, "round {round}");
         if round % 50 == 0 {
             let copied = directory.path().join(format!("copy-{round}.db"));
-            let mut copy = open(&copied, OpenFlags::default()).unwrap();
+            let mut copy = open(&copied, &Cipher::NONE, OpenFlags::default()).unwrap();
             rusqlite::backup::Backup::new(&writer, &mut copy).unwrap().step(-1).unwrap();
             drop(copy);
-            assert_eq!(lengths(&open(&copied, OpenFlags::default()).unwrap()), model);
+            assert_eq!(lengths(&open(&copied, &Cipher::NONE, OpenFlags::default()).unwrap()), model);
         }
     }
 }
@@ -288,7 +308,7 @@ fn lengths(connection: &Connection) -> std::collections::BTreeMap<u32, usize> {
 }
 
 #[test]
-fn a_page_in_the_wrong_place_is_noticed() {
+fn misplaced_page_is_detected() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("a.db");
     checkpoint(&fill(&path, 200));
@@ -296,7 +316,7 @@ fn a_page_in_the_wrong_place_is_noticed() {
     let mut page = vec![0; PAGE_BYTES];
     file.read_exact_at(&mut page, 10 * PAGE_BYTES as u64).unwrap();
     file.write_all_at(&page, 12 * PAGE_BYTES as u64).unwrap();
-    let error = count(&open(&path, OpenFlags::default()).unwrap()).unwrap_err();
+    let error = count(&open(&path, &Cipher::NONE, OpenFlags::default()).unwrap()).unwrap_err();
     assert_eq!(error.sqlite_error().map(|error| error.extended_code), Some(ffi::SQLITE_IOERR_DATA));
 }
 
@@ -305,7 +325,7 @@ fn a_database_without_checksums_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("plain.db");
     Connection::open(&path).unwrap().execute_batch("CREATE TABLE t (k)").unwrap();
-    let outcome = open(&path, OpenFlags::default()).and_then(|connection| count(&connection));
+    let outcome = open(&path, &Cipher::NONE, OpenFlags::default()).and_then(|connection| count(&connection));
     assert!(outcome.is_err());
 }
 
@@ -313,7 +333,7 @@ fn a_database_without_checksums_is_refused() {
 fn a_commit_is_synced_and_after_a_failed_sync_nothing_is_written() {
     faulty::install();
     let directory = tempfile::tempdir().unwrap();
-    let writer = open_writer(&directory.path().join("a.db"), Sync::Full).unwrap();
+    let writer = open_writer(&directory.path().join("a.db"), &Cipher::NONE, Sync::Full).unwrap();
     writer.execute_batch("CREATE TABLE t (k)").unwrap();
     let insert = || writer.execute("INSERT INTO t VALUES (1)", []);
     let before = faulty::SYNCS.get();
@@ -351,7 +371,7 @@ fn on_a_full_disk_a_database_in_use_takes_space_from_the_ballast() {
     assert_eq!(allocated(), whole / 4, "the main file is written to as well");
     // A copy takes no space from the ballast: it can be made again later, and deletions need the space.
     let copied = directory.path().join("b.db");
-    let mut copy = open(&copied, OpenFlags::default()).unwrap();
+    let mut copy = open(&copied, &Cipher::NONE, OpenFlags::default()).unwrap();
     faulty::FULL.set(1);
     let copying = rusqlite::backup::Backup::new(&writer, &mut copy).unwrap().step(-1);
     assert!(copying.is_err() && allocated() == whole / 4);

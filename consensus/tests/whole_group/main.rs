@@ -4,6 +4,7 @@
 #![allow(clippy::disallowed_methods, reason = "tests wait by the machine's clock")]
 
 mod damage;
+mod encryption;
 mod group;
 mod levels;
 mod linearizable;

@@ -1,23 +1,46 @@
 //! `dbfs backup create`: copies the databases of a running installation to a local directory.
 
-use std::path::Path;
+use std::path::PathBuf;
 
 use cli::context::Context;
 use cli::output::failure::Failure;
 use common::units::ByteCount;
-use proto::backup::v1::{ListBackupsRequest, RecordBackupRequest};
+use proto::backup::v1::{ListBackupsReply, ListBackupsRequest, RecordBackupRequest};
 use proto::error::ErrorCode;
 use serde_json::json;
 use service::backup::stored::MissingStore;
 use service::backup::writer::{WriteError, Writer};
 
 use super::failure::explain;
+use super::keys;
 use crate::config::host;
 
-pub(super) async fn run(context: &Context, directory: &Path, dry_run: bool) -> Result<(), Failure> {
+#[derive(Clone, Debug, clap::Args)]
+pub(super) struct Args {
+    /// The local directory in which the backup gets its own subdirectory
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
+    /// Encrypt the backup with the master key in this file. Default: the key of an installation of `dbfs up`
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
+    /// Write an unencrypted backup even if the installation is encrypted
+    #[arg(long, conflicts_with = "key_file")]
+    unencrypted: bool,
+    /// Print what would be done
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+}
+
+pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    let Args { directory, key_file, unencrypted, dry_run } = args;
     let (console, seams) = (&context.console, &context.seams);
     let client = &context.connection(None).await?.client;
-    let clusters = client.list_backups(ListBackupsRequest {}).await?.clusters;
+    let ListBackupsReply { clusters, encrypted, .. } = client.list_backups(ListBackupsRequest {}).await?;
+    let keys = if unencrypted { None } else { keys::load(context, key_file.as_deref()).await? };
+    if encrypted && keys.is_none() && !unencrypted {
+        return Err(Failure::of(ErrorCode::MasterKey, "the installation is encrypted, but the backup would not be")
+            .hint("pass the master key with --key-file, or use --unencrypted"));
+    }
     let groups = [vec![proto::SUPERNODES.to_owned()], clusters.clone()].concat();
     let stores = client.stores_to_back_up().await?;
     if dry_run {
@@ -26,7 +49,7 @@ pub(super) async fn run(context: &Context, directory: &Path, dry_run: bool) -> R
         let json = json!({ "path": path, "groups": groups, "stores": stores, "size": null, "dry_run": true });
         return console.answer(&json, || format!("would back up {} into {path}", contents(&groups, &stores)));
     }
-    let writer = Writer::open(directory, seams.clock.clone(), seams.random.clone()).await.map_err(explain)?;
+    let writer = Writer::open(&directory, keys, seams.clock.clone(), seams.random.clone()).await.map_err(explain)?;
     let backup = match writer.write(clusters, stores, false, |request| client.read_snapshot(request)).await {
         Ok(backup) => backup,
         Err(WriteError::Fetch(error)) => return Err(error.into()),

@@ -76,9 +76,10 @@ fn verify(path: &Path) -> Listed {
 fn to_json(Listed { record, manifest, damage }: &Listed) -> Value {
     let stores = manifest.as_ref().map(|it| Vec::from_iter(it.stores.iter().map(|store| &store.name)));
     let missing = manifest.as_ref().map(|it| Vec::from_iter(it.missing_stores.iter().map(|store| &store.name)));
+    let key_id = manifest.as_ref().and_then(|it| Some(it.data_key.as_ref()?.master().to_string()));
     json!({
         "path": record.path, "host": record.host, "created_millis": record.created_wall_millis, "size": record.bytes,
         "scheduled": record.scheduled, "damage": damage.as_ref().map(|failure| &failure.message),
-        "stores": stores, "missing_stores": missing,
+        "stores": stores, "missing_stores": missing, "key_id": key_id,
     })
 }

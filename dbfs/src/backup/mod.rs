@@ -2,6 +2,8 @@
 
 mod create;
 mod failure;
+mod fetch;
+mod keys;
 mod list;
 mod report;
 mod restore;
@@ -23,20 +25,15 @@ pub(crate) struct Args {
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Verb {
     /// Writes a backup of all metadata, inline files and key-value stores, without chunks. It contains secrets
-    Create {
-        /// The local directory in which the backup gets its own subdirectory
-        #[arg(value_name = "DIR")]
-        directory: PathBuf,
-        /// Print what would be done
-        #[arg(short = 'n', long)]
-        dry_run: bool,
-    },
+    Create(create::Args),
     /// Lists the backups that the supernodes have recorded, or lists and verifies those in DIR
     List {
         /// A local backup, or a directory of backups
         #[arg(value_name = "DIR")]
         directory: Option<PathBuf>,
     },
+    /// Downloads the latest scheduled backup from the S3 bucket of a tier, and verifies it. Needs no running server
+    Fetch(fetch::Args),
     Restore(restore::Args),
     /// Lists the files whose content is lost after a restore or `dbfs node recover`
     Report,
@@ -50,8 +47,9 @@ enum Verb {
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     match args.verb {
-        Verb::Create { directory, dry_run } => create::run(context, &directory, dry_run).await,
+        Verb::Create(args) => create::run(context, args).await,
         Verb::List { directory } => list::run(context, directory).await,
+        Verb::Fetch(args) => fetch::run(context, args).await,
         Verb::Restore(args) => restore::run(context, args).await,
         Verb::Report => report::show(context).await,
         Verb::Confirm { dry_run } => report::confirm(context, dry_run).await,

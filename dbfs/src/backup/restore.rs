@@ -9,10 +9,11 @@ use std::path::PathBuf;
 use cli::context::Context;
 use cli::output::failure::Failure;
 use cli::output::human;
-use consensus::rebuild::{BackupFile, Rebuild, StoppedMember};
+use common::encryption::MasterKeys;
+use consensus::rebuild::{Rebuild, StoppedMember};
 use proto::error::ErrorCode;
 use serde_json::json;
-use service::backup::stored::{self, Backup};
+use service::backup::stored::{self, Backup, Verified};
 
 use super::failure::explain;
 use super::restore_store::{self, Request};
@@ -50,6 +51,9 @@ pub(crate) struct Args {
     /// The store that receives the keys. Default: the store named by --kv
     #[arg(long, value_name = "STORE", requires = "kv", conflicts_with_all = ["config", "data", "group", "set"])]
     into: Option<String>,
+    /// The file with the master key of an encrypted backup. Default: the keys of the server or of `dbfs up`
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
     /// Also roll back groups that still have metadata. With --kv: write into a store that has keys
     #[arg(long)]
     force: bool,
@@ -70,7 +74,8 @@ struct Planned {
 pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     if let Some(store) = &args.kv {
         let into = args.into.as_ref().unwrap_or(store);
-        let request = Request { directory: &args.directory, store, into, force: args.force, dry_run: args.dry_run };
+        let (directory, key_file) = (&args.directory, args.key_file.as_deref());
+        let request = Request { directory, key_file, store, into, force: args.force, dry_run: args.dry_run };
         return restore_store::run(context, &request).await;
     }
     let console = &context.console;
@@ -103,11 +108,12 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 }
 
 async fn plan(context: &Context, args: &Args, backup: &Backup) -> Result<Vec<Planned>, Failure> {
-    let mut files: BTreeMap<&str, BackupFile> = BTreeMap::new();
+    let mut files: BTreeMap<&str, Verified> = BTreeMap::new();
     for group in backup.manifest.groups.iter().filter(|group| args.group.is_empty() || args.group.contains(&group.name))
     {
         files.insert(&group.name, backup.verify(group).map_err(explain)?);
     }
+    let keys = args.key_file.as_deref().map(MasterKeys::read_file).transpose()?;
     let (mut plan, mut skipped) = (Vec::new(), Vec::new());
     for (group, servers) in servers(context, args)? {
         let mut followers = match open_lost(context, &servers, args.force).await? {
@@ -121,6 +127,7 @@ async fn plan(context: &Context, args: &Args, backup: &Backup) -> Result<Vec<Pla
             Failure::of(ErrorCode::ClusterNotFound, format!("the backup does not contain cluster {group}"))
                 .hint("use another backup, or select the other groups with --group")
         })?;
+        let file = file.unlock(keys.as_ref().or_else(|| followers.first()?.master_keys()))?;
         followers.iter().try_for_each(|member| member.check_group(file.group)).map_err(group_failure)?;
         let rebuild = followers.remove(0).prepare(Some(file)).await.map_err(group_failure)?;
         plan.push(Planned { group, rebuild, followers });

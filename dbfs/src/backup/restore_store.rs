@@ -5,7 +5,7 @@
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -15,12 +15,14 @@ use cli::output::human;
 use cli::output::progress::{ProgressDisplay, Reading};
 use client::kv::Store;
 use common::human::count;
+use consensus::rebuild::BackupFile;
 use futures::{StreamExt, TryStreamExt};
 use proto::error::ErrorCode;
 use serde_json::json;
-use service::backup::stored::{self, Backup, StoreCopy};
+use service::backup::stored::{self, Backup, GroupCopy, StoreCopy};
 
 use super::failure::explain;
+use super::keys;
 use super::shard_file::{self, Entry};
 
 /// The maximum number of concurrent writes, and the capacity of the queue of entries to write.
@@ -29,6 +31,7 @@ const WRITES_MAX: usize = 64;
 #[derive(Clone, Copy)]
 pub(super) struct Request<'a> {
     pub(super) directory: &'a Path,
+    pub(super) key_file: Option<&'a Path>,
     pub(super) store: &'a str,
     pub(super) into: &'a str,
     pub(super) force: bool,
@@ -39,12 +42,15 @@ pub(super) async fn run(context: &Context, request: &Request<'_>) -> Result<(), 
     let (console, Request { store, into, dry_run, .. }) = (&context.console, *request);
     let (backup, copy) = find_latest(context, request)?;
     let (path, created, shards) = (backup.path.display().to_string(), backup.created(), copy.shards.len());
-    let verify = move || copy.shards.iter().map(|shard| Ok(backup.verify(shard).map_err(explain)?.path)).collect();
-    let files: Result<Vec<PathBuf>, Failure> =
+    let keys = if backup.manifest.data_key.is_some() { keys::load(context, request.key_file).await? } else { None };
+    let unlock = move |shard: &GroupCopy| Ok(backup.verify(shard).map_err(explain)?.unlock(keys.as_ref())?);
+    let verify = move || copy.shards.iter().map(unlock).collect();
+    let files: Result<Vec<BackupFile>, Failure> =
         tokio::task::spawn_blocking(verify).await.map_err(client::Error::of_task)?;
     let files = files?;
     // The suggested command names this backup, because a later backup may contain the partly restored store.
-    let repeat = format!("dbfs backup restore {path} --kv {store} --into {into} --force");
+    let key = request.key_file.map(|file| format!(" --key-file {}", file.display())).unwrap_or_default();
+    let repeat = format!("dbfs backup restore {path} --kv {store} --into {into}{key} --force");
     let target = open_target(context, request, shards, &repeat).await?;
     console.message(&format!("Using the backup of {}.", human::date(created)));
     let keys = tokio::select! {
@@ -97,7 +103,7 @@ async fn open_target(context: &Context, request: &Request<'_>, shards: usize, re
 }
 
 /// Writes the keys in `files` to `target`, and returns their number. Without a target, only counts them.
-async fn copy_keys(context: &Context, files: Vec<PathBuf>, target: Option<&Store>) -> Result<u64, Failure> {
+async fn copy_keys(context: &Context, files: Vec<BackupFile>, target: Option<&Store>) -> Result<u64, Failure> {
     let scratch = tempfile::Builder::new().prefix("dbfs-restore-").permissions(Permissions::from_mode(0o700)).tempdir();
     let scratch = scratch.map_err(|error| shard_file::scratch_failure(&error))?;
     let (sender, mut receiver) = tokio::sync::mpsc::channel(WRITES_MAX);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use cli::output::failure::Failure;
 use common::disk::is_full;
 use consensus::copied::StateCopy;
+use consensus::rebuild::BackupFile;
 use proto::error::ErrorCode;
 use service::row::sql;
 use tokio::sync::mpsc::Sender;
@@ -20,14 +21,15 @@ pub(super) struct Entry {
 /// Sends the entries of the verified database `file` that had not expired when it was written. Stops early if the
 /// receiver is dropped. Blocks the thread. SQLite writes next to a database that it opens, so this reads a copy in
 /// `scratch`.
-pub(super) fn send_entries(file: &Path, scratch: &Path, entries: &Sender<Entry>) -> Result<(), Failure> {
+pub(super) fn send_entries(file: &BackupFile, scratch: &Path, entries: &Sender<Entry>) -> Result<(), Failure> {
     let directory = tempfile::tempdir_in(scratch).map_err(|error| scratch_failure(&error))?;
-    let copy = StateCopy::open(file, &directory.path().join("shard.db")).map_err(|error| match is_full(&error) {
-        true => scratch_failure(&error),
-        false => Failure::local("cannot read", file, &error),
-    })?;
+    let copy =
+        StateCopy::of_backup(file, &directory.path().join("shard.db")).map_err(|error| match is_full(&error) {
+            true => scratch_failure(&error),
+            false => Failure::local("cannot read", &file.path, &error),
+        })?;
     scan(&copy, entries).map_err(|error| {
-        Failure::of(ErrorCode::Corrupt, format!("cannot read the keys in {}: {error}", file.display()))
+        Failure::of(ErrorCode::Corrupt, format!("cannot read the keys in {}: {error}", file.path.display()))
             .hint("use another backup, or the release that wrote this one")
     })
 }

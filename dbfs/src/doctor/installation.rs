@@ -31,8 +31,10 @@ pub(super) async fn check(context: &Context) -> Result<Vec<Finding>, Failure> {
     let mut findings = judge(&report);
     let installation = report.installation;
     let reaching = reach_all(context, &target.ca_pem, &installation);
-    let (reached, compared) = tokio::try_join!(reaching, servers::compare(context, &target.ca_pem, &installation))?;
-    findings.extend(compared);
+    let comparing = servers::compare(context, &target.ca_pem, &installation);
+    let (reached, compared, keys) =
+        tokio::try_join!(reaching, comparing, super::encryption::compare(context, &installation))?;
+    findings.extend(compared.into_iter().chain(keys));
     findings.extend(match reached.unreachable.is_empty() {
         true => {
             vec![Finding::ok(format!("all {} addresses of the servers can be reached from here", reached.addresses))]
@@ -233,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn the_margin_of_a_group_is_what_may_still_fail() {
+    fn group_that_cannot_lose_a_voter_is_reported() {
         use Replication::{Silent, UpToDate};
         let state = |members: &[Replication]| {
             let members: Vec<_> = (1..).zip(members).map(|(at, replication)| voter(at, *replication)).collect();

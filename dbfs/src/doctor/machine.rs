@@ -47,7 +47,7 @@ struct ServerDirectory {
 
 pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>, Failure> {
     let config = config::load(file, &context.environment, &[])?;
-    let mut findings = Vec::new();
+    let mut findings = super::encryption::check_keys(context, &config).await;
     let (mut places, mut peers) = (Vec::new(), Vec::new());
     let Config { supernode, chunkserver, gateway, metrics, .. } = config;
     // The ports of each server, and the directory of its group.

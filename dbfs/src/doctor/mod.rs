@@ -1,6 +1,7 @@
 //! `dbfs doctor`: checks an installation or a server's machine, and suggests fixes. It changes nothing, except that it
 //! writes a temporary file to time each disk.
 
+mod encryption;
 mod finding;
 mod installation;
 mod machine;

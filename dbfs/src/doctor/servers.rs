@@ -128,7 +128,13 @@ mod tests {
     /// An answer that took 20 s.
     fn answer(change: impl FnOnce(&mut InspectReply)) -> Answer<'static> {
         let version = env!("CARGO_PKG_VERSION").to_owned();
-        let mut reply = InspectReply { version, feature_level: 2, feature_level_known: 2, wall_time_millis: 110_000 };
+        let mut reply = InspectReply {
+            version,
+            feature_level: 2,
+            feature_level_known: 2,
+            wall_time_millis: 110_000,
+            ..InspectReply::default()
+        };
         change(&mut reply);
         Answer { server: "a1", reply: Some(reply), sent_millis: 100_000, received_millis: 120_000 }
     }

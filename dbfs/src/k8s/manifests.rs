@@ -27,6 +27,7 @@ const INSTALLATION: [&str; 4] = [
 ];
 const GATEWAYS: &str = include_str!("../../../k8s/base/gateways.yaml");
 const CLUSTER: &str = include_str!("../../../k8s/base/cluster/nodes.yaml");
+const ENCRYPTION: &str = include_str!("../../../k8s/components/encryption/patch.yaml");
 
 /// The manifests of an installation of `size`, whose containers run `image`.
 pub(super) fn render(size: Size, gateways: u32, durability: Durability, image: &str) -> Vec<Value> {
@@ -81,6 +82,18 @@ pub(super) fn render(size: Size, gateways: u32, durability: Durability, image: &
         });
     }
     all
+}
+
+/// Applies `k8s/components/encryption` to the StatefulSets in `all`. Its patch only appends to lists.
+pub(super) fn encrypt(all: &mut [Value]) {
+    let patch: Vec<Value> = common::config::parse(ENCRYPTION).expect("a test reads all files in k8s/");
+    for document in all.iter_mut().filter(|document| document.get("kind").is_some_and(|kind| kind == "StatefulSet")) {
+        for step in &patch {
+            let path = step.get("path").and_then(Value::as_str).and_then(|path| path.strip_suffix("/-"));
+            let list = path.and_then(|path| document.pointer_mut(path)?.as_array_mut());
+            list.expect("the patch names lists of the base").extend(step.get("value").cloned());
+        }
+    }
 }
 
 /// `documents` as YAML.

@@ -42,6 +42,9 @@ struct RenderArgs {
     /// full, or reduced to allow fewer than three nodes
     #[arg(long, value_name = "HOW", default_value = "full", hide_possible_values = true)]
     durability: Durability,
+    /// Encrypt all data with the master keys in the secret dbfs-master-key
+    #[arg(long)]
+    encrypt: bool,
     /// The container image
     #[arg(long, value_name = "NAME", default_value = manifests::IMAGE)]
     image: String,
@@ -51,7 +54,10 @@ pub(crate) fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let Verb::Render(args) = args.verb;
     let size = Size { supernodes: args.supernodes, clusters: args.clusters, nodes: args.nodes };
     size.check(args.durability)?;
-    let all = manifests::render(size, args.gateways, args.durability, &args.image);
+    let mut all = manifests::render(size, args.gateways, args.durability, &args.image);
+    if args.encrypt {
+        manifests::encrypt(&mut all);
+    }
     if context.console.is_json() {
         return context.console.document(&json!({ "apiVersion": "v1", "kind": "List", "items": all }));
     }

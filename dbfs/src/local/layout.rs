@@ -5,6 +5,7 @@
 //!                         installation.copy.json replaces it if it is damaged
 //! DIR/ca/                 the CA
 //! DIR/admin.password      0600
+//! DIR/master.key          0600; only after `dbfs up --encrypt`
 //! DIR/NAME/config.yaml    one configuration per process, DIR/NAME/identity/, DIR/NAME/data/
 //! DIR/backups/            scheduled backups
 //! DIR/logs/NAME.log
@@ -294,6 +295,11 @@ impl InstallationDir {
     /// The file with the password of the first administrator.
     pub(crate) fn password_file(&self) -> PathBuf {
         self.0.join("admin.password")
+    }
+
+    /// The file with the master keys that `dbfs up --encrypt` creates.
+    pub(crate) fn key_file(&self) -> PathBuf {
+        self.0.join("master.key")
     }
 
     pub(crate) fn config(&self, name: &str) -> PathBuf {

@@ -22,7 +22,7 @@ use super::layout::{Durability, GATEWAY_PORTS, InstallationDir, Plan, Process, S
 use super::ready::{self, ADMIN};
 use super::restarts::{RESTARTS_WINDOW, Restarts};
 use super::running_up::{already_running, start_missing};
-use super::{down, gateways, ports, provision};
+use super::{down, encrypt, gateways, ports, provision};
 use crate::config::Config;
 use crate::salvage::pre_release;
 
@@ -62,6 +62,12 @@ pub(crate) struct Args {
     /// full, or reduced to allow fewer than three nodes
     #[arg(long, value_name = "HOW", hide_possible_values = true)]
     durability: Option<Durability>,
+    /// Encrypt all stored data. Converts an existing installation; later starts need no flag
+    #[arg(long)]
+    encrypt: bool,
+    /// With --encrypt: the file with the master keys. Default: a new file master.key in the installation's directory
+    #[arg(long, value_name = "FILE", requires = "encrypt")]
+    key_file: Option<PathBuf>,
 }
 
 impl Args {
@@ -74,6 +80,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     // Only this user may read the installation's files (P9).
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
     let home = installation_dir(context, args.data.clone())?;
+    let key_file = args.key_file.as_deref().map(encrypt::check_key_file).transpose()?;
     if args.reset {
         reset(context, &home).await?;
     }
@@ -90,6 +97,9 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     provision::create_private(home.path())?;
     let Some(lock) = lock(&home)? else {
         gateways::check_unchanged(existing.as_ref(), args.gateways)?;
+        if let Some(plan) = existing.as_ref().filter(|_| args.encrypt) {
+            encrypt::enable(&home, plan, key_file.as_deref())?;
+        }
         return start_missing(context, &home, existing.as_ref()).await;
     };
     let mut plan = match existing {
@@ -101,6 +111,9 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             create(context, &home, size, gateways, durability, args.first_port, |_| ())?
         }
     };
+    if args.encrypt {
+        encrypt::enable(&home, &plan, key_file.as_deref())?;
+    }
     let running = home.running_processes(&plan);
     if running.processes.len() == plan.processes().len() {
         return already_running(context, &home, &plan);
@@ -317,6 +330,9 @@ fn banner(context: &Context, home: &InstallationDir, plan: &Plan, up: &Up, detac
     let profile = up.profile.as_deref();
     let profile = profile.map_or("no profile".to_owned(), |name| format!("profile '{name}'"));
     console.line(&format!("  user        {ADMIN}, password in {password}, {profile}"))?;
+    if let Some(source) = encrypt::configured_source(context, home).filter(|source| source.key_command.is_empty()) {
+        console.line(&format!("  encryption  master key in {} (keep a copy)", source.key_file.display()))?;
+    }
     for gateway in plan.gateways().iter().filter(|one| up.missing.iter().all(|ended| ended.name != one.name)) {
         console.line(&format!("  web         {} (log in as {ADMIN} with that password)", gateway.web))?;
     }

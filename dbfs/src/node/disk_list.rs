@@ -48,7 +48,7 @@ fn entry(directory: &DirectoryConfig) -> Option<String> {
 }
 
 /// Replaces the content of `file` atomically, preserving its encoding and line endings.
-pub(super) fn write(file: &Path, text: &str) -> io::Result<()> {
+pub(crate) fn write(file: &Path, text: &str) -> io::Result<()> {
     let file = file.canonicalize()?;
     let old = file.metadata()?;
     let finish = |new: &File| {

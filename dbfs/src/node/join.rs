@@ -7,8 +7,10 @@ use std::path::{Path, PathBuf};
 use chunkserver::config::{Addresses, Durability};
 use chunkstore::config::DirectoryConfig;
 use cli::context::Context;
+use cli::encryption::ask_servers;
 use cli::output::failure::Failure;
 use client::names::{GroupState, Installation, Member};
+use common::encryption::MasterKeys;
 use common::tls::{CertificateContent, Identity, Role};
 use proto::SUPERNODES;
 use proto::error::ErrorCode;
@@ -59,6 +61,9 @@ pub(crate) struct Args {
     /// The directory of the installation's CA, to issue the identity
     #[arg(long, value_name = "DIR", env = "DBFS_CA_DIR")]
     ca_dir: Option<PathBuf>,
+    /// The file with the master keys, to encrypt the new server's data
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
     /// Print what would be written
     #[arg(short = 'n', long)]
     dry_run: bool,
@@ -72,7 +77,7 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         return Err(Failure::of(ErrorCode::Exists, message).hint("use another directory for another node"));
     }
     let installation = context.connection(None).await?.client.status().await?;
-    let (config, role, command, heading) = if args.cluster == SUPERNODES {
+    let (mut config, role, command, heading) = if args.cluster == SUPERNODES {
         let config = configure_supernode(&args, &directory, &installation.names)?;
         (config, Role::Supernode, "supernode", format!("Supernode {}.", args.name))
     } else {
@@ -80,6 +85,12 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         let heading = format!("Node {} of cluster {}.", args.name, args.cluster);
         (config, Role::Chunkserver(args.cluster.clone()), "chunkserver", heading)
     };
+    if let Some(key_file) = &args.key_file {
+        MasterKeys::read_file(key_file)?;
+        config.encryption.key_file = absolute(key_file)?;
+    } else if ask_servers(context, &installation).await?.iter().any(|server| server.key_id.is_some()) {
+        context.console.warn("other servers encrypt their data: set encryption.key_file before you start this one");
+    }
     if !args.dry_run {
         create_for_server(&directory)?;
         issue(&args, role, &directory.join("identity"))?;

@@ -1,7 +1,7 @@
 //! `dbfs node`: combines the node commands of `cli` with the commands that run on a node's own machine.
 
 mod disk;
-mod disk_list;
+pub(crate) mod disk_list;
 mod join;
 mod recover;
 mod reset;

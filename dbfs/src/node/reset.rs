@@ -39,12 +39,13 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
     let mut config = config::load(&args.config, &context.environment, &args.set)?;
     config.name_host();
-    let own = config.chunkserver;
+    let (own, source) = (config.chunkserver, config.encryption);
     role::check(own.validate(), &own.identity_dir, &own.data_dir)?;
     for directory in &own.store.directories {
         check_owner(&directory.path)?;
     }
-    let restored = chunkserver::restore(&own, &role::seams(context), args.dry_run).await;
+    let seams = role::seams(context, source.load(context).await?);
+    let restored = chunkserver::restore(&own, &seams, args.dry_run).await;
     let restored = restored.map_err(|error| explain(&error))?;
     report(context, &restored, &own.cluster, args.dry_run)
 }

@@ -1,17 +1,17 @@
 //! An index of the records in all segments. It is a temporary database, so memory does not grow with the disks (P10).
 
-use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use chunkstore::offline::{FoundRecord, SegmentFile};
 use cli::output::failure::Failure;
+use common::encryption::Cipher;
 use common::ids::{AttemptId, Digest, VersionId};
 use rusqlite::Connection;
 use service::row::{self, TableRow, sql};
 
 use super::report::Report;
-use super::sources::Scratch;
+use super::sources::{Scratch, Sources};
 
 service::row! {
     struct RecordRow in records {
@@ -31,24 +31,28 @@ service::row! {
 #[derive(Clone)]
 pub(super) struct Replica {
     pub(super) segment: Arc<Path>,
+    pub(super) cipher: Cipher,
     pub(super) record: FoundRecord,
 }
 
 pub(super) struct ChunkIndex {
     tables: Connection,
-    segments: Vec<Arc<Path>>,
+    segments: Vec<(Arc<Path>, Cipher)>,
 }
 
 impl ChunkIndex {
-    pub(super) fn build(segments: &BTreeSet<PathBuf>, scratch: &Scratch, report: &Report) -> Result<Self, Failure> {
+    pub(super) fn build(sources: &Sources, scratch: &Scratch, report: &Report) -> Result<Self, Failure> {
         let tables = Connection::open(scratch.new_path()).map_err(failure)?;
         let create = "PRAGMA synchronous = OFF; BEGIN;
             CREATE TABLE records (version, idx, attempt, segment, payload_at, length, digest, checksums_at, path_hint)";
         tables.execute_batch(create).map_err(failure)?;
-        for (segment, path) in (0..).zip(segments) {
+        let segments =
+            sources.segments.iter().map(|path| (Arc::<Path>::from(path.as_path()), sources.ciphers.of(path)));
+        let segments: Vec<_> = segments.collect();
+        for (segment, (path, cipher)) in (0..).zip(&segments) {
             report.check_interrupt()?;
             report.show(format!("scanning segment {} of {}", segment + 1, segments.len()));
-            let records = SegmentFile::open(path).map(|file| file.scan()).unwrap_or_else(|error| {
+            let records = SegmentFile::open(path, cipher).map(|file| file.scan()).unwrap_or_else(|error| {
                 report.console.warn(&format!("cannot read {}: {error}", path.display()));
                 Vec::new()
             });
@@ -60,7 +64,7 @@ impl ChunkIndex {
             }
         }
         tables.execute_batch("CREATE INDEX records_by_version ON records (version); COMMIT").map_err(failure)?;
-        Ok(Self { tables, segments: segments.iter().map(|path| path.as_path().into()).collect() })
+        Ok(Self { tables, segments })
     }
 
     /// The replicas of all chunks that were written for `version`, the latest attempt first.
@@ -71,7 +75,8 @@ impl ChunkIndex {
             let RecordRow { version, index, attempt, segment, payload_at, length, digest, checksums_at, path_hint } =
                 row;
             let record = FoundRecord { attempt, version, index, payload_at, length, digest, checksums_at, path_hint };
-            Some(Replica { segment: Arc::clone(self.segments.get(segment as usize)?), record })
+            let (segment, cipher) = self.segments.get(segment as usize)?.clone();
+            Some(Replica { segment, cipher, record })
         });
         Ok(replicas.collect())
     }

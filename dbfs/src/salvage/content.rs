@@ -158,7 +158,8 @@ impl Reader {
             return Ok(None);
         };
         if block == 0 {
-            let open = |replica: &Replica| Some((SegmentFile::open(&replica.segment).ok()?, replica.clone()));
+            let open =
+                |replica: &Replica| Some((SegmentFile::open(&replica.segment, &replica.cipher).ok()?, replica.clone()));
             self.files = chunk.replicas.iter().filter_map(open).collect();
         }
         let left = chunk.length as usize - block as usize * BLOCK_BYTES;

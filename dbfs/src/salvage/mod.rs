@@ -9,6 +9,7 @@
 //! The clusters' tables are needed only for files that have lost their names. The work is synchronous, on its own
 //! threads.
 
+mod ciphers;
 mod sources;
 
 mod names;
@@ -65,6 +66,9 @@ pub(crate) struct Args {
     /// Also write the trash to a local TARGET, as .trash/ID/BUCKET/PATH. An installation always receives the trash
     #[arg(long)]
     trash: bool,
+    /// The file with the master keys of encrypted directories. Default: master.key in the directory of `dbfs up`
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
     /// Verify all files and list those that cannot be salvaged, but write nothing
     #[arg(short = 'n', long)]
     dry_run: bool,
@@ -72,7 +76,8 @@ pub(crate) struct Args {
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     context.console.only_reports();
-    let sources = Sources::find(&args.directories, &context.console)?;
+    let keys = ciphers::master_keys(args.key_file.as_deref(), &args.directories)?;
+    let sources = Sources::find(&args.directories, keys.as_ref(), &context.console)?;
     let target = open_target(context, &args.to, &sources).await?;
     let report = Arc::new(Report::new(context, args.dry_run));
     let (shown, filled) = (Arc::clone(&report), Arc::clone(&report));
@@ -106,7 +111,7 @@ fn salvage(sources: &Sources, target: &Target, report: &Report, with_trash: bool
             report.console.name(&store)
         ));
     }
-    let index = ChunkIndex::build(&sources.segments, &scratch, report)?;
+    let index = ChunkIndex::build(sources, &scratch, report)?;
     let mut tree = Tree::new(&names, &index, report);
     let copier = Copier { target, report };
     report.begin_copying(tree.total_bytes());

@@ -75,7 +75,7 @@ pub(super) fn load(sources: &Sources, scratch: &Scratch, report: &Report) -> Res
     let may_be_names = |path: &&PathBuf| group_of(parent(path)).is_none_or(|(label, _)| label == LABEL);
     let mut states = Vec::new();
     for path in sources.states.iter().filter(may_be_names) {
-        let state = scratch.copy(path, StateCopy::open, &report.console)?;
+        let state = scratch.copy(path, sources, StateCopy::open, &report.console)?;
         states.extend(state.filter(|state| state.tables.table_exists(None, "names_schema").unwrap_or(false)));
     }
     let members: Vec<_> =
@@ -88,7 +88,9 @@ pub(super) fn load(sources: &Sources, scratch: &Scratch, report: &Report) -> Res
     }
     let mut logs = Vec::new();
     for path in sources.logs.iter().filter(may_be_names) {
-        logs.extend(scratch.copy(path, LogCopy::open, &report.console)?.filter(|log| groups.contains(&log.group)));
+        logs.extend(
+            scratch.copy(path, sources, LogCopy::open, &report.console)?.filter(|log| groups.contains(&log.group)),
+        );
     }
     logs.sort_by_key(|log| Reverse(log.last));
     states.sort_by_key(|state| Reverse(state.applied()));

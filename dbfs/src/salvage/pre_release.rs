@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use chunkstore::offline::has_first_format;
 use cli::output::failure::Failure;
+use common::encryption::Cipher;
 use consensus::copied::StateCopy;
 use proto::error::ErrorCode;
 use rusqlite::Connection;
@@ -52,7 +53,7 @@ fn is_pre_release(data: &Path) -> bool {
 fn has_old_state(member: &Path) -> bool {
     let format = |state: &Path| {
         let scratch = Scratch::new().ok()?;
-        StateCopy::open(state, &scratch.new_path()).ok().map(|copy| copy.position.format)
+        StateCopy::open(state, &scratch.new_path(), &Cipher::NONE).ok().map(|copy| copy.position.format)
     };
     // Only later builds write `key.pem`. Checking for it first avoids copying a database at every normal start.
     !member.join("key.pem").exists()

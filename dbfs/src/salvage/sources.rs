@@ -11,9 +11,12 @@ use chunkstore::offline::is_segment;
 use cli::output::console::Console;
 use cli::output::failure::{Exit, Failure};
 use common::disk::{is_full, parent};
+use common::encryption::{Cipher, MasterKeys};
 use proto::error::ErrorCode;
 use tempfile::TempDir;
 use walkdir::WalkDir;
+
+use super::ciphers::Ciphers;
 
 /// The files found in the source directories. They are recognized by name, so a directory with a damaged identity is
 /// still used. All paths are canonical.
@@ -24,11 +27,12 @@ pub(super) struct Sources {
     pub(super) states: BTreeSet<PathBuf>,
     pub(super) logs: BTreeSet<PathBuf>,
     pub(super) segments: BTreeSet<PathBuf>,
+    pub(super) ciphers: Ciphers,
     locks: Vec<File>,
 }
 
 impl Sources {
-    pub(super) fn find(directories: &[PathBuf], console: &Console) -> Result<Self, Failure> {
+    pub(super) fn find(directories: &[PathBuf], keys: Option<&MasterKeys>, console: &Console) -> Result<Self, Failure> {
         let mut sources = Self::default();
         for directory in directories {
             let root = std::fs::read_dir(directory).and_then(|_| directory.canonicalize());
@@ -49,6 +53,7 @@ impl Sources {
         }
         for directory in used {
             sources.lock(&directory)?;
+            sources.ciphers.unlock(&directory, keys, console)?;
             sources.roots.insert(directory);
         }
         Ok(sources)
@@ -114,10 +119,11 @@ impl Scratch {
     pub(super) fn copy<T>(
         &self,
         path: &Path,
-        open: fn(&Path, &Path) -> io::Result<T>,
+        sources: &Sources,
+        open: fn(&Path, &Path, &Cipher) -> io::Result<T>,
         console: &Console,
     ) -> Result<Option<T>, Failure> {
-        match open(path, &self.new_path()) {
+        match open(path, &self.new_path(), &sources.ciphers.of(path)) {
             Ok(copy) => return Ok(Some(copy)),
             Err(error) if is_full(&error) => return Err(Self::failure(&error)),
             Err(error) => console.warn(&format!("cannot read {}: {error}", path.display())),

@@ -40,7 +40,7 @@ pub(super) fn walk(tree: &mut Tree<'_>, sources: &Sources, scratch: &Scratch, vi
 
     let mut clusters = Vec::new();
     for path in sources.states.iter().filter(|_| !unknown.is_empty()) {
-        let state = scratch.copy(path, StateCopy::open, &report.console)?;
+        let state = scratch.copy(path, sources, StateCopy::open, &report.console)?;
         clusters.extend(state.filter(|state| state.tables.table_exists(None, "manifest").unwrap_or(false)));
     }
     let has_names = names.is_intact && names.state.applied().is_some();

@@ -26,6 +26,32 @@ scenario("the nodes of a cluster that has stopped reporting are not shown as liv
   assert.equal(await page.locator(".server.bad", { hasText: "No report" }).count(), 3);
 });
 
+scenario("the cluster graph shows links, caches, and unreachable and unlinked clusters", async (page) => {
+  const status = await (await api(page, "GET", "status")).json();
+  const long = "d".repeat(63);
+  const ages = { alpha: 0, beta: 0, gamma: 60_000, [long]: 0 };
+  status.clusters = Object.entries(ages).map(([name, age]) => ({
+    ...status.clusters[0],
+    name,
+    report_age_millis: age,
+  }));
+  status.overlay = { links: [], caches: [{ cluster: "alpha", used_bytes: 2 ** 20, capacity_bytes: 2 ** 30 }] };
+  await page.route("**/api/v1/status", (route) => route.fulfill({ json: status }));
+  await visit(page, "cluster");
+  const graph = page.locator("section", { has: page.getByRole("heading", { name: "Cluster graph" }) });
+  const row = (name) => graph.getByRole("listitem").filter({ has: page.getByText(name, { exact: true }) });
+  await see(graph, /All clusters are neighbours.*dbfs cluster link/);
+  await see(row("alpha"), "Cache 1 MiB of 1 GiB");
+
+  status.overlay.links = ["alpha", "beta"].map((first) => ({ first, second: "gamma" }));
+  await see(row("gamma"), "Neighbours: alpha, beta");
+  await see(row("gamma"), "Unreachable");
+  await see(row(long), "No links");
+  assert.deepEqual(await graph.locator("strong").allTextContents(), ["alpha", "gamma", "beta", long]);
+  assert.equal(await graph.locator("path").count(), 2);
+  await checkAccessibility(page);
+});
+
 scenario("a key-value store shows its usage, its replicas and its addresses", async (page) => {
   const [store] = (await (await api(page, "GET", "stores")).json()).items;
   await visit(page, "stores");

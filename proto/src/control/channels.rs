@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use common::net::Network;
 use common::tls::{self, Reloadable, Role};
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use rustls::ClientConfig;
 use tonic::transport::Channel;
 
-use super::connect::connect_counted;
+use super::connect::{Handshakes, connect_recorded};
 
 /// Maximum number of pooled channels; each is one connection. At the limit, opening a channel evicts another.
 const CHANNELS_MAX: usize = 256;
@@ -30,13 +30,13 @@ struct Inner {
 #[derive(Clone)]
 pub(super) struct PooledChannel {
     pub(super) channel: Channel,
-    pub(super) connections: Arc<AtomicU64>,
+    pub(super) handshakes: Arc<Handshakes>,
 }
 
 impl PooledChannel {
     /// The number of handshakes completed on this channel. An increase proves that the peer is alive.
     pub(super) fn connections(&self) -> u64 {
-        self.connections.load(Ordering::Relaxed)
+        self.handshakes.completed.load(Ordering::Relaxed)
     }
 }
 
@@ -53,9 +53,9 @@ impl ChannelPool {
         if let Some(pooled) = open.get(&key) {
             return Ok(pooled.clone());
         }
-        let connections = Arc::default();
-        let channel = connect_counted(&self.0.network, address, role, self.0.tls.clone(), Arc::clone(&connections))?;
-        let pooled = PooledChannel { channel, connections };
+        let handshakes = Arc::default();
+        let channel = connect_recorded(&self.0.network, address, role, self.0.tls.clone(), Arc::clone(&handshakes))?;
+        let pooled = PooledChannel { channel, handshakes };
         if open.len() >= CHANNELS_MAX {
             open.pop_first();
         }

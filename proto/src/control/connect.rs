@@ -8,6 +8,7 @@ use common::ids::Digest;
 use common::net::Network;
 use common::tls::{self, Reloadable, Role};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio_rustls::TlsConnector;
@@ -55,15 +56,24 @@ pub fn connect(
     connect_to_key(network, address, role, config, Arc::new(|_| true))
 }
 
-/// Like [`connect`], and counts completed handshakes in `connections`.
-pub(super) fn connect_counted(
+/// The outcomes of a channel's handshakes.
+#[derive(Default)]
+pub(super) struct Handshakes {
+    /// How many succeeded.
+    pub(super) completed: AtomicU64,
+    /// The server's role, if the last handshake failed because it is not the expected one.
+    pub(super) other_role: Mutex<Option<Role>>,
+}
+
+/// Like [`connect`], and records the outcomes in `handshakes`.
+pub(super) fn connect_recorded(
     network: &Network,
     address: &str,
     role: &Role,
     config: Reloadable<ClientConfig>,
-    connections: Arc<AtomicU64>,
+    handshakes: Arc<Handshakes>,
 ) -> Result<Channel, tls::Error> {
-    open(network, address, role, config, Arc::new(|_| true), connections)
+    open(network, address, role, config, Arc::new(|_| true), handshakes)
 }
 
 /// Like [`connect`], but accepts only a process whose public key passes `check`. Every new connection of the channel is
@@ -84,7 +94,7 @@ fn open(
     role: &Role,
     config: Reloadable<ClientConfig>,
     check: ServerCheck,
-    connections: Arc<AtomicU64>,
+    handshakes: Arc<Handshakes>,
 ) -> Result<Channel, tls::Error> {
     let reach = PeerConnector {
         network: network.clone(),
@@ -94,7 +104,7 @@ fn open(
         config,
         is_untrusted: Arc::default(),
         check,
-        connections,
+        handshakes,
     };
     let connector = tower::service_fn(move |_: Uri| {
         let reach = reach.clone();
@@ -121,8 +131,7 @@ struct PeerConnector {
     check: ServerCheck,
     /// Whether the last handshake failed because of the certificate. If so, the failure is already logged.
     is_untrusted: Arc<AtomicBool>,
-    /// How many handshakes succeeded.
-    connections: Arc<AtomicU64>,
+    handshakes: Arc<Handshakes>,
 }
 
 impl PeerConnector {
@@ -135,16 +144,30 @@ impl PeerConnector {
             Ok(_) => Some("its certificate is that of another process".to_owned()),
             Err(error) => tls::untrusted_peer(error),
         };
+        let other_role = outcome.as_ref().err().and_then(tls::presented_role);
+        // A client may name a chunkserver in place of a supernode, to enter the installation there.
+        let is_entry = self.role == Role::Supernode && matches!(other_role, Some(Role::Chunkserver(_)));
+        *self.handshakes.other_role.lock() = other_role;
         let was_untrusted = self.is_untrusted.swap(reason.is_some(), Ordering::Relaxed);
         let Some(reason) = reason else {
-            self.connections.fetch_add(u64::from(outcome.is_ok()), Ordering::Relaxed);
-            return Ok(outcome?);
+            self.handshakes.completed.fetch_add(u64::from(outcome.is_ok()), Ordering::Relaxed);
+            return outcome.map_err(explain_wrong_port);
         };
         let error = Untrusted { address: self.address, name, reason };
-        if !was_untrusted {
+        if !was_untrusted && !is_entry {
             tracing::warn!(%error, "a process is not trusted");
         }
         Err(error.into())
+    }
+}
+
+/// Replaces the TLS alert with which a node's data port answers a gRPC client.
+fn explain_wrong_port(error: std::io::Error) -> BoxError {
+    match error.get_ref().and_then(|error| error.downcast_ref()) {
+        Some(rustls::Error::AlertReceived(rustls::AlertDescription::NoApplicationProtocol)) => {
+            "this is not a control port; use an address from the CONTROL column of `dbfs node ls`".into()
+        }
+        _ => error.into(),
     }
 }
 

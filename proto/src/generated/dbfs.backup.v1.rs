@@ -56,6 +56,9 @@ pub struct ListBackupsReply {
     /// The clusters that are not retired.
     #[prost(string, repeated, tag = "2")]
     pub clusters: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the answering supernode encrypts its data.
+    #[prost(bool, tag = "40")]
+    pub encrypted: bool,
 }
 /// The position after which the page begins; empty for the first page.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -4,7 +4,7 @@
 pub struct Command {
     #[prost(
         oneof = "command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 45, 70, 71, 72, 24"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 45, 70, 71, 72, 24, 25"
     )]
     pub command: ::core::option::Option<command::Command>,
 }
@@ -70,6 +70,9 @@ pub mod command {
         /// Feature level 5. A placement without shards and removed replicas deletes the store's row.
         #[prost(message, tag = "24")]
         PlaceStore(super::super::super::kv_log::v1::Placement),
+        /// Feature level 6.
+        #[prost(message, tag = "25")]
+        Tier(super::super::super::tier_log::v1::Step),
     }
 }
 /// Reserves a block of upload numbers, so that the leader can assign them without a commit per upload.
@@ -374,7 +377,7 @@ pub struct HoldReclaim {
 /// The result of applying a command, returned to its proposer. Never stored in the log.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Reply {
-    #[prost(oneof = "reply::Reply", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "reply::Reply", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
     pub reply: ::core::option::Option<reply::Reply>,
 }
 /// Nested message and enum types in `Reply`.
@@ -403,6 +406,9 @@ pub mod reply {
         Numbers(super::NumbersReply),
         #[prost(message, tag = "10")]
         Copies(super::CopiesReply),
+        /// The number of a new tier object.
+        #[prost(uint64, tag = "11")]
+        Object(u64),
     }
 }
 /// The generation of each planned copy, in order; 0 if the state no longer allows that copy.

@@ -237,6 +237,9 @@ pub struct ReplicaLocation {
     /// Permit to read this chunk at this node.
     #[prost(bytes = "bytes", tag = "9")]
     pub grant: ::prost::bytes::Bytes,
+    /// The node has no replica, but reads the chunk from a tier.
+    #[prost(bool, tag = "10")]
+    pub from_tier: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChunkLocation {

@@ -176,6 +176,9 @@ pub struct Bucket {
     /// The extensions that new files may have, in lower case and without the leading dot. Empty: any.
     #[prost(string, repeated, tag = "12")]
     pub allowed_extensions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Absent if the bucket uses no tier.
+    #[prost(message, optional, tag = "13")]
+    pub tier_policy: ::core::option::Option<super::super::tier::v1::Policy>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListBucketsRequest {}
@@ -235,6 +238,9 @@ pub struct OpenUploadRequest {
     /// must carry the same value, or the cluster refuses the upload's chunks with E_CHUNK_LENGTH.
     #[prost(uint64, optional, tag = "8")]
     pub chunk_bytes_max: ::core::option::Option<u64>,
+    /// The id of the client's home cluster, which gets the file if it has room. Empty: no preference.
+    #[prost(bytes = "bytes", tag = "9")]
+    pub home_cluster_id: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClusterLocation {
@@ -656,6 +662,20 @@ pub struct StatusReply {
     /// In order of name. Empty if the answering supernode is not the leader.
     #[prost(message, repeated, tag = "10")]
     pub gateways: ::prost::alloc::vec::Vec<super::super::gateway::v1::GatewayStatus>,
+    /// In order of names. Without links, all clusters are neighbours.
+    #[prost(message, repeated, tag = "11")]
+    pub links: ::prost::alloc::vec::Vec<ClusterLink>,
+    /// Only for administrators.
+    #[prost(message, repeated, tag = "12")]
+    pub tiers: ::prost::alloc::vec::Vec<super::super::tier::v1::TierStatus>,
+}
+/// An undirected link between two clusters that are not retired. `first` sorts before `second`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterLink {
+    #[prost(string, tag = "1")]
+    pub first: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub second: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AccessStatus {
@@ -811,6 +831,11 @@ pub struct Load {
     /// Lookups, puts and gets waiting for admission.
     #[prost(uint64, tag = "7")]
     pub requests_queued: u64,
+    /// The size of the read cache, and its configured limit.
+    #[prost(uint64, tag = "8")]
+    pub cache_bytes: u64,
+    #[prost(uint64, tag = "9")]
+    pub cache_bytes_max: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NodeStatus {
@@ -955,6 +980,9 @@ pub struct ClusterStatus {
     pub recovery_unconfirmed: bool,
     #[prost(message, repeated, tag = "20")]
     pub stores: ::prost::alloc::vec::Vec<super::super::kv::v1::StoreStatus>,
+    /// Only in heartbeats.
+    #[prost(message, optional, tag = "21")]
+    pub tiers: ::core::option::Option<super::super::tier::v1::ClusterReport>,
 }
 /// How evenly the disks of a cluster are filled.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -13,7 +13,7 @@ pub struct Command {
     pub source: ::core::option::Option<super::super::audit::v1::Source>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 67, 68"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -102,6 +102,11 @@ pub mod command {
         SaveProgress(super::SaveProgress),
         #[prost(message, tag = "90")]
         ForgetStores(super::ForgetStores),
+        /// Since feature level 10.
+        #[prost(message, tag = "67")]
+        ChangeTiers(super::ChangeTiers),
+        #[prost(message, tag = "68")]
+        ForgetTier(super::ForgetTier),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -875,7 +880,7 @@ pub struct TrimAudit {
 pub struct ChangeReplication {
     #[prost(message, optional, tag = "1")]
     pub caller: ::core::option::Option<Caller>,
-    #[prost(oneof = "change_replication::Change", tags = "2, 3, 4, 5, 6")]
+    #[prost(oneof = "change_replication::Change", tags = "2, 3, 4, 5, 6, 7")]
     pub change: ::core::option::Option<change_replication::Change>,
 }
 /// Nested message and enum types in `ChangeReplication`.
@@ -895,7 +900,39 @@ pub mod change_replication {
         /// 0: no limit.
         #[prost(uint64, tag = "6")]
         BytesPerSecondMax(u64),
+        /// Since feature level 9.
+        #[prost(message, tag = "7")]
+        Link(super::LinkClusters),
     }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeTiers {
+    #[prost(message, optional, tag = "1")]
+    pub caller: ::core::option::Option<Caller>,
+    #[prost(message, optional, tag = "2")]
+    pub change: ::core::option::Option<super::super::tier::v1::Change>,
+    /// The random id and the 32 secret bytes of a new tier.
+    #[prost(uint64, tag = "3")]
+    pub tier_id: u64,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub secret: ::prost::bytes::Bytes,
+}
+/// Deletes a tier that is being removed and that no cluster uses. Has no effect if the policies have changed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForgetTier {
+    #[prost(uint64, tag = "1")]
+    pub tier_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub policy_revision: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LinkClusters {
+    #[prost(string, tag = "1")]
+    pub first: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub second: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub unlink: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetClusterPolicy {

@@ -170,6 +170,9 @@ pub struct HeartbeatReply {
     /// The ids of dropped stores; repeated until the cluster lists them in `stores_dropped`.
     #[prost(uint64, repeated, tag = "13")]
     pub dropped_stores: ::prost::alloc::vec::Vec<u64>,
+    /// Absent below feature level 10.
+    #[prost(message, optional, tag = "14")]
+    pub tiers: ::core::option::Option<super::super::tier::v1::Definitions>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BeginMovesRequest {
@@ -198,6 +201,27 @@ pub struct BeginMovesReply {
     pub moves: ::prost::alloc::vec::Vec<Move>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TierRulesRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub epoch: u64,
+    /// The ids under which the cluster stores the versions, at most 1000.
+    #[prost(uint64, repeated, tag = "3")]
+    pub versions: ::prost::alloc::vec::Vec<u64>,
+    #[prost(message, optional, tag = "45")]
+    pub affiliation: ::core::option::Option<Affiliation>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TierRulesReply {
+    /// One per version, in order.
+    #[prost(message, repeated, tag = "1")]
+    pub rules: ::prost::alloc::vec::Vec<super::super::tier::v1::Rule>,
+    /// The revision that the rules belong to.
+    #[prost(uint64, tag = "2")]
+    pub policy_revision: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TicketRulesRequest {
     /// The name of the caller's cluster.
     #[prost(string, tag = "1")]
@@ -210,6 +234,9 @@ pub struct TicketRulesRequest {
     /// Refused if another cluster is registered under the name. Empty from builds that do not send it.
     #[prost(bytes = "bytes", tag = "46")]
     pub cluster_id: ::prost::bytes::Bytes,
+    /// Asks for `TicketRules.graph`.
+    #[prost(bool, tag = "3")]
+    pub wants_graph: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VerifyingKey {
@@ -255,6 +282,17 @@ pub struct TicketRules {
     pub names_group_id: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "70")]
     pub names_timeline: u64,
+    /// Only on request.
+    #[prost(message, optional, tag = "6")]
+    pub graph: ::core::option::Option<ClusterGraph>,
+}
+/// The clusters that are not retired, and the links between them.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClusterGraph {
+    #[prost(message, repeated, tag = "1")]
+    pub clusters: ::prost::alloc::vec::Vec<super::super::names::v1::ClusterLocation>,
+    #[prost(message, repeated, tag = "2")]
+    pub links: ::prost::alloc::vec::Vec<super::super::names::v1::ClusterLink>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PublishItem {
@@ -549,6 +587,28 @@ pub mod registry_client {
                 .insert(GrpcMethod::new("dbfs.registry.v1.Registry", "PollCopies"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the tier policy of each of the caller's versions.
+        pub async fn get_tier_rules(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TierRulesRequest>,
+        ) -> std::result::Result<tonic::Response<super::TierRulesReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/dbfs.registry.v1.Registry/GetTierRules",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("dbfs.registry.v1.Registry", "GetTierRules"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Returns the data that a chunkserver needs to verify tickets and grants locally. Every chunkserver calls this about
         /// once per second. Any supernode answers.
         pub async fn get_ticket_rules(
@@ -608,6 +668,11 @@ pub mod registry_server {
             &self,
             request: tonic::Request<super::PollCopiesRequest>,
         ) -> std::result::Result<tonic::Response<super::PollCopiesReply>, tonic::Status>;
+        /// Returns the tier policy of each of the caller's versions.
+        async fn get_tier_rules(
+            &self,
+            request: tonic::Request<super::TierRulesRequest>,
+        ) -> std::result::Result<tonic::Response<super::TierRulesReply>, tonic::Status>;
         /// Returns the data that a chunkserver needs to verify tickets and grants locally. Every chunkserver calls this about
         /// once per second. Any supernode answers.
         async fn get_ticket_rules(
@@ -854,6 +919,51 @@ pub mod registry_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PollCopiesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/dbfs.registry.v1.Registry/GetTierRules" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetTierRulesSvc<T: Registry>(pub Arc<T>);
+                    impl<
+                        T: Registry,
+                    > tonic::server::UnaryService<super::TierRulesRequest>
+                    for GetTierRulesSvc<T> {
+                        type Response = super::TierRulesReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TierRulesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Registry>::get_tier_rules(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetTierRulesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -15,6 +15,21 @@ pub struct SetClusterPolicyRequest {
     pub dry_run: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LinkClustersRequest {
+    /// The names of two clusters, in any order.
+    #[prost(string, tag = "1")]
+    pub first: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub second: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub unlink: bool,
+    /// Only checks whether the request would be refused.
+    #[prost(bool, tag = "4")]
+    pub dry_run: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LinkClustersReply {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DrainClusterRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -239,6 +254,33 @@ pub mod replication_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Adds or removes a link of the cluster graph. Needs feature level 9.
+        pub async fn link_clusters(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LinkClustersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LinkClustersReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/dbfs.replication.v1.Replication/LinkClusters",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("dbfs.replication.v1.Replication", "LinkClusters"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Linearizable: the reply accounts for every acknowledged upload.
         pub async fn get_replication(
             &mut self,
@@ -330,6 +372,14 @@ pub mod replication_server {
             request: tonic::Request<super::LimitReplicationRequest>,
         ) -> std::result::Result<
             tonic::Response<super::super::super::names::v1::ReplicationStatus>,
+            tonic::Status,
+        >;
+        /// Adds or removes a link of the cluster graph. Needs feature level 9.
+        async fn link_clusters(
+            &self,
+            request: tonic::Request<super::LinkClustersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LinkClustersReply>,
             tonic::Status,
         >;
         /// Linearizable: the reply accounts for every acknowledged upload.
@@ -546,6 +596,51 @@ pub mod replication_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LimitReplicationSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/dbfs.replication.v1.Replication/LinkClusters" => {
+                    #[allow(non_camel_case_types)]
+                    struct LinkClustersSvc<T: Replication>(pub Arc<T>);
+                    impl<
+                        T: Replication,
+                    > tonic::server::UnaryService<super::LinkClustersRequest>
+                    for LinkClustersSvc<T> {
+                        type Response = super::LinkClustersReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LinkClustersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Replication>::link_clusters(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LinkClustersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -16,6 +16,9 @@ pub struct InspectReply {
     /// The clock of its machine, in milliseconds since 1970.
     #[prost(uint64, tag = "4")]
     pub wall_time_millis: u64,
+    /// The id of its current master key. Empty if it does not encrypt its data.
+    #[prost(string, tag = "40")]
+    pub master_key_id: ::prost::alloc::string::String,
 }
 /// Generated client implementations.
 pub mod server_client {

@@ -90,6 +90,12 @@ pub struct Read {
     /// Further clusters at which the ticket is valid.
     #[prost(message, repeated, tag = "5")]
     pub others: ::prost::alloc::vec::Vec<Location>,
+    /// The version's BLAKE3 digest and size. With them, any cluster may serve the version from its read cache. Empty and 0
+    /// in the tickets of older supernodes, and in those for copies across clusters.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub digest: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "7")]
+    pub size: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Location {

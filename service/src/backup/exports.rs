@@ -3,7 +3,6 @@
 //! Invariant (P10): the number of copies is bounded, and a copy that nobody reads is dropped.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -55,10 +54,8 @@ impl Exports {
         let state = outcome.inspect_err(|_| drop(self.0.lock().remove(&request.snapshot_id)))?;
         let (offset, length, digest) = (request.offset, state.length, state.digest);
         let left = length.saturating_sub(offset);
-        let data = tokio::task::spawn_blocking(move || {
-            let mut data = vec![0; left.min(PIECE_BYTES) as usize];
-            state.file.read_exact_at(&mut data, offset).map(|()| data)
-        });
+        let data =
+            tokio::task::spawn_blocking(move || state.read_at(offset.min(length), left.min(PIECE_BYTES) as usize));
         let data = data.await.map_err(failed)?.map_err(failed)?.into();
         if let Some(export) = self.0.lock().get_mut(&request.snapshot_id) {
             export.is_finished = left <= PIECE_BYTES;

@@ -10,18 +10,23 @@
 //!
 //! Format 2 adds key-value stores to the manifest. A backup of an installation without stores has format 1, so earlier
 //! releases can read it.
+//!
+//! Format 3 is encrypted. The manifest holds the backup's wrapped data key, and each database is a
+//! [`common::encryption::object`]. Lengths and digests describe the stored files, so verification needs no key.
 
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use common::encryption::{self, MasterKeys, WrappedKey};
 use common::time::WallTime;
 use consensus::rebuild::BackupFile;
 use proto::backup::v1::BackupRecord;
 use serde::{Deserialize, Serialize};
 
 pub(super) const FORMAT_WITHOUT_STORES: u32 = 1;
-pub(super) const FORMAT: u32 = 2;
+pub(super) const FORMAT_UNENCRYPTED: u32 = 2;
+pub(super) const FORMAT: u32 = 3;
 pub(super) const MANIFEST: &str = "manifest.json";
 pub(super) const PREFIX: &str = "backup-";
 
@@ -67,6 +72,9 @@ pub struct Manifest {
     /// The key-value stores that could not be copied.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_stores: Vec<MissingStore>,
+    /// Present if the backup is encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_key: Option<WrappedKey>,
     pub(super) blake3: String,
 }
 
@@ -156,7 +164,7 @@ impl Backup {
     }
 
     /// Reads the whole database of `group` and checks its digest.
-    pub fn verify(&self, group: &GroupCopy) -> Result<BackupFile, Error> {
+    pub fn verify(&self, group: &GroupCopy) -> Result<Verified, Error> {
         let path = database_path(&self.path, &group.name)?;
         let mut hasher = blake3::Hasher::new();
         File::open(&path).and_then(|file| hasher.update_reader(file)).map_err(Error::reading(&path))?;
@@ -164,7 +172,25 @@ impl Backup {
             return Err(Error::damaged(&path, "it fails its checksum"));
         }
         let id = group.id.parse().map_err(|_| Error::damaged(&path, "its group id is invalid"))?;
-        Ok(BackupFile { path, group: id, created: self.created() })
+        let file = BackupFile { path, group: id, created: self.created(), sealed_with: None };
+        Ok(Verified { file, name: group.name.clone(), data_key: self.manifest.data_key.clone() })
+    }
+}
+
+/// An intact database of a backup.
+#[derive(Clone, Debug)]
+pub struct Verified {
+    file: BackupFile,
+    name: String,
+    data_key: Option<WrappedKey>,
+}
+
+impl Verified {
+    /// Makes the database readable. `keys` are needed only if the backup is encrypted.
+    pub fn unlock(self, keys: Option<&MasterKeys>) -> Result<BackupFile, encryption::Error> {
+        let backup = common::disk::parent(&self.file.path);
+        let key = self.data_key.map(|wrapped| wrapped.unwrap_with(keys, backup)).transpose()?;
+        Ok(BackupFile { sealed_with: key.map(|key| (key, self.name)), ..self.file })
     }
 }
 

@@ -17,6 +17,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::disk::{create_directories, rename_durably, sync_file, write_durably};
+use common::encryption::object::Sealer;
+use common::encryption::{DataKey, MasterKeys};
 use common::error::chain;
 use common::ids::ClusterId;
 use common::random::Random;
@@ -24,8 +26,8 @@ use common::time::Clock;
 use proto::backup::v1::{ReadSnapshotRequest, SnapshotPiece};
 
 use super::stored::{
-    self, Backup, Error, FORMAT, FORMAT_WITHOUT_STORES, GroupCopy, MANIFEST, Manifest, MissingStore, PREFIX, StoreCopy,
-    database_path, shard_group,
+    self, Backup, Error, FORMAT, FORMAT_UNENCRYPTED, FORMAT_WITHOUT_STORES, GroupCopy, MANIFEST, Manifest,
+    MissingStore, PREFIX, StoreCopy, database_path, shard_group,
 };
 
 const LOCK_POLL_PERIOD: Duration = Duration::from_millis(100);
@@ -50,12 +52,14 @@ pub struct Writer {
     partial: PathBuf,
     clock: Clock,
     random: Random,
+    keys: Option<MasterKeys>,
     _lock: File,
 }
 
 impl Writer {
-    /// Creates `directory` if necessary, waits for other writers, and removes the files of an interrupted backup.
-    pub async fn open(directory: &Path, clock: Clock, random: Random) -> Result<Self, Error> {
+    /// Creates `directory` if necessary, waits for other writers, and removes the files of an interrupted backup. With
+    /// `keys`, the backups are encrypted.
+    pub async fn open(directory: &Path, keys: Option<MasterKeys>, clock: Clock, random: Random) -> Result<Self, Error> {
         let directory = std::path::absolute(directory).map_err(Error::at(directory))?;
         let lock = blocking(&directory, |directory| {
             create_directories(directory, 0o700)?;
@@ -71,7 +75,7 @@ impl Writer {
         }
         let partial = directory.join(".dbfs-partial");
         blocking(&partial, remove_tree).await?;
-        Ok(Self { directory, partial, clock, random, _lock: lock })
+        Ok(Self { directory, partial, clock, random, keys, _lock: lock })
     }
 
     /// Writes a backup of the supernodes, `clusters` and `stores`. Each store is given as its name and number of
@@ -85,22 +89,28 @@ impl Writer {
     ) -> Result<Backup, WriteError<E>> {
         let created_wall_millis = self.clock.wall().as_millis();
         blocking(&self.partial, |partial| create_directories(partial, 0o700)).await?;
-        let mut groups = Vec::new();
+        let key = self.keys.as_ref().map(|_| DataKey::generate());
+        let (key, mut groups) = (key.as_ref(), Vec::new());
         for name in std::iter::once(proto::SUPERNODES.to_owned()).chain(clusters) {
-            groups.push(self.copy_group(name, &fetch).await?);
+            groups.push(self.copy_group(name, key, &fetch).await?);
             common::fail::point("backup.copied");
         }
         let mut manifest = Manifest {
-            format: if stores.is_empty() { FORMAT_WITHOUT_STORES } else { FORMAT },
+            format: match key {
+                Some(_) => FORMAT,
+                None if stores.is_empty() => FORMAT_WITHOUT_STORES,
+                None => FORMAT_UNENCRYPTED,
+            },
             created_wall_millis,
             scheduled,
             groups,
             stores: Vec::new(),
             missing_stores: Vec::new(),
+            data_key: key.zip(self.keys.as_ref()).map(|(key, keys)| key.wrap(keys)),
             blake3: String::new(),
         };
         for (name, shards) in stores {
-            match self.copy_store(&name, shards, &fetch).await? {
+            match self.copy_store(&name, shards, key, &fetch).await? {
                 Ok(shards) => manifest.stores.push(StoreCopy { name, shards }),
                 Err(reason) => manifest.missing_stores.push(MissingStore { name, reason }),
             }
@@ -120,14 +130,15 @@ impl Writer {
         &self,
         store: &str,
         shards: u32,
+        key: Option<&DataKey>,
         fetch: &impl Fn(ReadSnapshotRequest) -> F,
     ) -> Result<Result<Vec<GroupCopy>, String>, Error> {
         let mut copies = Vec::new();
         for name in (0..shards).map(|shard| shard_group(store, shard)) {
-            let mut copied = self.copy_group(name.clone(), fetch).await;
+            let mut copied = self.copy_group(name.clone(), key, fetch).await;
             // A change of the shard's leader ends a copy in progress, so retry the copy once.
             if matches!(copied, Err(WriteError::Fetch(_))) && self.discard(&name).await? > 0 {
-                copied = self.copy_group(name.clone(), fetch).await;
+                copied = self.copy_group(name.clone(), key, fetch).await;
             }
             let reason = match copied {
                 Ok(copy) => {
@@ -157,28 +168,34 @@ impl Writer {
     async fn copy_group<E, F: Future<Output = Result<SnapshotPiece, E>>>(
         &self,
         name: String,
+        key: Option<&DataKey>,
         fetch: &impl Fn(ReadSnapshotRequest) -> F,
     ) -> Result<GroupCopy, WriteError<E>> {
         let path = database_path(&self.partial, &name)?;
         let file = Arc::new(blocking(&path, create_private).await?);
         let (snapshot_id, mut hasher) = (self.random.number(), Box::new(blake3::Hasher::new()));
+        // `hasher` covers the received bytes, and `stored` the bytes in the file.
+        let (mut sealer, mut stored) = (key.map(|key| Sealer::new(key, &name)), Box::new(blake3::Hasher::new()));
         let last = loop {
             let request = ReadSnapshotRequest { group: name.clone(), snapshot_id, offset: hasher.count() };
             let piece = fetch(request).await.map_err(WriteError::Fetch)?;
             hasher.update(&piece.data);
-            let (file, data) = (Arc::clone(&file), piece.data.clone());
+            let is_last = piece.length > 0 && hasher.count() >= piece.length;
+            let mut data = sealer.as_mut().map_or_else(|| piece.data.to_vec(), |sealer| sealer.push(&piece.data));
+            data.extend(sealer.take_if(|_| is_last).into_iter().flat_map(Sealer::finish));
+            stored.update(&data);
+            let file = Arc::clone(&file);
             blocking(&path, move |_| file.as_ref().write_all(&data)).await?;
-            if piece.length > 0 && hasher.count() >= piece.length {
+            if is_last {
                 break piece;
             }
         };
-        let digest = hasher.finalize();
-        if digest != *last.digest {
+        if hasher.finalize() != *last.digest {
             return Err(Error::damaged(&path, "the received bytes do not match the leader's digest").into());
         }
         blocking(&path, move |_| sync_file(&file)).await?;
         let id = ClusterId::try_from(last.group_id.as_ref()).map_err(|error| Error::damaged(&path, error))?;
-        Ok(GroupCopy { name, id: id.to_string(), bytes: last.length, blake3: digest.to_string() })
+        Ok(GroupCopy { name, id: id.to_string(), bytes: stored.count(), blake3: stored.finalize().to_string() })
     }
 
     /// Deletes the oldest scheduled backups so that `keep` remain, and returns the deleted ones. Considers only backups

@@ -52,5 +52,5 @@ pub(super) async fn list(call: Call, _: wire::ListBackupsRequest) -> Result<wire
     admit(&call).await?;
     let backups = call.context.read(|tables| Ok(backup::all(tables)?)).await?;
     let clusters = call.context.active_clusters().await?.into_iter().map(|cluster| cluster.name).collect();
-    Ok(wire::ListBackupsReply { backups, clusters })
+    Ok(wire::ListBackupsReply { backups, clusters, encrypted: call.context.group.master_keys().is_some() })
 }

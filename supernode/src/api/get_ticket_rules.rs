@@ -1,5 +1,5 @@
 //! Returns the data that a chunkserver needs to verify tickets and grants locally: the time, the keys and the revoked
-//! logins.
+//! logins. On request, it also returns the cluster graph.
 //!
 //! Invariant (P9): the reply contains every login that was revoked before the request was sent, whichever supernode
 //! answers. The caller may therefore measure the reply's validity from the time it sent the request. The keys are read
@@ -11,8 +11,9 @@ use proto::ticket::SigningKey;
 
 use super::serve::Call;
 use super::{affiliation, show};
+use crate::context::Context;
 use crate::store::revocation::{self, Revocation};
-use crate::store::{cluster, key};
+use crate::store::{cluster, cluster_link, key};
 
 const REVOCATIONS_MAX: u32 = 10_000;
 
@@ -40,7 +41,9 @@ pub(super) async fn handle(call: Call, request: wire::TicketRulesRequest) -> Res
         None => affiliation::check_unregistered(context, &request.cluster, request.affiliation.as_ref()).await?,
     }
     let keys = seeds.iter().filter_map(|seed| SigningKey::from_seed(seed.id, seed.secret.0.as_slice()));
+    let graph = if request.wants_graph { Some(graph(context).await?) } else { None };
     Ok(wire::TicketRules {
+        graph,
         names_timeline: context.group.timeline().get(),
         names_time_millis: context.now().as_millis(),
         keys: keys
@@ -52,6 +55,14 @@ pub(super) async fn handle(call: Call, request: wire::TicketRulesRequest) -> Res
         names_group_id: affiliation::own_group(context).bytes().to_vec().into(),
         supernodes: show::supernodes(&context.group.status()),
     })
+}
+
+/// Reads the local tables, which the caller's linearizable read has just brought up to date.
+async fn graph(context: &Context) -> Result<wire::ClusterGraph, RpcError> {
+    let (clusters, links) =
+        context.read_local(|tables| Ok((cluster::all(tables)?, cluster_link::all(tables)?))).await?;
+    let active = clusters.iter().filter(|one| !one.retired);
+    Ok(wire::ClusterGraph { clusters: active.map(|one| show::cluster(one, &context.reports)).collect(), links })
 }
 
 fn revocation_of(row: Revocation) -> wire::Revocation {

@@ -24,7 +24,7 @@ use crate::names_group::unexpected;
 use crate::store::apply::ApplyError;
 use crate::store::cluster::{self, Cluster};
 use crate::store::read::replication::Overview;
-use crate::store::session;
+use crate::store::{session, tiers};
 
 /// Maximum number of releases in one reply.
 const RELEASES_MAX: u32 = 1000;
@@ -166,6 +166,7 @@ struct Unrecorded {
     aborted: Vec<u64>,
     releases_forgotten: u64,
     reclaim_paused: bool,
+    tiers: Option<proto::tier::v1::Definitions>,
 }
 
 fn unrecorded(tables: &Connection, id: ClusterId) -> Result<Unrecorded, ApplyError> {
@@ -173,6 +174,7 @@ fn unrecorded(tables: &Connection, id: ClusterId) -> Result<Unrecorded, ApplyErr
     let releases = cluster::releases_waiting(tables, cluster.number, cluster.releases_recorded, RELEASES_MAX)?;
     let aborted = session::aborted_unrecorded(tables, cluster.number, UPLOADS_MAX as u32)?;
     Ok(Unrecorded {
+        tiers: tiers::definitions(tables, id)?,
         releases_forgotten: cluster.releases_recorded,
         reclaim_paused: service::recovery::is_reclaim_paused(tables)?,
         releases: releases
@@ -196,6 +198,7 @@ async fn reply(call: &Call, id: ClusterId, abandoned: Vec<u64>) -> Result<wire::
         replicates: false,
         stores: Vec::new(),
         dropped_stores: Vec::new(),
+        tiers: unrecorded.tiers,
         names_group_id: affiliation::own_group(&call.context).bytes().to_vec().into(),
         moves_wait: call.context.has_moves_for(id).await?,
     })

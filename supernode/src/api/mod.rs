@@ -23,6 +23,8 @@ use proto::registry::v1 as registry;
 use proto::registry::v1::registry_server::Registry;
 use proto::replication::v1 as copies;
 use proto::replication::v1::replication_server::Replication;
+use proto::tier::v1 as tier;
+use proto::tier::v1::tiers_server::Tiers;
 use proto::trash::v1 as trash;
 use proto::trash::v1::trash_server::Trash;
 
@@ -85,6 +87,7 @@ mod replication;
 mod retire_cluster;
 mod set_repair;
 mod status;
+mod tiers;
 
 mod begin_moves;
 mod get_ticket_rules;
@@ -115,6 +118,10 @@ pub(crate) struct ReplicationService(pub(crate) Arc<Context>);
 /// Requests from administrators about backups and rebuilt groups.
 #[derive(Clone, Debug)]
 pub(crate) struct BackupsService(pub(crate) Arc<Context>);
+
+/// Requests from administrators about S3 tiers.
+#[derive(Clone, Debug)]
+pub(crate) struct TiersService(pub(crate) Arc<Context>);
 
 /// Requests about the registry of gateways.
 #[derive(Clone, Debug)]
@@ -202,6 +209,7 @@ calls! { Registry for RegistryService {
     publish(registry::PublishRequest) -> registry::PublishReply = "Publish" publish in clusters;
     begin_moves(registry::BeginMovesRequest) -> registry::BeginMovesReply = "BeginMoves" begin_moves in clusters;
     poll_copies(registry::PollCopiesRequest) -> registry::PollCopiesReply = "PollCopies" poll_copies in clusters;
+    get_tier_rules(registry::TierRulesRequest) -> registry::TierRulesReply = "GetTierRules" tiers::rules in clusters;
     get_ticket_rules(registry::TicketRulesRequest) -> registry::TicketRules = "GetTicketRules" get_ticket_rules in clusters;
 } }
 
@@ -278,10 +286,19 @@ calls! {
             = "DrainCluster" replication::drain in clients;
         limit_replication(copies::LimitReplicationRequest) -> wire::ReplicationStatus
             = "LimitReplication" replication::limit in clients;
+        link_clusters(copies::LinkClustersRequest) -> copies::LinkClustersReply
+            = "LinkClusters" replication::link in clients;
         get_replication(copies::GetReplicationRequest) -> wire::ReplicationStatus
             = "GetReplication" replication::get in clients;
         list_backlog(copies::ListBacklogRequest) -> copies::ListBacklogReply
             = "ListBacklog" replication::list_backlog in clients;
+    }
+}
+
+calls! {
+    Tiers for TiersService {
+        change_tiers(tier::ChangeTiersRequest) -> tier::ChangeTiersReply = "ChangeTiers" tiers::change in clients;
+        list_tiers(tier::ListTiersRequest) -> tier::ListTiersReply = "ListTiers" tiers::list in clients;
     }
 }
 

@@ -46,12 +46,13 @@ pub(super) async fn handle(call: Call, request: wire::OpenUploadRequest) -> Resu
     let path = show::path(&request.path)?;
     let key = key_of(session, &request)?;
     let (repeatable, chunk_bytes) = (request.repeatable, chunk_bytes(context, request.chunk_bytes_max)?);
+    let home = ClusterId::try_from(request.home_cluster_id.as_ref()).ok();
     let mut command = log::OpenUpload { source: call.trail.source(), ..upload_of(context, session, &path, request)? };
     if repeatable && context.sessions.by_key(epoch, user, key).is_some() {
         // Renewing an in-memory session proposes no command, so check the right to write here.
         call.read(move |tables| access::authorize(tables, session.caller(tables)?, &path, Rights::WRITE)).await?;
     }
-    if repeatable && let Some(known) = open_in_memory(context, epoch, user, key, &command).await? {
+    if repeatable && let Some(known) = open_in_memory(context, epoch, user, key, &command, home).await? {
         if known.path() != command.path || known.command_digest() != command.command_digest.as_ref() {
             return Err(Refusal::key_reused().into());
         }
@@ -62,7 +63,7 @@ pub(super) async fn handle(call: Call, request: wire::OpenUploadRequest) -> Resu
         return reply(context, epoch, session, known.reply(), chunk_bytes).await;
     }
     session.check(context).await?;
-    if let Some(chosen) = choose(context, epoch, user, key, command.size_hint).await? {
+    if let Some(chosen) = choose(context, epoch, user, key, command.size_hint, home).await? {
         command.cluster_id = chosen.bytes().to_vec().into();
     }
     match call.propose(Command::OpenUpload(command), None).await? {
@@ -78,6 +79,7 @@ async fn open_in_memory(
     user: UserId,
     key: IdempotencyKey,
     command: &log::OpenUpload,
+    home: Option<ClusterId>,
 ) -> Result<Option<Arc<OpenSession>>, RpcError> {
     context.sessions.begin(context, epoch).await?;
     if let Some(known) = context.sessions.by_key(epoch, user, key) {
@@ -86,7 +88,7 @@ async fn open_in_memory(
     let Some(of_user) = context.sessions.room(epoch, user, key) else {
         return Ok(None);
     };
-    let chosen = context.reports.assign(epoch, command.size_hint, context.policy(), &context.random);
+    let chosen = context.reports.assign(epoch, command.size_hint, home, context.policy(), &context.random);
     let (Ok(chosen), Ok(())) = (chosen, context.group.check_space()) else {
         return Ok(None);
     };
@@ -128,8 +130,9 @@ async fn choose(
     user: UserId,
     key: IdempotencyKey,
     size_hint: Option<u64>,
+    home: Option<ClusterId>,
 ) -> Result<Option<ClusterId>, RpcError> {
-    match context.reports.assign(epoch, size_hint, context.policy(), &context.random) {
+    match context.reports.assign(epoch, size_hint, home, context.policy(), &context.random) {
         Ok(cluster) => Ok(Some(cluster)),
         Err(refusal) => {
             let known = context.read_local(move |tables| Ok(session::by_key(tables, user, key)?.is_some())).await?;

@@ -68,7 +68,7 @@ async fn put(
         condition: file.condition,
         metadata: file.metadata,
         repeatable: true,
-        chunk_bytes_max: None,
+        ..wire::OpenUploadRequest::default()
     };
     let command = log::PutFile {
         upload: Some(upload_of(context, session, &path, opening)?),

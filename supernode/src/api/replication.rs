@@ -51,6 +51,14 @@ pub(super) async fn limit(
     read_status(&call).await
 }
 
+pub(super) async fn link(call: Call, request: wire::LinkClustersRequest) -> Result<wire::LinkClustersReply, RpcError> {
+    let wire::LinkClustersRequest { first, second, unlink, dry_run } = request;
+    authorize(&call).await?;
+    call.context.require_level(schema::NINTH, "links between clusters")?;
+    commit(&call, Change::Link(log::LinkClusters { first, second, unlink }), dry_run).await?;
+    Ok(wire::LinkClustersReply {})
+}
+
 pub(super) async fn get(call: Call, _: wire::GetReplicationRequest) -> Result<names::ReplicationStatus, RpcError> {
     authorize(&call).await?;
     read_status(&call).await

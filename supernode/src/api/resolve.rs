@@ -88,7 +88,10 @@ pub(super) fn reply(
         }
     };
     let lifetime = context.ticket_lifetime(context.config.timings.read_ticket_lifetime, found.delegated);
+    let file = found.entry.file.as_ref();
     let purpose = Purpose::Read(ticket::v1::Read {
+        digest: file.map(|file| file.digest.bytes().to_vec().into()).unwrap_or_default(),
+        size: file.map_or(0, |file| file.size_bytes),
         path_digest: path_digest(&found.entry.path).into(),
         ..show::read_ticket(found.version.get(), &sources)
     });

@@ -83,6 +83,7 @@ pub(super) fn bucket(tables: &Connection, caller: Caller, bucket: &Bucket) -> Re
         copies: bucket.copies,
         audit_reads: details.is_some_and(|details| details.audit_reads),
         cluster_policy: store::schema::has_replication(tables)?.then_some(wire::ClusterPolicy { clusters, sync }),
+        tier_policy: store::tiers::named_policy(tables, bucket.id)?,
         max_file_bytes: restrictions.max_file_bytes,
         allowed_extensions: restrictions.allowed_extensions,
         usage_hidden: !caller.controls(owner.id),

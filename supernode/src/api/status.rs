@@ -27,7 +27,8 @@ use crate::store::read::totals::{AccessTotals, access_totals};
 use crate::store::read::totals::{Total, UPLOADS_COUNTED_MAX, installation};
 use crate::store::read::uploads::open_count;
 use crate::store::replication::location;
-use crate::store::{bucket, subtree_totals};
+use crate::store::{bucket, cluster_link, subtree_totals};
+use crate::tier_status;
 
 struct StatusRows {
     clusters: Vec<Cluster>,
@@ -41,6 +42,8 @@ struct StatusRows {
     access: Option<AccessTotals>,
     /// Only for administrators.
     replication: Option<Overview>,
+    /// Empty unless the caller is an administrator.
+    tiers: tier_status::Rows,
 }
 
 pub(super) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::StatusReply, RpcError> {
@@ -85,6 +88,8 @@ pub(super) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         requests_queued,
         replication: facts.replication.map(|overview| replication::status(context, &overview)),
         gateways: gateways::status(context, facts.uploads_open.is_some()),
+        links: context.read_local(|tables| Ok(cluster_link::all(tables)?)).await?,
+        tiers: facts.tiers.status(context),
         group_conflicts: context.conflicts.current(),
         access: facts.access.map(|AccessTotals { buckets, groups, grants, access_keys, audit_bytes }| {
             let audit_bytes_max = context.config.limits.audit_bytes_max.get();
@@ -134,6 +139,7 @@ fn read_status_rows(tables: &Connection, session: LoginSession) -> Result<Status
             buckets_with_one_copy: bucket::count_with_one_copy(tables)?,
             access: access_totals(tables)?,
             replication: Overview::read(tables)?,
+            tiers: tier_status::Rows::read(tables)?,
         });
     }
     let (mut total, mut buckets_with_one_copy) = (Total::default(), 0);
@@ -145,7 +151,15 @@ fn read_status_rows(tables: &Connection, session: LoginSession) -> Result<Status
             buckets_with_one_copy += u64::from(own.copies == 1);
         }
     }
-    Ok(StatusRows { clusters, total, uploads_open: None, buckets_with_one_copy, access: None, replication: None })
+    Ok(StatusRows {
+        clusters,
+        total,
+        uploads_open: None,
+        buckets_with_one_copy,
+        access: None,
+        replication: None,
+        tiers: tier_status::Rows::default(),
+    })
 }
 
 fn show(cluster: &Cluster, reports: &mut BTreeMap<ClusterId, ReportView>, sees_all: bool) -> wire::ClusterStatus {
@@ -153,7 +167,7 @@ fn show(cluster: &Cluster, reports: &mut BTreeMap<ClusterId, ReportView>, sees_a
         return without_report(cluster);
     };
     let mut status = wire::ClusterStatus::clone(&report.status);
-    status.report_age_millis = Some(millis(report.age));
+    (status.report_age_millis, status.tiers) = (Some(millis(report.age)), None);
     status.accepts_files = report.refuses_because.is_none();
     status.refuses_because = report.refuses_because.unwrap_or_default();
     if !sees_all {

@@ -1,4 +1,4 @@
-//! Writes scheduled backups, and deletes the oldest ones after each success.
+//! Writes scheduled backups, copies them to a tier, and deletes the oldest ones after each success.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,12 +10,14 @@ use proto::names_log::v1::recovery::Step::{ForgetBackup, RecordBackup};
 use server::background::Step;
 use service::backup::stored;
 use service::backup::writer::{WriteError, Writer};
+use tier::bucket::Buckets;
 
 use crate::context::Context;
-use crate::store::backup;
+use crate::store::{backup, tiers};
 
 /// The longest wait after a failure. Each attempt may copy gigabytes.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(600);
+const TIER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Refreshes the backup metrics. This runs in a separate loop, so that the metrics report a hung backup as overdue.
 pub(super) async fn measure(context: Arc<Context>, _: Epoch) -> Result<Step, RpcError> {
@@ -48,8 +50,9 @@ async fn write(context: &Context) -> Result<(), RpcError> {
     let local = |error: stored::Error| RpcError::new(Kind::Fatal, ErrorCode::LocalFile, chain(&error));
     let clusters = context.active_clusters().await?.into_iter().map(|cluster| cluster.name).collect();
     let stores = context.kv_stores().await?.into_iter().map(|store| (store.name, store.shards)).collect();
+    let keys = context.group.master_keys().cloned();
     let writer =
-        Writer::open(&schedule.directory, context.clock.clone(), context.random.clone()).await.map_err(local)?;
+        Writer::open(&schedule.directory, keys, context.clock.clone(), context.random.clone()).await.map_err(local)?;
     let backup = match writer.write(clusters, stores, true, |request| context.read_snapshot(request)).await {
         Ok(backup) => backup,
         Err(WriteError::Fetch(error)) => return Err(error),
@@ -61,8 +64,29 @@ async fn write(context: &Context) -> Result<(), RpcError> {
         tracing::error!(store = missing.name, reason = missing.reason, "the scheduled backup lacks a key-value store");
     }
     context.commit_recovery(None, RecordBackup(backup.record(host))).await?;
+    if !schedule.tier.is_empty() {
+        let problem = Box::pin(copy_to_tier(context, &backup)).await.err();
+        let problem = problem.map(|error| format!("the last backup was not copied: {}", error.message));
+        problem.iter().for_each(|problem| tracing::error!(tier = schedule.tier, "{problem}"));
+        *context.backups.tier_problem.lock() = problem;
+    }
     for deleted in writer.prune(backup, schedule.keep as usize).await.map_err(local)? {
         context.commit_recovery(None, ForgetBackup(deleted.record(host))).await?;
+    }
+    Ok(())
+}
+
+async fn copy_to_tier(context: &Context, backup: &stored::Backup) -> Result<(), RpcError> {
+    let (name, keep) = (context.config.backup.tier.clone(), context.config.backup.keep as usize);
+    let found = context.read_local(move |tables| Ok(tiers::by_name(tables, &name)?)).await?;
+    let found =
+        found.ok_or_else(|| RpcError::new(Kind::NotFound, ErrorCode::TierNotFound, "the tier does not exist"))?;
+    let bucket = Buckets::open(&found.location.0, &context.clock, TIER_TIMEOUT)?.primary;
+    let group = hex::encode(context.group.status().cluster_id.bytes());
+    tier::backups::store(&bucket, &group, &backup.path).await?;
+    // As in the directory, an older backup may be the last one that has some key-value store.
+    if backup.manifest.missing_stores.is_empty() {
+        tier::backups::prune(&bucket, &group, keep).await?;
     }
     Ok(())
 }

@@ -21,6 +21,7 @@ mod search_index;
 mod session_expiry;
 mod signing_keys;
 mod trash_expiry;
+mod watch_tiers;
 
 /// Starts every loop with its name, period, additional trigger and step function.
 pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
@@ -41,6 +42,7 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     loops.start(every(tidy, "audit_trim"), |it| leading(it, audit_log::trim));
     let plan_copies = every(second, "plan_copies").or_on_notify(&context.copies.plan_due);
     loops.start(plan_copies, |it| leading(it, plan_copies::plan));
+    loops.start(every(second, "watch_tiers"), |it| leading(it, watch_tiers::watch));
     loops.start(every(tidy, "backup"), |it| leading(it, backup::write_if_due));
     loops.start(every(tidy, "backup_status"), |it| leading(it, backup::measure));
     let trash_expiry = every(tidy, "trash_expiry").or_on_notify(&context.trash_due);

@@ -33,6 +33,10 @@ pub(crate) fn of_request(body: &Command) -> Bytes {
         Command::SaveProgress(command) => forget_token(&mut command.caller),
         Command::SetBucket(command) => forget_token(&mut command.caller),
         Command::ChangeReplication(command) => forget_token(&mut command.caller),
+        Command::ChangeTiers(command) => {
+            forget_token(&mut command.caller);
+            (command.tier_id, command.secret) = (0, Bytes::new());
+        }
         Command::RetireCluster(command) => forget_token(&mut command.caller),
         Command::MakeDirectory(command) => {
             forget_token(&mut command.caller);

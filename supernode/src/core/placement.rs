@@ -124,6 +124,11 @@ fn draw_two<'a, T>(from: &[&'a T], random: &Random) -> Option<(&'a T, &'a T)> {
 }
 
 impl<Id> Candidate<Id> {
+    /// Whether the cluster is available and has room for a file of `size_hint` bytes.
+    pub(crate) fn can_take(&self, size_hint: Option<u64>, policy: Policy) -> bool {
+        self.is_available(policy) && self.has_room(size_hint, policy)
+    }
+
     /// A cluster with no known disks is still starting. It counts as unavailable, not as full.
     fn is_available(&self, policy: Policy) -> bool {
         self.accepts_files && self.silent_for <= policy.silence_max && self.capacity_bytes > 0

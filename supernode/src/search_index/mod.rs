@@ -22,6 +22,7 @@ mod tests;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use common::encryption::Cipher;
 use common::ids::BucketId;
 use consensus::derived;
 use parking_lot::Mutex;
@@ -35,6 +36,7 @@ use crate::store::read::ranges::NameRange;
 
 pub(crate) struct SearchIndex {
     path: PathBuf,
+    cipher: Cipher,
     /// Guards the connection that updates the index, and the existence of the file.
     writer: Mutex<Option<Connection>>,
     /// Guards the connection for searches, which is open whenever the writer is open.
@@ -45,9 +47,9 @@ pub(crate) struct SearchIndex {
 
 impl SearchIndex {
     /// The index in a member's data directory. The first update opens it.
-    pub(crate) fn new(data_dir: &Path) -> Self {
+    pub(crate) fn new(data_dir: &Path, cipher: Cipher) -> Self {
         let path = data_dir.join("search.db");
-        Self { path, writer: Mutex::default(), reader: Mutex::default(), unusable: AtomicBool::new(false) }
+        Self { path, cipher, writer: Mutex::default(), reader: Mutex::default(), unusable: AtomicBool::new(false) }
     }
 
     /// Advances the index by one bounded step toward `tables`. This call blocks. Any error other than [`Error::Tables`]
@@ -69,9 +71,9 @@ impl SearchIndex {
         let index = match &mut *writer {
             Some(index) => index,
             closed @ None => {
-                let index = closed.insert(derived::open_writer(&self.path)?);
+                let index = closed.insert(derived::open_writer(&self.path, &self.cipher)?);
                 schema::create_or_check(index, tables)?;
-                *self.reader.lock() = Some(derived::open_reader(&self.path)?);
+                *self.reader.lock() = Some(derived::open_reader(&self.path, &self.cipher)?);
                 index
             }
         };

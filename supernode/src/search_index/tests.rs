@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 
+use common::encryption::Cipher;
 use common::glob::Pattern;
 use common::ids::BucketId;
 use common::random::Random;
@@ -30,7 +31,8 @@ impl Supernode {
         for number in 0..files {
             group.put_small("ada", &format!("/ada/{}/file-{number:04}", number % 10), b"");
         }
-        let supernode = Self { group, index: SearchIndex::new(place.path()), place, indexed_pages: Cell::new(0) };
+        let supernode =
+            Self { group, index: SearchIndex::new(place.path(), Cipher::NONE), place, indexed_pages: Cell::new(0) };
         supernode.catch_up();
         supernode
     }
@@ -44,7 +46,7 @@ impl Supernode {
     }
 
     fn restart(&mut self) {
-        self.index = SearchIndex::new(self.place.path());
+        self.index = SearchIndex::new(self.place.path(), Cipher::NONE);
     }
 
     /// The paths of each page.

@@ -43,3 +43,11 @@ pub(crate) const BACKLOG_SCAN: Counter = Counter("backlog_scan");
 pub(crate) const GATEWAY: Counter = Counter("gateway");
 /// 1 once the tables of feature level 8 exist.
 pub(crate) const STORES: Counter = Counter("stores");
+/// 1 once the tables of feature level 9 exist.
+pub(crate) const LINKS: Counter = Counter("links");
+/// 1 once the tables of feature level 10 exist.
+pub(crate) const TIERS: Counter = Counter("tiers");
+/// The revision of the buckets' tier policies.
+pub(crate) const TIER_POLICY: Counter = Counter("tier_policy");
+/// The last order to verify a tier.
+pub(crate) const TIER_VERIFY: Counter = Counter("tier_verify");

@@ -3,14 +3,17 @@
 use consensus::FeatureLevel;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
+use proto::names_log::v1::change_replication::Change as ReplicationChange;
 use proto::names_log::v1::command::Body as Command;
 
-use super::schema::{EIGHTH, FIFTH, FOURTH, SECOND, SEVENTH, SIXTH, THIRD};
+use super::schema::{EIGHTH, FIFTH, FOURTH, NINTH, SECOND, SEVENTH, SIXTH, TENTH, THIRD};
 
 /// The lowest level at which `command` may be proposed. The match has no wildcard, so that every new command must be
 /// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
 pub(super) fn level_of(command: &Command) -> FeatureLevel {
     match command {
+        Command::ChangeTiers(_) | Command::ForgetTier(_) => TENTH,
+        Command::ChangeReplication(log::ChangeReplication { change: Some(ReplicationChange::Link(_)), .. }) => NINTH,
         Command::ForgetStores(_)
         | Command::ChangeAccess(log::ChangeAccess {
             change: Some(Change::CreateStore(_) | Change::UpdateStore(_) | Change::DropStore(_)),

@@ -15,8 +15,9 @@ use crate::core::fingerprint;
 
 /// Tables that may be scanned: those with one row per cluster, store, key or counter, and the ancestors of a directory.
 /// The inverted index `documents` is listed because its query plans say `SCAN` for every lookup.
-const SMALL: [&str; 9] = [
+const SMALL: [&str; 10] = [
     "clusters",
+    "tiers",
     "kv_stores",
     "backlog_totals",
     "signing_keys",
@@ -43,7 +44,7 @@ const OF_ALL_USERS: [&str; 11] = [
 ];
 
 #[test]
-fn no_statement_looks_through_a_table_that_grows() {
+fn no_statement_scans_an_unbounded_table() {
     let tables = Connection::open_in_memory().unwrap();
     schema::create_latest(&tables).unwrap();
     tables.execute_batch(super::recovery::DIGEST_INDEX).unwrap();
@@ -262,7 +263,7 @@ fn costs_of_accounts_and_clusters(mut bench: TestGroup) -> Vec<(&'static str, u6
 }
 
 #[test]
-fn no_command_costs_more_because_there_is_more() {
+fn command_cost_does_not_grow_with_table_size() {
     let (few, many) = (costs(grown(20)), costs(grown(200)));
     for ((name, few), (_, many)) in few.iter().zip(&many) {
         assert!(*few > 0, "{name} was not measured");

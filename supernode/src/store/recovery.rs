@@ -11,7 +11,7 @@ use super::cluster::{self, ClusterNumber};
 use super::counter::{AUDIT, BUCKET, LOCATIONS_IN_DOUBT, REVOCATION, SIGNING_KEY, TRASH, UPLOAD, UPLOADS_CLOSED, USER};
 use super::replication::{location, scan};
 use super::session::{self, End};
-use super::{lost, moves, schema, version};
+use super::{counter, lost, moves, schema, version};
 
 /// Rows that one page examines.
 const PAGE_ROWS: u32 = 500;
@@ -26,7 +26,18 @@ pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
     }
     lost::close(tables, u64::MAX, at.now)?;
     lost::add(tables, UPLOAD.get(tables)? + 1, first, at.now)?;
-    let ids = [UPLOAD, UPLOADS_CLOSED, USER, BUCKET, TRASH, SIGNING_KEY, REVOCATION, AUDIT];
+    let ids = [
+        UPLOAD,
+        UPLOADS_CLOSED,
+        USER,
+        BUCKET,
+        TRASH,
+        SIGNING_KEY,
+        REVOCATION,
+        AUDIT,
+        counter::TIER_POLICY,
+        counter::TIER_VERIFY,
+    ];
     service::recovery::begin(tables, at, &ids)?;
     LOCATIONS_IN_DOUBT.set(tables, 1)?;
     for known in cluster::all(tables)? {

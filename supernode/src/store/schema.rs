@@ -288,8 +288,14 @@ pub(crate) const SEVENTH: FeatureLevel = FeatureLevel::new(7);
 /// From this feature level on, there are key-value stores.
 pub(crate) const EIGHTH: FeatureLevel = FeatureLevel::new(8);
 
+/// From this feature level on, clusters can be linked.
+pub(crate) const NINTH: FeatureLevel = FeatureLevel::new(9);
+
+/// From this feature level on, there are S3 tiers.
+pub(crate) const TENTH: FeatureLevel = FeatureLevel::new(10);
+
 /// The highest feature level that this build knows.
-pub(crate) const LATEST: FeatureLevel = EIGHTH;
+pub(crate) const LATEST: FeatureLevel = TENTH;
 
 /// Whether the tables of [`FIFTH`] exist. Unlike `consensus::level_of_tables`, this also works inside a command.
 pub(crate) fn has_sharing(connection: &Connection) -> rusqlite::Result<bool> {
@@ -322,6 +328,8 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
             .execute_batch(concat!(include_str!("schema_replication.sql"), include_str!("schema_backups.sql"))),
         SEVENTH => connection.execute_batch(include_str!("schema_gateway.sql")),
         EIGHTH => connection.execute_batch(include_str!("schema_stores.sql")),
+        NINTH => connection.execute_batch(include_str!("schema_links.sql")),
+        TENTH => connection.execute_batch(include_str!("schema_tiers.sql")),
         _ => Ok(()),
     }
 }

@@ -20,7 +20,7 @@ async fn rules(cluster: &Cluster, affiliation: &registry::Affiliation) -> Outcom
         cluster: cluster.name.clone(),
         cluster_id: cluster.id.to_vec().into(),
         affiliation: Some(affiliation.clone()),
-        revocations_known: 0,
+        ..registry::TicketRulesRequest::default()
     };
     cluster.registry.clone().get_ticket_rules(request).await.map(tonic::Response::into_inner).map_err(RpcError::from)
 }

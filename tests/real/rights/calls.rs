@@ -31,6 +31,8 @@ use proto::names::v1 as names;
 use proto::names::v1::names_client::NamesClient;
 use proto::nodes::v1 as nodes;
 use proto::nodes::v1::nodes_client::NodesClient;
+use proto::overlay::v1 as overlay;
+use proto::overlay::v1::overlay_client::OverlayClient;
 use proto::raft::v1 as raft;
 use proto::raft::v1::raft_client::RaftClient;
 use proto::registry::v1 as registry;
@@ -227,6 +229,9 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "replication.v1.Replication/LimitReplication" => {
             ask!(ReplicationClient.limit_replication(replication::LimitReplicationRequest::default()))
         }
+        "replication.v1.Replication/LinkClusters" => {
+            ask!(ReplicationClient.link_clusters(replication::LinkClustersRequest::default()))
+        }
         "replication.v1.Replication/GetReplication" => {
             ask!(ReplicationClient.get_replication(replication::GetReplicationRequest {}))
         }
@@ -319,6 +324,15 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "files.v1.Files/GetManifest" => {
             ask!(FilesClient.get_manifest(manifest(world.version, &caller.read_ticket)))
         }
+        "overlay.v1.Overlay/Discover" => ask!(OverlayClient.discover(overlay::DiscoverRequest {})),
+        "overlay.v1.Overlay/GetRoute" => ask!(OverlayClient.get_route(overlay::GetRouteRequest {
+            ticket: caller.read_ticket.clone().into(),
+            ..overlay::GetRouteRequest::default()
+        })),
+        "overlay.v1.Overlay/FindCached" => ask!(OverlayClient.find_cached(overlay::FindCachedRequest {
+            ticket: caller.read_ticket.clone().into(),
+            ..overlay::FindCachedRequest::default()
+        })),
         "files.v1.Files/ReportCopies" => ask!(
             FilesClient
                 .report_copies(files::ReportCopiesRequest { read_grants: vec![caller.read_grant.clone().into()] })
@@ -543,11 +557,12 @@ async fn accounts(installation: &Installation, to_names: &mut NamesClient<Channe
         "owner",
         "upload ticket",
         "read ticket",
+        "cache ticket",
         "read grant",
         "write grant",
     ];
     let mut owner = Caller::client(installation, "the owner", owned);
-    let mut other = Caller::client(installation, "another user", &["user", "login"]);
+    let mut other = Caller::client(installation, "another user", &["user", "login", "cache ticket"]);
     let mut revoked = Caller::client(installation, "a user who was disabled", &[]);
     for (caller, name) in [(&mut owner, "owner"), (&mut other, "other"), (&mut revoked, "revoked")] {
         add_user(to_names, &admin, caller, name).await;

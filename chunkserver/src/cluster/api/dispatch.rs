@@ -51,7 +51,7 @@ impl Cluster {
 
     /// Verifies the `ticket` of a client's request and answers the request with `handler`. A valid ticket moves the
     /// connection to a connection slot of the ticket's user.
-    fn serve_client<'a, Q, R, F>(
+    pub(crate) fn serve_client<'a, Q, R, F>(
         self: &'a Arc<Self>,
         lane: &'a Admission,
         call: &'static str,

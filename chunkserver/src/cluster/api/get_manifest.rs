@@ -17,7 +17,7 @@ use proto::ticket::Body;
 use super::locations::Locator;
 use super::manifest_cache::{PAGE_CHUNKS, Page};
 use crate::cluster::Cluster;
-use crate::cluster::store::{manifest, replica, version};
+use crate::cluster::store::{manifest, version};
 
 pub(super) async fn get_manifest(
     cluster: Arc<Cluster>,
@@ -55,7 +55,8 @@ pub(super) async fn get_manifest(
             length: chunk.length,
             digest: chunk.digest,
         };
-        let found = locator.locate(&stored, placed.replicas.iter().map(|copy| (copy.disk, copy.state)));
+        let found =
+            locator.locate(&stored, placed.replicas.iter().map(|copy| (copy.disk, copy.state)), placed.is_in_tier);
         chunks.push(wire::ChunkLocation { copies_wanted: chunk.copies, ..found });
         at += 1;
     }
@@ -86,12 +87,7 @@ async fn page_of(cluster: &Cluster, version: VersionId, number: u32) -> Result<A
             return Ok(None);
         };
         let chunks = match known {
-            Some(mut chunks) => {
-                for placed in &mut chunks {
-                    placed.replicas = replica::of(connection, placed.chunk.attempt)?;
-                }
-                chunks
-            }
+            Some(chunks) => chunks.iter().map(|placed| placed.refreshed(connection)).collect::<Result<_, _>>()?,
             None => {
                 let first = number.saturating_mul(PAGE_CHUNKS);
                 manifest::placed(connection, version.version, first, PAGE_CHUNKS)?

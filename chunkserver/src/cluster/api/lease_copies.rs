@@ -15,6 +15,7 @@ use proto::cluster_log::v1 as log;
 use proto::cluster_log::v1::{command::Command as C, reply::Reply};
 use proto::error::{ErrorCode, RpcError};
 use proto::nodes::v1 as wire;
+use proto::overlay::v1::CacheRead;
 use proto::ticket::Principal;
 use rusqlite::Connection;
 
@@ -22,9 +23,8 @@ use super::heartbeat::check_process;
 use crate::cluster::Cluster;
 use crate::cluster::core::redundancy::{self, Copy};
 use crate::cluster::leadership::Leadership;
-use crate::cluster::repair::chunk_copies::{deficit, end_copies, with_copies};
+use crate::cluster::repair::chunk_copies::{KeptChunk, end_copies, with_copies};
 use crate::cluster::repair::queue::ReplicaDeficit;
-use crate::cluster::store::chunk::ChunkRow;
 use crate::cluster::store::topology::{ClusterTopology, domain};
 use crate::cluster::store::version;
 use crate::data_plane::copy;
@@ -41,7 +41,7 @@ const PAGE: usize = 256;
 
 /// A chunk that the node may copy, and the target disk.
 struct Pick {
-    chunk: ChunkRow,
+    chunk: KeptChunk,
     copies: Vec<Copy>,
     deficit: ReplicaDeficit,
     disk: DiskId,
@@ -115,7 +115,7 @@ async fn pick(
             let sets = topology.copy_sets();
             // After repeated failures, accept any target, because the best targets may be unable to fetch the chunk.
             let takes_any = repairs.queue.lock().failures(attempt) >= FAILURES_BEFORE_ANY_TARGET;
-            let suits = copies.iter().any(Copy::is_source)
+            let suits = (copies.iter().any(Copy::is_source) || chunk.record.is_some())
                 && (redundancy::suits(node, &copies, chunk.length, &candidates, sets, domain)
                     || takes_any && redundancy::may_hold(&copies, node));
             // The first chunk may exceed the byte budget; otherwise a large chunk would never be copied.
@@ -129,7 +129,7 @@ async fn pick(
             };
             *free -= chunk.length;
             left = left.saturating_sub(chunk.length);
-            let deficit = deficit(topology, &copies, chunk.copies, chunk.length);
+            let deficit = chunk.deficit(topology, &copies);
             picks.push(Pick { disk: *disk, chunk, copies, deficit, upload });
         }
     }
@@ -167,13 +167,13 @@ async fn pick_moves(
         *free -= chunk.length;
         left = left.saturating_sub(chunk.length);
         // No replica is missing, so a failed move is not retried.
-        let deficit = ReplicaDeficit { missing: 0, ..deficit(topology, &copies, chunk.copies, chunk.length) };
+        let deficit = ReplicaDeficit { missing: 0, ..chunk.deficit(topology, &copies) };
         picks.push(Pick { chunk, copies, deficit, disk, upload });
     }
     Ok(picks)
 }
 
-type Found = (AttemptId, Option<(ChunkRow, Vec<Copy>, ClusterUploadSeq)>);
+type Found = (AttemptId, Option<(KeptChunk, Vec<Copy>, ClusterUploadSeq)>);
 
 async fn read(
     cluster: &Cluster,
@@ -251,9 +251,9 @@ fn planned_copy(
     // Unlike a reader, a copy operation cannot renew its grant, so the grant lasts longer. A source replica may be
     // dropped while this longer grant is still valid. The operation then uses the next source.
     let lifetime = cluster.config.timings.grant_lifetime.get() + copy::duration_max(chunk.length);
-    let grant = |source: &Copy| Grant {
+    let grant = |source: NodeId| Grant {
         operation: Operation::Copy { peer: node },
-        node: source.node,
+        node: source,
         attempt: chunk.attempt,
         upload: pick.upload,
         version: chunk.version,
@@ -265,7 +265,11 @@ fn planned_copy(
     };
     let sources = sources
         .into_iter()
-        .map(|source| wire::CopySource { node_id: source.node.get(), grant: grant(source).seal(key).into() });
+        .map(|source| wire::CopySource { node_id: source.node.get(), grant: grant(source.node).seal(key).into() });
+    // As a last resort, the node reads the tier through its own data plane.
+    let from_tier = chunk
+        .record
+        .map(|_| wire::CopySource { node_id: node.get(), grant: CacheRead::tier_grant(grant(node).seal(key)).into() });
     Ok(wire::PlannedCopy {
         replica: replica.to_bytes().to_vec().into(),
         disk_id: pick.disk.bytes().to_vec().into(),
@@ -274,6 +278,6 @@ fn planned_copy(
         index: chunk.index,
         length: chunk.length,
         digest: chunk.digest.bytes().to_vec().into(),
-        sources: sources.collect(),
+        sources: sources.chain(from_tier).collect(),
     })
 }

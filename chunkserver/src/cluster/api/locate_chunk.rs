@@ -50,5 +50,5 @@ pub(super) async fn locate_chunk(
     let disks = locator.topology.disks.values();
     let copies = disks.filter(|disk| verified_copies.contains(&(disk.node, disk.id)));
     let copies = copies.map(|disk| (disk.disk, Replica::Stored));
-    Ok(locator.locate(&receipt.statement, copies))
+    Ok(locator.locate(&receipt.statement, copies, false))
 }

@@ -6,19 +6,23 @@
 use std::sync::Arc;
 
 use common::error::Kind;
+use common::ids::NodeId;
 use common::lifecycle::{Node, Replica};
 use proto::bulk::grant::{DataPlaneKey, Grant, Operation};
 use proto::bulk::receipt::Statement;
 use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as wire;
 use proto::names::v1 as names;
+use proto::overlay::v1::CacheRead;
 use proto::ticket::Principal;
 
+use crate::cache::ranking::rank;
 use crate::cluster::Cluster;
+use crate::cluster::store::node::NodeRow;
 use crate::cluster::store::topology::ClusterTopology;
 
 /// Locates chunks for one reader.
-pub(super) struct Locator<'a> {
+pub(crate) struct Locator<'a> {
     cluster: &'a Cluster,
     pub(super) topology: Arc<ClusterTopology>,
     key: DataPlaneKey,
@@ -26,7 +30,7 @@ pub(super) struct Locator<'a> {
 }
 
 impl<'a> Locator<'a> {
-    pub(super) async fn new(cluster: &'a Cluster, reader: Principal) -> Result<Self, RpcError> {
+    pub(crate) async fn new(cluster: &'a Cluster, reader: Principal) -> Result<Self, RpcError> {
         let keys = cluster.context.keys();
         let key = keys.current().cloned().ok_or_else(|| {
             RpcError::new(Kind::Retry, ErrorCode::Starting, "this node has not heard from its leader yet")
@@ -36,42 +40,63 @@ impl<'a> Locator<'a> {
 
     /// Returns the locations from which `stored` can be read, most reliable copy first. `copies` lists each disk that
     /// holds the chunk, with the state of its replica.
-    pub(super) fn locate(
+    pub(crate) fn locate(
         &self,
         stored: &Statement,
         copies: impl Iterator<Item = (i64, Replica)>,
+        is_in_tier: bool,
     ) -> wire::ChunkLocation {
-        let cluster = self.cluster;
         let readable = copies.filter(|(_, state)| state.may_be_read());
         let mut replicas: Vec<(u8, u64, wire::ReplicaLocation)> = readable
             .filter_map(|(disk, state)| {
                 let mut location = location(&self.topology, disk, state)?;
-                let grant = Grant {
-                    operation: Operation::Read,
-                    node: common::ids::NodeId::new(location.node_id),
-                    attempt: stored.attempt,
-                    upload: stored.upload,
-                    version: stored.version,
-                    index: stored.index,
-                    length_max: stored.length,
-                    epoch: cluster.context.epoch(),
-                    expires: cluster.context.now() + cluster.config.timings.grant_lifetime.get(),
-                    principal: self.reader,
-                };
-                location.grant = grant.seal(&self.key).into();
-                Some((read_rank(&location), cluster.random.number(), location))
+                location.grant = self.grant(stored, NodeId::new(location.node_id)).into();
+                Some((read_rank(&location), self.cluster.random.number(), location))
             })
             .collect();
         // Most reliable first. A random order among equals spreads the readers.
         replicas.sort_by_key(|(read_rank, chance, _)| (*read_rank, *chance));
+        let has_good_replica = replicas.first().is_some_and(|(read_rank, ..)| *read_rank <= 1);
+        let from_tier = if is_in_tier { self.tier_readers(stored, has_good_replica) } else { Vec::new() };
         wire::ChunkLocation {
             index: stored.index,
             length: stored.length,
             digest: stored.digest.bytes().to_vec().into(),
             attempt: stored.attempt.to_bytes().to_vec().into(),
-            replicas: replicas.into_iter().map(|(_, _, location)| location).collect(),
+            replicas: replicas.into_iter().map(|(_, _, location)| location).chain(from_tier).collect(),
             copies_wanted: 0,
         }
+    }
+
+    /// The nodes that serve the chunk from its tier. Clients prefer the state `Stored`, so only the node that caches
+    /// the chunk has it, and only if no replica does.
+    fn tier_readers(&self, stored: &Statement, has_good_replica: bool) -> Vec<wire::ReplicaLocation> {
+        let mut nodes: Vec<&NodeRow> = self.topology.nodes.values().filter(|row| row.state.may_be_chosen()).collect();
+        rank(stored.attempt, &mut nodes, |row| row.node);
+        let first = if has_good_replica { wire::ReplicaState::Leaving } else { wire::ReplicaState::Stored };
+        let reader = |(node, state): (&NodeRow, wire::ReplicaState)| wire::ReplicaLocation {
+            grant: CacheRead::tier_grant(self.grant(stored, node.node)).into(),
+            from_tier: true,
+            ..on_node(node, state)
+        };
+        nodes.into_iter().zip([first, wire::ReplicaState::Leaving]).map(reader).collect()
+    }
+
+    fn grant(&self, stored: &Statement, node: NodeId) -> Vec<u8> {
+        let cluster = self.cluster;
+        let grant = Grant {
+            operation: Operation::Read,
+            node,
+            attempt: stored.attempt,
+            upload: stored.upload,
+            version: stored.version,
+            index: stored.index,
+            length_max: stored.length,
+            epoch: cluster.context.epoch(),
+            expires: cluster.context.now() + cluster.config.timings.grant_lifetime.get(),
+            principal: self.reader,
+        };
+        grant.seal(&self.key)
     }
 }
 
@@ -98,17 +123,21 @@ fn location(topology: &ClusterTopology, disk: i64, state: Replica) -> Option<wir
         Replica::Leaving => wire::ReplicaState::Leaving,
         Replica::Writing | Replica::Tombstoned => wire::ReplicaState::Unspecified,
     };
-    Some(wire::ReplicaLocation {
+    Some(wire::ReplicaLocation { disk_id: disk.id.bytes().to_vec().into(), ..on_node(node, state) })
+}
+
+/// A location without a disk and a grant.
+pub(crate) fn on_node(node: &NodeRow, state: wire::ReplicaState) -> wire::ReplicaLocation {
+    wire::ReplicaLocation {
         node_id: node.node.get(),
-        disk_id: disk.id.bytes().to_vec().into(),
         data: node.data.clone(),
         node: node.name.clone(),
         host: node.host.clone(),
         zone: node.zone.clone(),
         state: state.into(),
         node_state: node_state(node.state).into(),
-        grant: prost::bytes::Bytes::new(),
-    })
+        ..wire::ReplicaLocation::default()
+    }
 }
 
 /// Converts a node's state to its wire form.

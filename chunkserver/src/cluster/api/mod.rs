@@ -18,9 +18,9 @@ pub(crate) mod report_inventory;
 pub(crate) mod seal;
 
 mod formation;
-mod locations;
+pub(crate) mod locations;
 pub(crate) mod status;
-mod ticket;
+pub(crate) mod ticket;
 
 mod dispatch;
 

@@ -25,6 +25,7 @@ use crate::cluster::repair::repairs::Findings;
 use crate::cluster::repair::{drain_obstacles, misplaced};
 use crate::cluster::store::node::NodeRow;
 use crate::cluster::store::topology::ClusterTopology;
+use crate::cluster::tiers;
 use crate::disk_totals;
 
 /// The state of the cluster as its leader knows it.
@@ -86,6 +87,7 @@ pub(crate) async fn of(cluster: &Cluster, leadership: &Leadership) -> Result<wir
         }),
         balance: Some(balance(leadership, &topology, &said)),
         scrub_paused: counted.scrub_paused,
+        tiers: tiers::report(cluster, leadership, &counted.tiering),
         stores: kv::core::status::of_stores(&topology.stores, &kv_stores::nodes(cluster, leadership, &topology)),
     })
 }
@@ -317,6 +319,8 @@ fn total(topology: &ClusterTopology, said: &BTreeMap<NodeId, NodeReport>) -> wir
         free_bytes: space.free_bytes,
         in_flight_bytes: sum(|load| load.in_flight_bytes),
         requests_queued: sum(|load| load.requests_queued),
+        cache_bytes: sum(|load| load.cache_bytes),
+        cache_bytes_max: sum(|load| load.cache_bytes_max),
     }
 }
 

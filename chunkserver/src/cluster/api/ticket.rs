@@ -11,8 +11,10 @@ use proto::ticket::{self, Body, Principal, Purpose};
 
 use crate::cluster::Cluster;
 
-/// The shortest chunk length allowed: one leaf of BLAKE3's tree.
-const CHUNK_BYTES_MIN: u64 = 1024;
+/// Whether files may be split into chunks of this length. The shortest is one leaf of BLAKE3's tree.
+pub(crate) fn is_chunk_size(bytes: u64) -> bool {
+    bytes.is_power_of_two() && (1024..=CHUNK_BYTES_MAX).contains(&bytes)
+}
 
 impl Cluster {
     /// Checks that the verified ticket is for the upload `upload` at this cluster. Returns the ticket's content and
@@ -23,9 +25,7 @@ impl Cluster {
         let Some(Purpose::Upload(said)) = ticket.purpose else {
             return Err(wrong("an upload"));
         };
-        let chunk_bytes = said.chunk_bytes;
-        let fits = chunk_bytes.is_power_of_two() && (CHUNK_BYTES_MIN..=CHUNK_BYTES_MAX).contains(&chunk_bytes);
-        let fits = fits && (1..=COPIES_MAX).contains(&said.copies);
+        let fits = is_chunk_size(said.chunk_bytes) && (1..=COPIES_MAX).contains(&said.copies);
         if said.upload_id != upload || said.cluster_id.as_ref() != self.cluster_id().bytes() || !fits {
             return Err(wrong(&format!("upload {upload} at this cluster")));
         }

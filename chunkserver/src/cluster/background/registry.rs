@@ -24,6 +24,7 @@ use crate::cluster::api::status;
 use crate::cluster::kv_stores;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::upload;
+use crate::cluster::tiers;
 
 /// Limit on uploads, and on releases, in one message and in one command.
 const BATCH_MAX: usize = 1000;
@@ -74,6 +75,7 @@ pub(super) async fn round((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)
     abort(&cluster, &leadership, reply.aborted_uploads).await?;
     let ordered = execute(&cluster, &leadership, reply.order).await?;
     kv_stores::follow_supernodes(&cluster, &leadership, &reply.stores, reply.dropped_stores).await?;
+    tiers::follow_supernodes(&cluster, &leadership, reply.tiers).await?;
     Ok(if released || ordered { Step::More } else { Step::Idle })
 }
 

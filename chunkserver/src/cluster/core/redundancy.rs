@@ -101,11 +101,12 @@ pub(crate) fn may_drop(copies: &[Copy], copy: &Copy, wanted: u32) -> bool {
     copy.state.may_be_read() && has_enough(&others, wanted)
 }
 
-/// Whether the chunk has `wanted` copies on nodes that are known to be up.
+/// Whether the chunk has `wanted` copies on nodes that are known to be up. Only a chunk that was moved to a
+/// tier wants none.
 pub(crate) fn has_enough(copies: &[Copy], wanted: u32) -> bool {
     let sure: Vec<Copy> =
         copies.iter().filter(|copy| copy.availability == ReplicaAvailability::Sound).copied().collect();
-    count(&holders(&sure)) >= wanted.max(1)
+    count(&holders(&sure)) >= wanted
 }
 
 /// Returns the copies that can be dropped while the chunk keeps `wanted` copies. `domain` returns a node's failure

@@ -1,6 +1,7 @@
 //! Operations on the copies of individual chunks: computing the deficit, ending a copy, and recording a lost copy.
 
 use std::collections::BTreeSet;
+use std::ops::Deref;
 
 use common::ids::{AttemptId, Generation, NodeId, ReplicaId};
 use common::lifecycle::Replica;
@@ -16,8 +17,9 @@ use crate::cluster::Cluster;
 use crate::cluster::core::redundancy::{self, Copy, ReplicaAvailability};
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::chunk::{self, ChunkRow};
-use crate::cluster::store::replica;
+use crate::cluster::store::tiering::chunks::TierChunk;
 use crate::cluster::store::topology::ClusterTopology;
+use crate::cluster::store::{replica, tiering};
 use crate::id_list;
 
 /// Commits which copies `node` has completed and which have failed.
@@ -113,14 +115,45 @@ fn damage_of(
     }))
 }
 
+/// A chunk that repair looks after.
+pub(crate) struct KeptChunk {
+    row: ChunkRow,
+    /// Its record in a tier.
+    pub(crate) record: Option<TierChunk>,
+}
+
+impl Deref for KeptChunk {
+    type Target = ChunkRow;
+
+    fn deref(&self) -> &ChunkRow {
+        &self.row
+    }
+}
+
+impl KeptChunk {
+    /// Like [`deficit`], but a record in a tier is a source too. A chunk with an intact record is not at risk.
+    pub(crate) fn deficit(&self, topology: &ClusterTopology, copies: &[Copy]) -> ReplicaDeficit {
+        let local = deficit(topology, copies, self.copies, self.length);
+        let safe = if self.record.is_some_and(|record| !record.damaged) { self.copies.clamp(1, 2) } else { 0 };
+        ReplicaDeficit {
+            copies: local.copies.max(safe),
+            has_source: local.has_source || self.record.is_some(),
+            ..local
+        }
+    }
+}
+
 /// Returns a chunk with its copies, or `None` if it is doomed, deleted, or damaged and no longer needed.
 pub(crate) fn with_copies(
     tables: &Connection,
     topology: &ClusterTopology,
     attempt: AttemptId,
-) -> rusqlite::Result<Option<(ChunkRow, Vec<Copy>)>> {
+) -> rusqlite::Result<Option<(KeptChunk, Vec<Copy>)>> {
     match chunk::find(tables, attempt)?.filter(|chunk| chunk.state.may_be_named() && !chunk.is_obsolete_damage()) {
-        Some(chunk) => Ok(Some((chunk, topology.copies(&replica::of(tables, attempt)?)))),
+        Some(row) => {
+            let chunk = KeptChunk { row, record: tiering::chunks::record(tables, attempt)? };
+            Ok(Some((chunk, topology.copies(&replica::of(tables, attempt)?))))
+        }
         None => Ok(None),
     }
 }

@@ -108,7 +108,8 @@ async fn of_chunks(
     let page = read(cluster, topology, page).await?;
     let candidates = leadership.candidates(topology);
     let mut obstacles = BTreeSet::new();
-    for (chunk, copies) in &page.chunks {
+    // A chunk that is in a tier needs no readable replica.
+    for (chunk, copies) in page.chunks.iter().filter(|(it, all)| it.record.is_none() || all.iter().any(Copy::is_good)) {
         let failures = leadership.repairs.queue.lock().failures(chunk.attempt);
         obstacles.extend(of_chunk(topology, &candidates, copies, chunk.copies, chunk.length, failures));
     }

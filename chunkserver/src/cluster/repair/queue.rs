@@ -121,6 +121,11 @@ impl RepairQueue {
         self.waiting.len() + self.stuck.len() + self.deferred.len() + self.leases.len()
     }
 
+    /// The number of chunks that are waiting or being copied.
+    pub(crate) fn active(&self) -> usize {
+        self.waiting.len() + self.leases.len()
+    }
+
     /// Whether no chunk is waiting or being copied. Stuck and deferred chunks do not count.
     pub(crate) fn is_empty(&self) -> bool {
         self.waiting.is_empty() && self.leases.is_empty()
@@ -492,7 +497,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chunk_that_needs_more_nodes_than_there_are_keeps_nobody_busy() {
+    fn chunk_that_needs_more_nodes_than_exist_creates_no_work() {
         let (node, now) = (NodeId::new(1), Instant::default());
         let mut queue = RepairQueue::default();
         let deficit = ReplicaDeficit { copies: 2, wanted: 5, missing: 3, ..DEFICIT };

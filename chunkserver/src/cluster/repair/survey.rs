@@ -15,14 +15,14 @@ use proto::error::RpcError;
 use rusqlite::Connection;
 use server::background::Step;
 
-use super::chunk_copies::{deficit, drop_surplus, end_copies, with_copies};
+use super::chunk_copies::{KeptChunk, drop_surplus, end_copies, with_copies};
 use super::queue::{RepairQueue, ReplicaDeficit};
 use crate::cluster::Cluster;
 use crate::cluster::core::balance::free_share;
 use crate::cluster::core::outage::outage;
 use crate::cluster::core::redundancy::{self, Copy, ReplicaAvailability};
 use crate::cluster::leadership::Leadership;
-use crate::cluster::store::chunk::{self, ChunkRow};
+use crate::cluster::store::chunk;
 use crate::cluster::store::topology::{ClusterTopology, domain};
 use crate::cluster::store::{manifest, replica};
 
@@ -146,7 +146,7 @@ impl Walks {
 
 /// A page of chunks with their copies, and the position at which the walk continues.
 pub(super) struct Page {
-    pub(super) chunks: Vec<(ChunkRow, Vec<Copy>)>,
+    pub(super) chunks: Vec<(KeptChunk, Vec<Copy>)>,
     pub(super) next: Pass,
 }
 
@@ -303,7 +303,7 @@ impl Survey {
             // Skip chunks with a copy in progress. `deficit` assumes that such a copy will succeed, but the copy may
             // have failed since its row was read.
             if copies.iter().all(|copy| copy.state != Replica::Writing) {
-                queue.refresh(chunk.attempt, Some(deficit(topology, copies, chunk.copies, chunk.length)), now);
+                queue.refresh(chunk.attempt, Some(chunk.deficit(topology, copies)), now);
             }
         }
         deleted.into_iter().for_each(|attempt| queue.refresh(attempt, None, now));
@@ -427,7 +427,7 @@ async fn settle_leases(
             queue.adopt(
                 ReplicaId::new(chunk.attempt, copy.generation),
                 copy.node,
-                deficit(topology, &copies, chunk.copies, chunk.length),
+                chunk.deficit(topology, &copies),
                 now,
             );
         }
@@ -449,7 +449,7 @@ async fn look(
     let page = read(cluster, topology, page).await?;
     let (mut queue, now) = (leadership.repairs.queue.lock(), cluster.clock.now());
     for (chunk, copies) in &page.chunks {
-        let deficit = deficit(topology, copies, chunk.copies, chunk.length);
+        let deficit = chunk.deficit(topology, copies);
         if deficit.missing > 0 {
             record(&mut queue, chunk.attempt, deficit, now);
         }

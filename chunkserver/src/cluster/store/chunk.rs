@@ -33,7 +33,7 @@ service::row! {
         /// Its digest, which depends on `index`.
         pub(crate) digest: Digest,
         pub(crate) layout: Layout,
-        /// The replication factor: the maximum over the versions that hold the chunk.
+        /// The replication factor: the maximum over the versions that hold the chunk, or 0 if it was moved to a tier.
         pub(crate) copies: u32,
         /// The number of replicas in state `Stored`, whether or not their disks are available.
         pub(crate) stored: u32,
@@ -48,6 +48,10 @@ impl ChunkRow {
     /// another cluster. It needs neither repair nor an operator.
     pub(crate) fn is_obsolete_damage(&self) -> bool {
         self.state == Chunk::Marked && self.stored == 0
+    }
+
+    pub(super) const fn is_moved(&self) -> bool {
+        self.copies == 0
     }
 
     pub(super) const fn is_short(&self) -> bool {

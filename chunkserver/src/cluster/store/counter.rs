@@ -20,6 +20,14 @@ pub(crate) const KEY: Counter = Counter("key");
 pub(crate) const RELEASES_RECORDED: Counter = Counter("releases_recorded");
 /// The latest timeline of the names group. Supernodes on earlier timelines are refused.
 pub(crate) const NAMES_TIMELINE: Counter = Counter("names_timeline");
+/// 1 once the tables of tiers exist.
+pub(crate) const TIERS: Counter = Counter("tiers");
+/// The revision of the tier policies that the supernodes have last reported.
+pub(crate) const TIER_POLICY: Counter = Counter("tier_policy");
+/// The scan for tier policies has yet to queue the versions below this id.
+pub(crate) const TIER_SCAN: Counter = Counter("tier_scan");
+/// The highest assigned number of a tier object.
+pub(crate) const TIER_OBJECT: Counter = Counter("tier_object");
 /// Uploads in state open.
 pub(crate) const UPLOADS_OPEN: Counter = Counter("uploads_open");
 /// Chunks that are live or marked.

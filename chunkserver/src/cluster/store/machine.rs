@@ -32,6 +32,7 @@ impl Machine for ClusterMachine {
             C::BindNamesGroup(_) => schema::THIRD,
             C::FollowNames(_) | C::AdoptReplicas(_) | C::ConfirmRecovery(_) => schema::FOURTH,
             C::PlaceStore(_) => schema::FIFTH,
+            C::Tier(_) => schema::SIXTH,
             C::ReserveNumbers(_)
             | C::OpenUpload(_)
             | C::TouchUploads(_)

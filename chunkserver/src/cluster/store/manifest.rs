@@ -9,7 +9,7 @@ use service::row::{self, sql};
 
 use super::chunk::{self, ChunkRow};
 use super::replica::ReplicaRow;
-use super::{replica, version};
+use super::{replica, tiering, version};
 use crate::cluster::core::durability::Spread;
 
 service::row! {
@@ -28,6 +28,24 @@ pub(crate) struct PlacedChunk {
     pub(crate) chunk: ChunkRow,
     /// In order of their disks and generations.
     pub(crate) replicas: Vec<ReplicaRow>,
+    /// Whether a tier has a record of the chunk.
+    pub(crate) is_in_tier: bool,
+}
+
+impl PlacedChunk {
+    fn of(tables: &Connection, chunk: ChunkRow) -> rusqlite::Result<Self> {
+        let is_in_tier = tiering::chunks::record(tables, chunk.attempt)?.is_some();
+        Ok(Self { chunk, replicas: replica::of(tables, chunk.attempt)?, is_in_tier })
+    }
+
+    /// Reads the parts that can change again.
+    pub(crate) fn refreshed(&self, tables: &Connection) -> rusqlite::Result<Self> {
+        let mut placed = Self::of(tables, self.chunk)?;
+        if placed.is_in_tier || self.is_in_tier {
+            placed.chunk = chunk::find(tables, self.chunk.attempt)?.unwrap_or(self.chunk);
+        }
+        Ok(placed)
+    }
 }
 
 /// Returns at most `limit` chunks of `version`, from index `first`, in order.
@@ -41,7 +59,7 @@ pub(crate) fn placed(
                  JOIN chunks ON attempt = named WHERE holder = ?1 AND place >= ?2 ORDER BY place LIMIT ?3";
     row::all(tables, query, params![sql(version), first, limit])?
         .into_iter()
-        .map(|chunk: ChunkRow| Ok(PlacedChunk { chunk, replicas: replica::of(tables, chunk.attempt)? }))
+        .map(|chunk| PlacedChunk::of(tables, chunk))
         .collect()
 }
 
@@ -126,7 +144,11 @@ pub(super) fn settle_copies(tables: &Connection, chunk: &ChunkRow) -> rusqlite::
         let holder = version::find(tables, version)?.filter(|row| row.state.holds_chunks());
         copies = copies.max(holder.map_or(0, |row| row.copies));
     }
-    if copies == 0 || copies == chunk.copies { Ok(()) } else { chunk::set_copies(tables, chunk, copies) }
+    if copies == 0 || copies == chunk.copies || chunk.is_moved() {
+        Ok(())
+    } else {
+        chunk::set_copies(tables, chunk, copies)
+    }
 }
 
 /// Removes a chunk from a manifest. Returns how many versions lost their last chunk.

@@ -25,6 +25,7 @@ pub(crate) mod overview;
 pub(crate) mod recovery;
 pub(crate) mod replica;
 pub(crate) mod replica_range;
+pub(crate) mod tiering;
 pub(crate) mod topology;
 pub(crate) mod upload;
 pub(crate) mod version;

@@ -4,6 +4,7 @@ use common::time::ClusterTime;
 use rusqlite::Connection;
 
 use super::key::{self, KeyRow};
+use super::tiering::summary::Summary;
 use super::{counter, drop_order, replica, upload};
 
 /// Settings, counts, and whether the tables of pending work have rows.
@@ -25,6 +26,7 @@ pub(crate) struct Overview {
     pub(crate) has_copies_in_progress: bool,
     pub(crate) has_damaged_replicas: bool,
     pub(crate) has_unreported_abandons: bool,
+    pub(crate) tiering: Summary,
 }
 
 impl Overview {
@@ -46,6 +48,7 @@ impl Overview {
             has_copies_in_progress: !replica::attempts_being_written(tables, 1)?.is_empty(),
             has_damaged_replicas: !replica::attempts_damaged(tables, None, 1)?.is_empty(),
             has_unreported_abandons: !upload::abandons_unreported(tables, 1)?.is_empty(),
+            tiering: Summary::read(tables)?,
         })
     }
 }

@@ -10,7 +10,7 @@ use service::recovery;
 use service::row::{self, NUMBER_MAX, amount, sql};
 
 use super::replica::{self, ReplicaRow, Role};
-use super::{chunk, counter, disk, version};
+use super::{chunk, counter, disk, tiering, version};
 use crate::id_list;
 
 pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqlite::Result<()> {
@@ -77,17 +77,25 @@ pub(crate) fn versions_after(tables: &Connection, after: u64, limit: u32) -> rus
     Ok(row::all(tables, query, (sql(after), limit))?.into_iter().map(describe).collect())
 }
 
-/// Returns the ids in `versions` whose version has no manifest, or has a chunk without an intact replica.
+/// Returns the ids in `versions` whose version has no manifest, or has a chunk that is intact neither on a disk nor in
+/// a tier.
 pub(crate) fn unreadable(tables: &Connection, versions: Vec<u64>) -> rusqlite::Result<Vec<u64>> {
-    let query = "SELECT EXISTS (SELECT 1 FROM manifest m CROSS JOIN chunks c ON c.attempt = m.attempt
-                 WHERE m.version = ?1 AND c.stored = 0)";
     let (mut found, has_short_chunks) = (Vec::new(), counter::SHORT_CHUNKS.get(tables)? > 0);
     for id in versions {
-        if !version::holds_chunks(tables, VersionId::new(id))?
-            || (has_short_chunks && row::one(tables, query, [sql(id)])?)
-        {
+        if !version::holds_chunks(tables, VersionId::new(id))? || (has_short_chunks && has_lost_chunk(tables, id)?) {
             found.push(id);
         }
     }
     Ok(found)
+}
+
+fn has_lost_chunk(tables: &Connection, version: u64) -> rusqlite::Result<bool> {
+    let query = "SELECT c.attempt FROM manifest m CROSS JOIN chunks c ON c.attempt = m.attempt
+                 WHERE m.version = ?1 AND c.stored = 0";
+    for attempt in row::all(tables, query, [sql(version)])? {
+        if tiering::chunks::record(tables, attempt)?.is_none_or(|record| record.damaged) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

@@ -164,9 +164,11 @@ pub(crate) const THIRD: FeatureLevel = FeatureLevel::new(3);
 pub(crate) const FOURTH: FeatureLevel = FeatureLevel::new(4);
 /// Adds the placements of key-value stores.
 pub(crate) const FIFTH: FeatureLevel = FeatureLevel::new(5);
+/// Adds S3 tiers.
+pub(crate) const SIXTH: FeatureLevel = FeatureLevel::new(6);
 
 /// The highest feature level that this build knows.
-pub(crate) const LATEST: FeatureLevel = FIFTH;
+pub(crate) const LATEST: FeatureLevel = SIXTH;
 
 /// The migration statements for each feature level above the first, in order. A migration should add new tables and
 /// leave existing ones unchanged, because a new build works on the old tables until all members are upgraded.
@@ -179,6 +181,8 @@ const MIGRATIONS: [&str; LATEST.get() as usize - 1] = [
     "",
     // FIFTH
     "CREATE TABLE kv_placements (store_id INTEGER PRIMARY KEY, placement BLOB NOT NULL) STRICT;",
+    // SIXTH
+    include_str!("tiering/schema.sql"),
 ];
 
 /// Migrates the tables from the level below `to` to the level `to`.

@@ -51,6 +51,7 @@ fn beat(member: &Member, store: &Store) -> HeartbeatSender {
         link: link(member),
         store: store.clone(),
         kv: None,
+        cache: None,
         orders: OrderExecutor::new(store.clone()),
         load: LoadView::default(),
         scrubbed: ScrubProgress::default(),
@@ -133,7 +134,7 @@ async fn a_node_whose_disk_hangs_stays_live() {
 /// A node without a writable disk still serves reads, for which it needs the leader's keys. Its disks persist the epoch
 /// as soon as they can, so that a restarted node does not accept a lower epoch (P7).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_leader_is_heard_while_no_disk_takes_its_epoch() {
+async fn new_epoch_is_adopted_even_if_no_disk_can_store_it() {
     let member = Member::start().await;
     let cluster = Arc::clone(&member.cluster);
     let time = ManualTime::default();
@@ -176,7 +177,7 @@ async fn until_suspect(member: &Member, attempt: AttemptId) {
 
 /// A reader's report makes the node verify a copy. Only the node's own finding counts (P5, P9).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_reader_reports_is_verified_by_the_node() {
+async fn copy_reported_by_a_reader_is_verified_by_its_node() {
     for (is_damaged, is_stored) in [(true, true), (false, false), (false, true)] {
         let member = Member::start().await;
         let (store, disk) = open(&member, &ManualTime::default()).await;
@@ -226,7 +227,7 @@ async fn a_damaged_copy_is_reported_to_the_leader() {
 /// An attempt is dropped from the disk if no version references it and no upload can still seal it (P8). All other
 /// attempts are kept (P6).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_inventory_rids_the_disk_of_the_dead_alone() {
+async fn inventory_drops_only_dead_attempts() {
     let member = Member::start_with(|config| {
         config.timings.inventory_delay = Span::millis(0);
         config.timings.inventory_period = Span::millis(50);

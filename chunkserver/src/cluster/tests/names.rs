@@ -177,11 +177,9 @@ impl Names {
 
     pub(super) fn read_ticket(&self, cluster: ClusterId, version: u64) -> prost::bytes::Bytes {
         self.sign(Purpose::Read(ticket::Read {
-            path_digest: Vec::new().into(),
             version,
             cluster_id: cluster.bytes().to_vec().into(),
-            stored_as: None,
-            others: Vec::new(),
+            ..ticket::Read::default()
         }))
     }
 }
@@ -193,6 +191,13 @@ impl Registry for Names {
         _: Request<wire::BeginMovesRequest>,
     ) -> Result<Response<wire::BeginMovesReply>, Status> {
         Ok(Response::new(wire::BeginMovesReply::default()))
+    }
+
+    async fn get_tier_rules(
+        &self,
+        _: Request<wire::TierRulesRequest>,
+    ) -> Result<Response<wire::TierRulesReply>, Status> {
+        Ok(Response::new(wire::TierRulesReply::default()))
     }
 
     async fn poll_copies(

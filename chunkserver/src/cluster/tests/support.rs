@@ -90,6 +90,7 @@ impl Member {
         let address = listener.address();
         let settings = Settings {
             directory: directory.path().join("group"),
+            keys: None,
             label: "cluster".to_owned(),
             role: role.clone(),
             identity: Arc::clone(&identity),

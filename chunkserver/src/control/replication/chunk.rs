@@ -2,6 +2,9 @@
 //!
 //! Invariant (P3): the put completes only if the bytes match the digest in the source's manifest. A file of one chunk
 //! is also compared with the supernodes' digest here; for longer files, the seal does that.
+use std::collections::VecDeque;
+use std::sync::Arc;
+
 use common::digest::ChunkHasher;
 use common::error::chain;
 use common::ids::{AttemptId, NodeId};
@@ -16,8 +19,9 @@ use proto::error::RpcError;
 use proto::files::v1 as files;
 use proto::registry::v1::ClusterCopy;
 
-use super::links::{Links, failed};
-use super::reader::{ChunkReader, Located};
+use super::links::Links;
+use crate::peers::reader::{ChunkReader, Located, Sources};
+use crate::peers::{Peer, failed};
 
 pub(super) struct ChunkCopy {
     pub(super) file: ClusterCopy,
@@ -46,6 +50,27 @@ impl From<DataError> for ChunkFailure {
     }
 }
 
+/// The clusters that the supernodes have named for a copy.
+struct CopySources<'a> {
+    links: &'a Links,
+    file: &'a ClusterCopy,
+    index: u32,
+    untried: VecDeque<Arc<Peer>>,
+}
+
+impl Sources for CopySources<'_> {
+    async fn next(&mut self) -> Option<Result<Located, RpcError>> {
+        let source = self.untried.pop_front()?;
+        let page = self.links.manifest(&source, self.file, self.index).await;
+        Some(page.map(|mut page| (source, page.chunks.pop().unwrap_or_default())))
+    }
+
+    async fn received(&mut self, bytes: u64) {
+        self.untried = self.links.sources(self.file).into();
+        self.links.throttle(bytes).await;
+    }
+}
+
 impl ChunkCopy {
     pub(super) async fn run(self, links: &Links) -> Result<Receipt, ChunkFailure> {
         let Self { file, offset, length, plan, located } = self;
@@ -66,7 +91,8 @@ impl ChunkCopy {
             digest.ok_or_else(|| failed(format!("chunk {} of version {} has a wrong digest", plan.index, file.version)))
         };
         let (own, mut hasher) = (links.own()?, ChunkHasher::new(offset));
-        let mut reader = ChunkReader::new(links, &file, plan.index, length, located);
+        let sources = CopySources { links, file: &file, index: plan.index, untried: links.sources(&file).into() };
+        let mut reader = ChunkReader::new(sources, 0..length, located);
         let (mut frame, mut next) = (Vec::new(), Vec::new());
         reader.read_frame(&mut frame).await?;
         if length <= PIPELINED_BYTES_MAX as u64 {

@@ -19,9 +19,10 @@ use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::chunk::{ChunkCopy, ChunkFailure};
-use super::links::{Links, STREAMS_MAX, failed};
-use super::reader::Located;
+use super::links::{Links, STREAMS_MAX};
 use crate::cluster::api::{abandon::abandon, plan_chunks::plan_chunks, seal::seal};
+use crate::peers::failed;
+use crate::peers::reader::Located;
 
 /// The retry schedule for one chunk. If all attempts fail, the copy of the whole file starts again.
 const ATTEMPTS: Schedule =

@@ -4,11 +4,10 @@
 //! supernodes have opened. It keeps no durable state. Every poll returns all current copies, and the supernodes restart
 //! those that this leader does not report as running.
 //!
-//! Read `file.rs` first, then `chunk.rs` and `reader.rs`.
+//! Read `file.rs` first, then `chunk.rs`.
 mod chunk;
 mod file;
 mod links;
-mod reader;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

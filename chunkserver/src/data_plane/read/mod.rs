@@ -5,10 +5,15 @@
 //! user grant has expired, so a read never loses bytes that it still needs (P7). Nothing is sent after the grant's
 //! login has ended either (P9). Memory for each part is reserved before the part is read, and is held until the part is
 //! sent. Users take turns to reserve memory. Read-ahead is limited to the few responses queued on a connection. A
-//! reader below the minimum rate loses its slot (P10).
+//! reader below the minimum rate loses its slot (P10). The same holds for a get from the read cache, with the reader's
+//! ticket in place of a grant.
 
+pub(crate) mod cached;
 pub(crate) mod heat;
 pub(crate) mod hot_cache;
+
+use std::ops::Range;
+use std::time::Duration;
 
 use chunkstore::reader::{BLOCKS_PER_PART_MAX, Part, Reader};
 use common::ids::{AttemptId, NodeId};
@@ -16,32 +21,68 @@ use common::units::BLOCK_BYTES;
 use proto::bulk::frame::RequestNumber;
 use proto::bulk::grant::{Grant, Operation};
 use proto::bulk::message::{Failure, GetEnd, GetRequest};
+use proto::overlay::v1::CacheRead;
 use proto::ticket::Principal;
 use proto::trace::TraceParent;
 use proto::trace_span;
 use tracing::Span;
 
 use crate::data_plane::server::{BlocksOfGet, DataPlane, Peer, ResponseWriter, failure};
+use cached::CachedChunk;
+
+const PART_BYTES_MAX: u64 = BLOCKS_PER_PART_MAX as u64 * BLOCK_BYTES as u64;
 
 pub(crate) struct AdmittedGet {
-    grant: Grant,
-    offset: u64,
-    end: u64,
+    source: Source,
+    attempt: AttemptId,
+    range: Range<u64>,
     trace: Option<TraceParent>,
 }
 
+enum Source {
+    Store(StoredGet),
+    /// A get from a tier has a grant.
+    Cache(Box<dyn CachedChunk>, Option<Grant>),
+}
+
+struct StoredGet {
+    grant: Grant,
+    offset: u64,
+    end: u64,
+}
+
 pub(crate) fn admit(plane: &DataPlane, peer: Peer, get: &GetRequest) -> Result<AdmittedGet, Failure> {
+    let range = get.offset..get.offset.saturating_add(get.length);
+    let source = match CacheRead::from_grant(&get.grant).and_then(|read| Some((read, plane.read_cache()?))) {
+        Some((read, (clusters, _))) if read.tier_grant.is_empty() => {
+            Source::Cache(clusters.open(read, get.attempt)?, None)
+        }
+        Some((read, (_, tiers))) => {
+            let grant = admit_stored(plane, peer, &read.tier_grant, get, range.end)?.grant;
+            Source::Cache(tiers.open_granted(grant), Some(grant))
+        }
+        None => Source::Store(admit_stored(plane, peer, &get.grant, get, range.end)?),
+    };
+    Ok(AdmittedGet { source, attempt: get.attempt, range, trace: plane.step(get.trace) })
+}
+
+fn admit_stored(
+    plane: &DataPlane,
+    peer: Peer,
+    sealed: &[u8],
+    get: &GetRequest,
+    end: u64,
+) -> Result<StoredGet, Failure> {
     let me = plane.me();
-    let grant = plane.open_grant(&get.grant)?;
+    let grant = plane.open_grant(sealed)?;
     let permitted = grant.attempt == get.attempt && may_read(grant.operation, peer);
     if !permitted {
         return Err(failure::not_permitted(me));
     }
-    let end = get.offset.saturating_add(get.length);
     if end > grant.length_max {
         return Err(failure::malformed(me, "the requested range extends beyond the end of the chunk"));
     }
-    Ok(AdmittedGet { grant, offset: get.offset, end, trace: plane.step(get.trace) })
+    Ok(StoredGet { grant, offset: get.offset, end })
 }
 
 fn may_read(operation: Operation, peer: Peer) -> bool {
@@ -55,18 +96,25 @@ fn may_read(operation: Operation, peer: Peer) -> bool {
 impl AdmittedGet {
     /// The principal for whom the get runs.
     pub(crate) fn principal(&self) -> Principal {
-        self.grant.principal
+        match &self.source {
+            Source::Store(get) => get.grant.principal,
+            Source::Cache(chunk, _) => chunk.principal(),
+        }
     }
 
     /// Returns the tracing span of this get.
     pub(crate) fn span(&self) -> Span {
-        let in_trace = |trace: TraceParent| trace_span!(DEBUG, "get", trace, attempt = %self.attempt());
+        let in_trace = |trace: TraceParent| trace_span!(DEBUG, "get", trace, attempt = %self.attempt);
         self.trace.map_or_else(Span::none, in_trace)
     }
 
     /// Sends the blocks, then the result. May be dropped at any point.
     pub(crate) async fn run(self, plane: &DataPlane, request: RequestNumber, answers: &ResponseWriter) {
-        match self.send(plane, request, answers).await {
+        let sent = match self.source {
+            Source::Store(get) => get.send(plane, request, answers).await,
+            Source::Cache(chunk, grant) => send_cached(chunk, grant, self.range, plane, request, answers).await,
+        };
+        match sent {
             Ok(None) => {}
             Ok(Some(end)) => {
                 plane.counters().gets.inc();
@@ -74,14 +122,61 @@ impl AdmittedGet {
                 answers.get_end(request, end).await;
             }
             Err(failure) => {
-                let (attempt, code) = (self.attempt(), failure.code.as_str());
+                let (attempt, code) = (self.attempt, failure.code.as_str());
                 tracing::debug!(%attempt, code, "a get failed: {}", failure.message);
                 plane.counters().count_failure(failure.kind);
                 answers.failed(request, failure).await;
             }
         }
     }
+}
 
+/// Sends a part within the time that the reader has `left`. Returns false if the connection is closed.
+async fn send_part(
+    plane: &DataPlane,
+    request: RequestNumber,
+    answers: &ResponseWriter,
+    blocks: BlocksOfGet,
+    left: Duration,
+) -> Result<bool, Failure> {
+    let is_open = plane.clock().timeout(left, answers.blocks(request, blocks)).await;
+    is_open.ok_or_else(|| failure::too_slow(plane.me(), "the reader receives the chunk too slowly"))
+}
+
+/// Returns `None` if the connection is closed. Waiting for the origin does not count against the reader's rate.
+async fn send_cached(
+    mut chunk: Box<dyn CachedChunk>,
+    grant: Option<Grant>,
+    range: Range<u64>,
+    plane: &DataPlane,
+    request: RequestNumber,
+    answers: &ResponseWriter,
+) -> Result<Option<GetEnd>, Failure> {
+    let principal = chunk.principal().user;
+    let _turn = plane.admit_get(principal, answers.motion()).await?;
+    let start = range.start / BLOCK_BYTES as u64 * BLOCK_BYTES as u64;
+    let (mut at, mut sending) = (start, Duration::ZERO);
+    loop {
+        let bytes = (range.end - at).min(PART_BYTES_MAX).next_multiple_of(BLOCK_BYTES as u64);
+        let memory = plane.admit_read(principal, bytes, answers.motion()).await?;
+        // PROGRESS frames tell the reader that this node is alive while it waits.
+        let waiting = answers.motion().queue();
+        let (part, chunk_length) = chunk.next(at..range.end).await?;
+        drop(waiting);
+        grant.map_or_else(|| chunk.check_permission(), |grant| plane.check_grant(&grant))?;
+        at += part.bytes.len() as u64;
+        let (begun, left) = (plane.clock().now(), plane.settings().allowance(at - start).saturating_sub(sending));
+        if !send_part(plane, request, answers, BlocksOfGet { part, principal, memory }, left).await? {
+            return Ok(None);
+        }
+        if at >= range.end {
+            return Ok(Some(GetEnd { chunk_length }));
+        }
+        sending += plane.clock().now().since(begun);
+    }
+}
+
+impl StoredGet {
     /// Returns `None` if the connection is closed.
     async fn send(
         &self,
@@ -105,7 +200,7 @@ impl AdmittedGet {
         let start = self.offset / BLOCK_BYTES as u64 * BLOCK_BYTES as u64;
         let end = self.end.next_multiple_of(BLOCK_BYTES as u64).min(reader.stored().length);
         while start + sent < end {
-            let bytes = (end - start - sent).min(u64::from(BLOCKS_PER_PART_MAX) * BLOCK_BYTES as u64);
+            let bytes = (end - start - sent).min(PART_BYTES_MAX);
             let memory = plane.admit_read(principal, bytes, answers.motion()).await?;
             let next = match is_copy {
                 true => plane.copy_pace().step_of_disk(plane.clock(), reader.next()).await,
@@ -121,11 +216,8 @@ impl AdmittedGet {
             }
             let allowed = plane.settings().allowance(sent);
             let left = allowed.saturating_sub(plane.clock().now().since(begun));
-            let heard = answers.blocks(request, BlocksOfGet { part, principal, memory });
-            match plane.clock().timeout(left, heard).await {
-                Some(true) => {}
-                Some(false) => return Ok(None),
-                None => return Err(failure::too_slow(me, "the reader receives the chunk too slowly")),
+            if !send_part(plane, request, answers, BlocksOfGet { part, principal, memory }, left).await? {
+                return Ok(None);
             }
         }
         let chunk_length = reader.stored().length;

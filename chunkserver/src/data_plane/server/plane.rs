@@ -1,6 +1,6 @@
 //! The shared state of the data plane, and the admission of its requests.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use common::disk::buffer::BufferSize;
 use common::error::Kind;
@@ -31,6 +31,7 @@ use super::failure;
 use super::request_progress::RequestProgress;
 use super::settings::DataPlaneSettings;
 use crate::data_plane::copy_pace::CopyPace;
+use crate::data_plane::read::cached::CacheOrigins;
 use crate::data_plane::read::heat::ReadHeat;
 use crate::data_plane::read::hot_cache::HotCache;
 use crate::node::{NamesView, NodeContext};
@@ -88,6 +89,7 @@ struct Inner {
     copy_pace: CopyPace,
     heat: ReadHeat,
     hot_cache: HotCache,
+    read_cache: OnceLock<CacheOrigins>,
     slots: ConnectionCounts,
 }
 
@@ -129,6 +131,7 @@ impl DataPlane {
             copy_pace: CopyPace::default(),
             heat: ReadHeat::new(settings.hot_bytes_per_second_min, clock.now()),
             hot_cache: HotCache::new(settings.hot_cache_bytes_max),
+            read_cache: OnceLock::new(),
             slots: ConnectionCounts::default(),
             store,
             context,
@@ -190,6 +193,15 @@ impl DataPlane {
 
     pub(crate) fn hot_cache(&self) -> &HotCache {
         &self.0.hot_cache
+    }
+
+    /// Serves gets from the read cache too. Only the first call has an effect.
+    pub(crate) fn serve_cache(&self, origins: CacheOrigins) {
+        let _ = self.0.read_cache.set(origins);
+    }
+
+    pub(crate) fn read_cache(&self) -> Option<CacheOrigins> {
+        self.0.read_cache.get().cloned()
     }
 
     /// Returns this node's hot chunks, and evicts all others from the cache. `records` is the number of chunks on the

@@ -153,6 +153,7 @@ impl Node {
         let address = listener.address();
         let settings = Settings {
             directory: installation.root.path().join(name),
+            keys: None,
             label: "names".to_owned(),
             role: Role::Supernode,
             identity: installation.identity(name),

@@ -17,7 +17,7 @@ use common::units::ByteCount;
 use dbfs_tests::skip;
 use serde_json::Value;
 
-use super::manifests::{documents, render, to_text};
+use super::manifests::{documents, encrypt, render, to_text};
 use crate::command_line::{self, Command};
 use crate::config::{self, Config};
 use crate::local::layout::{Durability, Size};
@@ -57,7 +57,7 @@ const fn size(supernodes: u32, clusters: u32, nodes: u32) -> Size {
 }
 
 #[test]
-fn rendering_is_what_kustomize_does() {
+fn rendering_matches_kustomize() {
     let without_hash = |all: &[Value]| -> BTreeSet<String> {
         let name = all.iter().find(|one| one["kind"] == "ConfigMap").map(|map| text(&map["metadata"]["name"])).unwrap();
         assert!(name.len() > "dbfs-config-".len(), "{name}");
@@ -65,7 +65,11 @@ fn rendering_is_what_kustomize_does() {
     };
     let rendered = render(HA, 2, Durability::Full, "dbfs");
     assert_eq!(documents(&to_text(&rendered).unwrap()), rendered, "the text has the same meaning");
-    if let Some(built) = kustomize("ha") {
+    let mut encrypted = rendered.clone();
+    encrypt(&mut encrypted);
+    assert_ne!(encrypted, rendered);
+    for (rendered, overlay) in [(rendered, "ha"), (encrypted, "encrypted")] {
+        let Some(built) = kustomize(overlay) else { return };
         let (rendered, built) = (without_hash(&rendered), without_hash(&built));
         assert_eq!(rendered.difference(&built).next(), built.difference(&rendered).next());
     }
@@ -255,7 +259,7 @@ fn check_pod(pod: &Pod, all: &[Value]) {
         }
         // The operator creates these secrets by hand, as described in docs/install/kubernetes.md.
         if let Some(secret) = volume["secret"]["secretName"].as_str() {
-            assert!(["dbfs-ca", "dbfs-admin"].contains(&secret), "{secret}");
+            assert!(["dbfs-ca", "dbfs-admin", "dbfs-master-key"].contains(&secret), "{secret}");
         }
     }
     assert_eq!(mounted, volumes);

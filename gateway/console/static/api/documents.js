@@ -104,7 +104,12 @@
  * @property {Cluster[]} clusters
  * @property {Gateway[]} gateways
  * @property {Replication | null} replication
+ * @property {{links: ClusterLink[], caches: ReadCache[]}} overlay Only administrators receive caches.
  */
+
+/** @typedef {{first: string, second: string}} ClusterLink */
+
+/** @typedef {{cluster: string, used_bytes: number, capacity_bytes: number}} ReadCache */
 
 /** @typedef {{term: number, leader: string | null}} RaftGroup */
 

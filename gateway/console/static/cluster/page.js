@@ -5,6 +5,7 @@ import { fill, h, patch } from "../ui/dom.js";
 import { badge, loading } from "../ui/feedback.js";
 import { bytes, capitalize, describe } from "../ui/format.js";
 import { heading } from "../ui/heading.js";
+import { clusterGraph } from "./graph.js";
 import { serverMap } from "./map.js";
 import { replicationProgress } from "./progress.js";
 import { expireReport } from "./staleness.js";
@@ -40,6 +41,7 @@ export function clusterPage({ isAdmin, signal }) {
         problems.length > 0 && h("ul", `notice ${TONES[status.health]}`, ...problems),
         figures(status, isAdmin),
         ...serverMap(status, isAdmin),
+        clusterGraph(status),
         isAdmin && throughput.charts(),
         status.replication && replicationProgress(status.replication),
       );

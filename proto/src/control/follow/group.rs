@@ -48,9 +48,16 @@ struct UnansweredCall {
 }
 
 impl RemoteGroup {
-    /// Creates a group that knows only the addresses in `seeds`. The seeds are never forgotten.
+    /// Creates a group that knows only the addresses in `seeds`. Replies never replace the seeds.
     pub fn new(whom: impl Into<String>, role: Role, seeds: Vec<String>) -> Self {
         Self { whom: whom.into(), role, state: Mutex::new(State { seeds, ..State::default() }) }
+    }
+
+    /// Removes the seeds in `wrong`, which belong to another group, and adds those in `right`.
+    pub fn correct_seeds(&self, wrong: &[String], right: &[String]) {
+        let mut state = self.state.lock();
+        state.seeds.retain(|seed| !wrong.contains(seed) && !right.contains(seed));
+        state.seeds.extend(right.iter().take(MEMBERS_MAX).cloned());
     }
 
     /// Replaces the members with the list from a server's reply, unless that list is empty.
@@ -146,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_comes_first_then_the_seeds_then_whoever_failed() {
+    fn order_is_leader_then_seeds_then_failed_members() {
         let group = group();
         assert_eq!(group.order(true), ["seed"]);
         group.learn(&endpoints(&["a", "b", "c"], "b"));

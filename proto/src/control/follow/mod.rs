@@ -27,7 +27,7 @@ use common::error::{Kind, chain};
 use common::net::Network;
 use common::random::Random;
 use common::time::Clock;
-use common::tls::Reloadable;
+use common::tls::{Reloadable, Role};
 use rustls::ClientConfig;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
@@ -155,6 +155,11 @@ impl GroupClient {
     #[must_use]
     pub fn with_separate_deadlines(self) -> Self {
         Self { shares_deadlines: false, ..self }
+    }
+
+    /// If the process at `address` was last found to have another role than `expected`, returns that role.
+    pub fn other_role_at(&self, address: &str, expected: &Role) -> Option<Role> {
+        self.channels.shared(address, expected).ok()?.handshakes.other_role.lock().clone()
     }
 
     /// Retries until a member answers or the time is up. `send` makes one attempt. `patience` is read again for each

@@ -213,7 +213,7 @@ impl Installation {
             let says = self.next(&member.address);
             if matches!(says, Slow) {
                 let pooled = self.client.channels.shared(&member.address, &self.group.role).unwrap();
-                pooled.connections.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+                pooled.handshakes.completed.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
             }
             async move {
                 if matches!(says, Late) {
@@ -241,7 +241,7 @@ impl Installation {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whom_a_call_asks_and_how_it_ends() {
+async fn call_targets_and_outcome_match_each_situation() {
     for (situation, leader, says, expected) in SITUATIONS {
         let installation = Installation::new(*leader, *says);
         let mut calls = Vec::new();

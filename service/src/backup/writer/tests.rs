@@ -23,7 +23,7 @@ async fn write(writer: &Writer, stores: &[&str], fails: impl Fn(&ReadSnapshotReq
 }
 
 async fn open(directory: &Path) -> Writer {
-    Writer::open(directory, Clock::real(), Random::seeded(1)).await.unwrap()
+    Writer::open(directory, None, Clock::real(), Random::seeded(1)).await.unwrap()
 }
 
 #[tokio::test]

@@ -1,7 +1,6 @@
 //! Creates, changes and drops stores.
 
-use common::error::Kind;
-use proto::error::{ErrorCode, RpcError};
+use proto::error::RpcError;
 use proto::kv::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
@@ -12,7 +11,6 @@ use crate::api::access::change::commit;
 use crate::api::serve::Call;
 use crate::api::session::LoginSession;
 use crate::context::Context;
-use crate::core::refusal::Refusal;
 use crate::names_group::unexpected;
 use crate::store::apply::validate_store;
 use crate::store::{bucket, schema};
@@ -53,16 +51,6 @@ pub(in crate::api) async fn delete(
     Ok(wire::DropStoreReply {})
 }
 
-/// Checks that this supernode is the leader, and that its group supports stores. The error is retryable if the group is
-/// about to raise its feature level.
 fn require_level(context: &Context) -> Result<(), RpcError> {
-    context.leading()?;
-    if context.group.level() >= schema::EIGHTH {
-        return Ok(());
-    }
-    let members = context.group.status().members;
-    let is_due = members.iter().all(|member| !member.active || member.record.level >= schema::EIGHTH);
-    let kind = if is_due { Kind::Retry } else { Kind::Invalid };
-    let refusal = Refusal::new(kind, ErrorCode::FeatureLevel, "key-value stores need feature level 8");
-    Err(refusal.hint("upgrade all supernodes").into())
+    context.require_level(schema::EIGHTH, "key-value stores")
 }

@@ -12,6 +12,7 @@ use proto::names_log::v1::change_replication::Change as ReplicationChange;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use proto::rights::Rights;
+use proto::tier::v1::change::Change as TierChange;
 use service::row::{self, sql};
 
 use super::context::{ApplyContext, ApplyError};
@@ -44,6 +45,7 @@ pub(super) fn describe(
         Command::RetireCluster(it) => (it.caller, event("cluster.retire", "", &format!("cluster:{}", it.name), "")),
         Command::ChangeAccess(it) => (it.caller, of_access(at, it)?),
         Command::ChangeReplication(it) => (it.caller, it.change.as_ref().map(of_replication).unwrap_or_default()),
+        Command::ChangeTiers(it) => (it.caller, of_tiers(it)),
         Command::OpenUpload(it) => (it.caller, event("upload", &it.path, "", "")),
         Command::PutFile(log::PutFile { upload: Some(it), content, .. }) => {
             (it.caller, of_upload(&it.path, content.len() as u64))
@@ -67,6 +69,7 @@ pub(super) fn describe(
         | Command::ExpireSessions(_)
         | Command::Forget(_)
         | Command::ForgetStores(_)
+        | Command::ForgetTier(_)
         | Command::CloseUploads(_)
         | Command::ReserveUploads(_)
         | Command::RecordUploads(_)
@@ -220,9 +223,29 @@ fn of_replication(change: &ReplicationChange) -> Record {
         ReplicationChange::Drain(name) => of_cluster("cluster.drain", name, ""),
         ReplicationChange::CancelDrain(name) => of_cluster("cluster.drain", name, "cancel"),
         ReplicationChange::RetireDrained(name) => of_cluster("cluster.retire", name, "drained"),
+        ReplicationChange::Link(it) => {
+            let action = if it.unlink { "cluster.unlink" } else { "cluster.link" };
+            of_cluster(action, &it.first, &format!("cluster={}", it.second))
+        }
         ReplicationChange::BytesPerSecondMax(0) => event("replication.limit", "", "", "none"),
         ReplicationChange::BytesPerSecondMax(rate) => {
             event("replication.limit", "", "", &format!("bytes_per_second={rate}"))
+        }
+    }
+}
+
+fn of_tiers(command: &log::ChangeTiers) -> Record {
+    let of_tier = |action, name: &str| event(action, "", &format!("tier:{name}"), "");
+    match command.change.as_ref().and_then(|change| change.change.as_ref()) {
+        None => Record::default(),
+        Some(TierChange::Add(it)) => of_tier("tier.add", &it.name),
+        Some(TierChange::Remove(name)) => of_tier("tier.remove", name),
+        Some(TierChange::Verify(name)) => of_tier("tier.verify", name),
+        Some(TierChange::Policy(it)) => {
+            let tier = it.tier.as_deref().and_then(|name| pair("tier", if name.is_empty() { "none" } else { name }));
+            let mode = it.moves.and_then(|moves| pair("tier_mode", if moves { "move" } else { "mirror" }));
+            let after = it.after_millis.map(|millis| format!("tier_after={millis}ms"));
+            of_bucket("bucket.set", &it.bucket, &words([tier, mode, after]))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! An administrator's changes to the copies across clusters: bucket policies, drains and the bandwidth limit.
+//! An administrator's changes to the copies across clusters: bucket policies, drains, links and the bandwidth limit.
 use common::error::Kind;
 use common::ids::BucketId;
 use proto::error::ErrorCode;
@@ -14,7 +14,7 @@ use crate::core::replication::ClusterPolicy;
 use crate::store::cluster::{self, ClusterNumber};
 use crate::store::replication::condition::{self, Condition};
 use crate::store::replication::{backlog, policy, scan};
-use crate::store::{bucket, counter, kv_store};
+use crate::store::{bucket, cluster_link, counter, kv_store};
 
 /// Below this rate, nodes would consider the transfers stalled.
 const BYTES_PER_SECOND_MIN: u64 = 1 << 20;
@@ -26,6 +26,7 @@ pub(crate) enum Validated {
     Drain(Condition),
     Retire(ClusterNumber),
     Limit(u64),
+    Link { ends: [ClusterNumber; 2], is_linked: bool },
 }
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::ChangeReplication) -> Result<log::Done, ApplyError> {
@@ -45,6 +46,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::ChangeReplication) -> R
         }
         Validated::Retire(number) => cluster::retire(at.tables, number)?,
         Validated::Limit(rate) => counter::COPY_RATE_MAX.set(at.tables, rate)?,
+        Validated::Link { ends, is_linked } => cluster_link::set(at.tables, ends, is_linked)?,
     }
     Ok(log::Done {})
 }
@@ -76,6 +78,13 @@ pub(crate) fn validate(tables: &Connection, change: &Change) -> Result<Validated
                 return Err(Refusal::cluster_alive(name).into());
             }
             Ok(Validated::Retire(found.number))
+        }
+        Change::Link(link) if link.first == link.second => {
+            Err(Refusal::invalid(ErrorCode::Invalid, "a link needs two different clusters").into())
+        }
+        Change::Link(link) => {
+            let ends = [named(&link.first)?.number, named(&link.second)?.number];
+            Ok(Validated::Link { ends, is_linked: !link.unlink })
         }
         Change::BytesPerSecondMax(rate @ (0 | BYTES_PER_SECOND_MIN..=NUMBER_MAX)) => Ok(Validated::Limit(*rate)),
         Change::BytesPerSecondMax(_) => {

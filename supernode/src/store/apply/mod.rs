@@ -17,6 +17,7 @@
 //! | PutFile | `put_file` | -> session.published, version.published, version.trashed |
 //! | BeginMoves | `begin_moves` | -> session open, session.aborted |
 //! | ChangeReplication, PlanCopies | `change_replication` `plan_copies` | |
+//! | ChangeTiers, ForgetTier | `change_tiers` | |
 //! | LeaseCopies | `lease_copies` | -> session open, session.aborted |
 //! | CloseUploads, ReserveUploads, RecordUploads | `opening` | -> session open |
 //! | AbortUpload, AbandonedUploads | `abort_upload` `abandoned_uploads` | session.aborted |
@@ -50,6 +51,7 @@ mod begin_moves;
 mod buckets;
 mod change_access;
 mod change_replication;
+mod change_tiers;
 mod create_user;
 mod delete;
 mod empty_trash;
@@ -92,6 +94,7 @@ use fields::{account, authorized_path, caller, check_entries, check_more_entries
 
 pub(crate) use buckets::is_releasing as bucket_is_releasing;
 pub(crate) use change_replication::validate as validate_replication_change;
+pub(crate) use change_tiers::validate as validate_tier_change;
 pub(crate) use context::{ApplyContext, ApplyError, decode_refusal};
 pub(crate) use forget::may_be_forgotten;
 pub(crate) use kv_stores::validate as validate_store;
@@ -153,6 +156,8 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::PutFile(command) => Reply::Upload(put_file::apply(at, &command)?),
         Command::BeginMoves(command) => Reply::Moves(begin_moves::apply(at, &command)?),
         Command::ChangeReplication(command) => Reply::Done(change_replication::apply(at, &command)?),
+        Command::ChangeTiers(command) => Reply::Done(change_tiers::apply(at, &command)?),
+        Command::ForgetTier(command) => Reply::Done(change_tiers::forget(at, &command)?),
         Command::PlanCopies(command) => Reply::Done(plan_copies::apply(at, &command)?),
         Command::LeaseCopies(command) => Reply::Done(lease_copies::apply(at, &command)?),
         Command::Publish(command) => Reply::Outcomes(publish::apply(at, &command)?),

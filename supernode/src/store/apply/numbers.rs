@@ -132,6 +132,10 @@ impl Largest {
             }
             Command::ReserveUploads(log::ReserveUploads { count: _, closed_up_to }) => self.see(None, &[*closed_up_to]),
             Command::ChangeAccess(command) => self.access(command),
+            Command::ChangeTiers(log::ChangeTiers { caller, change: _, tier_id, secret: _ }) => {
+                self.see(*caller, &[*tier_id])
+            }
+            Command::ForgetTier(log::ForgetTier { tier_id, policy_revision: _ }) => self.see(None, &[*tier_id]),
             Command::ForgetStores(log::ForgetStores { cluster_id: _, store_ids }) => self.see(None, store_ids),
             // `change_replication.rs` checks the limit, and `location.rs` checks the ids of damaged files.
             Command::ChangeReplication(log::ChangeReplication { caller, change: _ }) => self.see(*caller, &[]),

@@ -135,6 +135,7 @@ impl Supernode {
             metrics: metrics.clone(),
             readiness: server::readiness::Readiness::default(),
             reload: common::reload::Reload::default(),
+            keys: None,
         };
         let work = tokio::spawn(dbfs_supernode::run(config, seams));
         let Ok(address) = bound.await else {

@@ -15,7 +15,7 @@ use super::ApplyContext;
 use super::chunks_dropped::delete_if_no_replica;
 use crate::cluster::store::chunk::{self, ChunkRow};
 use crate::cluster::store::drop_order::Reason;
-use crate::cluster::store::{counter, disk, drop_order, manifest, node, replica, version};
+use crate::cluster::store::{counter, disk, drop_order, manifest, node, replica, tiering, version};
 use crate::id_list;
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::DoomChunks) -> rusqlite::Result<log::ReclaimedReply> {
@@ -34,6 +34,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::DoomChunks) -> rusqlite
         } else if let Ok(next) = chunk.state.next(ChunkEvent::Doom) {
             chunk::set_state(at.tables, attempt, next, due)?;
             order_drops(at.tables, &chunk, due)?;
+            tiering::chunks::forget(at.tables, attempt, at.now)?;
             counter::CHUNKS.add(at.tables, -1)?;
             counter::CHUNK_BYTES.add(at.tables, -amount(chunk.length)?)?;
             done.doomed += 1;

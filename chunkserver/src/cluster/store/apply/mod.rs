@@ -23,6 +23,7 @@
 //! | BindNamesGroup | `../names_group` | |
 //! | FollowNames, AdoptReplicas, ConfirmRecovery | `../recovery` | -> replica stored |
 //! | PlaceStore | `../kv_placement` | |
+//! | Tier | `tier_step` | replica.leaving |
 //! | RotateKeys, HoldReclaim, SetRepair | `rotate_keys` `../node` `../counter` | |
 
 use common::ids::NodeId;
@@ -52,10 +53,12 @@ mod release_versions;
 mod rotate_keys;
 mod seal;
 mod suspect_replicas;
+mod tier_step;
 
 pub(crate) use context::ApplyContext;
 pub(crate) use forget_replicas::is_useless;
 pub(crate) use move_nodes::event_of;
+pub(crate) use tier_step::may_release;
 
 /// Applies `command`.
 /// Errors: an SQLite error, or a command from a newer build. In both cases the member must stop. Any other problem with
@@ -92,6 +95,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Command) -> rusqlite::R
         C::AdoptReplicas(it) => done(recovery::adopt_replicas(at.tables, it)?),
         C::ConfirmRecovery(_) => done(service::recovery::confirm(at.tables)?),
         C::PlaceStore(it) => done(kv_placement::put(at.tables, at.level, it)?),
+        C::Tier(it) => tier_step::apply(at, it)?,
         C::RotateKeys(it) => done(rotate_keys::apply(at, it)?),
     };
     Ok(log::Reply { reply: Some(reply) })

@@ -1,4 +1,4 @@
-//! Turns an open upload into a sealed version with its manifest, or changes nothing.
+//! Atomically turns an open upload into a sealed version with its manifest. A refused seal changes nothing.
 //!
 //! Invariant (P1, P3): a manifest never names a doomed chunk. A seal records copies only on disks that the log lists as
 //! present, and never on a drained disk or node. The leader verifies the receipts before it proposes the seal.
@@ -158,7 +158,7 @@ fn insert_chunks(tables: &Connection, version: VersionId, copies: u32, named: &[
         let attempt = one.attempt;
         ManifestRow { version, index, attempt, shared: one.shared.is_some() }.insert(tables)?;
         if let Some(known) = one.shared {
-            if copies > known.copies {
+            if copies > known.copies && !known.is_moved() {
                 chunk::set_copies(tables, &known, copies)?;
             }
             continue;

@@ -14,11 +14,21 @@ use super::log::{Log, abandon, attempt_bytes, chunk, open, replica_bytes, seal};
 use crate::cluster::store::schema;
 
 /// Tables with one row, or with one row per node, disk, key, counter, key-value store or table.
-const SMALL: [&str; 8] =
-    ["names_group", "nodes", "disks", "keys", "counters", "notices", "kv_placements", "sqlite_schema"];
+const SMALL: [&str; 10] = [
+    "names_group",
+    "nodes",
+    "disks",
+    "keys",
+    "counters",
+    "notices",
+    "kv_placements",
+    "tiers",
+    "tier_totals",
+    "sqlite_schema",
+];
 
 #[test]
-fn no_statement_looks_through_a_table_that_grows() {
+fn no_statement_scans_an_unbounded_table() {
     let mut connection = Connection::open_in_memory().unwrap();
     let transaction = connection.transaction().unwrap();
     schema::create_latest(&transaction).unwrap();
@@ -163,7 +173,7 @@ fn costs(size: u64) -> Vec<(&'static str, u64)> {
 }
 
 #[test]
-fn no_command_costs_more_because_there_is_more() {
+fn command_cost_does_not_grow_with_table_size() {
     for ((name, few), (_, many)) in costs(20).iter().zip(&costs(200)) {
         assert!(*few > 0, "{name} was not measured");
         assert!(*many <= few + few / 5 + 40, "{name}: {few} steps become {many}");

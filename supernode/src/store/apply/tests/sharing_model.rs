@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use common::encryption::Cipher;
 use common::glob::Pattern;
 use common::random::Random;
 use common::time::ClusterTime;
@@ -222,7 +223,7 @@ impl Run {
 }
 
 #[test]
-fn every_caller_sees_and_changes_exactly_what_the_model_allows() {
+fn reads_and_changes_of_every_caller_match_the_model() {
     let (random, mut accepted) = (Random::seeded(dbfs_tests::seed(1)), 0);
     for _ in 0..8 {
         let (mut group, directory) = (TestGroup::new(), tempfile::tempdir().unwrap());
@@ -239,7 +240,8 @@ fn every_caller_sees_and_changes_exactly_what_the_model_allows() {
             entries: ["/ada", "/bob", "/root"].map(|path| (path.to_owned(), false)).into(),
             ..Model::default()
         };
-        let mut run = Run { group, model, random: random.clone(), index: SearchIndex::new(directory.path()) };
+        let mut run =
+            Run { group, model, random: random.clone(), index: SearchIndex::new(directory.path(), Cipher::NONE) };
         for step in 0..300 {
             if step % 20 == 0 {
                 run.index.update(&run.group.tables).unwrap();

@@ -1,0 +1,167 @@
+//! The file of one cached chunk (docs/internals/formats.md): a header, the checksums of the blocks, and the data.
+//!
+//! Invariant: the header is written last, so a file without a valid header is an interrupted fill. The file's
+//! modification time is the time of its last use. All functions block.
+//!
+//! With encryption, the header and the data are encrypted, and the stored checksums cover the ciphertext.
+
+use std::borrow::Cow;
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+
+use bytes::{Buf, BufMut};
+use common::checksum::crc64;
+use common::encryption::{Cipher, Domain};
+use common::ids::{AttemptId, Digest};
+use common::time::WallTime;
+use common::units::{BLOCK_BYTES, CHUNK_BYTES_MAX};
+use proto::bulk::blocks;
+
+use super::entry::{ChunkInfo, HEADER_BYTES};
+
+const MAGIC: &[u8; 8] = b"DBFSCCH1";
+const SUFFIX: &str = ".cached";
+
+/// The name of a new file. `unique` keeps it apart from an evicted file of the same chunk that is still being deleted.
+pub(super) fn name(key: AttemptId, unique: u64) -> String {
+    format!("{:032x}-{unique:016x}{SUFFIX}", u128::from_be_bytes(key.to_bytes()))
+}
+
+pub(super) struct CacheFile {
+    file: File,
+    chunk: ChunkInfo,
+    cipher: Cipher,
+    domain: Domain,
+}
+
+impl CacheFile {
+    pub(super) fn create(path: &Path, chunk: ChunkInfo, cipher: &Cipher) -> io::Result<Self> {
+        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+        Ok(Self { file, chunk, cipher: cipher.clone(), domain: domain(path) })
+    }
+
+    /// Opens the file for reading, and records the use.
+    pub(super) fn open(path: &Path, chunk: ChunkInfo, cipher: &Cipher, now: WallTime) -> io::Result<Self> {
+        let file = File::open(path)?;
+        // A failure affects only the order of eviction after a restart.
+        let _ = file.set_modified(UNIX_EPOCH + Duration::from_millis(now.as_millis()));
+        Ok(Self { file, chunk, cipher: cipher.clone(), domain: domain(path) })
+    }
+
+    /// Writes the blocks that begin `offset` bytes into the chunk.
+    pub(super) fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        let (position, mut stored) = (self.chunk.data_offset() + offset, Cow::Borrowed(data));
+        if self.cipher.is_active() {
+            stored.to_mut().resize(stored_length(&self.cipher, data.len()), 0);
+            self.cipher.encrypt(self.domain, position, stored.to_mut());
+        }
+        let checksums = blocks::checksums(self.chunk.key, block_at(offset), &stored);
+        let table: Vec<u8> = checksums.into_iter().flat_map(u64::to_be_bytes).collect();
+        self.file.write_all_at(&table, checksum_offset(offset))?;
+        self.file.write_all_at(&stored, position)
+    }
+
+    pub(super) fn write_header(&self) -> io::Result<()> {
+        let mut header = MAGIC.to_vec();
+        header.put_slice(&self.chunk.key.to_bytes());
+        header.put_u64(self.chunk.chunk_bytes);
+        header.put_u64(self.chunk.length);
+        header.put_slice(self.chunk.digest.bytes());
+        header.put_u64(crc64(&header));
+        self.cipher.encrypt(self.domain, 0, &mut header);
+        self.file.write_all_at(&header, 0)
+    }
+
+    /// Fills `data` with the verified blocks that begin `offset` bytes into the chunk. Returns their checksums.
+    pub(super) fn read(&self, offset: u64, data: &mut [u8]) -> io::Result<Vec<u64>> {
+        let length = stored_length(&self.cipher, data.len());
+        if length == data.len() {
+            let checksums = self.read_stored(offset, data)?;
+            if !self.cipher.is_active() {
+                return Ok(checksums);
+            }
+        } else {
+            let mut padded = vec![0; length];
+            self.read_stored(offset, &mut padded)?;
+            padded.truncate(data.len());
+            data.copy_from_slice(&padded);
+        }
+        Ok(blocks::checksums(self.chunk.key, block_at(offset), data))
+    }
+
+    /// Reads, verifies and decrypts blocks. Returns the stored checksums.
+    fn read_stored(&self, offset: u64, data: &mut [u8]) -> io::Result<Vec<u64>> {
+        let (position, mut table) = (self.chunk.data_offset() + offset, vec![0; 8 * blocks::count(data.len())]);
+        self.file.read_exact_at(&mut table, checksum_offset(offset))?;
+        self.file.read_exact_at(data, position)?;
+        let checksums: Vec<u64> = table.as_chunks().0.iter().copied().map(u64::from_be_bytes).collect();
+        blocks::verify(self.chunk.key, block_at(offset), data, &checksums).map_err(io::Error::other)?;
+        self.cipher.decrypt(self.domain, position, data);
+        Ok(checksums)
+    }
+}
+
+fn domain(path: &Path) -> Domain {
+    Domain::of_name(&path.file_name().unwrap_or_default().to_string_lossy())
+}
+
+/// Encrypted data is padded with zeros to a whole number of AES blocks.
+const fn stored_length(cipher: &Cipher, length: usize) -> usize {
+    if cipher.is_active() { length.next_multiple_of(16) } else { length }
+}
+
+pub(super) const fn block_at(offset: u64) -> u32 {
+    (offset / BLOCK_BYTES as u64) as u32
+}
+
+fn checksum_offset(offset: u64) -> u64 {
+    HEADER_BYTES as u64 + 8 * u64::from(block_at(offset))
+}
+
+/// Returns the complete cache files in `directory`, each with the time of its last use, and deletes those that
+/// are incomplete or were written with another cipher. Other files are left alone.
+pub(super) fn scan(directory: &Path, cipher: &Cipher) -> io::Result<Vec<(ChunkInfo, PathBuf, WallTime)>> {
+    let files = match fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        files => files?,
+    };
+    let mut found = Vec::new();
+    for file in files {
+        let file = file?;
+        if !file.file_name().to_str().is_some_and(is_own_name) {
+            continue;
+        }
+        match inspect(&file.path(), cipher) {
+            Some((chunk, used)) => found.push((chunk, file.path(), used)),
+            None => fs::remove_file(file.path())?,
+        }
+    }
+    Ok(found)
+}
+
+fn is_own_name(name: &str) -> bool {
+    let parts = name.strip_suffix(SUFFIX).and_then(|stem| stem.split_once('-'));
+    parts.is_some_and(|(key, unique)| key.len() == 32 && unique.len() == 16)
+}
+
+/// Returns `None` if the file is unreadable, truncated or has no valid header.
+fn inspect(path: &Path, cipher: &Cipher) -> Option<(ChunkInfo, WallTime)> {
+    let (file, mut header) = (File::open(path).ok()?, [0; HEADER_BYTES]);
+    file.read_exact_at(&mut header, 0).ok()?;
+    cipher.decrypt(domain(path), 0, &mut header);
+    let (body, checksum) = header.split_last_chunk::<8>()?;
+    let mut fields = body.strip_prefix(MAGIC).filter(|_| crc64(body) == u64::from_be_bytes(*checksum))?;
+    let chunk = ChunkInfo {
+        key: AttemptId::from_bytes(fields.get_u128().to_be_bytes()),
+        chunk_bytes: fields.get_u64(),
+        length: Some(fields.get_u64()).filter(|length| (1..=CHUNK_BYTES_MAX).contains(length))?,
+        digest: Digest::try_from(fields).ok()?,
+    };
+    let length = chunk.data_offset() + stored_length(cipher, chunk.length as usize) as u64;
+    let metadata = file.metadata().ok().filter(|metadata| metadata.len() == length)?;
+    let used = metadata.modified().ok()?.duration_since(UNIX_EPOCH).unwrap_or_default();
+    Some((chunk, WallTime::from_millis(u64::try_from(used.as_millis()).ok()?)))
+}

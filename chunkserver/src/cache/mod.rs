@@ -1,0 +1,202 @@
+//! The read cache: chunks of other clusters and of tiers, kept on this node's disk.
+//!
+//! Invariants:
+//! - Cached chunks are not replicas. No log, inventory or repair knows them, and losing one costs only a fetch. Files
+//!   are therefore never synced: checksums detect the effects of a power cut (P3).
+//! - A key is an attempt id, or is derived from a version's id and digest, so an entry can never be stale.
+//! - The cache stays within its budget, and shrinks when its file system gets full (P10, P11).
+//! - Each chunk is filled once, however many readers miss it. They read the file while it grows.
+//!
+//! The callers check permissions. Read `read_through.rs` first, then `entry.rs`, `index.rs` and `file.rs`.
+
+pub(crate) mod config;
+pub(crate) mod entry;
+mod file;
+mod index;
+pub(crate) mod ranking;
+pub(crate) mod read_through;
+mod transfer;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::{fs, io};
+
+use common::disk::buffer::BufferPool;
+use common::disk::{self, Space};
+use common::encryption::Cipher;
+use common::ids::AttemptId;
+use common::random::Random;
+use common::time::Clock;
+use common::units::ByteCount;
+use parking_lot::Mutex;
+
+use config::CacheConfig;
+use entry::{ChunkInfo, Entry};
+use index::Index;
+
+pub(crate) struct ReadCache {
+    config: CacheConfig,
+    directory: PathBuf,
+    cipher: Cipher,
+    /// The bytes that the node's other components keep free.
+    reserve_bytes: u64,
+    clock: Clock,
+    random: Random,
+    buffers: BufferPool,
+    /// Whether the files of the previous run are in the index. Until then, nothing is added.
+    is_loaded: AtomicBool,
+    index: Mutex<Index>,
+    /// The id of the directory's file system, once it is measured.
+    file_system: Mutex<Option<u64>>,
+}
+
+/// The outcome of [`ReadCache::admit`].
+pub(crate) enum Admitted {
+    /// The caller must fill the entry.
+    New(Arc<Entry>),
+    /// The chunk is cached, or another caller is filling it.
+    Existing(Arc<Entry>),
+    /// The cache has no room for the chunk.
+    Refused,
+}
+
+impl ReadCache {
+    /// Creates an empty cache. [`ReadCache::maintain`] adds the files in `directory`.
+    pub(crate) fn new(
+        config: CacheConfig,
+        directory: PathBuf,
+        cipher: Cipher,
+        reserve_bytes: u64,
+        buffer_bytes_max: ByteCount,
+        clock: Clock,
+        random: Random,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            config,
+            directory,
+            cipher,
+            reserve_bytes,
+            clock,
+            random,
+            buffers: BufferPool::new(buffer_bytes_max),
+            is_loaded: AtomicBool::new(false),
+            index: Mutex::default(),
+            file_system: Mutex::default(),
+        })
+    }
+
+    /// The disk space of the entries, including those that are being filled.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.index.lock().bytes()
+    }
+
+    pub(crate) fn bytes_max(&self) -> u64 {
+        self.config.bytes_max.get()
+    }
+
+    /// The space that the cache would release on the file system with this id.
+    pub(crate) fn bytes_on(&self, file_system: Option<u64>) -> u64 {
+        if file_system.is_some() && file_system == *self.file_system.lock() { self.bytes() } else { 0 }
+    }
+
+    /// Returns the entry of `key`, which may be incomplete, and marks it as used.
+    pub(crate) fn get(&self, key: AttemptId) -> Option<Arc<Entry>> {
+        self.index.lock().touch(key, self.clock.wall())
+    }
+
+    /// Describes the chunk `key` if it is completely cached. This does not count as a use.
+    pub(crate) fn peek(&self, key: AttemptId) -> Option<ChunkInfo> {
+        self.index.lock().peek(key).filter(|entry| entry.is_complete()).map(|entry| entry.chunk)
+    }
+
+    /// Adds an entry for `chunk`, and evicts the least recently used entries to make room. Blocks.
+    pub(crate) fn admit(&self, chunk: ChunkInfo) -> io::Result<Admitted> {
+        if self.bytes_max() == 0 || !self.is_loaded.load(Ordering::Acquire) {
+            return Ok(Admitted::Refused);
+        }
+        disk::create_directories(&self.directory, 0o700)?;
+        let space = self.measure()?;
+        let mut index = self.index.lock();
+        if let Some(entry) = index.touch(chunk.key, self.clock.wall()) {
+            return Ok(Admitted::Existing(entry));
+        }
+        // Entries that are being filled cannot be evicted.
+        let room = self.limit(&index, space).checked_sub(chunk.disk_bytes());
+        let Some(room) = room.filter(|room| index.filling_bytes() <= *room) else { return Ok(Admitted::Refused) };
+        let evicted = index.evict(room, None);
+        let entry = Entry::empty(chunk, self.directory.join(file::name(chunk.key, self.random.number())));
+        index.insert(Arc::clone(&entry), self.clock.wall());
+        drop(index);
+        delete(&evicted);
+        Ok(Admitted::New(entry))
+    }
+
+    /// Removes an entry that is damaged or could not be filled. Blocks.
+    fn discard(&self, entry: &Arc<Entry>) {
+        self.index.lock().remove(entry);
+        delete(std::slice::from_ref(entry));
+    }
+
+    /// Loads the directory at the first call. Evicts entries that are unused or exceed the limit. Blocks.
+    pub(crate) fn maintain(&self) -> io::Result<()> {
+        if !self.is_loaded.load(Ordering::Acquire) {
+            self.load()?;
+        }
+        if self.bytes() == 0 {
+            return Ok(());
+        }
+        // If the directory is gone, so are the files.
+        let space = self.measure().ok();
+        let unused_since = self.clock.wall().as_millis().saturating_sub(self.config.unused_max.as_millis());
+        let mut index = self.index.lock();
+        let limit = space.map_or(0, |space| self.limit(&index, space));
+        let evicted = index.evict(limit, Some(unused_since));
+        drop(index);
+        delete(&evicted);
+        Ok(())
+    }
+
+    fn load(&self) -> io::Result<()> {
+        let mut found = file::scan(&self.directory, &self.cipher)?;
+        found.sort_by_key(|(_, _, used)| *used);
+        for (chunk, path, used) in found {
+            let duplicate = self.index.lock().insert(Entry::complete(chunk, path), used.min(self.clock.wall()));
+            delete(duplicate.as_slice());
+        }
+        self.is_loaded.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    fn measure(&self) -> io::Result<Space> {
+        disk::space_at(&self.directory).inspect(|space| *self.file_system.lock() = space.file_system)
+    }
+
+    /// The largest size of the cache that keeps the budget and leaves enough free `space`.
+    fn limit(&self, index: &Index, space: Space) -> u64 {
+        let kept_free = space.total.get() / 100 * u64::from(self.config.free_percent_min) + self.reserve_bytes;
+        let written = index.bytes() - index.filling_bytes();
+        (written + space.available.get()).saturating_sub(kept_free).min(self.bytes_max())
+    }
+}
+
+/// Deletes the files of removed entries. Readers that have opened one can finish.
+fn delete(entries: &[Arc<Entry>]) {
+    for entry in entries {
+        if let Err(error) = fs::remove_file(&entry.path)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!(path = %entry.path.display(), %error, "cannot delete a cached chunk");
+        }
+    }
+}
+
+/// Runs file operations outside the async runtime.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
+}
+
+#[cfg(test)]
+mod tests;

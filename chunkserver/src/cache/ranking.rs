@@ -1,0 +1,39 @@
+//! Rendezvous hashing (Thaler and Ravishankar, 1998): chooses the nodes that cache a chunk.
+//!
+//! Every node of a cluster computes the same order without coordination. Adding or removing one of N nodes changes the
+//! first choice for only 1/N of the keys.
+
+use std::cmp::Reverse;
+
+use common::ids::{AttemptId, NodeId};
+
+/// Sorts `nodes` by their preference for `key`, best first.
+pub(crate) fn rank<T>(key: AttemptId, nodes: &mut [T], id: impl Fn(&T) -> NodeId) {
+    nodes.sort_by_cached_key(|node| {
+        let score = blake3::Hasher::new().update(&key.to_bytes()).update(&id(node).get().to_be_bytes()).finalize();
+        Reverse(*score.as_bytes())
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use common::ids::Epoch;
+
+    use super::*;
+
+    #[test]
+    fn fifth_node_takes_a_fifth_of_the_keys_and_no_other_key_moves() {
+        let owner = |key, count| {
+            let mut nodes: Vec<u64> = (1..=count).collect();
+            rank(AttemptId::new(Epoch::new(7), key), &mut nodes, |node| NodeId::new(*node));
+            nodes[0]
+        };
+        let mut shares = [0; 5];
+        for key in 0..5000 {
+            let (before, after) = (owner(key, 4), owner(key, 5));
+            assert!(after == before || after == 5, "key {key} moved from {before} to {after}");
+            shares[after as usize - 1] += 1;
+        }
+        assert!(shares.iter().all(|share| (900..=1100).contains(share)), "{shares:?}");
+    }
+}

@@ -1,0 +1,170 @@
+//! Serves a get from the cache. On a miss, a fill fetches the chunk from its origin, and the get follows the fill.
+//!
+//! Invariant (P11): a problem of the cache never fails a read. If the cache has no room, or an entry cannot be filled
+//! or read, the get relays the remaining bytes from the origin.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use chunkstore::reader::Part;
+use common::error::Kind;
+use common::ids::AttemptId;
+use common::units::BLOCK_BYTES;
+use prometheus::IntCounterVec;
+use proto::bulk::blocks;
+use proto::bulk::frame::DATA_BYTES_MAX;
+use proto::error::{ErrorCode, RpcError};
+use tokio::sync::Semaphore;
+
+use super::entry::{ChunkInfo, Entry};
+use super::transfer::{CacheReader, CacheWriter};
+use super::{Admitted, ReadCache, blocking};
+
+/// The limit on concurrent fills from one kind of origin. Each holds two frames of 1 MiB (P10).
+const FILLS_MAX: usize = 32;
+
+/// The place from which one chunk is fetched: another cluster, or a tier.
+pub(crate) trait Origin: Send + Sync + 'static {
+    /// The result of a lookup.
+    type Found: Send;
+    type Reader: FrameReader;
+
+    /// The chunk's cache key, and its index in its file.
+    fn key(&self) -> (AttemptId, u32);
+
+    fn find(&self) -> impl Future<Output = Result<(ChunkInfo, Self::Found), RpcError>> + Send;
+
+    /// `range` consists of whole blocks.
+    fn reader(&self, found: Self::Found, range: Range<u64>) -> Box<Self::Reader>;
+
+    /// Whether a get of `range` should bring the whole chunk into the cache.
+    fn is_worth_caching(&self, chunk: ChunkInfo, range: &Range<u64>) -> bool;
+}
+
+pub(crate) trait FrameReader: Send + 'static {
+    /// Fills `frame` with the next [`DATA_BYTES_MAX`] verified bytes, or with the rest of the range, which may be
+    /// empty.
+    fn read_frame(&mut self, frame: &mut Vec<u8>) -> impl Future<Output = Result<(), RpcError>> + Send;
+}
+
+/// The cache as one kind of origin uses it. Each kind has its own limit, so that a hung tier cannot block other reads.
+#[derive(Clone)]
+pub(crate) struct CacheAccess {
+    cache: Arc<ReadCache>,
+    fills: Arc<Semaphore>,
+    /// Counts the gets by outcome.
+    gets: IntCounterVec,
+}
+
+impl CacheAccess {
+    pub(crate) fn new(cache: Arc<ReadCache>, gets: IntCounterVec) -> Self {
+        Self { cache, fills: Arc::new(Semaphore::new(FILLS_MAX)), gets }
+    }
+
+    pub(crate) fn get<O: Origin>(&self, origin: O) -> ReadThrough<O> {
+        ReadThrough { access: self.clone(), origin, source: None }
+    }
+
+    /// Chooses the source of a get of `left`. On a miss, starts a fill if the cache has room.
+    async fn open<O: Origin>(&self, origin: &O, left: &Range<u64>) -> Result<(ChunkInfo, Source<O>), RpcError> {
+        let ((key, index), cache) = (origin.key(), Arc::clone(&self.cache));
+        let cached = |entry: Arc<Entry>| (entry.chunk, Source::Cache(CacheReader::new(Arc::clone(&self.cache), entry)));
+        if let Some(entry) = cache.get(key) {
+            self.gets.with_label_values(&["hit"]).inc();
+            return Ok(cached(entry));
+        }
+        let permit = Arc::clone(&self.fills).acquire_owned().await;
+        let (chunk, found) = origin.find().await?;
+        let is_wanted = origin.is_worth_caching(chunk, left);
+        // The writer is created in the same step, so that the entry is discarded if this get is cancelled meanwhile.
+        let admitted = blocking(move || {
+            Ok(match if is_wanted { cache.admit(chunk)? } else { Admitted::Refused } {
+                Admitted::New(entry) => Some((Arc::clone(&entry), Some(CacheWriter::new(cache, entry, index)))),
+                Admitted::Existing(entry) => Some((entry, None)),
+                Admitted::Refused => None,
+            })
+        });
+        let admitted = admitted.await.inspect_err(|error| tracing::warn!(%error, "cannot use the read cache"));
+        let (outcome, opened) = match admitted.ok().flatten() {
+            None => ("relayed", (chunk, Source::Relay(origin.reader(found, whole_blocks(left, chunk))))),
+            Some((entry, None)) => ("hit", cached(entry)),
+            Some((entry, Some(writer))) => {
+                let reader = origin.reader(found, 0..chunk.length);
+                // The fill outlives this get, because other gets may be following it.
+                tokio::spawn(async move {
+                    if let Err(error) = fill(reader, writer).await {
+                        tracing::warn!(%key, %error, "cannot cache a chunk");
+                    }
+                    drop(permit);
+                });
+                ("miss", cached(entry))
+            }
+        };
+        self.gets.with_label_values(&[outcome]).inc();
+        Ok(opened)
+    }
+}
+
+/// One get.
+pub(crate) struct ReadThrough<O: Origin> {
+    access: CacheAccess,
+    pub(crate) origin: O,
+    source: Option<(ChunkInfo, Source<O>)>,
+}
+
+enum Source<O: Origin> {
+    Cache(CacheReader),
+    Relay(Box<O::Reader>),
+}
+
+impl<O: Origin> ReadThrough<O> {
+    /// Returns the blocks at the start of `left`, at most 1 MiB, and the length of the chunk.
+    pub(crate) async fn read(&mut self, left: Range<u64>) -> Result<(Part, u64), RpcError> {
+        let (chunk, mut source) = match self.source.take() {
+            Some(open) => open,
+            None => Box::pin(self.access.open(&self.origin, &left)).await?,
+        };
+        if left.end > chunk.length {
+            let message = "the requested range extends beyond the end of the chunk";
+            return Err(RpcError::new(Kind::Invalid, ErrorCode::PutShape, message));
+        }
+        let left = whole_blocks(&left, chunk);
+        let length = (left.end - left.start).min(DATA_BYTES_MAX as u64) as usize;
+        let part = loop {
+            match &mut source {
+                Source::Cache(reader) => match reader.read(left.start, length).await {
+                    Ok(part) => break part,
+                    Err(_) => source = Source::Relay(self.origin.reader(self.origin.find().await?.1, left.clone())),
+                },
+                Source::Relay(reader) => {
+                    let (first_block, mut frame) = ((left.start / BLOCK_BYTES as u64) as u32, Vec::new());
+                    reader.read_frame(&mut frame).await?;
+                    let checksums = blocks::checksums(chunk.key, first_block, &frame);
+                    break Part { first_block, checksums, bytes: frame.into() };
+                }
+            }
+        };
+        self.source = Some((chunk, source));
+        Ok((part, chunk.length))
+    }
+}
+
+/// Extends the end of `range` to a block boundary, or to the end of `chunk`.
+fn whole_blocks(range: &Range<u64>, chunk: ChunkInfo) -> Range<u64> {
+    range.start..range.end.min(chunk.length).next_multiple_of(BLOCK_BYTES as u64).min(chunk.length)
+}
+
+/// Copies a chunk into the cache. Each frame is written while the next one is received.
+async fn fill(mut reader: Box<impl FrameReader>, mut writer: CacheWriter) -> io::Result<()> {
+    let (mut frame, mut next) = (Vec::new(), Vec::new());
+    reader.read_frame(&mut frame).await.map_err(io::Error::other)?;
+    while !frame.is_empty() {
+        let write = blocking(move || writer.append(&frame).map(|()| (writer, frame)));
+        let (written, read) = tokio::join!(write, reader.read_frame(&mut next));
+        (writer, frame) = written?;
+        read.map_err(io::Error::other)?;
+        std::mem::swap(&mut frame, &mut next);
+    }
+    Ok(())
+}

@@ -1,0 +1,203 @@
+//! The commands that take chunks to a tier and back (`tier_log.proto`).
+//!
+//! Invariant (P6): each command checks against the current state that a chunk keeps either an intact record or enough
+//! replicas, and that an object is doomed only while no chunk refers to it.
+
+use common::ids::{AttemptId, VersionId};
+use common::lifecycle::ReplicaEvent;
+use proto::cluster_log::v1::{Done, reply::Reply};
+use proto::tier::v1::Definitions;
+use proto::tier_log::v1 as log;
+use proto::tier_log::v1::step::Step;
+use rusqlite::Connection;
+use service::row::{Encoded, NUMBER_MAX};
+
+use super::ApplyContext;
+use crate::cluster::core::redundancy::has_enough;
+use crate::cluster::store::drop_order::Reason;
+use crate::cluster::store::tiering::chunks::{self, Task, TierChunk};
+use crate::cluster::store::tiering::objects::{self, ObjectRow, ObjectState, Stray};
+use crate::cluster::store::tiering::queue;
+use crate::cluster::store::tiering::summary::{self, Summary, TierRow};
+use crate::cluster::store::topology::ClusterTopology;
+use crate::cluster::store::{chunk, counter, drop_order, manifest, replica, schema, version};
+use crate::id_list;
+
+pub(super) fn apply(at: ApplyContext<'_>, command: &log::Step) -> rusqlite::Result<Reply> {
+    let tables = at.tables;
+    match command.step.as_ref().filter(|_| at.level >= schema::SIXTH) {
+        None => {}
+        Some(Step::Define(definitions)) => define(tables, definitions)?,
+        Some(Step::Scan(limit)) => queue::scan(tables, *limit)?,
+        Some(Step::Assign(it)) => it.versions.iter().try_for_each(|version| assign(at, version))?,
+        Some(Step::BeginObject(tier)) => {
+            let is_open = summary::find(tables, *tier)?.is_some_and(|tier| !tier.definition.0.removing);
+            return Ok(Reply::Object(if is_open { objects::begin(tables, *tier)? } else { 0 }));
+        }
+        Some(Step::EndObject(it)) => end_object(at, it)?,
+        Some(Step::Verified(it)) => verified(at, it)?,
+        Some(Step::Recall(it)) => {
+            for row in with_task(tables, it, Task::Recall)? {
+                chunks::set(tables, recall(tables, row)?)?;
+            }
+        }
+        Some(Step::Release(_) | Step::Doom(_)) if summary::is_held(tables)? => {}
+        Some(Step::Release(it)) => release(at, it)?,
+        Some(Step::Doom(it)) => {
+            for object in find_objects(tables, it)?.into_iter().filter(|object| object.chunks == 0) {
+                objects::set(tables, ObjectRow { state: ObjectState::Doomed, shrunk: None, ..object })?;
+            }
+        }
+        Some(Step::Forget(it)) => {
+            for object in find_objects(tables, it)?.iter().filter(|object| object.state == ObjectState::Doomed) {
+                objects::delete(tables, object.number)?;
+            }
+        }
+        Some(Step::EndVerification(it)) => {
+            if let Some(tier) = summary::find(tables, it.tier_id)? {
+                summary::set(tables, &TierRow { verification: Encoded(it.result.unwrap_or_default()), ..tier })?;
+            }
+        }
+    }
+    Ok(Reply::Done(Done {}))
+}
+
+fn define(tables: &Connection, definitions: &Definitions) -> rusqlite::Result<()> {
+    let known = Summary::read(tables)?;
+    for tier in known.tiers.iter().filter(|tier| known.is_unused(tier)) {
+        if definitions.tiers.iter().all(|definition| definition.id != tier.id) {
+            summary::delete(tables, tier.id)?;
+        }
+    }
+    for definition in definitions.tiers.iter().filter(|definition| (1..=NUMBER_MAX).contains(&definition.id)) {
+        let tier = known.tier(definition.id).cloned().unwrap_or_default();
+        summary::set(tables, &TierRow { id: definition.id, definition: Encoded(definition.clone()), ..tier })?;
+    }
+    if definitions.policy_revision != known.policy_revision {
+        queue::restart_scan(tables)?;
+    }
+    counter::TIER_POLICY.set(tables, definitions.policy_revision.min(NUMBER_MAX))
+}
+
+fn assign(at: ApplyContext<'_>, assignment: &log::Assignment) -> rusqlite::Result<()> {
+    let (tables, version) = (at.tables, VersionId::new(assignment.version));
+    queue::remove(tables, version)?;
+    let Some(wanted) = assignment.tier_id.filter(|tier| *tier <= NUMBER_MAX) else { return Ok(()) };
+    if wanted != 0 && summary::find(tables, wanted)?.is_none_or(|tier| tier.definition.0.removing) {
+        return Ok(());
+    }
+    let move_at = assignment.move_in_millis.map(|millis| at.later(millis));
+    for (_, attempt) in manifest::attempts(tables, version, 0, u32::MAX)? {
+        let known = chunks::find(tables, attempt)?;
+        if (known.is_some() || wanted != 0)
+            && let Some(chunk) = chunk::find(tables, attempt)?.filter(|chunk| chunk.state.may_be_named())
+        {
+            chunks::set(tables, TierChunk { wanted, move_at, ..known.unwrap_or(TierChunk::untiered(&chunk)) })?;
+        }
+    }
+    Ok(())
+}
+
+fn end_object(at: ApplyContext<'_>, command: &log::EndObject) -> rusqlite::Result<()> {
+    let (tables, tier) = (at.tables, command.tier_id);
+    let Some(read @ log::Verified { object: number, .. }) = &command.verified else { return Ok(()) };
+    let is_lost = objects::stray(tables, *number)? == Some(Stray::Lost);
+    let is_begun = |object: ObjectRow| object.state == ObjectState::Writing && object.tier == tier;
+    if summary::find(tables, tier)?.is_none() || !(is_lost || objects::find(tables, *number)?.is_some_and(is_begun)) {
+        return Ok(());
+    }
+    let mut count = 0;
+    for record in &read.records {
+        let Ok(attempt) = AttemptId::try_from(record.attempt.as_ref()) else { continue };
+        let Some(chunk) = chunk::find(tables, attempt)?.filter(|chunk| chunk.state.may_be_named()) else { continue };
+        // Until its policy is known again, the chunk of a lost object stays in that object's tier.
+        let unknown = TierChunk { wanted: if is_lost { tier } else { 0 }, ..TierChunk::untiered(&chunk) };
+        let row = chunks::find(tables, attempt)?.unwrap_or(unknown);
+        let is_better = row.object == 0 || !record.damaged && (row.damaged || row.object < *number);
+        if is_better && row.object != *number && (is_lost || row.wanted == tier) {
+            objects::shrink(tables, row.object, at.now)?;
+            chunks::set(tables, TierChunk { tier, object: *number, position: record.position, ..row })?;
+            count += 1;
+        }
+        if is_lost {
+            queue::add(tables, chunk.version)?;
+        }
+    }
+    let (state, shrunk) = (ObjectState::Stored, (count as usize != read.records.len()).then_some(at.now));
+    let (number, encrypted, bytes) = (*number, command.encrypted, command.bytes);
+    objects::set(tables, ObjectRow { number, tier, state, encrypted, bytes, chunks: count, shrunk })?;
+    verified(at, read)
+}
+
+fn verified(at: ApplyContext<'_>, command: &log::Verified) -> rusqlite::Result<()> {
+    let (tables, is_held) = (at.tables, summary::is_held(at.tables)?);
+    for record in &command.records {
+        let Ok(attempt) = AttemptId::try_from(record.attempt.as_ref()) else { continue };
+        let Some(row) = chunks::record(tables, attempt)?.filter(|row| row.object == command.object) else { continue };
+        let mut next = TierChunk { damaged: record.damaged, ..row };
+        let is_due = row.tier == row.wanted && row.move_at.is_some_and(|time| time <= at.now);
+        if record.damaged && row.moved {
+            // Repair now tries the replica bucket, and reports the file if that fails.
+            next = recall(tables, next)?;
+        } else if !record.damaged && !row.moved && is_due && !is_held {
+            drop_replicas(at, attempt, command.drop_delay_millis)?;
+            next.moved = true;
+        }
+        chunks::set(tables, next)?;
+    }
+    Ok(())
+}
+
+fn drop_replicas(at: ApplyContext<'_>, attempt: AttemptId, delay_millis: u64) -> rusqlite::Result<()> {
+    chunk::find(at.tables, attempt)?.map_or(Ok(()), |chunk| chunk::set_copies(at.tables, &chunk, 0))?;
+    // A replica that is still being written becomes surplus later.
+    for row in replica::of(at.tables, attempt)?.iter().filter(|row| row.state.may_be_read()) {
+        if chunk::move_replica(at.tables, row, ReplicaEvent::Leave)?.is_some() {
+            drop_order::add(at.tables, row, Reason::Surplus, at.later(delay_millis))?;
+        }
+    }
+    Ok(())
+}
+
+/// Restores the chunk's replication factor, so that repair copies it from the tier.
+fn recall(tables: &Connection, row: TierChunk) -> rusqlite::Result<TierChunk> {
+    if let Some(chunk) = chunk::find(tables, row.attempt)? {
+        let copies = version::find(tables, chunk.version)?.map_or(proto::COPIES_DEFAULT, |version| version.copies);
+        chunk::set_copies(tables, &chunk, copies)?;
+    }
+    Ok(TierChunk { moved: false, ..row })
+}
+
+fn release(at: ApplyContext<'_>, command: &log::Attempts) -> rusqlite::Result<()> {
+    let topology = ClusterTopology::read(at.tables)?;
+    for row in with_task(at.tables, command, Task::Release)? {
+        if may_release(at.tables, &topology, row.attempt)? {
+            chunks::forget(at.tables, row.attempt, at.now)?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether the chunk has enough replicas to do without its record.
+pub(crate) fn may_release(
+    tables: &Connection,
+    topology: &ClusterTopology,
+    attempt: AttemptId,
+) -> rusqlite::Result<bool> {
+    let copies = topology.copies(&replica::of(tables, attempt)?);
+    // A cluster with reduced durability may have a single node.
+    let nodes = u32::try_from(topology.nodes.values().filter(|row| row.state != common::lifecycle::Node::Gone).count());
+    let wanted = |chunk: chunk::ChunkRow| topology.attainable(chunk.copies).min(nodes.unwrap_or(u32::MAX)).max(1);
+    Ok(chunk::find(tables, attempt)?.is_some_and(|chunk| has_enough(&copies, wanted(chunk))))
+}
+
+/// The named chunks that need `task`. Each occurs once.
+fn with_task(tables: &Connection, command: &log::Attempts, task: Task) -> rusqlite::Result<Vec<TierChunk>> {
+    let attempts = std::collections::BTreeSet::<AttemptId>::from_iter(id_list::decode(&command.attempts));
+    let rows = attempts.into_iter().filter_map(|attempt| chunks::find(tables, attempt).transpose());
+    rows.filter(|row| !row.as_ref().is_ok_and(|row| row.task != task)).collect()
+}
+
+fn find_objects(tables: &Connection, command: &log::Objects) -> rusqlite::Result<Vec<ObjectRow>> {
+    command.objects.iter().filter_map(|number| objects::find(tables, *number).transpose()).collect()
+}

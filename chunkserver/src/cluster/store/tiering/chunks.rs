@@ -1,0 +1,132 @@
+//! Rows of the chunks that are in a tier or should be, each with the work that it needs next.
+
+use common::ids::AttemptId;
+use common::time::ClusterTime;
+use rusqlite::Connection;
+use service::row::{self, TableRow, sql};
+
+use super::objects;
+use crate::cluster::store::chunk::ChunkRow;
+use crate::cluster::store::counter::TIERS;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Task {
+    None,
+    /// It needs an intact record in the wanted tier.
+    Upload,
+    /// Its replicas are dropped at `move_at`.
+    Move,
+    /// It needs replicas again.
+    Recall,
+    /// Its record is forgotten once it has enough replicas.
+    Release,
+}
+
+service::coded_column!(Task { None = 0, Upload = 1, Move = 2, Recall = 3, Release = 4 });
+
+service::row! {
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub(crate) struct TierChunk in tier_chunks {
+        pub(crate) attempt: AttemptId,
+        pub(crate) length: u64,
+        /// The tier that its policy names, or 0.
+        pub(crate) wanted: u64,
+        /// `None` if its policy keeps the replicas.
+        pub(crate) move_at: Option<ClusterTime> = move_millis,
+        /// The tier that has its record. This field and the next two are 0 if it has no record.
+        pub(crate) tier: u64,
+        pub(crate) object: u64,
+        pub(crate) position: u64,
+        /// Whether the last verification found its record missing or damaged.
+        pub(crate) damaged: bool,
+        /// Whether it needs no replicas.
+        pub(crate) moved: bool,
+        /// Derived from the other fields by [`set`].
+        pub(crate) task: Task,
+    }
+}
+
+impl TierChunk {
+    /// The state of a chunk without a row.
+    pub(in crate::cluster::store) const fn untiered(chunk: &ChunkRow) -> Self {
+        Self {
+            attempt: chunk.attempt,
+            length: chunk.length,
+            wanted: 0,
+            move_at: None,
+            tier: 0,
+            object: 0,
+            position: 0,
+            damaged: false,
+            moved: false,
+            task: Task::None,
+        }
+    }
+
+    const fn next_task(&self) -> Task {
+        match (self.wanted, self.moved, self.move_at) {
+            (0, true, _) => Task::Recall,
+            (0, false, _) => Task::Release,
+            _ if self.tier != self.wanted || self.damaged => Task::Upload,
+            (_, true, None) => Task::Recall,
+            (_, false, Some(_)) => Task::Move,
+            _ => Task::None,
+        }
+    }
+}
+
+/// Works at every feature level.
+pub(crate) fn find(tables: &Connection, attempt: AttemptId) -> rusqlite::Result<Option<TierChunk>> {
+    if TIERS.get(tables)? == 0 {
+        return Ok(None);
+    }
+    row::first(tables, "SELECT * FROM tier_chunks WHERE attempt = ?1", [sql(attempt)])
+}
+
+/// Like [`find`], but only for a chunk that has a record in a tier.
+pub(crate) fn record(tables: &Connection, attempt: AttemptId) -> rusqlite::Result<Option<TierChunk>> {
+    Ok(find(tables, attempt)?.filter(|chunk| chunk.object != 0))
+}
+
+/// The chunks that refer to `object`, in order of position.
+pub(crate) fn in_object(tables: &Connection, object: u64) -> rusqlite::Result<Vec<TierChunk>> {
+    row::all(tables, "SELECT * FROM tier_chunks WHERE object = ?1 ORDER BY position", [sql(object)])
+}
+
+/// The first chunks after `after` that need `task`, and whose policy names the tier `wanted`.
+pub(crate) fn with_task(
+    tables: &Connection,
+    (task, wanted): (Task, u64),
+    after: AttemptId,
+    limit: u32,
+) -> rusqlite::Result<Vec<TierChunk>> {
+    let query = "SELECT * FROM tier_chunks WHERE task != 0 AND task = ?1 AND wanted = ?2 AND attempt > ?3
+                 ORDER BY attempt LIMIT ?4";
+    row::all(tables, query, (sql(task), sql(wanted), sql(after), limit))
+}
+
+/// The chunks that wait for their move to `tier`, the earliest first.
+pub(crate) fn to_move(tables: &Connection, tier: u64, limit: u32) -> rusqlite::Result<Vec<TierChunk>> {
+    let query = "SELECT * FROM tier_chunks WHERE task = 2 AND wanted = ?1 ORDER BY move_millis LIMIT ?2";
+    row::all(tables, query, (sql(tier), limit))
+}
+
+/// Replaces the chunk's row. A chunk that neither has nor needs a record gets none.
+pub(in crate::cluster::store) fn set(tables: &Connection, chunk: TierChunk) -> rusqlite::Result<()> {
+    row::execute(tables, "DELETE FROM tier_chunks WHERE attempt = ?1", [sql(chunk.attempt)])?;
+    if chunk.wanted == 0 && chunk.object == 0 {
+        return Ok(());
+    }
+    TierChunk { task: chunk.next_task(), ..chunk }.insert(tables)
+}
+
+/// Deletes the chunk's row, and with it the reference to its object. Works at every feature level.
+pub(in crate::cluster::store) fn forget(
+    tables: &Connection,
+    attempt: AttemptId,
+    now: ClusterTime,
+) -> rusqlite::Result<()> {
+    let Some(chunk) = find(tables, attempt)? else { return Ok(()) };
+    objects::shrink(tables, chunk.object, now)?;
+    set(tables, TierChunk { wanted: 0, object: 0, ..chunk })
+}

@@ -1,0 +1,101 @@
+//! Rows of the objects in tiers.
+
+use common::time::ClusterTime;
+use rusqlite::Connection;
+use service::recovery::TIMELINE;
+use service::row::{self, TableRow, sql};
+
+use crate::cluster::store::counter::TIER_OBJECT;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ObjectState {
+    /// The object may or may not exist. No chunk refers to it.
+    Writing,
+    Stored,
+    /// The object is being deleted. No chunk will refer to it again.
+    Doomed,
+}
+
+service::coded_column!(ObjectState { Writing = 1, Stored = 2, Doomed = 3 });
+
+service::row! {
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub(crate) struct ObjectRow in tier_objects {
+        pub(crate) number: u64 = object,
+        pub(crate) tier: u64,
+        pub(crate) state: ObjectState,
+        pub(crate) encrypted: bool,
+        pub(crate) bytes: u64,
+        /// How many chunks refer to it.
+        pub(crate) chunks: u32,
+        /// Since when it has had a record that no chunk refers to.
+        pub(crate) shrunk: Option<ClusterTime> = shrunk_millis,
+    }
+}
+
+/// What the tables say about an object that has no row.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Stray {
+    /// It was written in a history that a rebuild has lost, and may hold the only copies of its chunks.
+    Lost,
+    /// Its deletion was committed, but a delayed request has written it afterwards.
+    Deleted,
+    /// These tables have not assigned its number.
+    Foreign,
+}
+
+pub(crate) fn find(tables: &Connection, number: u64) -> rusqlite::Result<Option<ObjectRow>> {
+    row::first(tables, "SELECT * FROM tier_objects WHERE object = ?1", [sql(number)])
+}
+
+/// Returns `None` if the object has a row.
+pub(crate) fn stray(tables: &Connection, number: u64) -> rusqlite::Result<Option<Stray>> {
+    let timeline = TIMELINE.get(tables)?;
+    if number == 0 || number > TIER_OBJECT.get(tables)?.max(timeline) {
+        return Ok(Some(Stray::Foreign));
+    }
+    Ok(find(tables, number)?.is_none().then_some(if number <= timeline { Stray::Lost } else { Stray::Deleted }))
+}
+
+/// The objects of `tier` after the number `after`, in any state.
+pub(crate) fn page(tables: &Connection, tier: u64, after: u64, limit: u32) -> rusqlite::Result<Vec<ObjectRow>> {
+    let query = "SELECT * FROM tier_objects WHERE tier = ?1 AND object > ?2 ORDER BY object LIMIT ?3";
+    row::all(tables, query, (sql(tier), sql(after), limit))
+}
+
+/// The objects of `tier` that no chunk refers to, in any state.
+pub(crate) fn empty(tables: &Connection, tier: u64, limit: u32) -> rusqlite::Result<Vec<ObjectRow>> {
+    let query = "SELECT * FROM tier_objects WHERE tier = ?1 AND chunks = 0 ORDER BY object LIMIT ?2";
+    row::all(tables, query, (sql(tier), limit))
+}
+
+/// The objects of `tier` that have had unused records since `time` or longer.
+pub(crate) fn shrunk_by(tables: &Connection, tier: u64, time: ClusterTime, limit: u32) -> rusqlite::Result<Vec<u64>> {
+    let query =
+        "SELECT object FROM tier_objects WHERE tier = ?1 AND shrunk_millis <= ?2 ORDER BY shrunk_millis LIMIT ?3";
+    row::all(tables, query, (sql(tier), sql(time), limit))
+}
+
+/// Adds the row of an object that is about to be written, and returns its number.
+pub(in crate::cluster::store) fn begin(tables: &Connection, tier: u64) -> rusqlite::Result<u64> {
+    TIER_OBJECT.raise(tables, TIMELINE.get(tables)?)?;
+    let (number, state) = (TIER_OBJECT.next(tables)?, ObjectState::Writing);
+    ObjectRow { number, tier, state, encrypted: false, bytes: 0, chunks: 0, shrunk: None }.insert(tables)?;
+    Ok(number)
+}
+
+pub(in crate::cluster::store) fn set(tables: &Connection, object: ObjectRow) -> rusqlite::Result<()> {
+    delete(tables, object.number)?;
+    object.insert(tables)
+}
+
+pub(in crate::cluster::store) fn delete(tables: &Connection, number: u64) -> rusqlite::Result<()> {
+    row::execute(tables, "DELETE FROM tier_objects WHERE object = ?1", [sql(number)])
+}
+
+/// Records that one chunk fewer refers to the object. Does nothing for the number 0.
+pub(in crate::cluster::store) fn shrink(tables: &Connection, number: u64, now: ClusterTime) -> rusqlite::Result<()> {
+    let statement =
+        "UPDATE tier_objects SET chunks = chunks - 1, shrunk_millis = coalesce(shrunk_millis, ?2) WHERE object = ?1";
+    row::execute(tables, statement, (sql(number), sql(now)))
+}

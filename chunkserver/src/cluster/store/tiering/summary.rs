@@ -1,0 +1,128 @@
+//! Rows of tiers, and the totals that the leader's loops and reports need.
+
+use common::time::ClusterTime;
+use proto::tier::v1 as wire;
+use rusqlite::Connection;
+use service::recovery;
+use service::row::{self, Encoded, TableRow, sql};
+
+use super::chunks::{self, Task};
+use super::queue;
+use crate::cluster::store::counter::{TIER_POLICY, TIERS};
+use crate::cluster::store::node;
+
+service::row! {
+    #[derive(Clone, Default)]
+    pub(crate) struct TierRow in tiers {
+        pub(crate) id: u64 = tier,
+        pub(crate) definition: Encoded<wire::Definition>,
+        pub(crate) verification: Encoded<wire::Verification>,
+        pub(crate) objects: u64,
+        pub(crate) bytes: u64,
+    }
+}
+
+service::row! {
+    /// The number and size of the chunks that have these values.
+    struct Total in tier_totals {
+        wanted: u64,
+        tier: u64,
+        damaged: bool,
+        moved: bool,
+        task: Task,
+        chunks: u64,
+        bytes: u64,
+    }
+}
+
+/// Empty if there are no tiers.
+#[derive(Default)]
+pub(crate) struct Summary {
+    pub(crate) tiers: Vec<TierRow>,
+    pub(crate) policy_revision: u64,
+    pub(crate) has_unassigned: bool,
+    /// See [`is_held`].
+    pub(crate) is_held: bool,
+    totals: Vec<Total>,
+    /// The time of the next move to each tier that has one.
+    next_moves: Vec<(u64, ClusterTime)>,
+}
+
+/// Whether the tables may be missing some history. Nothing is moved, released or deleted meanwhile (P6).
+pub(crate) fn is_held(tables: &Connection) -> rusqlite::Result<bool> {
+    Ok(recovery::is_unconfirmed(tables)? || node::is_reclaim_held(tables, None)?)
+}
+
+pub(crate) fn find(tables: &Connection, id: u64) -> rusqlite::Result<Option<TierRow>> {
+    row::first(tables, "SELECT * FROM tiers WHERE tier = ?1", [sql(id)])
+}
+
+pub(in crate::cluster::store) fn set(tables: &Connection, tier: &TierRow) -> rusqlite::Result<()> {
+    delete(tables, tier.id)?;
+    tier.insert(tables)
+}
+
+pub(in crate::cluster::store) fn delete(tables: &Connection, id: u64) -> rusqlite::Result<()> {
+    row::execute(tables, "DELETE FROM tiers WHERE tier = ?1", [sql(id)])
+}
+
+impl Summary {
+    /// Works at every feature level.
+    pub(crate) fn read(tables: &Connection) -> rusqlite::Result<Self> {
+        let query = "SELECT * FROM tiers ORDER BY tier";
+        let tiers: Vec<TierRow> = if TIERS.get(tables)? > 0 { row::all(tables, query, [])? } else { Vec::new() };
+        if tiers.is_empty() {
+            return Ok(Self::default());
+        }
+        let mut next_moves = Vec::new();
+        for tier in &tiers {
+            next_moves
+                .extend(chunks::to_move(tables, tier.id, 1)?.iter().filter_map(|it| Some((tier.id, it.move_at?))));
+        }
+        Ok(Self {
+            tiers,
+            policy_revision: TIER_POLICY.get(tables)?,
+            has_unassigned: queue::has_work(tables)?,
+            is_held: is_held(tables)?,
+            totals: row::all(tables, "SELECT * FROM tier_totals", [])?,
+            next_moves,
+        })
+    }
+
+    pub(crate) fn tier(&self, id: u64) -> Option<&TierRow> {
+        self.tiers.iter().find(|tier| tier.id == id)
+    }
+
+    /// The wanted tiers of the chunks that need `task`. A tier can occur more than once.
+    pub(crate) fn tiers_with(&self, task: Task) -> impl Iterator<Item = u64> {
+        self.totals.iter().filter(move |total| total.task == task).map(|total| total.wanted)
+    }
+
+    pub(crate) fn has_moves_due(&self, id: u64, now: ClusterTime) -> bool {
+        self.next_moves.iter().any(|(tier, at)| *tier == id && *at <= now)
+    }
+
+    /// Whether no chunk or object refers to `tier`.
+    pub(crate) fn is_unused(&self, tier: &TierRow) -> bool {
+        tier.objects == 0 && self.totals.iter().all(|total| total.wanted != tier.id)
+    }
+
+    pub(crate) fn usage(&self, tier: &TierRow) -> wire::Usage {
+        let sum = |is_counted: &dyn Fn(&Total) -> bool| {
+            let counted = self.totals.iter().filter(|total| is_counted(total));
+            counted.fold((0, 0), |(chunks, bytes), total| (chunks + total.chunks, bytes + total.bytes))
+        };
+        let (waiting_chunks, waiting_bytes) = sum(&|total| total.wanted == tier.id && total.task == Task::Upload);
+        let (moved_chunks, moved_bytes) = sum(&|total| total.tier == tier.id && total.moved);
+        wire::Usage {
+            objects: tier.objects,
+            bytes: tier.bytes,
+            waiting_chunks,
+            waiting_bytes,
+            moved_chunks,
+            moved_bytes,
+            damaged_chunks: sum(&|total| total.tier == tier.id && total.damaged).0,
+            verification: Some(tier.verification.0),
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! The tiers in the cluster's heartbeat: commits the supernodes' definitions, and reports on each tier.
+//!
+//! Invariant (P6): a tier that holds data is never forgotten, even if restored supernodes omit it. Its data is brought
+//! back instead.
+
+use proto::cluster_log::v1::command::Command as C;
+use proto::cluster_log::v1::reply::Reply;
+use proto::error::RpcError;
+use proto::tier::v1 as wire;
+use proto::tier_log::v1::{self as log, step::Step};
+
+use super::handle::Cluster;
+use super::leadership::Leadership;
+use super::store::schema;
+use super::store::tiering::chunks::Task;
+use super::store::tiering::summary::{Summary, TierRow};
+
+impl Cluster {
+    pub(crate) async fn commit_tier_step(&self, leadership: &Leadership, step: Step) -> Result<Reply, RpcError> {
+        self.commit(leadership.epoch, C::Tier(log::Step { step: Some(step) })).await
+    }
+}
+
+pub(super) async fn follow_supernodes(
+    cluster: &Cluster,
+    leadership: &Leadership,
+    offered: Option<wire::Definitions>,
+) -> Result<(), RpcError> {
+    let Some(mut wanted) = offered.filter(|_| cluster.group.level() >= schema::SIXTH) else { return Ok(()) };
+    let known = &cluster.overview.current().await?.tiering;
+    for tier in known.tiers.iter().filter(|tier| !known.is_unused(tier)) {
+        if wanted.tiers.iter().all(|definition| definition.id != tier.id) {
+            wanted.tiers.push(wire::Definition { removing: true, ..tier.definition.0.clone() });
+        }
+    }
+    wanted.tiers.sort_by_key(|definition| definition.id);
+    let is_same = wanted.tiers.iter().eq(known.tiers.iter().map(|tier| &tier.definition.0));
+    if !is_same || (!wanted.tiers.is_empty() && wanted.policy_revision != known.policy_revision) {
+        cluster.commit_tier_step(leadership, Step::Define(wanted)).await?;
+    }
+    Ok(())
+}
+
+/// `None` if there are no tiers.
+pub(super) fn report(cluster: &Cluster, leadership: &Leadership, summary: &Summary) -> Option<wire::ClusterReport> {
+    let problems = leadership.tier_problems.lock();
+    let of_tier = |tier: &TierRow| wire::TierReport {
+        id: tier.id,
+        removing: tier.definition.0.removing,
+        usage: Some(summary.usage(tier)),
+        unused: summary.is_unused(tier),
+        moving: summary.has_moves_due(tier.id, cluster.group.now()),
+        problem: problems.iter().find(|((id, _), _)| *id == tier.id).map(|(_, text)| text.clone()).unwrap_or_default(),
+    };
+    let recalls = summary.tiers_with(Task::Recall).chain(summary.tiers_with(Task::Release)).next().is_some();
+    (!summary.tiers.is_empty()).then(|| wire::ClusterReport {
+        policy_revision: summary.policy_revision,
+        busy: summary.has_unassigned || recalls,
+        tiers: summary.tiers.iter().map(of_tier).collect(),
+    })
+}

@@ -1,0 +1,38 @@
+//! The interfaces through which the data plane reads the chunks of other clusters and of tiers from the read cache.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use chunkstore::reader::Part;
+use common::ids::AttemptId;
+use futures::future::BoxFuture;
+use proto::bulk::grant::Grant;
+use proto::bulk::message::Failure;
+use proto::overlay::v1::CacheRead;
+use proto::ticket::Principal;
+
+pub(crate) type CacheOrigins = (Arc<dyn CachedChunks>, Arc<dyn TieredChunks>);
+
+/// The provider of other clusters' chunks.
+pub(crate) trait CachedChunks: Send + Sync {
+    /// Checks that `read` permits reading `attempt`. Does no I/O.
+    fn open(self: Arc<Self>, read: CacheRead, attempt: AttemptId) -> Result<Box<dyn CachedChunk>, Failure>;
+}
+
+/// The provider of this cluster's chunks that are in a tier.
+pub(crate) trait TieredChunks: Send + Sync {
+    /// `grant` is verified. Does no I/O.
+    fn open_granted(self: Arc<Self>, grant: Grant) -> Box<dyn CachedChunk>;
+}
+
+/// One get from the cache.
+pub(crate) trait CachedChunk: Send {
+    fn principal(&self) -> Principal;
+
+    /// Fails once the ticket has expired or its login has ended.
+    fn check_permission(&self) -> Result<(), Failure>;
+
+    /// Returns the verified blocks at the start of `left`, at most 1 MiB, and the length of the chunk. `left` begins at
+    /// a block boundary, where the previous part ended. The call may wait for another cluster.
+    fn next(&mut self, left: Range<u64>) -> BoxFuture<'_, Result<(Part, u64), Failure>>;
+}

@@ -1,0 +1,123 @@
+//! Finds cached chunks in one cluster. No table records them, so the node that would cache each chunk is asked.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use common::ids::NodeId;
+use common::tls::Role;
+use futures::future::join_all;
+use proto::CONTROL_MESSAGE_BYTES_MAX;
+use proto::control::{CallSpec, MemberChannel, Patience, RemoteGroup};
+use proto::error::RpcError;
+use proto::files::v1 as files;
+use proto::overlay::v1 as wire;
+use proto::overlay::v1::overlay_client::OverlayClient;
+
+use super::file::File;
+use super::node::Overlay;
+use crate::cache::entry::ChunkInfo;
+use crate::cache::ranking::rank;
+use crate::cluster::api::locations::on_node;
+use crate::cluster::store::node::NodeRow;
+use crate::cluster::store::topology::ClusterTopology;
+
+/// A cache that does not answer counts as empty, so it gets only one round of attempts.
+const PATIENCE: Patience = Patience::of(Duration::from_millis(50));
+/// Shorter than one attempt of the caller, so that a hung node does not hide the other nodes' chunks.
+const NODE_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// The live nodes of the cluster, in their order of preference for a chunk.
+pub(super) fn cache_nodes<'a>(topology: &'a ClusterTopology, file: &File, index: u32) -> Vec<&'a NodeRow> {
+    let mut nodes: Vec<&NodeRow> = topology.nodes.values().filter(|row| row.state.may_be_chosen()).collect();
+    rank(file.key(index), &mut nodes, |row| row.node);
+    nodes
+}
+
+/// Describes how to read a chunk from the caches of `nodes`. With `fetch`, they fetch it on a miss.
+pub(super) fn location(
+    file: &File,
+    index: u32,
+    chunk: ChunkInfo,
+    nodes: &[&NodeRow],
+    fetch: bool,
+) -> files::ChunkLocation {
+    let read = wire::CacheRead { ticket: file.ticket.clone(), index, fetch, ..wire::CacheRead::default() };
+    let grant = bytes::Bytes::from(read.to_grant());
+    let replica =
+        |node: &&NodeRow| files::ReplicaLocation { grant: grant.clone(), ..on_node(node, files::ReplicaState::Stored) };
+    files::ChunkLocation {
+        index,
+        length: chunk.length,
+        digest: chunk.digest.bytes().to_vec().into(),
+        attempt: chunk.key.to_bytes().to_vec().into(),
+        replicas: nodes.iter().map(replica).collect(),
+        copies_wanted: 0,
+    }
+}
+
+impl Overlay {
+    /// Returns those of the chunks `indices` that this cluster has cached.
+    pub(super) async fn find_in_cluster(
+        &self,
+        file: &File,
+        indices: &[u32],
+    ) -> Result<wire::FindCachedReply, RpcError> {
+        let topology = self.cluster.topology.view().await?;
+        let mut by_node: BTreeMap<NodeId, (&NodeRow, Vec<u32>)> = BTreeMap::new();
+        for &index in indices {
+            if let Some(node) = cache_nodes(&topology, file, index).first() {
+                by_node.entry(node.node).or_insert((node, Vec::new())).1.push(index);
+            }
+        }
+        let ask = |(node, indices): (&NodeRow, Vec<u32>)| {
+            let role = Role::Chunkserver(self.cluster.config.cluster.clone());
+            let group = RemoteGroup::new(node.name.clone(), role, vec![node.control.clone()]);
+            let is_own = node.node == self.cluster.node_id();
+            async move {
+                match is_own {
+                    true => self.find_on_node(file, &indices).await.ok(),
+                    false => {
+                        self.cluster.clock.timeout(NODE_WAIT_MAX, self.ask(&group, file, indices, true)).await?.ok()
+                    }
+                }
+            }
+        };
+        let asked: Vec<_> = by_node.into_values().map(ask).collect();
+        let mut all = wire::FindCachedReply::default();
+        for reply in join_all(asked).await.into_iter().flatten() {
+            all.chunk_bytes = all.chunk_bytes.max(reply.chunk_bytes);
+            all.chunks.extend(reply.chunks);
+        }
+        Ok(all)
+    }
+
+    /// Returns those of the chunks `indices` that this node has cached.
+    pub(super) async fn find_on_node(&self, file: &File, indices: &[u32]) -> Result<wire::FindCachedReply, RpcError> {
+        let topology = self.cluster.topology.view().await?;
+        let (own, mut reply) = (topology.nodes.get(&self.cluster.node_id()), wire::FindCachedReply::default());
+        for &index in indices {
+            if let Some((own, chunk)) = own.zip(self.cache.peek(file.key(index))) {
+                reply.chunk_bytes = chunk.chunk_bytes;
+                reply.chunks.push(location(file, index, chunk, &[own], false));
+            }
+        }
+        Ok(reply)
+    }
+
+    /// Sends `FindCached` to any member of `group`.
+    pub(super) async fn ask(
+        &self,
+        group: &RemoteGroup,
+        file: &File,
+        indices: Vec<u32>,
+        only_this_node: bool,
+    ) -> Result<wire::FindCachedReply, RpcError> {
+        let request = wire::FindCachedRequest { ticket: file.ticket.clone(), indices, only_this_node };
+        let send = |member: MemberChannel| {
+            let request = member.request(request.clone());
+            let mut client = OverlayClient::new(member.channel).max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX);
+            async move { client.find_cached(request).await }
+        };
+        Ok(Box::pin(self.peers.control.ask(CallSpec::member("find cached", group), || PATIENCE, send)).await?)
+    }
+}

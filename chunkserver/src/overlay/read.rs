@@ -1,0 +1,145 @@
+//! Makes the nearest copy in another cluster the origin of a get from the read cache.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use chunkstore::reader::Part;
+use common::error::Kind;
+use common::ids::{AttemptId, ClusterId};
+use futures::future::BoxFuture;
+use proto::bulk::grant;
+use proto::bulk::message::Failure;
+use proto::error::{ErrorCode, RpcError};
+use proto::overlay::v1::CacheRead;
+use proto::ticket::{self, Body, Principal};
+
+use super::file::File;
+use super::node::Overlay;
+use super::search::Found;
+use crate::cache::entry::ChunkInfo;
+use crate::cache::read_through::{FrameReader, Origin, ReadThrough};
+use crate::data_plane::read::cached::{CachedChunk, CachedChunks};
+use crate::data_plane::server::failure;
+use crate::peers::failed;
+use crate::peers::reader::{ChunkReader, Located, Sources};
+
+impl CachedChunks for Overlay {
+    fn open(self: Arc<Self>, read: CacheRead, attempt: AttemptId) -> Result<Box<dyn CachedChunk>, Failure> {
+        let (me, body) = (self.cluster.node_id(), self.verify(&read.ticket)?);
+        let principal = body.principal();
+        let file = File::of(read.ticket, body).ok().filter(|file| file.key(read.index) == attempt);
+        let file = Arc::new(file.ok_or_else(|| failure::not_permitted(me))?);
+        let (index, fetch) = (read.index, read.fetch);
+        let (overlay, tried) = (Arc::clone(&self), Vec::new());
+        Ok(Box::new(self.access.get(NearestCopies {
+            overlay,
+            file,
+            index,
+            principal,
+            fetch,
+            tried,
+            is_exhausted: false,
+        })))
+    }
+}
+
+impl Overlay {
+    /// Verifies a ticket, and fails as a grant would, so that the client renews it or waits.
+    fn verify(&self, ticket: &[u8]) -> Result<Body, Failure> {
+        self.cluster.names.verify(ticket).map_err(|error| {
+            let error = match error {
+                ticket::Error::Forged => grant::Error::Invalid,
+                ticket::Error::Expired => grant::Error::Expired,
+                ticket::Error::Revoked => grant::Error::Revoked,
+                ticket::Error::UnknownKey => grant::Error::UnknownKey,
+            };
+            failure::of_grant(self.cluster.node_id(), error)
+        })
+    }
+}
+
+/// The copies of one chunk, in order of distance.
+#[derive(Clone)]
+struct NearestCopies {
+    overlay: Arc<Overlay>,
+    file: Arc<File>,
+    index: u32,
+    principal: Principal,
+    /// Whether the chunk may be fetched. Gets of other clusters do not allow it, so fetches cannot form a cycle.
+    fetch: bool,
+    /// The clusters that were tried since the last progress.
+    tried: Vec<ClusterId>,
+    is_exhausted: bool,
+}
+
+impl Origin for NearestCopies {
+    type Found = Found;
+    type Reader = ChunkReader<Self>;
+
+    fn key(&self) -> (AttemptId, u32) {
+        (self.file.key(self.index), self.index)
+    }
+
+    async fn find(&self) -> Result<(ChunkInfo, Found), RpcError> {
+        if !self.fetch {
+            return Err(RpcError::new(Kind::NotFound, ErrorCode::ChunkNotHere, "the chunk is not cached here"));
+        }
+        let found = self.overlay.search(&self.file, self.index..self.index.saturating_add(1), &self.tried).await?;
+        found.into_iter().next().map(|found| (found.chunk, found)).ok_or_else(|| failed("the file has no such chunk"))
+    }
+
+    fn reader(&self, found: Found, range: Range<u64>) -> Box<ChunkReader<Self>> {
+        Box::new(ChunkReader::new(self.clone(), range, Some((found.peer, found.location))))
+    }
+
+    fn is_worth_caching(&self, _: ChunkInfo, _: &Range<u64>) -> bool {
+        true
+    }
+}
+
+impl FrameReader for ChunkReader<NearestCopies> {
+    fn read_frame(&mut self, frame: &mut Vec<u8>) -> impl Future<Output = Result<(), RpcError>> + Send {
+        ChunkReader::read_frame(self, frame)
+    }
+}
+
+impl Sources for NearestCopies {
+    async fn next(&mut self) -> Option<Result<Located, RpcError>> {
+        if self.is_exhausted {
+            return None;
+        }
+        let found = self.find().await.map(|(_, found)| found);
+        self.is_exhausted = found.is_err();
+        self.tried.extend(found.iter().map(|found| found.peer.id));
+        // If no further cluster exists, the previous error says more.
+        let is_last = found.as_ref().is_err_and(|error| error.kind == Kind::Conflict);
+        (!is_last).then(|| found.map(|found| (found.peer, found.location)))
+    }
+
+    async fn received(&mut self, bytes: u64) {
+        self.tried.clear();
+        self.overlay.cluster.metrics.cache_fetched_bytes.inc_by(bytes);
+    }
+}
+
+impl CachedChunk for ReadThrough<NearestCopies> {
+    fn principal(&self) -> Principal {
+        self.origin.principal
+    }
+
+    fn check_permission(&self) -> Result<(), Failure> {
+        self.origin.overlay.verify(&self.origin.file.ticket).map(drop)
+    }
+
+    fn next(&mut self, left: Range<u64>) -> BoxFuture<'_, Result<(Part, u64), Failure>> {
+        Box::pin(async move {
+            let me = self.origin.overlay.cluster.node_id();
+            self.read(left).await.map_err(|error| match error.error_code() {
+                code @ (ErrorCode::ChunkNotHere | ErrorCode::PutShape) => {
+                    Failure::new(me, error.kind, code, error.message)
+                }
+                _ => Failure::new(me, Kind::Retry, ErrorCode::NoRoute, error.message),
+            })
+        })
+    }
+}

@@ -1,0 +1,108 @@
+//! This node as a client of clusters, its own included. Copies across clusters and the overlay both read through it.
+//!
+//! Invariant (P9): the node has no authority of its own there. Every call carries a ticket.
+
+pub(crate) mod reader;
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::error::Kind;
+use common::ids::ClusterId;
+use common::net::Network;
+use common::time::Clock;
+use common::tls::{Reloadable, Role};
+use parking_lot::Mutex;
+use proto::CONTROL_MESSAGE_BYTES_MAX;
+use proto::bulk::dial::{Deadlines, Dialer};
+use proto::bulk::pool::{Limits, Pool};
+use proto::control::{CallSpec, GroupClient, MemberChannel, Patience, RemoteGroup};
+use proto::error::{ErrorCode, RpcError};
+use proto::files::v1 as files;
+use proto::files::v1::files_client::FilesClient;
+use proto::names::v1::ClusterLocation;
+use rustls::ClientConfig;
+
+use crate::cluster::Cluster;
+
+const PATIENCE: Patience = Patience::of(Duration::from_secs(3));
+
+/// The connections to all known clusters.
+pub(crate) struct Peers {
+    pub(crate) control: GroupClient,
+    network: Network,
+    data_tls: Reloadable<ClientConfig>,
+    deadlines: Deadlines,
+    clock: Clock,
+    known: Mutex<BTreeMap<ClusterId, Arc<Peer>>>,
+}
+
+/// The connections to one cluster.
+pub(crate) struct Peer {
+    pub(crate) id: ClusterId,
+    pub(crate) name: String,
+    pub(crate) pool: Pool,
+    pub(crate) group: RemoteGroup,
+}
+
+impl Peers {
+    pub(crate) fn new(
+        own: &Cluster,
+        network: Network,
+        data_tls: Reloadable<ClientConfig>,
+        deadlines: Deadlines,
+    ) -> Self {
+        let control = GroupClient::new(network.clone(), own.group.client_tls(), own.clock.clone(), own.random.clone());
+        let control = control.with_separate_deadlines();
+        Self { control, network, data_tls, deadlines, clock: own.clock.clone(), known: Mutex::default() }
+    }
+
+    /// Returns the cluster at `location`, and updates its addresses.
+    pub(crate) fn learn(&self, location: &ClusterLocation) -> Result<Arc<Peer>, RpcError> {
+        let id = ClusterId::try_from(location.cluster_id.as_ref()).map_err(failed)?;
+        self.get_or_add(id, &location.name).inspect(|peer| peer.group.learn(&location.members))
+    }
+
+    pub(crate) fn get(&self, id: &[u8]) -> Option<Arc<Peer>> {
+        self.known.lock().get(&ClusterId::try_from(id).ok()?).cloned()
+    }
+
+    pub(crate) fn get_or_add(&self, id: ClusterId, name: &str) -> Result<Arc<Peer>, RpcError> {
+        let mut known = self.known.lock();
+        if let Some(peer) = known.get(&id) {
+            return Ok(Arc::clone(peer));
+        }
+        let dialer = Dialer::new(self.network.clone(), self.data_tls.clone(), name, id, None, self.clock.clone());
+        let pool = Pool::new(dialer.map_err(failed)?.with_deadlines(self.deadlines), Limits::default());
+        let role = Role::Chunkserver(name.to_owned());
+        let group = RemoteGroup::new(format!("members of cluster {name}"), role, Vec::new());
+        Ok(Arc::clone(known.entry(id).or_insert(Arc::new(Peer { id, name: name.to_owned(), pool, group }))))
+    }
+
+    /// Returns a page of a manifest that `peer` stores. Its grants are fresh.
+    pub(crate) async fn manifest(
+        &self,
+        peer: &Peer,
+        request: files::GetManifestRequest,
+    ) -> Result<files::GetManifestReply, RpcError> {
+        let send = |member: MemberChannel| {
+            let request = member.request(request.clone());
+            let mut files = FilesClient::new(member.channel).max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX);
+            async move { files.get_manifest(request).await }
+        };
+        Ok(Box::pin(self.control.ask(CallSpec::any("get manifest", &peer.group), || PATIENCE, send)).await?)
+    }
+}
+
+impl Peer {
+    pub(crate) fn read_error(&self, why: impl Display) -> RpcError {
+        failed(format!("cannot read from cluster {}: {why}", self.name))
+    }
+}
+
+/// The error of a transfer between clusters. It can be retried.
+pub(crate) fn failed(why: impl Display) -> RpcError {
+    RpcError::new(Kind::Retry, ErrorCode::NoRoute, why.to_string())
+}

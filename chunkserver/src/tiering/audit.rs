@@ -1,0 +1,119 @@
+//! Compares a tier's bucket with the tables, one page at a time.
+//!
+//! A periodic audit only lists the bucket, and reads the objects that are not listed with their recorded size. An audit
+//! that an administrator has ordered reads all objects. Both deal with objects that have no row ([`Stray`]).
+
+use std::collections::BTreeMap;
+
+use common::time::Instant;
+use futures::{StreamExt, TryStreamExt, future, stream};
+use proto::error::RpcError;
+use proto::tier::v1::Verification;
+use proto::tier_log::v1::{EndVerification, step::Step};
+use rusqlite::Connection;
+
+use super::node::file_name;
+use super::verify::{Condition, Round};
+use crate::cluster::Cluster;
+use crate::cluster::store::tiering::objects::{self, ObjectRow, Stray};
+
+/// Objects per step, if they are only listed, and if they are read.
+const LISTED_MAX: u32 = 1000;
+const READ_MAX: u32 = 64;
+/// How long a server may take to complete a request that its client has abandoned, in request timeouts.
+const LATE_WRITE_TIMEOUTS: u32 = 2;
+
+/// The default state is due at once, so that each new leader begins with an audit.
+#[derive(Default)]
+pub(super) struct Audit {
+    pass: Option<Pass>,
+    next_due: Instant,
+    /// When an abandoned upload will have been completed, if at all.
+    late_write: Option<Instant>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Pass {
+    /// The last object that was compared.
+    after: u64,
+    /// Present if the audit was ordered.
+    result: Option<Verification>,
+}
+
+impl Audit {
+    /// Schedules an audit, because an abandoned upload may complete after its object was deleted.
+    pub(super) fn expect_late_write(&mut self, cluster: &Cluster) {
+        self.late_write = Some(cluster.clock.now() + LATE_WRITE_TIMEOUTS * cluster.config.tier.timeout.get());
+    }
+
+    /// Compares the next page, if an audit is due. Returns whether there are more pages.
+    pub(super) async fn step(&mut self, round: &Round<'_>) -> Result<bool, RpcError> {
+        let (cluster, tier_id, order) = (round.cluster(), round.tier.definition.id, round.tier.definition.verify_order);
+        let finished = cluster.overview.current().await?.tiering.tier(tier_id).map(|tier| tier.verification.0.order);
+        let running = self.pass.and_then(|pass| pass.result).map(|result| result.order);
+        let now = cluster.clock.now();
+        if finished != Some(order) && running != Some(order) {
+            self.pass = Some(Pass { after: 0, result: Some(Verification { order, ..Verification::default() }) });
+        } else if self.pass.is_none() && (self.late_write.take_if(|at| *at <= now).is_some() || self.next_due <= now) {
+            self.pass = Some(Pass::default());
+        }
+        let Some(mut pass) = self.pass else { return Ok(false) };
+        if compare_page(round, &mut pass).await? {
+            self.pass = Some(pass);
+            return Ok(true);
+        }
+        if pass.result.is_some() {
+            round.commit(Step::EndVerification(EndVerification { tier_id, result: pass.result })).await?;
+        }
+        (self.pass, self.next_due) = (None, now + cluster.config.tier.audit_period.get());
+        Ok(false)
+    }
+}
+
+/// Advances `pass`. Returns whether there are more pages.
+async fn compare_page(round: &Round<'_>, pass: &mut Pass) -> Result<bool, RpcError> {
+    let (tier, after) = (&round.tier, pass.after);
+    let (id, limit) = (tier.definition.id, if pass.result.is_some() { READ_MAX } else { LISTED_MAX });
+    let own = |(name, size): (String, u64)| {
+        let number = u64::from_str_radix(&name, 16).ok().filter(|it| file_name(*it) == name && *it > after);
+        future::ok(number.filter(|number| *number <= service::row::NUMBER_MAX).map(|number| (number, size)))
+    };
+    let listing = tier.buckets.primary.list(&tier.directory, &file_name(after)).try_filter_map(own);
+    let mut listed: BTreeMap<u64, u64> = listing.take(limit as usize).try_collect().await?;
+    let mut rows = round.cluster().scan_local(move |tables| objects::page(tables, id, after, limit)).await?;
+    // The page ends where the shorter of the two lists was cut off.
+    let ends = [(listed.len(), listed.keys().last().copied()), (rows.len(), rows.last().map(|row| row.number))];
+    let end = ends.into_iter().filter_map(|(count, last)| last.filter(|_| count == limit as usize)).min();
+    listed.retain(|number, _| end.is_none_or(|end| *number <= end));
+    rows.retain(|row| row.chunks > 0 && end.is_none_or(|end| row.number <= end));
+
+    let needs_reading = |row: &&ObjectRow| pass.result.is_some() || listed.get(&row.number) != Some(&row.bytes);
+    let numbers: Vec<u64> = rows.iter().filter(needs_reading).map(|row| row.number).collect();
+    let checks = stream::iter(numbers).map(|number| round.verify_stored(number));
+    let found: Vec<Condition> = checks.buffer_unordered(round.transfers_max()).try_collect().await?;
+    handle_strays(round, listed).await?;
+    if let Some(result) = &mut pass.result {
+        let count = |condition| found.iter().filter(|it| **it == condition).count() as u64;
+        result.objects += found.len() as u64;
+        result.missing += count(Condition::Missing);
+        result.damaged += count(Condition::Damaged);
+    }
+    pass.after = end.unwrap_or(after);
+    Ok(end.is_some())
+}
+
+/// `listed` maps the numbers of objects to their sizes.
+async fn handle_strays(round: &Round<'_>, listed: BTreeMap<u64, u64>) -> Result<(), RpcError> {
+    let query = move |tables: &Connection| {
+        let classify = |(number, size)| Ok(objects::stray(tables, number)?.map(|stray| (number, size, stray)));
+        listed.into_iter().filter_map(|object| classify(object).transpose()).collect::<rusqlite::Result<Vec<_>>>()
+    };
+    for (number, size, stray) in round.cluster().scan_local(query).await? {
+        match stray {
+            Stray::Lost => round.adopt(number, size).await?,
+            Stray::Deleted => round.tier.buckets.primary.delete(&round.tier.object_name(number)).await?,
+            Stray::Foreign => {}
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,58 @@
+//! While this node leads, runs the policy steps and one worker per tier.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::ids::{AttemptId, Epoch};
+use proto::error::RpcError;
+use server::background::Step;
+use tokio::runtime::Handle;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::node::Tiering;
+use super::{policies, worker};
+
+const PERIOD: Duration = Duration::from_millis(500);
+
+struct Leader {
+    tiering: Arc<Tiering>,
+    data: Handle,
+    /// By epoch and tier.
+    workers: BTreeMap<(Epoch, u64), AbortOnDropHandle<()>>,
+    /// The position of the walk that releases records.
+    released: AttemptId,
+}
+
+/// `data` is the runtime that moves the chunks. Never returns.
+pub(crate) async fn run(tiering: Arc<Tiering>, data: Handle) {
+    let mut pace = tiering.cluster.periodic_loop("tier_policies", PERIOD);
+    let mut leader = Leader { tiering, data, workers: BTreeMap::new(), released: AttemptId::MIN };
+    loop {
+        pace.pause(Box::pin(leader.step()).await, std::future::pending()).await;
+    }
+}
+
+impl Leader {
+    async fn step(&mut self) -> Result<Step, RpcError> {
+        let cluster = Arc::clone(&self.tiering.cluster);
+        let Ok(leadership) = cluster.lead() else {
+            self.workers.clear();
+            return Ok(Step::Idle);
+        };
+        let overview = cluster.overview.current().await?;
+        self.workers.retain(|(epoch, tier), task| {
+            *epoch == leadership.epoch && overview.tiering.tier(*tier).is_some() && !task.is_finished()
+        });
+        for tier in &overview.tiering.tiers {
+            self.workers.entry((leadership.epoch, tier.id)).or_insert_with(|| {
+                let work = worker::run(Arc::clone(&self.tiering), Arc::clone(&leadership), tier.id);
+                AbortOnDropHandle::new(self.data.spawn(work))
+            });
+        }
+        policies::recall(&cluster, &leadership, &overview).await?;
+        let releases = policies::release(&cluster, &leadership, &overview, &mut self.released).await?;
+        let assigns = policies::assign(&cluster, &leadership, &overview).await?;
+        Ok(if releases || assigns { Step::More } else { Step::Idle })
+    }
+}

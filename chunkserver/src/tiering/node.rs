@@ -1,0 +1,126 @@
+//! [`Tiering`]: the S3 clients and connections that this node's tier reads and workers share.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use common::encryption::DataKey;
+use common::error::Kind;
+use common::ids::AttemptId;
+use common::net::Network;
+use common::tls::Reloadable;
+use parking_lot::Mutex;
+use proto::bulk::dial::Deadlines;
+use proto::bulk::receipt::Statement;
+use proto::error::{ErrorCode, RpcError};
+use proto::tier::v1::Definition;
+use rusqlite::Connection;
+use rustls::ClientConfig;
+use tier::bucket::Buckets;
+
+use crate::cache::ReadCache;
+use crate::cache::read_through::CacheAccess;
+use crate::cluster::Cluster;
+use crate::cluster::store::{chunk, version};
+use crate::peers::Peers;
+
+/// More than the tiers that can exist at once.
+const CLIENTS_MAX: usize = 64;
+
+pub(crate) struct Tiering {
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) cache: CacheAccess,
+    pub(super) peers: Peers,
+    /// Guards the client of each tier.
+    clients: Mutex<BTreeMap<u64, Arc<Tier>>>,
+}
+
+/// One tier, ready for requests.
+pub(super) struct Tier {
+    pub(super) definition: Definition,
+    pub(super) buckets: Buckets,
+    /// The directory of this cluster's objects.
+    pub(super) directory: String,
+    key: DataKey,
+}
+
+impl Tiering {
+    pub(crate) fn new(
+        cluster: Arc<Cluster>,
+        cache: Arc<ReadCache>,
+        network: Network,
+        data_tls: Reloadable<ClientConfig>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            cache: CacheAccess::new(cache, cluster.metrics.cache_reads.clone()),
+            peers: Peers::new(&cluster, network, data_tls, Deadlines::default()),
+            cluster,
+            clients: Mutex::default(),
+        })
+    }
+
+    /// Returns the client for `definition`, and creates it if the definition has changed.
+    pub(super) fn open(&self, definition: &Definition) -> Result<Arc<Tier>, RpcError> {
+        let mut clients = self.clients.lock();
+        if let Some(tier) = clients.get(&definition.id).filter(|tier| tier.definition == *definition) {
+            return Ok(Arc::clone(tier));
+        }
+        let (location, cluster) = (definition.location.clone().unwrap_or_default(), &self.cluster);
+        let key = definition.key.as_ref().try_into().map_err(|_| failed("the tier has no valid key"))?;
+        let tier = Arc::new(Tier {
+            definition: definition.clone(),
+            buckets: Buckets::open(&location, &cluster.clock, cluster.config.tier.timeout.get())?,
+            directory: format!("chunks/{:032x}", u128::from_be_bytes(*cluster.cluster_id().bytes())),
+            key: DataKey::from_bytes(key),
+        });
+        if clients.len() >= CLIENTS_MAX {
+            clients.clear();
+        }
+        clients.insert(definition.id, Arc::clone(&tier));
+        Ok(tier)
+    }
+}
+
+impl Tier {
+    /// The key of an object, if it is encrypted.
+    pub(super) fn key(&self, is_encrypted: bool) -> Option<&DataKey> {
+        is_encrypted.then_some(&self.key)
+    }
+
+    pub(super) fn object_name(&self, number: u64) -> String {
+        format!("{}/{}", self.directory, file_name(number))
+    }
+}
+
+/// The names sort like the numbers.
+pub(super) fn file_name(number: u64) -> String {
+    format!("{number:016x}")
+}
+
+/// Everything needed to read and verify one chunk.
+#[derive(Clone, Copy)]
+pub(super) struct Described {
+    pub(super) chunk: Statement,
+    /// The length of every chunk of its file but the last.
+    pub(super) chunk_bytes: u64,
+}
+
+impl Described {
+    /// `None` if the chunk is doomed or deleted.
+    pub(super) fn find(tables: &Connection, attempt: AttemptId) -> rusqlite::Result<Option<Self>> {
+        let Some(row) = chunk::find(tables, attempt)?.filter(|row| row.state.may_be_named()) else { return Ok(None) };
+        let chunk::ChunkRow { version, index, length, digest, .. } = row;
+        Ok(version::find(tables, version)?.map(|file| Self {
+            chunk: Statement { upload: file.number, version, index, attempt, length, digest },
+            chunk_bytes: file.chunk_bytes,
+        }))
+    }
+
+    pub(super) fn hasher(&self) -> common::digest::ChunkHasher {
+        common::digest::ChunkHasher::new(u64::from(self.chunk.index) * self.chunk_bytes)
+    }
+}
+
+/// An error that can be retried.
+pub(super) fn failed(reason: impl Into<String>) -> RpcError {
+    RpcError::new(Kind::Retry, ErrorCode::Tier, reason.into())
+}

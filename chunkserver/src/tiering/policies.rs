@@ -1,0 +1,119 @@
+//! The leader's work that needs no S3 request: it applies the buckets' policies to chunks, recalls chunks, and releases
+//! records that are no longer needed.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use common::ids::AttemptId;
+use proto::error::RpcError;
+use proto::registry::v1::TierRulesRequest;
+use proto::tier::v1::Rule;
+use proto::tier_log::v1::{self as log, step::Step};
+use rusqlite::Connection;
+
+use crate::cluster::store::apply::may_release;
+use crate::cluster::store::counter::TIER_SCAN;
+use crate::cluster::store::overview::Overview;
+use crate::cluster::store::tiering::chunks::{self, Task};
+use crate::cluster::store::tiering::queue;
+use crate::cluster::store::version::VersionRow;
+use crate::cluster::{Cluster, Leadership};
+use crate::id_list;
+
+/// Rows per command.
+const BATCH: u32 = 1000;
+/// Recalls wait while this many chunks are under-replicated, so that they do not crowd out repairs.
+const RECALLS_MAX: u64 = 256;
+
+/// Assigns the next queued versions. Returns whether more are waiting.
+pub(super) async fn assign(cluster: &Cluster, leadership: &Leadership, overview: &Overview) -> Result<bool, RpcError> {
+    if !overview.tiering.has_unassigned {
+        return Ok(false);
+    }
+    let (mut versions, scan) =
+        cluster.scan_local(|tables| Ok((queue::decided(tables, BATCH)?, TIER_SCAN.get(tables)?))).await?;
+    if versions.is_empty() {
+        if scan > 0 {
+            cluster.commit_tier_step(leadership, Step::Scan(BATCH)).await?;
+        }
+        return Ok(scan > 0);
+    }
+    let (queued, mut chunks) = (versions.len(), 0);
+    versions.retain(|version| {
+        let fits = chunks < BATCH;
+        chunks = chunks.saturating_add(version.chunk_count);
+        fits
+    });
+    let request = TierRulesRequest {
+        cluster_id: cluster.cluster_id().bytes().to_vec().into(),
+        epoch: leadership.epoch.get(),
+        versions: versions.iter().map(|row| row.version.get()).collect(),
+        affiliation: Some(cluster.affiliation().await?),
+    };
+    let reply = cluster.supernodes.tier_rules(&request).await?;
+    // Newer rules may name a tier that the next heartbeat defines.
+    if reply.policy_revision != overview.tiering.policy_revision {
+        return Ok(false);
+    }
+    let now = cluster.clock.wall().as_millis();
+    let assignment = |(row, rule): (&VersionRow, Rule)| log::Assignment {
+        version: row.version.get(),
+        tier_id: rule.tier_id,
+        move_in_millis: rule
+            .move_after_millis
+            .map(|it| it.saturating_sub(now.saturating_sub(row.modified.as_millis()))),
+    };
+    let assign = log::Assign { versions: versions.iter().zip(reply.rules).map(assignment).collect() };
+    cluster.commit_tier_step(leadership, Step::Assign(assign)).await?;
+    Ok(scan > 0 || versions.len() < queued || queued == BATCH as usize)
+}
+
+pub(super) async fn recall(cluster: &Cluster, leadership: &Leadership, overview: &Overview) -> Result<(), RpcError> {
+    let Some(wanted) = overview.tiering.tiers_with(Task::Recall).collect::<BTreeSet<_>>().pop_first() else {
+        return Ok(());
+    };
+    // Chunks that need more nodes than the cluster has stay under-replicated, and must not block recalls.
+    let busy = leadership.repairs.queue.lock().active() as u64;
+    let room = RECALLS_MAX.saturating_sub(busy) as u32;
+    if room == 0 || overview.tiering.is_held || leadership.repairs.findings.lock().held_because.is_some() {
+        return Ok(());
+    }
+    let rows =
+        cluster.scan_local(move |tables| chunks::with_task(tables, (Task::Recall, wanted), AttemptId::MIN, room));
+    let attempts = id_list::encode(rows.await?.iter().map(|row| row.attempt.to_bytes()));
+    cluster.commit_tier_step(leadership, Step::Recall(log::Attempts { attempts })).await?;
+    leadership.repairs.changed.notify_one();
+    Ok(())
+}
+
+/// Examines the page of chunks after `cursor`, and advances it. Returns whether there are more.
+pub(super) async fn release(
+    cluster: &Cluster,
+    leadership: &Leadership,
+    overview: &Overview,
+    cursor: &mut AttemptId,
+) -> Result<bool, RpcError> {
+    if overview.tiering.tiers_with(Task::Release).next().is_none() || overview.tiering.is_held {
+        return Ok(false);
+    }
+    let topology = leadership.with_doubtful_disks(cluster.topology.view().await?);
+    // Until the disks are compared with the log, a recorded replica may not exist.
+    if !leadership.is_all_compared(&topology) {
+        return Ok(false);
+    }
+    let (after, topology) = (*cursor, Arc::clone(&topology));
+    let query = move |tables: &Connection| {
+        let (rows, mut ready) = (chunks::with_task(tables, (Task::Release, 0), after, BATCH)?, Vec::new());
+        for row in &rows {
+            ready.extend(may_release(tables, &topology, row.attempt)?.then(|| row.attempt.to_bytes()));
+        }
+        Ok((ready, rows.last().filter(|_| rows.len() == BATCH as usize).map(|row| row.attempt)))
+    };
+    let (ready, next) = cluster.scan_local(query).await?;
+    if !ready.is_empty() {
+        let attempts = id_list::encode(ready.into_iter());
+        cluster.commit_tier_step(leadership, Step::Release(log::Attempts { attempts })).await?;
+    }
+    *cursor = next.unwrap_or(AttemptId::MIN);
+    Ok(next.is_some())
+}

@@ -1,0 +1,158 @@
+//! Makes a tier the origin of a get from the read cache.
+//!
+//! Invariant (P3, P5): only verified blocks are returned. After a failure, the read continues from the same block in
+//! the replica bucket.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use chunkstore::reader::Part;
+use common::error::Kind;
+use common::ids::AttemptId;
+use futures::future::BoxFuture;
+use proto::bulk::frame::DATA_BYTES_MAX;
+use proto::bulk::grant::Grant;
+use proto::bulk::message::Failure;
+use proto::error::{ErrorCode, RpcError};
+use proto::ticket::Principal;
+use proto::tier::v1::Definition;
+use rusqlite::Connection;
+use tier::body::Body;
+use tier::object::{Record, RecordReader};
+
+use super::node::{Described, Tier, Tiering};
+use crate::cache::entry::ChunkInfo;
+use crate::cache::read_through::{FrameReader, Origin, ReadThrough};
+use crate::cluster::store::tiering::{chunks, objects, summary};
+use crate::data_plane::read::cached::{CachedChunk, TieredChunks};
+
+impl TieredChunks for Tiering {
+    fn open_granted(self: Arc<Self>, grant: Grant) -> Box<dyn CachedChunk> {
+        Box::new(self.cache.get(InTier { tiering: Arc::clone(&self), grant }))
+    }
+}
+
+impl CachedChunk for ReadThrough<InTier> {
+    fn principal(&self) -> Principal {
+        self.origin.grant.principal
+    }
+
+    /// The data plane checks the grant.
+    fn check_permission(&self) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    fn next(&mut self, left: Range<u64>) -> BoxFuture<'_, Result<(Part, u64), Failure>> {
+        let me = self.origin.tiering.cluster.node_id();
+        Box::pin(async move {
+            self.read(left).await.map_err(|error| Failure::new(me, error.kind, error.error_code(), error.message))
+        })
+    }
+}
+
+/// One chunk in a tier.
+struct InTier {
+    tiering: Arc<Tiering>,
+    grant: Grant,
+}
+
+/// Where a chunk's record is.
+struct Found {
+    tier: Arc<Tier>,
+    object: objects::ObjectRow,
+    record: Record,
+}
+
+type Rows = (Described, Definition, objects::ObjectRow, u64);
+
+fn find_rows(tables: &Connection, attempt: AttemptId) -> rusqlite::Result<Option<Rows>> {
+    let Some(row) = chunks::record(tables, attempt)? else { return Ok(None) };
+    let found =
+        (Described::find(tables, attempt)?, summary::find(tables, row.tier)?, objects::find(tables, row.object)?);
+    let (Some(chunk), Some(tier), Some(object)) = found else { return Ok(None) };
+    Ok(Some((chunk, tier.definition.0, object, row.position)))
+}
+
+impl Origin for InTier {
+    type Found = Found;
+    type Reader = TierReader;
+
+    fn key(&self) -> (AttemptId, u32) {
+        (self.grant.attempt, self.grant.index)
+    }
+
+    async fn find(&self) -> Result<(ChunkInfo, Found), RpcError> {
+        let (cluster, attempt) = (&self.tiering.cluster, self.grant.attempt);
+        let query = move |tables: &Connection| find_rows(tables, attempt);
+        // This member may lag behind the one that issued the grant.
+        let rows = match cluster.read_local(query).await? {
+            None => cluster.read(query).await?,
+            rows => rows,
+        };
+        let (Described { chunk, chunk_bytes }, definition, object, position) =
+            rows.ok_or_else(|| RpcError::new(Kind::NotFound, ErrorCode::ChunkNotHere, "the chunk is not in a tier"))?;
+        let record = Record { attempt, length: chunk.length, position };
+        let info = ChunkInfo { key: attempt, chunk_bytes, length: chunk.length, digest: chunk.digest };
+        Ok((info, Found { tier: self.tiering.open(&definition)?, object, record }))
+    }
+
+    fn reader(&self, found: Found, left: Range<u64>) -> Box<TierReader> {
+        Box::new(TierReader { tiering: Arc::clone(&self.tiering), found, left, bucket: 0, stream: None })
+    }
+
+    /// Repair and uploads read a chunk once. A short range should not pay for the whole chunk.
+    fn is_worth_caching(&self, chunk: ChunkInfo, range: &Range<u64>) -> bool {
+        self.grant.principal != Principal::NOBODY && 2 * (range.end - range.start) >= chunk.length
+    }
+}
+
+struct TierReader {
+    tiering: Arc<Tiering>,
+    found: Found,
+    left: Range<u64>,
+    /// The index of the bucket in use.
+    bucket: usize,
+    stream: Option<(RecordReader, Body)>,
+}
+
+impl FrameReader for TierReader {
+    async fn read_frame(&mut self, frame: &mut Vec<u8>) -> Result<(), RpcError> {
+        frame.clear();
+        let (buckets, mut failures) = (self.found.tier.buckets.all().count(), Vec::new());
+        while frame.len() < DATA_BYTES_MAX && !self.left.is_empty() {
+            let Err(error) = self.read_block(frame).await else {
+                failures.clear();
+                continue;
+            };
+            tracing::warn!(tier = self.found.tier.definition.name, bucket = self.bucket, %error, "cannot read a chunk");
+            self.tiering.cluster.metrics.tier_read_failures.inc();
+            (self.bucket, self.stream) = ((self.bucket + 1) % buckets, None);
+            failures.push(error);
+            if failures.len() == buckets {
+                // The chunk counts as corrupt only if no bucket is merely unavailable.
+                failures.sort_by_key(|error| !matches!(error, tier::Error::Unavailable(_)));
+                return Err(failures.swap_remove(0).into());
+            }
+        }
+        self.tiering.cluster.metrics.tier_read_bytes.inc_by(frame.len() as u64);
+        Ok(())
+    }
+}
+
+impl TierReader {
+    async fn read_block(&mut self, frame: &mut Vec<u8>) -> Result<(), tier::Error> {
+        let Found { tier, object, record } = &self.found;
+        let (reader, body) = match &mut self.stream {
+            Some(stream) => stream,
+            None => {
+                let bucket = tier.buckets.all().nth(self.bucket).unwrap_or(&tier.buckets.primary);
+                let (name, key) = (tier.object_name(object.number), tier.key(object.encrypted));
+                self.stream.insert(Box::pin(RecordReader::open(bucket, &name, *record, key, self.left.clone())).await?)
+            }
+        };
+        let before = frame.len();
+        reader.read_block(body, frame).await?;
+        self.left.start += (frame.len() - before) as u64;
+        Ok(())
+    }
+}

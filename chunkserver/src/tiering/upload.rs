@@ -1,0 +1,215 @@
+//! Writes chunks to a tier: new chunks, those whose record is damaged, and those that share an object with deleted
+//! ones. The leader reads them like any client, so their source can be a replica or a tier.
+//!
+//! Invariant (P3): an object is recorded only after each of its records was read back and matched its chunk's digest.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use common::ids::AttemptId;
+use common::time::{ClusterTime, Instant};
+use futures::{StreamExt, TryStreamExt, stream};
+use proto::cluster_log::v1::reply::Reply;
+use proto::error::RpcError;
+use proto::ticket::Principal;
+use proto::tier_log::v1::{EndObject, step::Step};
+use rusqlite::Connection;
+use tier::object::{Header, RECORDS_MAX, RecordWriter};
+
+use super::node::{Described, failed};
+use super::verify::{Condition, Round};
+use crate::cluster::api::locations::Locator;
+use crate::cluster::store::replica;
+use crate::cluster::store::tiering::chunks::{self, Task};
+use crate::cluster::store::tiering::objects;
+use crate::peers::reader::{ChunkReader, Located, Sources};
+
+/// Shorter chunks share objects.
+const PACKED_BYTES_MAX: u64 = 1 << 20;
+const PACK_BYTES_MAX: u64 = 16 << 20;
+/// Limits on one step, so that the worker's other steps are not delayed for long.
+const STEP_CHUNKS_MAX: u32 = 4000;
+const STEP_BYTES_MAX: u64 = 1 << 30;
+const STEP_REPACKS_MAX: u32 = 16;
+/// Concurrent reads of the chunks of one object.
+const READS_MAX: usize = 16;
+/// How long an unreadable chunk is skipped, in periods.
+const SKIPPED_PERIODS: u32 = 12;
+const SKIPPED_MAX: usize = 100_000;
+
+pub(super) struct Uploads {
+    /// The last chunk that the walk through the waiting chunks has passed.
+    cursor: AttemptId,
+    /// The chunks that could not be read, with the time of the failure.
+    skipped: BTreeMap<AttemptId, Instant>,
+}
+
+impl Uploads {
+    pub(super) const fn new() -> Self {
+        Self { cursor: AttemptId::MIN, skipped: BTreeMap::new() }
+    }
+
+    /// Uploads the next chunks. Returns whether more are waiting.
+    pub(super) async fn step(&mut self, round: &Round<'_>) -> Result<bool, RpcError> {
+        let (cluster, id, after) = (round.cluster(), round.tier.definition.id, self.cursor);
+        if round.tier.definition.removing {
+            return Ok(false);
+        }
+        let (config, now) = (&cluster.config.tier, cluster.clock.now());
+        self.skipped.retain(|_, failed| now.since(*failed) < SKIPPED_PERIODS * config.period.get());
+        let shrunk_by = cluster.group.now().as_millis().checked_sub(config.repack_after.as_millis());
+        let query = move |tables: &Connection| select(tables, id, after, shrunk_by.map(ClusterTime::from_millis));
+        let Selection { mut chunks, next, has_more_repacks } = cluster.scan_local(query).await?;
+        chunks.retain(|described| !self.skipped.contains_key(&described.chunk.attempt));
+        let selected = chunks.len();
+        let uploads = stream::iter(pack(chunks)).map(|chunks| Box::pin(upload(round, chunks)));
+        let unreadable: Vec<AttemptId> = uploads.buffer_unordered(round.transfers_max()).try_concat().await?;
+        let has_progressed = unreadable.len() < selected;
+        let room = SKIPPED_MAX.saturating_sub(self.skipped.len());
+        self.skipped.extend(unreadable.into_iter().take(room).map(|attempt| (attempt, now)));
+        self.cursor = next.unwrap_or(AttemptId::MIN);
+        Ok(next.is_some() || has_more_repacks && has_progressed)
+    }
+}
+
+struct Selection {
+    chunks: Vec<Described>,
+    /// Where the walk through the waiting chunks continues; `None` at its end.
+    next: Option<AttemptId>,
+    has_more_repacks: bool,
+}
+
+/// Selects the waiting chunks after `after`, and the chunks of objects that have had unused records since `shrunk_by`.
+fn select(
+    tables: &Connection,
+    tier: u64,
+    after: AttemptId,
+    shrunk_by: Option<ClusterTime>,
+) -> rusqlite::Result<Selection> {
+    let (mut rows, mut bytes) = (chunks::with_task(tables, (Task::Upload, tier), after, STEP_CHUNKS_MAX)?, 0);
+    rows.retain(|row| {
+        bytes += row.length;
+        bytes <= STEP_BYTES_MAX
+    });
+    let is_cut = bytes > STEP_BYTES_MAX || rows.len() == STEP_CHUNKS_MAX as usize;
+    let next = rows.last().filter(|_| is_cut).map(|row| row.attempt);
+    let shrunk = shrunk_by.map_or(Ok(Vec::new()), |time| objects::shrunk_by(tables, tier, time, STEP_REPACKS_MAX))?;
+    for object in &shrunk {
+        let staying = chunks::in_object(tables, *object)?.into_iter();
+        rows.extend(staying.filter(|row| row.wanted == tier && row.task != Task::Upload));
+    }
+    let chunks = rows.iter().filter_map(|row| Described::find(tables, row.attempt).transpose());
+    let has_more_repacks = shrunk.len() == STEP_REPACKS_MAX as usize;
+    Ok(Selection { chunks: chunks.collect::<rusqlite::Result<_>>()?, next, has_more_repacks })
+}
+
+/// Groups chunks into objects.
+fn pack(chunks: Vec<Described>) -> Vec<Vec<Described>> {
+    let (small, large): (Vec<_>, Vec<_>) = chunks.into_iter().partition(|it| it.chunk.length < PACKED_BYTES_MAX);
+    let (mut packs, mut bytes) = (Vec::<Vec<Described>>::new(), 0);
+    for described in small {
+        bytes += described.chunk.length;
+        match packs.last_mut().filter(|pack| pack.len() < RECORDS_MAX && bytes <= PACK_BYTES_MAX) {
+            Some(pack) => pack.push(described),
+            None => {
+                bytes = described.chunk.length;
+                packs.push(vec![described]);
+            }
+        }
+    }
+    packs.extend(large.into_iter().map(|described| vec![described]));
+    packs
+}
+
+/// Writes one object. Returns the chunks that are not in it because they could not be read.
+async fn upload(round: &Round<'_>, chunks: Vec<Described>) -> Result<Vec<AttemptId>, RpcError> {
+    let (tier, encrypted) = (&round.tier, round.cluster().group.master_keys().is_some());
+    let read = |described: Described| async move { (described, Box::pin(encode(round, described, encrypted)).await) };
+    let mut records = stream::iter(chunks).map(read).buffered(READS_MAX);
+    let (mut included, mut parts, mut unreadable) = (Vec::new(), Vec::new(), Vec::new());
+    while let Some((described, record)) = records.next().await {
+        match record {
+            Ok(record) => {
+                included.push(described);
+                parts.extend(record);
+            }
+            Err(error) => {
+                tracing::warn!(attempt = %described.chunk.attempt, %error, "cannot read a chunk for its tier");
+                unreadable.push(described.chunk.attempt);
+            }
+        }
+    }
+    if included.is_empty() {
+        return Ok(unreadable);
+    }
+    let header = Header::new(encrypted, &Vec::from_iter(included.iter().map(|it| (it.chunk.attempt, it.chunk.length))));
+    parts.insert(0, header.encode());
+    let bytes = parts.iter().map(|part| part.len() as u64).sum();
+    // A tier that is being removed accepts no object.
+    let Reply::Object(number @ 1..) = round.commit(Step::BeginObject(tier.definition.id)).await? else {
+        return Ok(unreadable);
+    };
+    common::fail::point("tier.begun");
+    tier.buckets.primary.put(&tier.object_name(number), parts).await?;
+    common::fail::point("tier.uploaded");
+    let expected = Vec::from_iter(included.into_iter().zip(header.records.iter().map(|record| record.position)));
+    let (condition, verified) = Box::pin(round.read_back(number, encrypted, &expected)).await?;
+    if condition != Condition::Intact {
+        return Err(failed(format!("object {} does not read back as it was written", tier.object_name(number))));
+    }
+    common::fail::point("tier.verified");
+    let end = EndObject { tier_id: tier.definition.id, bytes, encrypted, verified: Some(verified) };
+    round.commit(Step::EndObject(end)).await?;
+    common::fail::point("tier.recorded");
+    round.cluster().metrics.tier_written_bytes.inc_by(bytes);
+    Ok(unreadable)
+}
+
+/// Reads a chunk, and returns its record.
+async fn encode(round: &Round<'_>, described: Described, is_encrypted: bool) -> Result<Vec<Bytes>, RpcError> {
+    let sources = OwnCluster { round, described, is_tried: false };
+    let (mut reader, mut frame) = (ChunkReader::new(sources, 0..described.chunk.length, None), Vec::new());
+    let mut writer = RecordWriter::new(described.chunk.attempt, round.tier.key(is_encrypted));
+    let mut hasher = described.hasher();
+    loop {
+        reader.read_frame(&mut frame).await?;
+        if frame.is_empty() {
+            break;
+        }
+        hasher.update(&frame);
+        writer.push(&frame);
+    }
+    // Without this check, one bad chunk would fail the verification of its whole object, and be blamed on the tier.
+    if hasher.finish() == described.chunk.digest { Ok(writer.finish()) } else { Err(failed("it has a wrong digest")) }
+}
+
+/// Locates a chunk in this cluster.
+struct OwnCluster<'a> {
+    round: &'a Round<'a>,
+    described: Described,
+    /// Whether the chunk was located since the last progress.
+    is_tried: bool,
+}
+
+impl Sources for OwnCluster<'_> {
+    async fn next(&mut self) -> Option<Result<Located, RpcError>> {
+        if std::mem::replace(&mut self.is_tried, true) {
+            return None;
+        }
+        let (cluster, chunk) = (self.round.cluster(), self.described.chunk);
+        let query = move |tables: &Connection| {
+            Ok((replica::of(tables, chunk.attempt)?, chunks::record(tables, chunk.attempt)?))
+        };
+        let locate = async {
+            let ((replicas, record), locator) =
+                (cluster.read_local(query).await?, Locator::new(cluster, Principal::NOBODY).await?);
+            let location = locator.locate(&chunk, replicas.iter().map(|row| (row.disk, row.state)), record.is_some());
+            Ok((self.round.tiering.peers.get_or_add(cluster.cluster_id(), &cluster.config.cluster)?, location))
+        };
+        Some(locate.await)
+    }
+
+    async fn received(&mut self, _: u64) {
+        self.is_tried = false;
+    }
+}

@@ -1,0 +1,149 @@
+//! Reads objects back, and compares their records with the digests of the chunks.
+//!
+//! Invariant (P6): a record counts as damaged only if the server has answered. A failed request changes nothing.
+
+use std::sync::Arc;
+
+use common::ids::AttemptId;
+use proto::cluster_log::v1::reply::Reply;
+use proto::error::RpcError;
+use proto::tier_log::v1::{self as log, step::Step};
+use rusqlite::Connection;
+use tier::Error;
+use tier::body::Body;
+use tier::object::{Header, Record, RecordReader};
+
+use super::node::{Described, Tier, Tiering};
+use crate::cluster::store::tiering::{chunks, objects};
+use crate::cluster::{Cluster, Leadership};
+
+/// The context of one round of a tier's worker.
+pub(super) struct Round<'a> {
+    pub(super) tiering: &'a Tiering,
+    pub(super) leadership: &'a Leadership,
+    pub(super) tier: Arc<Tier>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Condition {
+    Intact,
+    Missing,
+    Damaged,
+}
+
+/// A chunk, and the position of its record.
+pub(super) type Expected = (Described, u64);
+
+impl Round<'_> {
+    pub(super) fn cluster(&self) -> &Cluster {
+        &self.tiering.cluster
+    }
+
+    pub(super) fn transfers_max(&self) -> usize {
+        self.cluster().config.tier.transfers_max as usize
+    }
+
+    pub(super) async fn commit(&self, step: Step) -> Result<Reply, RpcError> {
+        self.cluster().commit_tier_step(self.leadership, step).await
+    }
+
+    /// Reads the records `expected`, which are in order of position.
+    pub(super) async fn read_back(
+        &self,
+        number: u64,
+        is_encrypted: bool,
+        expected: &[Expected],
+    ) -> Result<(Condition, log::Verified), Error> {
+        let bucket = &self.tier.buckets.primary;
+        let mut body = match bucket.get(&self.tier.object_name(number), None).await {
+            // A server also answers 404 if the whole bucket is missing, which may be a mistake in its configuration.
+            Err(Error::Missing(_)) => bucket.probe().await.map(|()| None)?,
+            body => Some(body?),
+        };
+        let mut records = Vec::new();
+        for (described, position) in expected {
+            let outcome = match &mut body {
+                Some(body) => self.matches(body, is_encrypted, described, *position).await,
+                None => Ok(false),
+            };
+            let damaged = matches!(outcome, Err(Error::Damaged(_))) || !outcome?;
+            let attempt = described.chunk.attempt.to_bytes().to_vec().into();
+            records.push(log::Record { attempt, position: *position, damaged });
+        }
+        let condition = match body {
+            None => Condition::Missing,
+            Some(_) if records.iter().any(|record| record.damaged) => Condition::Damaged,
+            Some(_) => Condition::Intact,
+        };
+        let drop_delay_millis = self.cluster().config.timings.drop_delay.as_millis();
+        Ok((condition, log::Verified { object: number, records, drop_delay_millis }))
+    }
+
+    async fn matches(
+        &self,
+        body: &mut Body,
+        is_encrypted: bool,
+        expected: &Described,
+        position: u64,
+    ) -> Result<bool, Error> {
+        let record = Record { attempt: expected.chunk.attempt, length: expected.chunk.length, position };
+        let mut reader = RecordReader::begin(body, record, self.tier.key(is_encrypted)).await?;
+        let (mut hasher, mut block) = (expected.hasher(), Vec::new());
+        while reader.read_block(body, &mut block).await? {
+            hasher.update(&block);
+            block.clear();
+        }
+        Ok(hasher.finish() == expected.chunk.digest)
+    }
+
+    /// Verifies an object that has a row, and commits the result if it changes anything.
+    pub(super) async fn verify_stored(&self, number: u64) -> Result<Condition, RpcError> {
+        let query = move |tables: &Connection| {
+            let rows = chunks::in_object(tables, number)?;
+            let expected = describe(tables, rows.iter().map(|row| (row.attempt, row.position)))?;
+            Ok((objects::find(tables, number)?, rows, expected))
+        };
+        let (Some(object), rows, expected) = self.cluster().scan_local(query).await? else {
+            return Ok(Condition::Intact);
+        };
+        let (condition, verified) = Box::pin(self.read_back(number, object.encrypted, &expected)).await?;
+        let now = self.cluster().group.now();
+        let changes = |row: &chunks::TierChunk| row.damaged || !row.moved && row.move_at.is_some_and(|at| at <= now);
+        if condition != Condition::Intact || rows.iter().any(changes) {
+            common::fail::point("tier.reverified");
+            self.commit(Step::Verified(verified)).await?;
+        }
+        if condition != Condition::Intact {
+            let object = self.tier.object_name(number);
+            tracing::error!(tier = self.tier.definition.name, object, ?condition, "an object has failed verification");
+            self.leadership.repairs.changed.notify_one();
+        }
+        Ok(condition)
+    }
+
+    /// Records an object that a lost history has written, with those of its chunks that the tables know.
+    pub(super) async fn adopt(&self, number: u64, bytes: u64) -> Result<(), RpcError> {
+        let name = self.tier.object_name(number);
+        let header = match async { Header::read(&mut self.tier.buckets.primary.get(&name, None).await?).await }.await {
+            Err(error @ (Error::Missing(_) | Error::Damaged(_))) => {
+                tracing::warn!(tier = self.tier.definition.name, %error, "leaving an unknown object alone");
+                return Ok(());
+            }
+            header => header?,
+        };
+        let (encrypted, records) = (header.is_encrypted, header.records);
+        let query = move |tables: &Connection| describe(tables, records.iter().map(|it| (it.attempt, it.position)));
+        let expected = self.cluster().scan_local(query).await?;
+        let verified = Some(Box::pin(self.read_back(number, encrypted, &expected)).await?.1);
+        self.commit(Step::EndObject(log::EndObject { tier_id: self.tier.definition.id, bytes, encrypted, verified }))
+            .await?;
+        self.leadership.repairs.changed.notify_one();
+        Ok(())
+    }
+}
+
+/// Leaves out the chunks that no longer exist.
+fn describe(tables: &Connection, records: impl Iterator<Item = (AttemptId, u64)>) -> rusqlite::Result<Vec<Expected>> {
+    let find = |(attempt, position)| Ok(Described::find(tables, attempt)?.map(|chunk| (chunk, position)));
+    records.filter_map(|record| find(record).transpose()).collect()
+}

@@ -1,0 +1,135 @@
+//! The leader's worker for one tier. Each round deletes, uploads, moves and audits a bounded number of objects.
+//!
+//! Invariant (P8): the steps of a round never overlap, and a tier has one worker. An unfinished object that the
+//! deletion step finds is therefore abandoned.
+
+use std::sync::Arc;
+
+use futures::{StreamExt, TryStreamExt, stream};
+use proto::error::RpcError;
+use proto::tier_log::v1::{Objects, step::Step as TierStep};
+use rusqlite::Connection;
+use server::background::Step;
+
+use super::audit::Audit;
+use super::node::{Tier, Tiering, failed};
+use super::upload::Uploads;
+use super::verify::Round;
+use crate::cluster::Leadership;
+use crate::cluster::store::tiering::chunks;
+use crate::cluster::store::tiering::objects::{self, ObjectState};
+
+/// The pause between probes, and after a failed round, in periods.
+const PROBE_PERIODS: u32 = 6;
+const DELETIONS_MAX: u32 = 1000;
+/// Chunks examined per step for objects to move.
+const MOVES_MAX: u32 = 64;
+/// The sources of a tier's problems. The first one is reported.
+const PROBE: u8 = 0;
+const WORK: u8 = 1;
+
+struct Worker {
+    tiering: Arc<Tiering>,
+    leadership: Arc<Leadership>,
+    id: u64,
+}
+
+/// Never returns.
+pub(super) async fn run(tiering: Arc<Tiering>, leadership: Arc<Leadership>, id: u64) {
+    let worker = Worker { tiering, leadership, id };
+    tokio::join!(Box::pin(worker.probe()), Box::pin(worker.work()));
+}
+
+impl Worker {
+    async fn tier(&self) -> Result<Arc<Tier>, RpcError> {
+        let overview = self.tiering.cluster.overview.current().await?;
+        self.tiering.open(&overview.tiering.tier(self.id).ok_or_else(|| failed("the tier was removed"))?.definition.0)
+    }
+
+    fn record<T>(&self, source: u8, outcome: &Result<T, RpcError>) {
+        let mut problems = self.leadership.tier_problems.lock();
+        match outcome {
+            Ok(_) => problems.remove(&(self.id, source)),
+            Err(error) => problems.insert((self.id, source), error.message.clone()),
+        };
+    }
+
+    /// Detects a failing server even while the worker is idle, or waits for a slow upload.
+    async fn probe(&self) {
+        let cluster = &self.tiering.cluster;
+        let step = || async {
+            let outcome = async { Ok(self.tier().await?.buckets.primary.probe().await?) }.await;
+            self.record(PROBE, &outcome);
+            outcome.map(|()| Step::Idle)
+        };
+        cluster.periodic_loop("tier_probe", PROBE_PERIODS * cluster.config.tier.period.get()).run(step).await;
+    }
+
+    async fn work(&self) {
+        let (cluster, period) = (&self.tiering.cluster, self.tiering.cluster.config.tier.period.get());
+        let (mut pace, mut uploads, mut audit) =
+            (cluster.periodic_loop("tier", period), Uploads::new(), Audit::default());
+        loop {
+            let is_down = self.leadership.tier_problems.lock().contains_key(&(self.id, PROBE));
+            let outcome = if is_down { Ok(Step::Idle) } else { self.round(&mut uploads, &mut audit).await };
+            self.record(WORK, &outcome);
+            let has_failed = outcome.is_err();
+            pace.pause(outcome, std::future::pending()).await;
+            if has_failed {
+                cluster.clock.sleep(PROBE_PERIODS * period).await;
+            }
+        }
+    }
+
+    /// Runs every step even if an earlier one fails, because a server may refuse only one kind of request.
+    async fn round(&self, uploads: &mut Uploads, audit: &mut Audit) -> Result<Step, RpcError> {
+        let round = Round { tiering: &self.tiering, leadership: &self.leadership, tier: self.tier().await? };
+        let outcomes = [
+            Box::pin(delete_empty(&round, audit)).await,
+            Box::pin(uploads.step(&round)).await,
+            Box::pin(move_due(&round)).await,
+            Box::pin(audit.step(&round)).await,
+        ];
+        let has_more = outcomes.into_iter().collect::<Result<Vec<bool>, _>>()?.contains(&true);
+        Ok(if has_more { Step::More } else { Step::Idle })
+    }
+}
+
+/// Deletes objects that no chunk refers to. Returns whether there are more.
+async fn delete_empty(round: &Round<'_>, audit: &mut Audit) -> Result<bool, RpcError> {
+    let (cluster, id) = (round.cluster(), round.tier.definition.id);
+    let query = move |tables: &Connection| objects::empty(tables, id, DELETIONS_MAX);
+    let empty = cluster.read_local(query).await?;
+    if empty.is_empty() || cluster.overview.current().await?.tiering.is_held {
+        return Ok(false);
+    }
+    if empty.iter().any(|object| object.state == ObjectState::Writing) {
+        audit.expect_late_write(cluster);
+    }
+    round.commit(TierStep::Doom(Objects { objects: empty.iter().map(|object| object.number).collect() })).await?;
+    common::fail::point("tier.doomed");
+    let doomed = cluster.read_local(query).await?.into_iter().filter(|object| object.state == ObjectState::Doomed);
+    let numbers: Vec<u64> = doomed.map(|object| object.number).collect();
+    let names = Vec::from_iter(numbers.iter().map(|number| round.tier.object_name(*number)));
+    let delete = |name: String| async move { round.tier.buckets.primary.delete(&name).await };
+    stream::iter(names).map(delete).buffer_unordered(round.transfers_max()).try_collect::<()>().await?;
+    common::fail::point("tier.deleted");
+    let has_more = numbers.len() == DELETIONS_MAX as usize;
+    round.commit(TierStep::Forget(Objects { objects: numbers })).await?;
+    Ok(has_more)
+}
+
+/// Verifies the objects whose chunks are due to be moved, which drops their replicas. Returns whether there are more.
+async fn move_due(round: &Round<'_>) -> Result<bool, RpcError> {
+    let (cluster, id) = (round.cluster(), round.tier.definition.id);
+    let (overview, now) = (cluster.overview.current().await?, cluster.group.now());
+    if !overview.tiering.has_moves_due(id, now) || overview.tiering.is_held {
+        return Ok(false);
+    }
+    let mut due = cluster.read_local(move |tables| chunks::to_move(tables, id, MOVES_MAX)).await?;
+    due.retain(|chunk| chunk.move_at <= Some(now));
+    let numbers = std::collections::BTreeSet::from_iter(due.iter().map(|chunk| chunk.object));
+    let checks = stream::iter(numbers).map(|number| round.verify_stored(number));
+    checks.buffer_unordered(round.transfers_max()).try_collect::<Vec<_>>().await?;
+    Ok(due.len() == MOVES_MAX as usize)
+}

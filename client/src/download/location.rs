@@ -1,0 +1,91 @@
+//! Where a read of a file would be served from, for display.
+
+use std::sync::Arc;
+
+use common::ids::VersionId;
+use common::path::RemotePath;
+use proto::error::ErrorCode;
+use serde::Serialize;
+
+use super::manifest::{self, PAGE_CHUNKS_MAX, Version};
+use crate::error::Error;
+use crate::json;
+use crate::routing::{Cluster, Router};
+
+/// The copies that a read of a file would use.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Location {
+    /// The file.
+    #[serde(serialize_with = "json::text")]
+    pub path: RemotePath,
+    /// The version that would be read.
+    pub version: VersionId,
+    /// The client's home cluster; `None` if it has entered at a supernode.
+    pub home: Option<String>,
+    /// Nearest first. A partly cached file has several sources. A file that the supernodes store has none.
+    pub sources: Vec<Source>,
+}
+
+/// A cluster from which chunks would be read.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Source {
+    /// The cluster's name.
+    pub cluster: String,
+    /// Its distance from the home cluster. `None` if the client would read from it directly, because the client has no
+    /// home cluster, or because the home cluster finds no copy.
+    pub hops: Option<u32>,
+    /// Whether the chunks are in the cluster's read cache, rather than stored there.
+    pub cached: bool,
+    /// How many chunks it would supply.
+    pub chunks: u32,
+}
+
+pub(crate) async fn locate(
+    router: &Arc<Router>,
+    path: &RemotePath,
+    version: Option<VersionId>,
+) -> Result<Location, Error> {
+    let (version, home) = (manifest::find(router, path, version).await?, router.home_cluster()?);
+    let sources = match &home {
+        _ if version.content.is_some() || version.size == 0 => Vec::new(),
+        Some(home) if !version.holders.stores(home.id) => match routed(&version, home).await {
+            Err(error) if error.error_code() == ErrorCode::NoRoute => vec![direct(&version, None).await?],
+            sources => sources?,
+        },
+        home => vec![direct(&version, home.as_deref()).await?],
+    };
+    Ok(Location { path: path.clone(), version: version.version, home: home.map(|home| home.name.clone()), sources })
+}
+
+async fn direct(version: &Version, home: Option<&Cluster>) -> Result<Source, Error> {
+    let page = version.page(0, 1).await?;
+    let hops = home.is_some_and(|home| home.id == page.cluster.id).then_some(0);
+    Ok(Source { cluster: page.cluster.name.clone(), hops, cached: false, chunks: page.chunk_count })
+}
+
+async fn routed(version: &Version, home: &Arc<Cluster>) -> Result<Vec<Source>, Error> {
+    let (mut sources, mut next) = (Vec::<Source>::new(), 0);
+    loop {
+        let (page, found) = version.route(home, next, PAGE_CHUNKS_MAX, true).await?;
+        for found in found {
+            match sources.iter_mut().find(|known| known.cluster == found.cluster && known.cached == found.cached) {
+                Some(known) => known.chunks += 1,
+                None => {
+                    sources.push(Source {
+                        cluster: found.cluster,
+                        hops: Some(found.hops),
+                        cached: found.cached,
+                        chunks: 1,
+                    });
+                }
+            }
+        }
+        next += page.chunks.len() as u32;
+        if next >= page.chunk_count {
+            sources.sort_by_key(|source| source.hops);
+            return Ok(sources);
+        }
+    }
+}

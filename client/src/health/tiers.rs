@@ -1,0 +1,16 @@
+//! The problems of S3 tiers.
+
+use super::{Health, Problem};
+use crate::tier::TierStatus;
+
+pub(super) fn check(tier: &TierStatus, found: &mut Vec<Problem>) {
+    for problem in &tier.problems {
+        let text = format!("tier {}: {}", tier.name, problem.replace(char::is_control, " "));
+        found.push(Problem::new(Health::Degraded, text, "check the S3 server, the bucket and the credentials"));
+    }
+    if tier.damaged_chunks > 0 {
+        let text = format!("tier {} has lost {}", tier.name, common::human::count(tier.damaged_chunks, "chunk"));
+        let fix = "wait until they are uploaded again; `dbfs heal status --files` lists files without another copy";
+        found.push(Problem::new(Health::Degraded, text, fix));
+    }
+}

@@ -1,0 +1,98 @@
+//! The overlay: the client's home cluster, the links between clusters, and the read caches.
+//!
+//! A client that names a chunkserver in [`crate::Settings::supernodes`] has that node's cluster as its home. It uploads
+//! there, and reads the files of other clusters through that cluster's cache.
+
+use proto::names::v1 as names;
+use proto::replication::v1 as wire;
+use serde::Serialize;
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::routing::rpc;
+
+/// The cluster graph and the read caches.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct OverlayStatus {
+    /// In order of names. Without links, all clusters are neighbours.
+    pub links: Vec<ClusterLink>,
+    /// One entry per cluster that reports. Empty if the caller is not an administrator.
+    pub caches: Vec<CacheUsage>,
+}
+
+/// An undirected link between two clusters.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct ClusterLink {
+    /// The name that sorts first.
+    pub first: String,
+    /// The other name.
+    pub second: String,
+}
+
+/// The total of the read caches on a cluster's live nodes.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct CacheUsage {
+    /// The cluster's name.
+    pub cluster: String,
+    /// The disk space in use.
+    pub used_bytes: u64,
+    /// The configured limit.
+    pub capacity_bytes: u64,
+}
+
+impl OverlayStatus {
+    /// The clusters that `cluster` has a link to, in order of name.
+    pub fn linked_to(&self, cluster: &str) -> Vec<&str> {
+        let directed = self.links.iter().flat_map(|link| [(&link.first, &link.second), (&link.second, &link.first)]);
+        directed.filter(|(from, _)| *from == cluster).map(|(_, to)| to.as_str()).collect()
+    }
+}
+
+impl From<&names::StatusReply> for OverlayStatus {
+    fn from(wire: &names::StatusReply) -> Self {
+        let link = |link: &names::ClusterLink| ClusterLink { first: link.first.clone(), second: link.second.clone() };
+        let cache = |cluster: &names::ClusterStatus| {
+            let (load, cluster) = (cluster.load?, cluster.name.clone());
+            Some(CacheUsage { cluster, used_bytes: load.cache_bytes, capacity_bytes: load.cache_bytes_max })
+        };
+        Self { links: wire.links.iter().map(link).collect(), caches: wire.clusters.iter().filter_map(cache).collect() }
+    }
+}
+
+impl Client {
+    /// The name of the home cluster; `None` if the client has entered at a supernode.
+    pub fn home(&self) -> Option<String> {
+        self.0.with_home(|home| home.location.name.clone())
+    }
+
+    /// The control addresses of the home cluster's nodes; empty if there is no home cluster.
+    pub fn home_nodes(&self) -> Vec<String> {
+        let control = |member: &names::Endpoint| member.control.clone();
+        self.0.with_home(|home| home.location.members.iter().map(control).collect()).unwrap_or_default()
+    }
+
+    /// Admin: links two clusters. With `dry_run`, only checks the request.
+    ///
+    /// # Errors
+    /// `Denied`, `NotFound`, `Invalid` if both names are the same.
+    pub async fn link_clusters(&self, first: &str, second: &str, dry_run: bool) -> Result<(), Error> {
+        let (first, second) = (first.to_owned(), second.to_owned());
+        self.change_link(wire::LinkClustersRequest { first, second, unlink: false, dry_run }).await
+    }
+
+    /// Admin: removes the link between two clusters, if there is one. With `dry_run`, only checks the request.
+    ///
+    /// # Errors
+    /// The same as [`Client::link_clusters`].
+    pub async fn unlink_clusters(&self, first: &str, second: &str, dry_run: bool) -> Result<(), Error> {
+        let (first, second) = (first.to_owned(), second.to_owned());
+        self.change_link(wire::LinkClustersRequest { first, second, unlink: true, dry_run }).await
+    }
+
+    async fn change_link(&self, request: wire::LinkClustersRequest) -> Result<(), Error> {
+        self.change("link clusters", request, rpc!(replication.link_clusters)).await.map(drop)
+    }
+}

@@ -1,0 +1,87 @@
+//! Enters the installation at a supernode or a chunkserver.
+//!
+//! A client greets its configured addresses as supernodes. If one of them presents a chunkserver's certificate instead,
+//! the client asks that node for the supernodes. Clients that name only supernodes thus make no additional call.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use common::error::Kind;
+use common::tls::Role;
+use parking_lot::Mutex;
+use proto::error::{ErrorCode, RpcError};
+use proto::names::v1 as names;
+use proto::overlay::v1 as wire;
+
+use super::home::Home;
+use super::{Attempt, CallSpec, Cluster, RemoteGroup, Router, rpc};
+use crate::error::Error;
+
+impl Router {
+    /// Greets a supernode, and finds the home cluster if a configured address belongs to a chunkserver. After one
+    /// success, further calls do nothing.
+    pub(crate) async fn enter(&self) -> Result<(), Error> {
+        if self.entry.is_complete.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let found = Mutex::new(None);
+        let stop_at_chunkserver = |attempt: Attempt, request| {
+            let found = &found;
+            async move {
+                let reply = attempt.names().hello(request).await;
+                match reply.is_err().then(|| self.groups.other_role_at(attempt.address(), &Role::Supernode)) {
+                    Some(Some(role @ Role::Chunkserver(_))) => {
+                        *found.lock() = Some((attempt.address().to_owned(), role));
+                        Err(RpcError::new(Kind::Invalid, ErrorCode::Untrusted, "the address is a chunkserver's").into())
+                    }
+                    _ => reply,
+                }
+            }
+        };
+        let greeted = self.hello_with(stop_at_chunkserver).await;
+        match found.into_inner() {
+            None => greeted?,
+            Some((address, role)) => {
+                Box::pin(self.discover(address, role)).await?;
+                Box::pin(self.hello()).await?
+            }
+        };
+        self.entry.is_complete.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Asks the chunkserver at `address`, or else at another configured address, for its cluster and the supernodes.
+    async fn discover(&self, address: String, role: Role) -> Result<(), Error> {
+        let mut entries = vec![address];
+        let group = RemoteGroup::new("chunkservers", role, [&entries[..], &self.settings.supernodes].concat());
+        let spec = CallSpec::member("discover", &group);
+        let reply = self.ask(spec, wire::DiscoverRequest {}, rpc!(overlay.discover)).await?;
+        let location = reply.cluster.ok_or_else(|| Error::protocol("a chunkserver without a cluster"))?;
+        entries.extend(location.members.iter().map(|member| member.control.clone()));
+        self.supernodes().correct_seeds(&entries, &reply.supernodes);
+        *self.entry.home.lock() = Some(Home { location, host: reply.host, zone: reply.zone });
+        Ok(())
+    }
+
+    /// Updates the members of the home cluster, if `location` describes it.
+    pub(super) fn learn_home(&self, location: &names::ClusterLocation) {
+        if let Some(home) = self.entry.home.lock().as_mut().filter(|it| it.location.cluster_id == location.cluster_id) {
+            home.location.clone_from(location);
+        }
+    }
+
+    /// Applies `read` to the home. Returns `None` if the client has entered at a supernode.
+    pub(crate) fn with_home<T>(&self, read: impl FnOnce(&Home) -> T) -> Option<T> {
+        self.entry.home.lock().as_ref().map(read)
+    }
+
+    /// The id of the home cluster; empty if there is none.
+    pub(crate) fn home_id(&self) -> Bytes {
+        self.with_home(|home| home.location.cluster_id.clone()).unwrap_or_default()
+    }
+
+    pub(crate) fn home_cluster(&self) -> Result<Option<Arc<Cluster>>, Error> {
+        self.with_home(|home| home.location.clone()).map(|location| self.cluster(&location)).transpose()
+    }
+}

@@ -1,0 +1,21 @@
+//! The home cluster: the cluster of the chunkserver at which a client has entered the installation.
+
+use std::sync::atomic::AtomicBool;
+
+use parking_lot::Mutex;
+use proto::names::v1 as names;
+
+/// How a client has entered the installation. A gateway's routers share it.
+#[derive(Default)]
+pub(super) struct Entry {
+    pub(super) is_complete: AtomicBool,
+    pub(super) home: Mutex<Option<Home>>,
+}
+
+/// The home cluster, and the failure domains of the entry node, which stand for the client's own position.
+#[derive(Clone)]
+pub(crate) struct Home {
+    pub(crate) location: names::ClusterLocation,
+    pub(crate) host: String,
+    pub(crate) zone: String,
+}

@@ -1,0 +1,213 @@
+//! S3 tiers: S3 buckets that hold copies of chunks, or the only ones. All calls need an administrator.
+
+use std::str::FromStr;
+use std::time::Duration;
+
+use proto::tier::v1 as wire;
+use proto::tier::v1::change::Change;
+pub use proto::tier::v1::{Location, S3Bucket};
+use serde::Serialize;
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::routing::{CallSpec, rpc};
+
+/// The supernodes try a new tier's buckets before they answer.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// What happens to the replicas of a chunk that is in a tier.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum TierMode {
+    /// They are kept.
+    Mirror,
+    /// They are dropped.
+    Move,
+}
+
+impl FromStr for TierMode {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text.to_ascii_lowercase().as_str() {
+            "mirror" => Ok(Self::Mirror),
+            "move" => Ok(Self::Move),
+            _ => Err("expected mirror or move"),
+        }
+    }
+}
+
+/// How a bucket uses a tier.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct TierPolicy {
+    /// The tier's name.
+    pub name: String,
+    /// Whether the replicas are kept.
+    pub mode: TierMode,
+    /// The age of a file at which its replicas are dropped; 0 in mirror mode.
+    pub after_millis: u64,
+}
+
+impl From<wire::Policy> for TierPolicy {
+    fn from(wire: wire::Policy) -> Self {
+        let mode = if wire.moves { TierMode::Move } else { TierMode::Mirror };
+        Self { name: wire.tier, mode, after_millis: wire.after_millis }
+    }
+}
+
+/// A change to a [`TierPolicy`]. Fields that are `None` stay unchanged.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct TierPolicyChange {
+    /// The tier's name. `Some(None)` brings the data back from the current tier.
+    pub tier: Option<Option<String>>,
+    /// The initial mode is [`TierMode::Mirror`].
+    pub mode: Option<TierMode>,
+    /// Only for [`TierMode::Move`]. The initial delay is 0.
+    pub after: Option<Duration>,
+}
+
+/// A tier and its content, summed over the clusters that report.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct TierStatus {
+    /// The tier's name.
+    pub name: String,
+    /// The URL of the objects: endpoint, bucket and prefix.
+    pub url: String,
+    /// The same for the replica bucket.
+    pub replica_url: Option<String>,
+    /// Whether its data is being brought back.
+    pub removing: bool,
+    /// How many buckets use it.
+    pub buckets: u64,
+    /// The objects that hold chunks.
+    pub objects: u64,
+    /// Their total size.
+    pub bytes: u64,
+    /// The chunks that wait for their upload.
+    pub waiting_chunks: u64,
+    /// Their total size.
+    pub waiting_bytes: u64,
+    /// The chunks whose replicas are dropped.
+    pub moved_chunks: u64,
+    /// Their total size.
+    pub moved_bytes: u64,
+    /// The chunks that are missing or damaged in the tier, and not replaced yet.
+    pub damaged_chunks: u64,
+    /// Whether all clusters report that they have nothing to upload, move or bring back now.
+    pub settled: bool,
+    /// The current failures.
+    pub problems: Vec<String>,
+    /// The result of the last [`Client::verify_tier`]; `None` until all clusters have finished it.
+    pub verification: Option<Verification>,
+    /// The age of the oldest report that the figures are based on.
+    #[serde(skip)]
+    pub report_age: Duration,
+}
+
+/// What a verification has found.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Verification {
+    /// The objects that were expected.
+    pub objects: u64,
+    /// Those that do not exist.
+    pub missing: u64,
+    /// Those with wrong content.
+    pub damaged: u64,
+}
+
+impl From<wire::TierStatus> for TierStatus {
+    fn from(wire: wire::TierStatus) -> Self {
+        let (Location { primary, replica, prefix, .. }, usage) =
+            (wire.location.unwrap_or_default(), wire.usage.unwrap_or_default());
+        let url = |bucket: S3Bucket| {
+            let url = format!("{}/{}/{prefix}", bucket.endpoint.trim_end_matches('/'), bucket.name);
+            url.trim_end_matches('/').to_owned()
+        };
+        let finished = usage.verification.filter(|found| found.order > 0 && found.order == wire.verify_order);
+        Self {
+            name: wire.name,
+            url: primary.map(url).unwrap_or_default(),
+            replica_url: replica.map(url),
+            removing: wire.removing,
+            buckets: wire.buckets,
+            objects: usage.objects,
+            bytes: usage.bytes,
+            waiting_chunks: usage.waiting_chunks,
+            waiting_bytes: usage.waiting_bytes,
+            moved_chunks: usage.moved_chunks,
+            moved_bytes: usage.moved_bytes,
+            damaged_chunks: usage.damaged_chunks,
+            settled: wire.settled,
+            problems: wire.problems,
+            verification: finished.map(|it| Verification {
+                objects: it.objects,
+                missing: it.missing,
+                damaged: it.damaged,
+            }),
+            report_age: Duration::from_millis(wire.report_age_millis),
+        }
+    }
+}
+
+impl Client {
+    /// Lists the tiers in order of name.
+    ///
+    /// # Errors
+    /// `Denied`.
+    pub async fn list_tiers(&self) -> Result<Vec<TierStatus>, Error> {
+        let spec = CallSpec::leader("list tiers", self.0.supernodes());
+        let reply = self.0.ask(spec, wire::ListTiersRequest {}, rpc!(tiers.list_tiers)).await?;
+        Ok(reply.tiers.into_iter().map(TierStatus::from).collect())
+    }
+
+    /// Adds a tier. With `replace`, changes an existing one and cancels its removal. With `dry_run`, only checks the
+    /// request.
+    ///
+    /// # Errors
+    /// `Denied`, `Conflict` if the name is taken, `Invalid` if the location is malformed or does not work.
+    pub async fn add_tier(&self, name: &str, location: Location, replace: bool, dry_run: bool) -> Result<(), Error> {
+        let add = wire::AddTier { name: name.to_owned(), location: Some(location), replace };
+        self.change_tiers(Change::Add(add), dry_run).await
+    }
+
+    /// Detaches all buckets from a tier. The tier is listed until their data is back on the nodes.
+    ///
+    /// # Errors
+    /// `Denied`, `NotFound`, `Invalid` if backups are copied to the tier.
+    pub async fn remove_tier(&self, name: &str, dry_run: bool) -> Result<(), Error> {
+        self.change_tiers(Change::Remove(name.to_owned()), dry_run).await
+    }
+
+    /// Orders the clusters to read all objects of a tier. The result appears in [`TierStatus::verification`].
+    ///
+    /// # Errors
+    /// `Denied`, `NotFound`.
+    pub async fn verify_tier(&self, name: &str) -> Result<(), Error> {
+        self.change_tiers(Change::Verify(name.to_owned()), false).await
+    }
+
+    /// Changes how a bucket uses a tier, also for its existing files.
+    ///
+    /// # Errors
+    /// `Denied`, `NotFound`, `Invalid` if the fields contradict each other.
+    pub async fn set_tier_policy(&self, bucket: &str, change: TierPolicyChange, dry_run: bool) -> Result<(), Error> {
+        let policy = wire::SetPolicy {
+            bucket: bucket.to_owned(),
+            tier: change.tier.map(Option::unwrap_or_default),
+            moves: change.mode.map(|mode| mode == TierMode::Move),
+            after_millis: change.after.map(|after| u64::try_from(after.as_millis()).unwrap_or(u64::MAX)),
+        };
+        self.change_tiers(Change::Policy(policy), dry_run).await
+    }
+
+    async fn change_tiers(&self, change: Change, dry_run: bool) -> Result<(), Error> {
+        let request = wire::ChangeTiersRequest { change: Some(wire::Change { change: Some(change) }), dry_run };
+        let spec = CallSpec::leader("change tiers", self.0.supernodes()).within(CHANGE_TIMEOUT);
+        self.change_with(spec, request, rpc!(tiers.change_tiers)).await.map(drop)
+    }
+}

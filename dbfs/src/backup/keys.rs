@@ -1,0 +1,23 @@
+//! Finds the master keys for a backup that this command writes or reads without a server's configuration.
+
+use std::path::Path;
+
+use cli::context::Context;
+use cli::output::failure::Failure;
+use common::encryption::MasterKeys;
+
+use crate::local::encrypt::configured_source;
+use crate::local::layout::InstallationDir;
+
+/// Returns the keys in `file` if it is given. Otherwise returns the keys of the profile's installation, if `dbfs up`
+/// created it and it is encrypted.
+pub(super) async fn load(context: &Context, file: Option<&Path>) -> Result<Option<MasterKeys>, Failure> {
+    if let Some(file) = file {
+        return Ok(Some(MasterKeys::read_file(file)?));
+    }
+    let directory = context.target(None)?.profile.and_then(|(_, profile)| profile.data_dir);
+    match directory.and_then(|directory| configured_source(context, &InstallationDir::new(directory))) {
+        Some(source) => source.load(context).await,
+        None => Ok(None),
+    }
+}

@@ -1,0 +1,50 @@
+//! Checks that a server can get its master key, and that all servers encrypt if one does.
+
+use std::path::PathBuf;
+
+use cli::context::Context;
+use cli::encryption::{ask_servers, summarize};
+use cli::output::failure::Failure;
+use client::names::Installation;
+use common::encryption::key_file;
+
+use super::finding::Finding;
+use crate::config::Config;
+
+/// Checks the master keys of `config` against the data keys in the server's directories.
+pub(super) async fn check_keys(context: &Context, config: &Config) -> Vec<Finding> {
+    let problem = |failure: Failure| Finding::problem(failure.message, format!("see `dbfs explain {}`", failure.code));
+    let (supernode, node) = (&config.supernode.data_dir, &config.chunkserver.data_dir);
+    let mut directories: Vec<PathBuf> = Vec::from_iter((!supernode.as_os_str().is_empty()).then(|| supernode.clone()));
+    if !node.as_os_str().is_empty() {
+        directories.push(node.join("group"));
+        directories.extend(config.chunkserver.store.directories.iter().map(|disk| disk.path.clone()));
+    }
+    if directories.is_empty() {
+        return Vec::new();
+    }
+    let keys = match config.encryption.load(context).await {
+        Ok(keys) => keys,
+        Err(failure) => return vec![problem(failure)],
+    };
+    let errors = directories.iter().filter_map(|directory| key_file::read(directory, keys.as_ref()).err());
+    let problems: Vec<Finding> = errors.map(|error| problem(error.into())).collect();
+    match keys {
+        Some(keys) if problems.is_empty() => vec![Finding::ok(format!("master key {} is usable", keys.current()))],
+        _ => problems,
+    }
+}
+
+/// Returns `None` if no server encrypts.
+pub(super) async fn compare(context: &Context, installation: &Installation) -> Result<Option<Finding>, Failure> {
+    let servers = ask_servers(context, installation).await?;
+    let unencrypted = servers.iter().filter(|server| server.encrypted == Some(false));
+    let unencrypted = Vec::from_iter(unencrypted.map(|server| server.name.as_str())).join(", ");
+    Ok(summarize(&servers).map(|summary| match unencrypted.is_empty() {
+        true => Finding::ok(format!("data is encrypted at rest: {summary}")),
+        false => Finding::problem(
+            format!("some servers encrypt their data, but these do not: {unencrypted}"),
+            "set encryption.key_file on them, and restart them one at a time",
+        ),
+    }))
+}

@@ -1,0 +1,80 @@
+//! Gets the master keys from a file or a command: the `encryption` section of the configuration.
+
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use cli::context::Context;
+use cli::output::failure::Failure;
+use common::encryption::{Error, MasterKeys};
+use common::time::Clock;
+use proto::error::ErrorCode;
+use serde::{Deserialize, Serialize};
+
+/// How long a key command may run.
+const COMMAND_TIME_MAX: Duration = Duration::from_secs(60);
+const EXIT_POLL_PERIOD: Duration = Duration::from_millis(10);
+
+/// The source of the master keys. If both fields are empty, encryption is off.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct KeySource {
+    pub(crate) key_file: PathBuf,
+    /// A program and its arguments.
+    pub(crate) key_command: Vec<String>,
+}
+
+impl KeySource {
+    pub(crate) fn of_file(file: &Path) -> Self {
+        Self { key_file: file.to_owned(), key_command: Vec::new() }
+    }
+
+    pub(crate) fn is_set(&self) -> bool {
+        *self != Self::default()
+    }
+
+    /// Returns `None` if encryption is off.
+    pub(crate) async fn load(&self, context: &Context) -> Result<Option<MasterKeys>, Failure> {
+        match (self.key_file.as_os_str().is_empty(), self.key_command.split_first()) {
+            (true, None) => Ok(None),
+            (false, None) => Ok(Some(MasterKeys::read_file(&self.key_file)?)),
+            (true, Some((program, arguments))) => {
+                let running = run_command(&context.seams.clock, program, arguments);
+                let outcome = context.shutdown.guard(running).await.ok_or_else(Failure::interrupted)?;
+                Ok(Some(outcome.map_err(|reason| Error::Source { origin: format!("the command {program}"), reason })?))
+            }
+            (false, Some(_)) => {
+                Err(Failure::of(ErrorCode::Config, "encryption: set only one of key_file and key_command"))
+            }
+        }
+    }
+}
+
+/// A child process that is killed when this is dropped.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // Both fail only if the process has already ended.
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+/// Reads the keys from the program's stdout. Its stderr goes to the log.
+async fn run_command(clock: &Clock, program: &str, arguments: &[String]) -> Result<MasterKeys, String> {
+    let spawned = Command::new(program).args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
+    let mut child = Running(spawned.map_err(|error| format!("it cannot be started: {error}"))?);
+    let output = child.0.stdout.take().ok_or("it has no output")?;
+    let finishing = async {
+        let keys = tokio::task::spawn_blocking(|| MasterKeys::read(output)).await.map_err(|error| error.to_string())?;
+        loop {
+            match child.0.try_wait().map_err(|error| error.to_string())? {
+                Some(status) if status.success() => return keys.map_err(|reason| format!("its output: {reason}")),
+                Some(status) => return Err(format!("it failed ({status})")),
+                None => clock.sleep(EXIT_POLL_PERIOD).await,
+            }
+        }
+    };
+    let outcome = clock.timeout(COMMAND_TIME_MAX, finishing).await;
+    outcome.unwrap_or_else(|| Err(format!("it did not finish within {} s", COMMAND_TIME_MAX.as_secs())))
+}

@@ -1,0 +1,67 @@
+//! `dbfs up --encrypt`: adds a master key to the configurations of a stopped installation. Each server converts its
+//! data when it starts.
+
+use std::path::{Path, PathBuf};
+
+use cli::context::Context;
+use cli::output::failure::Failure;
+use common::encryption::MasterKeys;
+use proto::error::ErrorCode;
+
+use super::layout::{InstallationDir, Kind, Plan};
+use crate::config::{self, Config};
+use crate::encryption::key_file;
+use crate::encryption::source::KeySource;
+use crate::node::disk_list;
+
+/// The source of the master keys of the first supernode, if it has one.
+pub(crate) fn configured_source(context: &Context, home: &InstallationDir) -> Option<KeySource> {
+    let first = home.plan().ok()??.supernodes.into_iter().next()?;
+    let config = config::load(&home.config(&first.name), &context.environment, &[]).ok()?;
+    Some(config.encryption).filter(KeySource::is_set)
+}
+
+/// Checks the key file that the user named, and returns its absolute path.
+pub(super) fn check_key_file(file: &Path) -> Result<PathBuf, Failure> {
+    MasterKeys::read_file(file)?;
+    std::path::absolute(file).map_err(|error| Failure::local("cannot use", file, &error))
+}
+
+/// Gives the key file `named`, or else the installation's own, to every server that has no master key yet.
+pub(super) fn enable(home: &InstallationDir, plan: &Plan, named: Option<&Path>) -> Result<(), Failure> {
+    let key = named.map_or_else(|| home.key_file(), Path::to_owned);
+    let mut changes = Vec::new();
+    for (process, ..) in plan.processes().into_iter().filter(|(_, kind, _)| *kind != Kind::Gateway) {
+        let file = home.config(&process.name);
+        changes.extend(with_key(&file, &key, named.is_some())?.map(|text| (file, text)));
+    }
+    if changes.is_empty() {
+        return Ok(());
+    }
+    if !home.running_processes(plan).processes.is_empty() {
+        return Err(Failure::of(ErrorCode::Exists, "cannot encrypt an installation while it is running")
+            .hint("stop it with `dbfs down` first"));
+    }
+    key_file::create(&key)?;
+    changes.iter().try_for_each(|(file, text)| {
+        disk_list::write(file, text).map_err(|error| Failure::local("cannot write", file, &error))
+    })
+}
+
+/// Returns the text of the configuration `file` with `key` added, or `None` if it already has a master key.
+fn with_key(file: &Path, key: &Path, is_named: bool) -> Result<Option<String>, Failure> {
+    let refuse = |reason: &str| {
+        Failure::of(ErrorCode::Config, format!("cannot add the key file to {}: {reason}", file.display()))
+            .hint("set encryption.key_file in that file, and start without --encrypt")
+    };
+    let text = common::text::read(file).map_err(|error| Failure::local("cannot read", file, &error))?;
+    let present = common::config::parse::<Config>(&text).map_err(|reason| refuse(&reason))?.encryption;
+    if present.is_set() {
+        let is_other = is_named && present != KeySource::of_file(key);
+        return if is_other { Err(refuse("it names another master key")) } else { Ok(None) };
+    }
+    let path = key.to_str().ok_or_else(|| refuse("the path is not valid UTF-8"))?;
+    let text = format!("{}\nencryption:\n  key_file: {}\n", text.trim_end(), serde_json::json!(path));
+    common::config::parse::<Config>(&text).map_err(|reason| refuse(&reason))?;
+    Ok(Some(text))
+}

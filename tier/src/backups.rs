@@ -1,0 +1,168 @@
+//! Copies of metadata backups, as `backups/GROUP/BACKUP/FILE`. `GROUP` is the id of the supernodes' group.
+//!
+//! Invariant: a backup's manifest is written last and deleted first, so a backup that has one is complete.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use common::disk;
+use futures::TryStreamExt;
+use tokio::fs::{self, File};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::Error;
+use crate::bucket::Bucket;
+
+const DIRECTORY: &str = "backups";
+const MANIFEST: &str = "manifest.json";
+/// S3 allows 10,000 parts, so a file can have 156 GiB.
+const PART_BYTES: u64 = 16 << 20;
+
+/// The files of each backup, by its creation time and name, for each group.
+type Listing = BTreeMap<String, BTreeMap<(u64, String), Vec<String>>>;
+
+fn local(path: &Path) -> impl Fn(io::Error) -> Error {
+    move |error| Error::unavailable(&format!("use {}", path.display()), &error)
+}
+
+/// Copies the local `backup`, and reads it back.
+pub async fn store(bucket: &Bucket, group: &str, backup: &Path) -> Result<(), Error> {
+    let (mut entries, mut files) = (fs::read_dir(backup).await.map_err(local(backup))?, Vec::new());
+    while let Some(entry) = entries.next_entry().await.map_err(local(backup))? {
+        files.push(entry.file_name().to_string_lossy().into_owned());
+    }
+    files.sort_by_key(|file| file == MANIFEST);
+    let directory = format!("{DIRECTORY}/{group}/{}", backup.file_name().unwrap_or_default().display());
+    for file in files {
+        let name = format!("{directory}/{file}");
+        let digest = upload(bucket, &name, &backup.join(file)).await?;
+        let (mut body, mut hasher) = (bucket.get(&name, None).await?, blake3::Hasher::new());
+        while let piece = body.next(usize::MAX).await?
+            && !piece.is_empty()
+        {
+            hasher.update(&piece);
+        }
+        if hasher.finalize() != digest {
+            return bucket.delete(&name).await.and(Err(Error::Damaged(name)));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the digest of the file.
+async fn upload(bucket: &Bucket, name: &str, path: &Path) -> Result<blake3::Hash, Error> {
+    let (mut file, mut hasher) = (File::open(path).await.map_err(local(path))?, blake3::Hasher::new());
+    let mut upload = bucket.put_multipart(name).await?;
+    let send = async {
+        loop {
+            let mut part = Vec::new();
+            if (&mut file).take(PART_BYTES).read_to_end(&mut part).await.map_err(local(path))? == 0 {
+                return bucket.request("write", name, PART_BYTES as usize, upload.complete()).await;
+            }
+            hasher.update(&part);
+            bucket.request("write", name, part.len(), upload.put_part(part.into())).await?;
+        }
+    };
+    if let Err(error) = send.await {
+        // The first error says more.
+        let _ = bucket.request("abort the upload of", name, 0, upload.abort()).await;
+        return Err(error);
+    }
+    Ok(hasher.finalize())
+}
+
+/// Deletes all backups of `group` but the newest `keep` complete ones.
+pub async fn prune(bucket: &Bucket, group: &str, keep: usize) -> Result<(), Error> {
+    let mut kept = 0;
+    for ((_, backup), mut files) in list(bucket).await?.remove(group).unwrap_or_default().into_iter().rev() {
+        if is_complete(&files) && kept < keep {
+            kept += 1;
+            continue;
+        }
+        files.sort_by_key(|file| file != MANIFEST);
+        for file in files {
+            bucket.delete(&format!("{DIRECTORY}/{group}/{backup}/{file}")).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Downloads the newest `count` complete backups of each group into `directory`, unless they are there already. Returns
+/// their paths. The caller verifies them.
+pub async fn fetch(bucket: &Bucket, directory: &Path, count: usize) -> Result<Vec<PathBuf>, Error> {
+    let mut fetched = Vec::new();
+    for (group, backups) in list(bucket).await? {
+        for ((_, backup), files) in backups.into_iter().rev().filter(|(_, files)| is_complete(files)).take(count) {
+            let (target, partial) = (directory.join(&backup), directory.join(format!(".{backup}.partial")));
+            if !target.exists() {
+                disk::create_directories(&partial, 0o700).map_err(local(&partial))?;
+                for file in files {
+                    download(bucket, &format!("{DIRECTORY}/{group}/{backup}/{file}"), &partial.join(file)).await?;
+                }
+                let published = disk::sync_directory(&partial).and_then(|()| disk::rename_durably(&partial, &target));
+                published.map_err(local(&target))?;
+            }
+            fetched.push(target);
+        }
+    }
+    Ok(fetched)
+}
+
+async fn download(bucket: &Bucket, name: &str, path: &Path) -> Result<(), Error> {
+    let mut body = bucket.get(name, None).await?;
+    let created = File::options().write(true).create(true).truncate(true).mode(0o600).open(path).await;
+    let mut file = created.map_err(local(path))?;
+    while let piece = body.next(usize::MAX).await?
+        && !piece.is_empty()
+    {
+        file.write_all(&piece).await.map_err(local(path))?;
+    }
+    file.flush().await.map_err(local(path))?;
+    disk::sync_file(&file.into_std().await).map_err(local(path))
+}
+
+fn is_complete(files: &[String]) -> bool {
+    files.iter().any(|file| file == MANIFEST)
+}
+
+/// Ignores objects with other names. The library refuses names with `..`, so the results are safe as local names.
+async fn list(bucket: &Bucket) -> Result<Listing, Error> {
+    let (mut objects, mut listing) = (bucket.list(DIRECTORY, ""), Listing::new());
+    while let Some((name, _)) = objects.try_next().await? {
+        if let [group, backup, file] = Vec::from_iter(name.split('/'))[..]
+            && let Some(millis) = backup.strip_prefix("backup-").and_then(|millis| millis.parse().ok())
+        {
+            let backups = listing.entry(group.to_owned()).or_default();
+            backups.entry((millis, backup.to_owned())).or_default().push(file.to_owned());
+        }
+    }
+    Ok(listing)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn pruning_keeps_the_newest_complete_backups_and_those_of_other_groups() {
+        let (bucket, scratch) = (Bucket::in_memory(), tempfile::tempdir().unwrap());
+        for (group, millis, is_complete) in
+            [("a", 8, true), ("a", 9, true), ("a", 10, true), ("a", 11, false), ("b", 1, true)]
+        {
+            let backup = scratch.path().join(format!("backup-{millis}"));
+            std::fs::create_dir(&backup).unwrap();
+            for file in ["supernodes.db", MANIFEST].into_iter().take(1 + usize::from(is_complete)) {
+                std::fs::write(backup.join(file), millis.to_string()).unwrap();
+            }
+            store(&bucket, group, &backup).await.unwrap();
+        }
+        let target = scratch.path().join("fetched");
+        let paths = |numbers: &[u32]| Vec::from_iter(numbers.iter().map(|it| target.join(format!("backup-{it}"))));
+        assert_eq!(fetch(&bucket, &target, 1).await.unwrap(), paths(&[10, 1]));
+        assert_eq!(std::fs::read(target.join("backup-10/supernodes.db")).unwrap(), b"10");
+        prune(&bucket, "a", 2).await.unwrap();
+        assert_eq!(fetch(&bucket, &target, 9).await.unwrap(), paths(&[10, 9, 1]));
+        assert_eq!(list(&bucket).await.unwrap()["a"].len(), 2);
+    }
+}

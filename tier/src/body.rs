@@ -1,0 +1,63 @@
+//! The content of an object, as it arrives.
+
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use common::time::Clock;
+use futures::StreamExt;
+use futures::stream::BoxStream;
+
+use crate::Error;
+
+pub struct Body {
+    pub(crate) name: String,
+    pub(crate) pieces: BoxStream<'static, object_store::Result<Bytes>>,
+    /// Received bytes that are not consumed yet.
+    pub(crate) rest: Bytes,
+    /// The offset of `rest` in the object.
+    pub(crate) position: u64,
+    pub(crate) clock: Clock,
+    /// How long the server may be silent.
+    pub(crate) timeout: Duration,
+}
+
+impl Body {
+    /// Returns up to `limit` bytes, and nothing only at the end.
+    pub(crate) async fn next(&mut self, limit: usize) -> Result<Bytes, Error> {
+        while self.rest.is_empty() {
+            let silent = || Error::Unavailable(format!("cannot read {}: the transfer has stalled", self.name));
+            let Some(piece) = self.clock.timeout(self.timeout, self.pieces.next()).await.ok_or_else(silent)? else {
+                break;
+            };
+            self.rest = piece.map_err(|error| Error::unavailable(&format!("read {}", self.name), &error))?;
+        }
+        let piece = self.rest.copy_to_bytes(limit.min(self.rest.len()));
+        self.position += piece.len() as u64;
+        Ok(piece)
+    }
+
+    /// Appends exactly `length` bytes to `buffer`.
+    pub(crate) async fn read(&mut self, buffer: &mut Vec<u8>, length: usize) -> Result<(), Error> {
+        let end = buffer.len() + length;
+        while buffer.len() < end {
+            buffer.extend_from_slice(&self.next_expected(end - buffer.len()).await?);
+        }
+        Ok(())
+    }
+
+    /// Discards the bytes before `position`.
+    pub async fn skip_to(&mut self, position: u64) -> Result<(), Error> {
+        while self.position < position {
+            self.next_expected(usize::try_from(position - self.position).unwrap_or(usize::MAX)).await?;
+        }
+        Ok(())
+    }
+
+    async fn next_expected(&mut self, limit: usize) -> Result<Bytes, Error> {
+        Some(self.next(limit).await?).filter(|piece| !piece.is_empty()).ok_or_else(|| self.damaged())
+    }
+
+    pub(crate) fn damaged(&self) -> Error {
+        Error::Damaged(self.name.clone())
+    }
+}

@@ -1,0 +1,19 @@
+//! Access to the S3 buckets of a tier.
+//!
+//! **Owns**: the S3 client with its timeouts, the format of the objects that hold chunks, and the copies of metadata
+//! backups.
+//!
+//! **Never knows**: which chunks belong in a tier, and when an object may be deleted. The cluster's log decides that.
+//!
+//! Read [`bucket`] first, then [`object`].
+
+mod error;
+pub mod location;
+
+pub mod body;
+pub mod bucket;
+
+pub mod backups;
+pub mod object;
+
+pub use error::Error;

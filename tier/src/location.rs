@@ -1,0 +1,91 @@
+//! Checks the location of a tier before any request is sent.
+
+use proto::tier::v1::{Location, S3Bucket};
+use url::{Host, Url};
+
+use crate::Error;
+
+const TEXT_BYTES_MAX: usize = 255;
+const CA_BYTES_MAX: usize = 32 << 10;
+
+/// Returns the buckets of a valid `location`, the primary one first.
+pub fn check(location: &Location) -> Result<Vec<&S3Bucket>, Error> {
+    let primary = location.primary.as_ref().ok_or_else(|| invalid("the tier has no bucket"))?;
+    let prefix = &location.prefix;
+    if !(prefix.is_empty() || prefix.len() <= TEXT_BYTES_MAX && prefix.split('/').all(is_name)) {
+        return Err(invalid("the prefix must be at most 255 letters, digits, '-', '_', '.' and single slashes"));
+    }
+    if location.ca_pem.len() > CA_BYTES_MAX {
+        return Err(invalid("the CA certificates are longer than 32 KiB"));
+    }
+    let buckets: Vec<&S3Bucket> = std::iter::once(primary).chain(&location.replica).collect();
+    buckets.iter().try_for_each(|bucket| check_bucket(bucket))?;
+    Ok(buckets)
+}
+
+fn check_bucket(bucket: &S3Bucket) -> Result<(), Error> {
+    endpoint(&bucket.endpoint)?;
+    for (field, name) in [("bucket name", &bucket.name), ("region", &bucket.region)] {
+        if !is_name(name) {
+            return Err(invalid(&format!("the {field} must be 1 to 255 letters, digits, '-', '_' or '.'")));
+        }
+    }
+    let is_credential =
+        |text: &str| (1..=TEXT_BYTES_MAX).contains(&text.len()) && text.bytes().all(|byte| (32..127).contains(&byte));
+    if !is_credential(&bucket.access_key_id) || !is_credential(&bucket.secret_access_key) {
+        return Err(invalid("the access key id and its secret must each be 1 to 255 printable ASCII characters"));
+    }
+    Ok(())
+}
+
+/// Parses an endpoint. The errors do not quote it, because it may contain a password.
+pub(crate) fn endpoint(text: &str) -> Result<Url, Error> {
+    let is_plain = |url: &Url| {
+        let has_extras = !url.username().is_empty() || url.password().or(url.query()).or(url.fragment()).is_some();
+        matches!(url.scheme(), "http" | "https") && !has_extras && text.len() <= TEXT_BYTES_MAX
+    };
+    let url = Url::parse(text).ok().filter(is_plain).ok_or_else(|| {
+        invalid("the endpoint must be a URL such as https://s3.example.com:9000, without credentials or a query")
+    })?;
+    // Cloud providers serve instance credentials in this range.
+    match url.host() {
+        Some(Host::Ipv4(address)) if address.is_link_local() => Err(invalid("the endpoint has a link-local address")),
+        _ => Ok(url),
+    }
+}
+
+fn is_name(text: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    (1..=TEXT_BYTES_MAX).contains(&text.len()) && text.bytes().all(is_allowed) && !matches!(text, "." | "..")
+}
+
+fn invalid(reason: &str) -> Error {
+    Error::Invalid(reason.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn is_valid(prefix: &str, change: impl FnOnce(&mut S3Bucket)) -> bool {
+        let [name, region, access_key_id, secret_access_key] = ["b", "us-east-1", "id", "secret"].map(str::to_owned);
+        let mut bucket =
+            S3Bucket { endpoint: "HTTP://localhost:1/".to_owned(), name, region, access_key_id, secret_access_key };
+        change(&mut bucket);
+        check(&Location { primary: Some(bucket), prefix: prefix.to_owned(), ..Location::default() }).is_ok()
+    }
+
+    #[test]
+    fn malformed_locations_and_missing_credentials_are_refused() {
+        assert!(is_valid("", |_| ()) && is_valid("a/b.c", |_| ()));
+        for prefix in ["/", "a//b", "a/../b", "a b"] {
+            assert!(!is_valid(prefix, |_| ()), "{prefix}");
+        }
+        for endpoint in ["", "localhost:1", "ftp://localhost", "http://a:b@localhost", "http://localhost/?a"] {
+            assert!(!is_valid("", |bucket| bucket.endpoint = endpoint.to_owned()), "{endpoint}");
+        }
+        assert!(!is_valid("", |bucket| bucket.name = "a/b".to_owned()));
+        assert!(!is_valid("", |bucket| bucket.access_key_id.clear()));
+        assert!(!is_valid("", |bucket| bucket.secret_access_key = "a\nb".to_owned()));
+    }
+}
