@@ -36,8 +36,13 @@ const BY_HAND: &str = "docs/install/by-hand.md";
 
 /// A page that starts and deletes an installation with three clusters.
 const LOST_CLUSTER: &str = "docs/operate/lost-cluster.md";
+/// A page that starts and deletes an installation with four clusters of one node.
+const OVERLAY: &str = "docs/overlay.md";
 /// Pages that destroy and rebuild the groups of the manually created installation.
 const REBUILDS: [&str; 2] = ["docs/operate/recover-one-survivor.md", "docs/operate/backup.md"];
+
+/// A page that starts and deletes an encrypted installation.
+const ENCRYPTION: &str = "docs/operate/encryption.md";
 
 /// A page that works on a fixture.
 const SALVAGE: &str = "docs/operate/salvage.md";
@@ -84,7 +89,7 @@ const OPEN: [(&str, &str); 9] = [
 ];
 
 #[test]
-fn what_the_pages_for_users_say_works() {
+fn user_examples_work() {
     let mut reader = Reader::new(Shape::FULL.processes(), &[]);
     let has_curl = std::process::Command::new("curl").arg("--version").output().is_ok();
     for page in FOR_USERS {
@@ -115,13 +120,23 @@ fn lost_cluster_examples_work() {
 }
 
 #[test]
+fn overlay_examples_work() {
+    Reader::new(Shape { supernodes: 1, clusters: 4, nodes: 1 }.processes(), &[]).follow(OVERLAY);
+}
+
+#[test]
+fn encryption_examples_work() {
+    Reader::new(Shape::ONE_CLUSTER.processes(), &[]).follow(ENCRYPTION);
+}
+
+#[test]
 fn salvage_examples_work() {
     let fixtures = crate::upgrade::fixtures().display().to_string();
     Reader::new(Shape::ONE_CLUSTER.processes(), &[("FIXTURES", fixtures)]).follow(SALVAGE);
 }
 
 #[test]
-fn what_the_pages_for_operators_say_works() {
+fn operator_examples_work() {
     // The pages add a node and a supernode.
     let mut reader = Reader::new(Shape::ONE_CLUSTER.processes() + 2, &ports());
     for page in FOR_OPERATORS {
@@ -130,7 +145,7 @@ fn what_the_pages_for_operators_say_works() {
 }
 
 #[test]
-fn what_the_pages_of_alerts_say_works() {
+fn alert_examples_work() {
     let mut reader = Reader::new(Shape::ONE_CLUSTER.processes(), &ports());
     reader.follow(BY_HAND);
     until("a store", || reader.shell.run("dbfs kv info sessions || dbfs kv create sessions --shards 1").1 == 0);
@@ -158,7 +173,7 @@ fn every_page_with_commands_is_run_or_says_why_not() {
         .into_iter()
         .chain(FOR_OPERATORS)
         .chain(REBUILDS)
-        .chain([QUICK_START, KEY_VALUE, SALVAGE, LOST_CLUSTER, ALERTS, machines::PAGE])
+        .chain([QUICK_START, KEY_VALUE, SALVAGE, LOST_CLUSTER, OVERLAY, ENCRYPTION, ALERTS, machines::PAGE])
         .chain(NOT_RUN.map(|(page, _)| page))
         .collect();
     let all = DIRECTORIES.into_iter().flat_map(pages_in).map(|page| page.replace("./", ""));
