@@ -10,6 +10,7 @@ mod gateway;
 mod grants;
 mod kv;
 mod latency;
+mod overlay;
 mod records;
 mod replication;
 mod scale;
@@ -38,10 +39,11 @@ mod shared_cache;
 
 use std::process::ExitCode;
 
-const MEASUREMENTS: [(&str, fn()); 15] = [
+const MEASUREMENTS: [(&str, fn()); 16] = [
     ("gateway", gateway::measure_rate_and_memory),
     (kv::NAME, kv::compare_with_etcd_and_valkey),
     ("cluster-copies", replication::measure_copies_and_failover),
+    ("read-cache", overlay::compare_cached_with_direct_reads),
     ("repair-time", servers::how_long_lost_redundancy_takes_to_return),
     ("small-record-repair", servers::how_fast_small_records_are_copied),
     ("idle", servers::what_idle_servers_cost),

@@ -78,7 +78,10 @@ pub(crate) async fn a_supernode_with_ten_million_names() {
         let is_state = |name: &str| name.starts_with("state-") && name.ends_with(".db");
         let state = files.into_iter().find(|file| file.file_name().to_str().is_some_and(is_state)).unwrap().into_path();
         restart(&mut installation, name, || {
-            consensus::derived::open_writer(&state).unwrap().execute_batch(&GENERATE.replace("NAMES", names)).unwrap();
+            consensus::derived::open_writer(&state, &common::encryption::Cipher::NONE)
+                .unwrap()
+                .execute_batch(&GENERATE.replace("NAMES", names))
+                .unwrap();
         });
         let begun = clock.now();
         within(Duration::from_secs(600), "the index", || has_index(&installation));

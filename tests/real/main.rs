@@ -15,6 +15,7 @@ mod damaged_blocks;
 mod descriptors;
 mod disks;
 mod drain;
+mod encryption;
 mod fail_points;
 mod faults;
 mod file_moves;
@@ -29,6 +30,7 @@ mod kv;
 mod large;
 mod many_names;
 mod monitoring;
+mod overlay;
 mod pages;
 mod paused_upload;
 mod placement;
@@ -58,6 +60,11 @@ mod upgrade;
 #[test]
 fn a_plan_of_random_faults_loses_nothing() {
     torture::run(torture::Scope::Servers);
+}
+
+#[test]
+fn a_plan_of_random_faults_loses_nothing_with_encryption() {
+    torture::run(torture::Scope::EncryptedServers);
 }
 
 #[test]

@@ -15,11 +15,13 @@
 mod load;
 mod plan;
 
+use std::io::Write;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
+use common::encryption::MasterKeys;
 use common::random::Random;
 use dbfs_tests::{
     DiskFault, DiskFaults, Effect, Hosts, Installation, Isolation, Relay, Rule, Shape, isolate, signal, skip, within,
@@ -65,13 +67,15 @@ const FAST: [(&str, &str); 13] = [
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Scope {
     Servers,
+    /// The faults of `Servers`, on an installation that is encrypted at rest.
+    EncryptedServers,
     Clusters,
 }
 
 impl Scope {
     const fn shape(self) -> Shape {
         match self {
-            Self::Servers => Shape { nodes: 4, ..Shape::ONE_CLUSTER },
+            Self::Servers | Self::EncryptedServers => Shape { nodes: 4, ..Shape::ONE_CLUSTER },
             Self::Clusters => Shape::FULL,
         }
     }
@@ -108,13 +112,16 @@ pub(super) fn run(faults: Scope) {
     }
     let number = |name: &str| std::env::var(name).ok().and_then(|value| value.parse().ok());
     let seed = dbfs_tests::seed(SEED);
-    let lasting = Duration::from_secs(number("DBFS_TORTURE_SECONDS").unwrap_or(if faults == Scope::Servers {
-        SECONDS
-    } else {
+    let lasting = Duration::from_secs(number("DBFS_TORTURE_SECONDS").unwrap_or(if faults == Scope::Clusters {
         SECONDS / 2
+    } else {
+        SECONDS
     }));
 
-    let mut torture = Torture::start(isolation, faults);
+    let mut key = tempfile::NamedTempFile::new().unwrap();
+    key.write_all(MasterKeys::generate_line().as_bytes()).unwrap();
+    let key_file = (faults == Scope::EncryptedServers).then(|| key.path().to_str().unwrap());
+    let mut torture = Torture::start(isolation, faults, key_file);
     let scratch = torture.installation.scratch().to_owned();
     let client = |number| Load::new(torture.installation.caller(), &scratch, number, seed.wrapping_add(number));
     let clients: Vec<Load> = (1..=CLIENTS).map(client).collect();
@@ -124,7 +131,7 @@ pub(super) fn run(faults: Scope) {
         let ending = Ending(&is_over);
         let begun = torture.begun;
         let steps: Box<dyn Iterator<Item = Step>> =
-            if faults == Scope::Servers { Box::new(plan(seed)) } else { Box::new(cluster_plan(seed)) };
+            if faults == Scope::Clusters { Box::new(cluster_plan(seed)) } else { Box::new(plan(seed)) };
         steps.take_while(|_| begun.elapsed() < lasting).for_each(|step| torture.play(step));
         drop(ending);
         threads.into_iter().map(|thread| thread.join().unwrap()).collect()
@@ -166,8 +173,11 @@ fn report(tallies: &[Tally], healed: Duration, orphaned: usize) {
 
 impl Torture {
     #[allow(clippy::disallowed_methods, reason = "a test watches real processes by the real clock")]
-    fn start(isolation: Isolation, faults: Scope) -> Self {
-        let mut installation = Installation::start_with(faults.shape(), &[SMALL_CHUNKS, &FAST].concat());
+    fn start(isolation: Isolation, faults: Scope, key_file: Option<&str>) -> Self {
+        let key = key_file.map(|file| ("DBFS__ENCRYPTION__KEY_FILE", file));
+        let mut installation =
+            Installation::start_with(faults.shape(), &[SMALL_CHUNKS, &FAST, key.as_slice()].concat());
+        assert_eq!(installation.metric(BAD_NODE, "dbfs_encrypted") > 0.0, key.is_some());
         let disks = [BAD_NODE, BAD_SUPERNODE].map(|server| {
             let faults = DiskFaults::prepare(&installation.scratch().join("faults").join(server));
             for process in installation.processes.iter_mut().filter(|process| process.name == server) {

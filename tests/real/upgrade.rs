@@ -33,6 +33,12 @@ const LINK_FILE: &str = "link.txt";
 const STORE_KEY_FILE: &str = "store.env";
 /// The content of that store, in both of its shards. The key `expiring` has a time to live.
 const STORE_ENTRIES: [(&str, &str); 4] = [("bar", "first"), ("counter", "42"), ("expiring", "later"), ("foo", "last")];
+/// A file in the fixtures from feature level 9 on, which is in a read cache.
+const CACHED: &str = "/far/cached";
+const CACHED_BYTES: u64 = 70_000;
+/// Keeps the cache of a fixture, however old the fixture and however full the disk is.
+const KEEP_CACHE: [(&str, &str); 2] =
+    [("DBFS__CHUNKSERVER__CACHE__UNUSED_MAX", "36500d"), ("DBFS__CHUNKSERVER__CACHE__FREE_PERCENT_MIN", "0")];
 pub(crate) const PASSWORD: &str = "password of the fixture";
 
 /// The fixture that only `dbfs salvage` reads.
@@ -77,7 +83,7 @@ fn write_the_data_of_this_release() {
     let archive = fixtures().join(format!("{name}.tar.gz"));
     assert!(!archive.exists(), "a fixture is never replaced");
     let program = std::env::var_os("DBFS_PREVIOUS").map_or_else(dbfs_binary, PathBuf::from);
-    let mut installation = Installation::nothing_yet(&[INLINE_LIMIT]);
+    let mut installation = Installation::nothing_yet(&[INLINE_LIMIT, KEEP_CACHE[1]]);
     Ran::from(installation.up(&program, SHAPE).arg("--detach").output().unwrap()).ok();
     installation.adopt();
     let caller = installation.caller().with_program(&program);
@@ -123,11 +129,42 @@ fn write_the_data_of_this_release() {
     if caller.run(["kv", "create", "table", "--shards", "2", "--replicas", "3", "--quota", "1MiB"]).code == 0 {
         write_store(&caller, &data);
     }
+    // Earlier releases have no links and read caches.
+    if caller.run(["cluster", "link", "alpha", "beta"]).code == 0 {
+        write_cache(&installation, &caller);
+    }
     let place = data.to_str().unwrap();
     installation.run(["down", "--data", place]).ok();
     until("all processes to end", || installation.processes.iter().all(|process| !process.is_running()).then_some(()));
     replace(&data, place, PLACE);
     tar(&["-C", place, "--exclude=ballast", "--exclude=logs", "-czf", archive.to_str().unwrap(), "."]);
+}
+
+/// The arguments of `command` for a client whose home is the cluster of `node`.
+fn at_home<'a>(installation: &'a Installation, node: &str, command: &[&'a str]) -> Vec<&'a str> {
+    let node = installation.processes.iter().find(|process| process.name == node).unwrap();
+    [&["--endpoints", node.control.as_str()], command].concat()
+}
+
+/// Stores [`CACHED`] only in beta, and caches it in alpha.
+fn write_cache(installation: &Installation, caller: &Caller) {
+    let source = installation.scratch().join("source");
+    write_generated(&source, CACHED_BYTES, 1);
+    caller.run(["bucket", "create", "far"]).ok();
+    caller.run(at_home(installation, "beta-1", &["upload", source.to_str().unwrap(), CACHED])).ok();
+    caller.run(at_home(installation, "alpha-1", &["download", CACHED, source.to_str().unwrap()])).ok();
+    let locate = at_home(installation, "alpha-1", &["locate", "--json", CACHED]);
+    until("the cached file", || caller.run(&locate).json()["cached"] == true);
+}
+
+fn check_cache(installation: &Installation) {
+    let locate = at_home(installation, "alpha-1", &["locate", "--json", CACHED]);
+    until("the cached file", || installation.try_run(&locate).filter(|ran| ran.json()["cached"] == true));
+    let copy = installation.scratch().join("copy");
+    let digest = write_generated(&installation.scratch().join("source"), CACHED_BYTES, 1);
+    installation.run(at_home(installation, "alpha-1", &["download", CACHED, copy.to_str().unwrap()])).ok();
+    assert_eq!(digest_of(&copy), digest);
+    assert_eq!(installation.run(["cluster", "links", "--json"]).ok().json()["links"][0]["second"], "beta");
 }
 
 fn write_store(caller: &Caller, data: &Path) {
@@ -174,8 +211,10 @@ fn read_fixture(archive: &Path) {
     let data = installation.data();
     let place = data.to_str().unwrap();
     unpack(archive, &data);
+    let has_cache = (1..=3).any(|number| data.join(format!("alpha-{number}/data/cache")).exists());
     move_to_own_ports(&data);
-    installation.run(["up", "--detach", "--data", place]).ok();
+    let mut up = installation.command();
+    Ran::from(up.args(["up", "--detach", "--data", place]).envs(KEEP_CACHE).output().unwrap()).ok();
     installation.adopt();
     let (source, copy) = (installation.scratch().join("source"), installation.scratch().join("copy"));
     let check = |path: &str, length, seed| {
@@ -207,6 +246,9 @@ fn read_fixture(archive: &Path) {
     }
     if let Ok(key) = std::fs::read_to_string(data.join(STORE_KEY_FILE)) {
         check_store(&installation, &key);
+    }
+    if has_cache {
+        check_cache(&installation);
     }
     if !MINIMAL.iter().any(|name| archive.ends_with(name)) {
         for number in 0..SMALL_FILES {

@@ -4,6 +4,7 @@ mod api;
 mod browser;
 mod document;
 mod files;
+mod home;
 mod limits;
 mod links;
 mod local;

@@ -1,0 +1,173 @@
+//! Encryption at rest on real processes: conversion, unusable keys, and the commands that read stored data.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use dbfs_tests::{Installation, Ran, Shape, is_ready, until};
+
+use crate::kv::setup::create_store;
+use crate::restart::move_to_own_ports;
+use crate::upgrade::unpack;
+
+/// Every marker contains this text.
+const MARKER: &str = "xmarkerx";
+const KEY_FILE: &str = "DBFS__ENCRYPTION__KEY_FILE";
+/// With three supernodes, these lengths give an inline file, a packed record and a bulk record.
+const LENGTHS: [usize; 3] = [100, 30_000, 200_000];
+
+fn text(path: &Path) -> &str {
+    path.to_str().unwrap()
+}
+
+fn content(length: usize) -> String {
+    format!("{MARKER}-content ").repeat(length / 17)
+}
+
+/// Stores markers in file contents, names, metadata, and the keys and values of the store `table`.
+fn plant(installation: &Installation, round: &str) {
+    let source = installation.scratch().join("source");
+    for length in LENGTHS {
+        std::fs::write(&source, content(length)).unwrap();
+        let (meta, path) =
+            (format!("{MARKER}-key={MARKER}-value"), format!("/admin/{MARKER}-{round}/{MARKER}-{length}"));
+        until("an upload", || installation.try_run(["upload", "--meta", &meta, text(&source), &path]));
+    }
+    until("a put", || installation.try_run(["kv", "put", "table", &format!("{MARKER}-{round}"), MARKER]));
+}
+
+fn assert_readable(installation: &Installation, round: &str) {
+    for length in LENGTHS {
+        let path = format!("/admin/{MARKER}-{round}/{MARKER}-{length}");
+        assert!(until(&path, || installation.try_run(["cat", &path])).out == content(length), "{path}");
+    }
+    let value = until("a get", || installation.try_run(["kv", "get", "table", &format!("{MARKER}-{round}")]));
+    assert_eq!(value.out.trim_end(), MARKER);
+}
+
+fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let all = walkdir::WalkDir::new(directory).into_iter().flatten().filter(|entry| entry.file_name() != "ballast");
+    all.filter_map(|entry| Some((entry.path().to_owned(), std::fs::read(entry.path()).ok()?))).collect()
+}
+
+/// The files below `directory` that contain a marker, one per line.
+fn files_with_markers(directory: &Path) -> String {
+    let grep = std::process::Command::new("grep").args(["-rlF", "--exclude=ballast", MARKER]).arg(directory).output();
+    Ran::from(grep.unwrap()).out
+}
+
+fn create_key(installation: &Installation, name: &str) -> PathBuf {
+    let file = installation.scratch().join(name);
+    installation.run(["encryption", "create-key", text(&file)]).ok();
+    file
+}
+
+/// Runs a server that is expected to exit at once.
+fn run_server(installation: &Installation, name: &str, environment: &[(&str, &str)]) -> Ran {
+    let role = if name.starts_with("supernode") { "supernode" } else { "chunkserver" };
+    let mut server = installation.command();
+    server.args([role, "--config"]).arg(installation.data().join(name).join("config.yaml"));
+    let mut child = server.envs(environment.iter().copied()).spawn().unwrap();
+    let address = &installation.processes.iter().find(|process| process.name == name).unwrap().metrics;
+    until("the server to exit", || (child.try_wait().unwrap().is_some() || is_ready(address)).then_some(()));
+    child.kill().unwrap();
+    Ran::from(child.wait_with_output().unwrap())
+}
+
+#[test]
+fn servers_convert_one_at_a_time_and_then_store_no_markers() {
+    let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &[("DBFS__SUPERNODE__BACKUP__DIRECTORY", "")]);
+    create_store(&installation, "table", 1, 3);
+    plant(&installation, "old");
+    let (data, key) = (installation.data(), create_key(&installation, "key"));
+    until("the markers to be in every kind of file", || {
+        let found = files_with_markers(&data);
+        ["segment-", "log.db", "state-", "search.db", "/kv/"].iter().all(|kind| found.contains(kind)).then_some(())
+    });
+    let backups = data.join("backups");
+    let encrypted = [
+        (KEY_FILE, text(&key)),
+        ("DBFS__SUPERNODE__BACKUP__DIRECTORY", text(&backups)),
+        ("DBFS__SUPERNODE__BACKUP__INTERVAL", "5s"),
+    ];
+    for (name, address) in Vec::from_iter(installation.processes.iter().map(|it| (it.name.clone(), it.metrics.clone())))
+    {
+        installation.process(&name).kill();
+        let point = if name == "alpha-2" { "encryption.copied" } else { "encryption.converted" };
+        let crashed = run_server(&installation, &name, &[encrypted[0], ("DBFS_FAIL_POINTS", point)]);
+        assert!(crashed.err.contains("fail point"), "{crashed:?}");
+        installation.restart(&name, &encrypted);
+        until("the converted server", || is_ready(&address).then_some(()));
+        installation.wait_until_whole();
+        if name == "alpha-1" {
+            assert!(installation.run(["status"]).ok().out.contains("not encrypted (2 servers)"));
+            plant(&installation, "mixed");
+        }
+    }
+    plant(&installation, "new");
+    ["old", "mixed", "new"].iter().for_each(|round| assert_readable(&installation, round));
+    until("a scheduled backup", || installation.status()?["backup"]["age_millis"].as_u64());
+    assert_eq!(installation.metric("alpha-1", "dbfs_encrypted"), 1.0);
+    let refused = installation.run(["backup", "create", text(&backups)]);
+    assert!(refused.err.contains("E_MASTER_KEY"), "{refused:?}");
+    installation.kill_all();
+    assert_eq!(files_with_markers(&data), "");
+    for log in files(&data.join("logs")).into_values().map(|log| String::from_utf8(log).unwrap()) {
+        assert!(!log.contains("is lost") && !log.contains("damaged"), "a conversion caused a repair: {log}");
+    }
+
+    let wrong = create_key(&installation, "wrong");
+    for name in ["supernode-1", "alpha-1"] {
+        let before = files(&data.join(name));
+        for (environment, reason) in [
+            (vec![], "no key was given"),
+            (vec![(KEY_FILE, text(&wrong))], "the given keys are"),
+            (vec![("DBFS__ENCRYPTION__KEY_COMMAND", r#"["false"]"#)], "it failed"),
+        ] {
+            let ran = run_server(&installation, name, &environment);
+            assert!(ran.code == 2 && ran.err.contains("E_MASTER_KEY") && ran.err.contains(reason), "{ran:?}");
+        }
+        assert!(files(&data.join(name)) == before, "{name} changed its files");
+    }
+}
+
+/// The fixture is a stopped installation of one supernode and one node. It has the markers of round `old`, and a
+/// backup that contains them.
+#[test]
+fn stored_format_opens_for_salvage_recovery_and_restore() {
+    let mut installation = Installation::nothing_yet(&[]);
+    let (data, rescued) = (installation.data(), installation.scratch().join("rescued"));
+    unpack(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/real/encryption/encrypted.tar.gz"), &data);
+    move_to_own_ports(&data);
+    let (key, backups, node) = (data.join("master.key"), data.join("backups"), data.join("alpha-1"));
+    let salvage = ["salvage", text(&node), "--to", text(&rescued)];
+    assert!(installation.run(salvage).err.contains("E_MASTER_KEY"));
+    installation.run(["salvage", text(&data), "--to", text(&rescued)]).ok();
+    assert_eq!(
+        Vec::from_iter(files(&rescued).values().map(Vec::len)),
+        [100, 200_000, 30_000].map(|it| content(it).len())
+    );
+
+    installation.run(["encryption", "rotate", text(&key)]).ok();
+    installation.run(["node", "recover", "--yes", "--config", text(&node.join("config.yaml"))]).ok();
+    std::fs::remove_dir_all(data.join("supernode-1/data")).unwrap();
+    let (restore, wrong) = (["backup", "restore", text(&backups), "--yes"], create_key(&installation, "wrong"));
+    let supernodes = [&restore[..], &["--data", text(&data), "--group", "supernodes"]].concat();
+    assert!(installation.run([&supernodes[..], &["--key-file", text(&wrong)]].concat()).err.contains("E_MASTER_KEY"));
+    installation.run(supernodes).ok();
+    assert_eq!(files_with_markers(&data), "");
+
+    installation.run(["up", "--detach", "--data", text(&data)]).ok();
+    installation.adopt();
+    assert_readable(&installation, "old");
+    installation.run(["kv", "delete", "table", &format!("{MARKER}-old")]).ok();
+    installation.run([&restore[..], &["--kv", "table"]].concat()).ok();
+
+    // After a rotation and a restart, the servers need only the new key. Here it comes from a command.
+    installation.kill_all();
+    let command = serde_json::json!(["head", "-n", "1", key]).to_string();
+    for name in ["supernode-1", "alpha-1"] {
+        installation.restart(name, &[(KEY_FILE, ""), ("DBFS__ENCRYPTION__KEY_COMMAND", &command)]);
+    }
+    assert_readable(&installation, "old");
+    assert_eq!(files_with_markers(&data), "");
+}

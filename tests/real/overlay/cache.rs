@@ -1,0 +1,150 @@
+//! The read cache of a home cluster.
+
+use std::os::unix::fs::FileExt;
+use std::process::Command;
+
+use dbfs_tests::{Isolation, Ran, isolate, skip, until};
+use serde_json::Value;
+
+use super::{LENGTH, Overlay};
+use crate::replication::kill_cluster;
+use crate::settings::CHUNK;
+
+const FILE: &str = "/admin/file";
+
+#[test]
+fn cache_fetches_once_survives_restarts_and_never_serves_stale_or_damaged_data() {
+    let mut overlay = Overlay::start(2, 1, &[]);
+    overlay.upload("beta", FILE, LENGTH);
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| overlay.download("alpha", FILE));
+        }
+    });
+    assert_eq!(overlay.fetched("alpha-1"), LENGTH);
+    until("the status to show the cache", || {
+        let status = overlay.installation.status()?;
+        (status["overlay"]["caches"][0]["used_bytes"].as_u64()? > LENGTH).then_some(())
+    });
+
+    overlay.upload("beta", FILE, LENGTH);
+    overlay.expect("alpha", FILE, ("beta", Some(1), false));
+    check_range(&overlay, CHUNK - 5, CHUNK + 70_000);
+    overlay.download("alpha", FILE);
+    assert_eq!(overlay.fetched("alpha-1"), 2 * LENGTH);
+
+    for path in overlay.cache_files("alpha-1") {
+        let file = std::fs::File::options().write(true).open(path).unwrap();
+        file.write_all_at(b"damage", file.metadata().unwrap().len() - 9).unwrap();
+    }
+    overlay.download("alpha", FILE);
+    overlay.expect("alpha", FILE, ("beta", Some(1), false));
+    overlay.download("alpha", FILE);
+
+    kill_cluster(&mut overlay.installation, "beta");
+    overlay.installation.restart("alpha-1", &[]);
+    overlay.expect("alpha", FILE, ("alpha", Some(0), true));
+    overlay.download("alpha", FILE);
+    check_range(&overlay, LENGTH - 3, LENGTH);
+}
+
+/// Reads the bytes from `start` up to `end` of the last upload through alpha.
+fn check_range(overlay: &Overlay, start: u64, end: u64) {
+    let target = overlay.installation.scratch().join(format!("range-{start}"));
+    overlay.run_at("alpha", &format!("download --range {start}-{} {FILE} {}", end - 1, target.display())).ok();
+    let content = std::fs::read(overlay.source()).unwrap();
+    assert!(std::fs::read(target).unwrap() == content[start as usize..end as usize]);
+}
+
+#[test]
+fn cache_keeps_its_budget_and_relays_chunks_that_do_not_fit() {
+    let mut overlay = Overlay::start(2, 1, &[("DBFS__CHUNKSERVER__CACHE__BYTES_MAX", "3MiB")]);
+    for name in ["/admin/old", "/admin/used", "/admin/new"] {
+        overlay.upload("beta", name, 1_200_000);
+    }
+    for name in ["/admin/used", "/admin/old", "/admin/used", "/admin/new"] {
+        overlay.download("alpha", name);
+    }
+    overlay.expect("alpha", "/admin/old", ("beta", Some(1), false));
+    overlay.expect("alpha", "/admin/used", ("alpha", Some(0), true));
+
+    overlay.upload("beta", FILE, LENGTH);
+    overlay.download("alpha", FILE);
+    check_range(&overlay, 70_000, CHUNK + 9);
+    assert!(overlay.installation.metric_with("alpha-1", "dbfs_read_cache_gets_total", "relayed") >= 2.0);
+    let sizes = overlay.cache_files("alpha-1").into_iter().map(|file| file.metadata().unwrap().len());
+    assert!(sizes.sum::<u64>() <= 3 << 20);
+}
+
+#[test]
+fn fifth_cache_node_takes_about_a_fifth_of_the_chunks() {
+    const CHUNKS: u64 = 200;
+    let mut overlay = Overlay::start(2, 5, &[("DBFS__SUPERNODE__LIMITS__CHUNK_BYTES", "64KiB")]);
+    let chunks_by_source = |overlay: &Overlay| {
+        let sources = overlay.run_at("alpha", &format!("locate --json {FILE}")).ok().json()["sources"].clone();
+        let count = |cached: bool| {
+            let source = sources.as_array().unwrap().iter().find(|source| source["cached"] == cached);
+            source.and_then(|source| source["chunks"].as_u64()).unwrap_or(0)
+        };
+        (count(true), count(false))
+    };
+    let is_live = |node: &Value| node["name"] == "alpha-5" && node["state"] == "live";
+    let fifth_is_live = |overlay: &Overlay| {
+        Some(overlay.installation.status()?["clusters"][0]["nodes"].as_array()?.iter().any(is_live))
+    };
+    overlay.upload("beta", FILE, CHUNKS << 16);
+    // The first download may still be routed to the dead node, and then uses each chunk's second choice.
+    overlay.installation.process("alpha-5").kill();
+    until("four nodes to cache the file", || {
+        overlay.download("alpha", FILE);
+        chunks_by_source(&overlay) == (CHUNKS, 0)
+    });
+
+    overlay.installation.start_missing();
+    until("the fifth node to be live", || fifth_is_live(&overlay) == Some(true));
+    let moved = until("the fifth node to take its share", || {
+        let (_, moved) = chunks_by_source(&overlay);
+        if (15..=70).contains(&moved) { Ok(moved) } else { Err(format!("{moved} of {CHUNKS} chunks have moved")) }
+    });
+    until("five nodes to cache the file", || {
+        overlay.download("alpha", FILE);
+        chunks_by_source(&overlay) == (CHUNKS, 0)
+    });
+    assert!(overlay.cache_files("alpha-5").len() as u64 >= moved.min(15));
+}
+
+#[test]
+fn cache_releases_its_space_for_stored_data() {
+    match isolate("mount", 3) {
+        Isolation::Inside => {}
+        Isolation::Passed => return,
+        Isolation::Unavailable => return skip("mounting a small file system needs root"),
+    }
+    let script = "mkdir /run/small; mount -t tmpfs -o size=160M,mode=700 small /run/small";
+    Ran::from(Command::new("sh").args(["-ec", script]).output().unwrap()).ok();
+    let mut overlay = Overlay::start(2, 1, &[]);
+    let small = [
+        ("DBFS__CHUNKSERVER__CACHE__DIRECTORY", "/run/small/cache"),
+        ("DBFS__CHUNKSERVER__CACHE__FREE_PERCENT_MIN", "15"),
+        ("DBFS__CHUNKSERVER__STORE__DIRECTORIES", r#"[{"path": "/run/small/chunks"}]"#),
+        ("DBFS__CHUNKSERVER__STORE__RESERVE_BYTES", "1MiB"),
+        ("DBFS__CHUNKSERVER__LIMITS__DISK_RESERVE_BYTES", "1MiB"),
+    ];
+    overlay.installation.restart("alpha-1", &small);
+    overlay.upload("beta", FILE, 100 << 20);
+    until("the file to be cached", || {
+        overlay.download("alpha", FILE);
+        overlay.installation.metric("alpha-1", "dbfs_read_cache_bytes") > f64::from(100 << 20)
+    });
+    for number in 0..8 {
+        until("the cache to make room, and the supernode to know it", || {
+            let alpha = overlay.installation.status()?["clusters"][0].clone();
+            let available = common::disk::space_at("/run/small".as_ref()).unwrap().available.get();
+            let is_idle = alpha["load"]["in_flight_bytes"] == 0 && alpha["chunks"] == 2 * number;
+            (available > 20 << 20 && is_idle && alpha["accepts_files"] == true).then_some(())
+        });
+        assert_eq!(overlay.upload("alpha", &format!("/admin/{number}"), 2 * CHUNK), "alpha");
+    }
+    overlay.download("alpha", FILE);
+    assert_eq!(overlay.upload("alpha", "/admin/too-large", 48 << 20), "beta");
+}
