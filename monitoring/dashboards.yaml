@@ -53,6 +53,17 @@
         - {title: Read cache size, unit: bytes, queries: {'{{cluster}}': 'sum by (cluster) (dbfs_read_cache_bytes{@})'}}
         - {title: Gets from read caches, unit: ops, queries: {'{{cluster}} {{outcome}}': 'sum by (cluster, outcome) (rate(dbfs_read_cache_gets_total{@}[5m]))'}}
         - {title: Bytes fetched for readers, unit: Bps, queries: {'{{cluster}}': 'sum by (cluster) (rate(dbfs_read_cache_fetched_bytes_total{@}[5m]))'}}
+    - row: S3 tiers
+      panels:
+        - {title: Tier failing, unit: bool, queries: {'{{tier}}': 'max by (namespace, tier) (dbfs_tier_failing{@namespace})'}}
+        - {title: Tier size, unit: bytes, queries: {'{{tier}}': 'max by (namespace, tier) (dbfs_tier_bytes{@namespace})'}}
+        - {title: Bytes only in the tier, unit: bytes, queries: {'{{tier}}': 'max by (namespace, tier) (dbfs_tier_moved_bytes{@namespace})'}}
+        - {title: Upload backlog, unit: bytes, queries: {'{{tier}}': 'max by (namespace, tier) (dbfs_tier_waiting_bytes{@namespace})'}}
+    - row: S3 traffic
+      panels:
+        - {title: Written to tiers, unit: Bps, queries: {'{{cluster}}': 'sum by (cluster) (rate(dbfs_tier_written_bytes_total{@}[5m]))'}}
+        - {title: Read from tiers, unit: Bps, queries: {'{{cluster}}': 'sum by (cluster) (rate(dbfs_tier_read_bytes_total{@}[5m]))'}}
+        - {title: Failed tier reads, unit: ops, queries: {'{{cluster}}': 'sum by (cluster) (rate(dbfs_tier_read_failures_total{@}[5m]))'}}
     - row: Backups
       panels:
         - {title: Age of the latest backup, unit: s, queries: {age: 'max(dbfs_backup_age_seconds{@namespace})'}}

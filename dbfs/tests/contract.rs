@@ -106,7 +106,7 @@ impl std::fmt::Debug for Ended {
     }
 }
 
-const COMMANDS: [&str; 34] = [
+const COMMANDS: [&str; 35] = [
     "upload",
     "download",
     "list",
@@ -123,6 +123,7 @@ const COMMANDS: [&str; 34] = [
     "top",
     "debug",
     "leader",
+    "tier",
     "login",
     "logout",
     "whoami",

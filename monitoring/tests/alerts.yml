@@ -360,3 +360,34 @@ tests:
           - exp_labels: {cluster: 'supernodes', severity: 'warning'}
             exp_annotations: {summary: "A recent scheduled backup lacks a key-value store", runbook_url: docs/operate/alerts.md#dbfsbackupincomplete}
       - {eval_time: 430m, alertname: DbfsBackupIncomplete}
+  - name: DbfsTierFailing
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_tier_failing{cluster="supernodes", node="s1", tier="cold"}', values: '0x3 1x20 0x10'}
+      - {series: 'dbfs_tier_failing{cluster="supernodes", node="s1", tier="other"}', values: '0x35'}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: DbfsTierFailing}
+      - eval_time: 10m
+        alertname: DbfsTierFailing
+        exp_alerts:
+          - exp_labels: {tier: 'cold', severity: 'warning'}
+            exp_annotations: {summary: "Tier cold is failing or has lost chunks", runbook_url: docs/operate/alerts.md#dbfstierfailing}
+      - {eval_time: 30m, alertname: DbfsTierFailing}
+  - name: DbfsTierBacklog
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_tier_waiting_bytes{namespace="slow", tier="cold"}', values: '1048576x40 0x10'}
+      - {series: 'dbfs_tier_waiting_bytes{namespace="slow", tier="other"}', values: '0x50'}
+      - {series: 'dbfs_tier_written_bytes_total{namespace="slow", cluster="c1", node="a1"}', values: '0+1000x50'}
+      - {series: 'dbfs_tier_waiting_bytes{namespace="fast", tier="cold"}', values: '1048576x50'}
+      - {series: 'dbfs_tier_written_bytes_total{namespace="fast", cluster="c1", node="a1"}', values: '0+1048576x50'}
+      - {series: 'dbfs_tier_waiting_bytes{namespace="idle", tier="cold"}', values: '0x50'}
+      - {series: 'dbfs_tier_written_bytes_total{namespace="idle", cluster="c1", node="a1"}', values: '0x50'}
+    alert_rule_test:
+      - {eval_time: 25m, alertname: DbfsTierBacklog}
+      - eval_time: 35m
+        alertname: DbfsTierBacklog
+        exp_alerts:
+          - exp_labels: {namespace: 'slow', tier: 'cold', severity: 'warning'}
+            exp_annotations: {summary: "Tier cold needs over an hour to upload its backlog of 1MiB", runbook_url: docs/operate/alerts.md#dbfstierbacklog}
+      - {eval_time: 45m, alertname: DbfsTierBacklog}

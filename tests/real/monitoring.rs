@@ -7,7 +7,7 @@ use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
 use dbfs_tests::{
-    Installation, Prometheus, Ran, Shape, Unavailable, promtool, skip_unavailable, until, write_generated,
+    Installation, Prometheus, Ran, S3Server, Shape, Unavailable, promtool, skip_unavailable, until, write_generated,
 };
 use serde_json::Value;
 
@@ -72,11 +72,17 @@ fn everything_is_seen_and_faults_fire_alerts() {
     if !Prometheus::is_installed() {
         return;
     }
-    let mut installation = Installation::start_with_gateways(Shape::ONE_CLUSTER, 1, &[]);
+    let mut installation =
+        Installation::start_with_gateways(Shape::ONE_CLUSTER, 1, &[("DBFS__CHUNKSERVER__TIER__PERIOD", "1s")]);
     let prometheus = watch(&installation);
     let source = installation.scratch().join("source");
     write_generated(&source, 3 << 20, 1);
     use_everything(&installation, source.to_str().unwrap());
+    let s3 = S3Server::start();
+    if let Some(s3) = &s3 {
+        installation.run(["tier", "add", "cold"].map(str::to_owned).into_iter().chain(s3.flags())).ok();
+        installation.run(["bucket", "set", "bob", "--tier", "cold"]).ok();
+    }
 
     for process in ["supernode-1", "alpha-1", "gateway-1"] {
         promtool(&["check", "metrics"], &installation.metrics(process)).ok();
@@ -85,6 +91,7 @@ fn everything_is_seen_and_faults_fire_alerts() {
     assert!(all.len() > 100, "{}", all.len());
     let may_be_empty = |expression: &str| EMPTY.iter().any(|(part, _)| expression.contains(part));
     let mut missing = all;
+    missing.retain(|expression| s3.is_some() || !expression.contains("dbfs_tier_"));
     let back = installation.scratch().join("again");
     until("every expression to return data", || {
         // A rate needs activity after the first scrape.
@@ -103,7 +110,7 @@ fn everything_is_seen_and_faults_fire_alerts() {
         "Grafana does not draw the dashboards here; to see them, follow docs/operate/monitoring.md#dashboards",
     );
 
-    // Three faults: a nearly full disk, a damaged copy, and a killed node.
+    // Four faults: a stopped S3 server, a nearly full disk, a damaged copy, and a killed node.
     let holders = holders(&installation, "/admin/f").unwrap().concat();
     let names = ["alpha-1", "alpha-2", "alpha-3"];
     let other = names.into_iter().find(|name| !holders.contains(&(*name).to_owned())).unwrap();
@@ -114,6 +121,12 @@ fn everything_is_seen_and_faults_fire_alerts() {
     let (damaged, killed) = (holders[0].as_str(), holders[1].as_str());
     let expected = [("DbfsDiskNearFull", other), ("DbfsCorruptionFound", damaged), ("DbfsMemberDown", killed)];
     assert!(!expected.into_iter().any(|(name, node)| is_firing(name, node)), "{:?}", prometheus.firing());
+    if let Some(s3) = s3 {
+        let is_failing = || prometheus.firing().iter().any(|(name, _)| name == "DbfsTierFailing");
+        until("the tier to work", || (!is_failing()).then_some(()));
+        drop(s3);
+        until("DbfsTierFailing", || is_failing().then_some(()));
+    }
 
     let small = SmallDisk::give_to(&mut installation, other);
     match &small {

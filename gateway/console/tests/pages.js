@@ -52,6 +52,26 @@ scenario("the cluster graph shows links, caches, and unreachable and unlinked cl
   await checkAccessibility(page);
 });
 
+scenario("the table of S3 tiers shows each tier's usage and follows its state", async (page) => {
+  const status = await (await api(page, "GET", "status")).json();
+  await page.route("**/api/v1/status", (route) => route.fulfill({ json: status }));
+  await visit(page, "cluster");
+  const card = page.locator("section", { has: page.getByRole("heading", { name: "S3 tiers" }) });
+  assert.equal(await card.count(), 0);
+
+  const url = `https://s3.invalid/${"b".repeat(63)}/dbfs`;
+  const usage = { bytes: 2 ** 30, moved_bytes: 2 ** 20, waiting_bytes: 0, damaged_chunks: 0 };
+  const tier = { name: "cold", url, ...usage, removing: false, settled: true, problems: [] };
+  status.tiers.push(tier);
+  await card.waitFor();
+  assert.deepEqual(await card.locator("td").allTextContents(), ["cold", "Up to date", url, "1 GiB", "1 MiB", "0 B"]);
+  tier.damaged_chunks = 2;
+  await see(card, "2 chunks lost");
+  tier.problems.push("cluster alpha: timed out");
+  await see(card, "Failing");
+  await checkAccessibility(page);
+});
+
 scenario("a key-value store shows its usage, its replicas and its addresses", async (page) => {
   const [store] = (await (await api(page, "GET", "stores")).json()).items;
   await visit(page, "stores");

@@ -3,6 +3,7 @@
 
 mod page;
 mod rows;
+mod tiers;
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
@@ -29,14 +30,7 @@ struct Contract {
 
 #[test]
 fn every_command_prints_json_as_documented() {
-    let installation = Installation::start_with_gateways(SHAPE, 1, &[]);
-    let mut contract = Contract {
-        commands: commands(&installation),
-        page: Page::read(),
-        installation,
-        succeeded: BTreeSet::new(),
-        failed: BTreeSet::new(),
-    };
+    let mut contract = Contract::new(Installation::start_with_gateways(SHAPE, 1, &[]));
     contract.write_files();
     for (section, arguments) in rows::SUCCESSES {
         contract.succeeds(section, arguments);
@@ -52,6 +46,7 @@ fn every_command_prints_json_as_documented() {
     contract.serve("gateway", "gateway-1");
     contract.start_and_stop();
     contract.play();
+    contract.succeeded.extend(tiers::COMMANDS.map(str::to_owned));
     assert_eq!(contract.succeeded, contract.commands, "every command succeeds once");
     assert_eq!(contract.failed, contract.commands, "every command fails once");
 }
@@ -76,6 +71,16 @@ fn values(text: &str) -> Vec<Value> {
 }
 
 impl Contract {
+    fn new(installation: Installation) -> Self {
+        Self {
+            commands: commands(&installation),
+            page: Page::read(),
+            installation,
+            succeeded: BTreeSet::new(),
+            failed: BTreeSet::new(),
+        }
+    }
+
     fn write_files(&self) {
         let at = |name: &str| self.installation.scratch().join(name);
         std::fs::write(at("FILE"), b"12345").unwrap();

@@ -42,6 +42,8 @@ use proto::replication::v1::replication_client::ReplicationClient;
 use proto::server::v1::InspectRequest;
 use proto::server::v1::server_client::ServerClient;
 use proto::ticket::Principal;
+use proto::tier::v1 as tier;
+use proto::tier::v1::tiers_client::TiersClient;
 use proto::trash::v1 as trash;
 use proto::trash::v1::trash_client::TrashClient;
 use tonic::Status;
@@ -238,6 +240,9 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "replication.v1.Replication/ListBacklog" => {
             ask!(ReplicationClient.list_backlog(replication::ListBacklogRequest::default()))
         }
+        // Without a change, the request fails after the permission check.
+        "tier.v1.Tiers/ChangeTiers" => ask!(TiersClient.change_tiers(tier::ChangeTiersRequest::default())),
+        "tier.v1.Tiers/ListTiers" => ask!(TiersClient.list_tiers(tier::ListTiersRequest {})),
         "trash.v1.Trash/List" => {
             ask!(TrashClient.list(trash::ListRequest { path: "/owner".to_owned(), ..trash::ListRequest::default() }))
         }
@@ -295,6 +300,10 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "registry.v1.Registry/PollCopies" => ask!(
             RegistryClient
                 .poll_copies(registry::PollCopiesRequest { cluster_id: world.cluster.clone(), ..Default::default() })
+        ),
+        "registry.v1.Registry/GetTierRules" => ask!(
+            RegistryClient
+                .get_tier_rules(registry::TierRulesRequest { cluster_id: world.cluster.clone(), ..Default::default() })
         ),
         "registry.v1.Registry/GetTicketRules" => {
             ask!(RegistryClient.get_ticket_rules(registry::TicketRulesRequest {

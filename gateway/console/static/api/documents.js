@@ -15,7 +15,7 @@
 
 /** @typedef {{name: string, host: string, state: string, node_state: string}} Replica */
 
-/** @typedef {{cluster: string | null, chunks: {index: number, size: number, copies: Replica[]}[]}} Placement */
+/** @typedef {{cluster: string | null, chunks: {index: number, size: number, copies_wanted: number, copies: Replica[]}[]}} Placement */
 
 /**
  * @typedef {object} TrashItem
@@ -105,6 +105,20 @@
  * @property {Gateway[]} gateways
  * @property {Replication | null} replication
  * @property {{links: ClusterLink[], caches: ReadCache[]}} overlay Only administrators receive caches.
+ * @property {Tier[]} tiers Empty for non-administrators.
+ */
+
+/**
+ * @typedef {object} Tier
+ * @property {string} name
+ * @property {string} url
+ * @property {number} bytes
+ * @property {number} moved_bytes
+ * @property {number} waiting_bytes
+ * @property {number} damaged_chunks
+ * @property {boolean} removing
+ * @property {boolean} settled
+ * @property {string[]} problems
  */
 
 /** @typedef {{first: string, second: string}} ClusterLink */

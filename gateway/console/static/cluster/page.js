@@ -10,6 +10,7 @@ import { serverMap } from "./map.js";
 import { replicationProgress } from "./progress.js";
 import { expireReport } from "./staleness.js";
 import { Throughput } from "./throughput.js";
+import { tierTable } from "./tiers.js";
 
 /** @import { Status } from "../api/documents.js" */
 
@@ -42,6 +43,7 @@ export function clusterPage({ isAdmin, signal }) {
         figures(status, isAdmin),
         ...serverMap(status, isAdmin),
         clusterGraph(status),
+        status.tiers.length > 0 && tierTable(status.tiers),
         isAdmin && throughput.charts(),
         status.replication && replicationProgress(status.replication),
       );

@@ -52,13 +52,13 @@ async function showPlacement(details, path) {
   try {
     /** @type {Entry & Placement} */
     const file = await get("placement", { path });
-    const chunks = file.chunks.map(({ index, size, copies }) =>
+    const chunks = file.chunks.map(({ index, size, copies, copies_wanted }) =>
       h(
         "li",
         "row wrap",
         h("small", "grow", `#${index} · ${bytes(size)}`),
         ...copies.map(replicaBadge),
-        copies.length === 0 && badge("No replica", "bad"),
+        copies_wanted === 0 ? badge("S3 tier") : copies.length === 0 && badge("No replica", "bad"),
       ),
     );
     const locations = file.cluster
