@@ -6,16 +6,18 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "an unexpected value ends the measurement")]
 
 mod cache;
+mod encryption;
 mod gateway;
 mod grants;
 mod kv;
 mod latency;
-mod overlay;
+mod read_cache;
 mod records;
 mod replication;
 mod scale;
 mod servers;
 mod stalls;
+mod transfer;
 
 // Fixtures of the real-process tests. The test functions in these modules are not compiled here.
 #[allow(dead_code, unused_imports)]
@@ -39,11 +41,13 @@ mod shared_cache;
 
 use std::process::ExitCode;
 
-const MEASUREMENTS: [(&str, fn()); 16] = [
+const MEASUREMENTS: [(&str, fn()); 18] = [
     ("gateway", gateway::measure_rate_and_memory),
     (kv::NAME, kv::compare_with_etcd_and_valkey),
     ("cluster-copies", replication::measure_copies_and_failover),
-    ("read-cache", overlay::compare_cached_with_direct_reads),
+    ("read-cache", read_cache::compare_cached_with_direct_reads),
+    ("tier", read_cache::compare_tiered_with_local_reads),
+    ("encryption", encryption::compare_encrypted_with_plain),
     ("repair-time", servers::how_long_lost_redundancy_takes_to_return),
     ("small-record-repair", servers::how_fast_small_records_are_copied),
     ("idle", servers::what_idle_servers_cost),

@@ -52,6 +52,7 @@ mod signals;
 mod start_up;
 mod supernodes;
 mod terminal;
+mod tier;
 mod torture;
 mod traces;
 mod upgrade;

@@ -9,8 +9,10 @@ use dbfs_tests::{Caller, Installation, Ran, Shape, dbfs_binary, digest_of, signa
 
 use crate::replication::wait_for_copies;
 use crate::restart::move_to_own_ports;
+use crate::settings::DROP_SOON;
 use crate::sharing::actor::Actor;
 use crate::sharing::upgraded::{check_private_access, check_sharing};
+use crate::tier::fixture as tier_fixture;
 
 /// The fixtures need full redundancy, because only then are small files stored inline and later moved to a cluster.
 const SHAPE: Shape = Shape::FULL;
@@ -33,9 +35,9 @@ const LINK_FILE: &str = "link.txt";
 const STORE_KEY_FILE: &str = "store.env";
 /// The content of that store, in both of its shards. The key `expiring` has a time to live.
 const STORE_ENTRIES: [(&str, &str); 4] = [("bar", "first"), ("counter", "42"), ("expiring", "later"), ("foo", "last")];
-/// A file in the fixtures from feature level 9 on, which is in a read cache.
-const CACHED: &str = "/far/cached";
-const CACHED_BYTES: u64 = 70_000;
+/// A file in the fixtures from feature level 10 on, which is in a read cache.
+pub(crate) const CACHED: &str = "/far/cached";
+pub(crate) const CACHED_BYTES: u64 = 70_000;
 /// Keeps the cache of a fixture, however old the fixture and however full the disk is.
 const KEEP_CACHE: [(&str, &str); 2] =
     [("DBFS__CHUNKSERVER__CACHE__UNUSED_MAX", "36500d"), ("DBFS__CHUNKSERVER__CACHE__FREE_PERCENT_MIN", "0")];
@@ -83,7 +85,7 @@ fn write_the_data_of_this_release() {
     let archive = fixtures().join(format!("{name}.tar.gz"));
     assert!(!archive.exists(), "a fixture is never replaced");
     let program = std::env::var_os("DBFS_PREVIOUS").map_or_else(dbfs_binary, PathBuf::from);
-    let mut installation = Installation::nothing_yet(&[INLINE_LIMIT, KEEP_CACHE[1]]);
+    let mut installation = Installation::nothing_yet(&[&[INLINE_LIMIT, KEEP_CACHE[1]], DROP_SOON].concat());
     Ran::from(installation.up(&program, SHAPE).arg("--detach").output().unwrap()).ok();
     installation.adopt();
     let caller = installation.caller().with_program(&program);
@@ -132,6 +134,10 @@ fn write_the_data_of_this_release() {
     // Earlier releases have no links and read caches.
     if caller.run(["cluster", "link", "alpha", "beta"]).code == 0 {
         write_cache(&installation, &caller);
+    }
+    // Earlier releases have no tiers.
+    if caller.run(["tier", "list"]).code == 0 {
+        tier_fixture::write(&installation, &caller);
     }
     let place = data.to_str().unwrap();
     installation.run(["down", "--data", place]).ok();
@@ -250,6 +256,7 @@ fn read_fixture(archive: &Path) {
     if has_cache {
         check_cache(&installation);
     }
+    tier_fixture::check(&installation);
     if !MINIMAL.iter().any(|name| archive.ends_with(name)) {
         for number in 0..SMALL_FILES {
             check(&format!("/admin/small/{number}"), SMALL_BYTES, number);

@@ -27,6 +27,7 @@ mod process;
 mod prometheus;
 mod relay;
 mod released;
+mod s3_server;
 mod seed;
 mod skip;
 mod statements;
@@ -46,6 +47,7 @@ pub use process::{Process, Role, interruptible, peak_memory_of, signal, started_
 pub use prometheus::{Prometheus, promtool};
 pub use relay::{Effect, Relay, Rule};
 pub use released::check_released;
+pub use s3_server::S3Server;
 pub use seed::seed;
 pub use skip::{Unavailable, skip, skip_unavailable};
 pub use statements::{Statement, statements, unbounded};

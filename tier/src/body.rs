@@ -37,7 +37,7 @@ impl Body {
     }
 
     /// Appends exactly `length` bytes to `buffer`.
-    pub(crate) async fn read(&mut self, buffer: &mut Vec<u8>, length: usize) -> Result<(), Error> {
+    pub async fn read(&mut self, buffer: &mut Vec<u8>, length: usize) -> Result<(), Error> {
         let end = buffer.len() + length;
         while buffer.len() < end {
             buffer.extend_from_slice(&self.next_expected(end - buffer.len()).await?);

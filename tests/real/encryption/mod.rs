@@ -10,7 +10,7 @@ use crate::restart::move_to_own_ports;
 use crate::upgrade::unpack;
 
 /// Every marker contains this text.
-const MARKER: &str = "xmarkerx";
+pub(crate) const MARKER: &str = "xmarkerx";
 const KEY_FILE: &str = "DBFS__ENCRYPTION__KEY_FILE";
 /// With three supernodes, these lengths give an inline file, a packed record and a bulk record.
 const LENGTHS: [usize; 3] = [100, 30_000, 200_000];
@@ -50,7 +50,7 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 /// The files below `directory` that contain a marker, one per line.
-fn files_with_markers(directory: &Path) -> String {
+pub(crate) fn files_with_markers(directory: &Path) -> String {
     let grep = std::process::Command::new("grep").args(["-rlF", "--exclude=ballast", MARKER]).arg(directory).output();
     Ran::from(grep.unwrap()).out
 }

@@ -10,7 +10,7 @@ mod shell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use dbfs_tests::{Shape, Unavailable, own_ports, skip, skip_unavailable, until};
+use dbfs_tests::{S3Server, Shape, Unavailable, own_ports, skip, skip_unavailable, until};
 
 use page::{Block, Command, blocks};
 use shell::Shell;
@@ -43,6 +43,9 @@ const REBUILDS: [&str; 2] = ["docs/operate/recover-one-survivor.md", "docs/opera
 
 /// A page that starts and deletes an encrypted installation.
 const ENCRYPTION: &str = "docs/operate/encryption.md";
+
+/// A page that starts and deletes an installation, and needs an S3 server.
+const TIER: &str = "docs/operate/s3-tier.md";
 
 /// A page that works on a fixture.
 const SALVAGE: &str = "docs/operate/salvage.md";
@@ -130,6 +133,12 @@ fn encryption_examples_work() {
 }
 
 #[test]
+fn tier_examples_work() {
+    let Some(server) = S3Server::start() else { return };
+    Reader::new(Shape::ONE_CLUSTER.processes(), &[("127.0.0.1:9000", server.address().to_owned())]).follow(TIER);
+}
+
+#[test]
 fn salvage_examples_work() {
     let fixtures = crate::upgrade::fixtures().display().to_string();
     Reader::new(Shape::ONE_CLUSTER.processes(), &[("FIXTURES", fixtures)]).follow(SALVAGE);
@@ -173,7 +182,7 @@ fn every_page_with_commands_is_run_or_says_why_not() {
         .into_iter()
         .chain(FOR_OPERATORS)
         .chain(REBUILDS)
-        .chain([QUICK_START, KEY_VALUE, SALVAGE, LOST_CLUSTER, OVERLAY, ENCRYPTION, ALERTS, machines::PAGE])
+        .chain([QUICK_START, KEY_VALUE, SALVAGE, LOST_CLUSTER, OVERLAY, ENCRYPTION, TIER, ALERTS, machines::PAGE])
         .chain(NOT_RUN.map(|(page, _)| page))
         .collect();
     let all = DIRECTORIES.into_iter().flat_map(pages_in).map(|page| page.replace("./", ""));

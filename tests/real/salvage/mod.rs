@@ -6,7 +6,8 @@ mod stopped;
 
 use dbfs_tests::{Installation, Shape, until, write_generated};
 
-use crate::upgrade::{LENGTHS, MINIMAL, SMALL_BYTES, SMALL_FILES, released_fixtures};
+use crate::tier::fixture::{MOVED, OBJECTS};
+use crate::upgrade::{CACHED, CACHED_BYTES, LENGTHS, MINIMAL, SMALL_BYTES, SMALL_FILES, released_fixtures};
 use stopped::{Files, Stopped, files_in, lines, pre_release_files};
 
 #[test]
@@ -23,9 +24,16 @@ fn every_released_format_is_salvaged() {
             expected
                 .extend((0..SMALL_FILES).map(|number| (format!("admin/small/{number}"), digest(SMALL_BYTES, number))));
         }
-        assert_eq!(stopped.salvage(0).0, expected, "{name}");
+        // Salvage reads only disks, so it reports a file that was moved to a tier.
+        let has_tier = stopped.path("data").join(OBJECTS).exists();
+        if has_tier {
+            expected.insert(CACHED[1..].to_owned(), digest(CACHED_BYTES, 1));
+            assert!(stopped.run("salvage -n data --to out").out.contains(MOVED));
+        }
+        let code = if has_tier { 9 } else { 0 };
+        assert_eq!(stopped.salvage(code).0, expected, "{name}");
         stopped.remove(&["state-"]);
-        assert_eq!(stopped.salvage(0).0, expected, "{name}, from its logs alone");
+        assert_eq!(stopped.salvage(code).0, expected, "{name}, from its logs alone");
     }
 }
 

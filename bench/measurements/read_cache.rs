@@ -1,0 +1,46 @@
+//! Measures reads through the read cache against reads from replicas.
+
+use dbfs_tests::{Installation, S3Server, Shape};
+
+use crate::transfer::{ROUNDS, Tree, download};
+
+const KEEP_CACHE: &[(&str, &str)] = &[("DBFS__CHUNKSERVER__CACHE__FREE_PERCENT_MIN", "0")];
+
+pub(crate) fn compare_cached_with_direct_reads() {
+    let mut installation = Installation::start_with(Shape::FULL, KEEP_CACHE);
+    let [home, origin] = ["alpha-1", "beta-1"].map(|node| installation.process(node).control.clone());
+    compare(&installation, &["--endpoints", &origin], &["--endpoints", &home], |_| ());
+}
+
+pub(crate) fn compare_tiered_with_local_reads() {
+    let Some(server) = S3Server::start() else { return };
+    let installation = Installation::start_with(Shape::ONE_CLUSTER, KEEP_CACHE);
+    installation.run(format!("tier add cold {}", server.flags().join(" ")).split(' ')).ok();
+    compare(&installation, &[], &[], |bucket| {
+        installation.run(["bucket", "set", bucket, "--tier", "cold", "--tier-mode", "move"]).ok();
+        installation.run(["tier", "status", "--wait"]).ok();
+    });
+}
+
+/// Each round fills a new bucket and reads it with the flags `direct`. It then calls `prepare` with the bucket's name,
+/// and reads twice with the flags `cached`.
+fn compare(installation: &Installation, direct: &[&str], cached: &[&str], prepare: impl Fn(&str)) {
+    for tree in Tree::all() {
+        let (mut misses, mut hits) = (Vec::new(), Vec::new());
+        for round in 0..ROUNDS {
+            let bucket = format!("b{}-{round}", tree.name);
+            let path = format!("/{bucket}/tree");
+            installation.run(["bucket", "create", &bucket]).ok();
+            tree.upload(installation, &path, direct);
+            // The first read warms the page cache.
+            let [_, baseline] = [(); 2].map(|()| download(installation, &path, direct));
+            prepare(&bucket);
+            let [miss, hit] = [(); 2].map(|()| download(installation, &path, cached));
+            eprintln!("{}: direct {baseline:.2} s, first read {miss:.2} s, cached {hit:.2} s", tree.name);
+            misses.push(baseline / miss);
+            hits.push(baseline / hit);
+        }
+        tree.report("first read", misses);
+        tree.report("cached read", hits);
+    }
+}

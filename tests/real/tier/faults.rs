@@ -1,0 +1,129 @@
+//! S3 fails or loses objects, and nodes lose replicas.
+
+use dbfs_tests::{S3Server, until};
+use serde_json::json;
+
+use super::objects::Objects;
+use super::proxy::Fault;
+use super::{LENGTH, ONE_NODE, RECLAIM_SOON, THREE_NODES, Tiered};
+use crate::repair::{damage, holders};
+use crate::settings::SCRUB_SOON;
+
+const FILE: &str = "/admin/file";
+
+#[test]
+fn failing_server_is_reported_while_uploads_continue_and_replicas_stay() {
+    let Some(mut tiered) = Tiered::start(ONE_NODE, &[&[("DBFS__CHUNKSERVER__TIER__TIMEOUT", "3s")]]) else { return };
+    tiered.set_mode("move");
+    // `None` stands for a killed server.
+    for (moved, fault) in (0..).zip([None, Some(Fault::Hang), Some(Fault::Throttle), Some(Fault::Corrupt)]) {
+        match fault {
+            None => tiered.server.kill(),
+            Some(fault) => tiered.proxy.set(fault),
+        }
+        let path = format!("/admin/{moved}");
+        tiered.upload(&path, LENGTH);
+        let status = tiered.wait_for_status(&format!("{fault:?} to be reported"), |status| {
+            status["problems"][0].is_string() && status["waiting_bytes"] == LENGTH
+        });
+        assert!(status["moved_bytes"] == moved * LENGTH && tiered.has_replicas(&path, 1), "{fault:?}: {status}");
+        assert!(tiered.download(&path).unwrap() == tiered.files[&path]);
+        until("the metric of the alert", || tiered.total("dbfs_tier_failing") == 1);
+        until("a problem in `dbfs status`", || tiered.run("status").out.contains("tier cold: "));
+
+        match fault {
+            None => tiered.server.restart(),
+            Some(_) => tiered.proxy.set(Fault::None),
+        }
+        tiered.wait_for_status("the move", |it| it["moved_bytes"] == (moved + 1) * LENGTH && it["problems"] == json!([]));
+    }
+    tiered.assert_readable();
+    until("the objects of failed uploads to be deleted", || tiered.objects.list("chunks").len() == 4 * 3);
+}
+
+#[test]
+fn missing_and_damaged_objects_are_found_and_replaced() {
+    let Some(mut tiered) = Tiered::start(ONE_NODE, &[RECLAIM_SOON]) else { return };
+    tiered.upload(FILE, LENGTH);
+    tiered.set_mode("mirror");
+    let objects = tiered.objects.read_all("chunks");
+    tiered.objects.delete(&objects[0].0);
+    tiered.objects.put_damaged(&objects[1].0, &objects[1].1);
+    let ran = tiered.run_to_end("tier verify cold --json");
+    let found: serde_json::Value = serde_json::from_str(ran.out.lines().next().unwrap()).unwrap();
+    assert_eq!((ran.code, found), (8, json!({ "objects": 3, "missing": 1, "damaged": 1 })));
+    tiered.settle();
+    tiered.run_to_end("tier verify cold").ok();
+
+    // A move must not rely on an earlier verification.
+    tiered.objects.put_damaged(&objects[2].0, &objects[2].1);
+    tiered.set_mode("move");
+    tiered.wait_until_dropped();
+    tiered.assert_readable();
+}
+
+#[test]
+fn moved_file_is_never_read_wrongly_and_falls_back_to_the_replica_bucket() {
+    let Some(mut tiered) = Tiered::start(ONE_NODE, &[RECLAIM_SOON]) else { return };
+    tiered.upload(FILE, LENGTH);
+    tiered.set_mode("move");
+    tiered.wait_until_dropped();
+    tiered.proxy.set(Fault::Corrupt);
+    assert_eq!(tiered.download(FILE).map(drop).unwrap_err().code, 8);
+    tiered.proxy.set(Fault::Throttle);
+    assert_eq!(tiered.download(FILE).map(drop).unwrap_err().code, 5);
+    tiered.proxy.set(Fault::None);
+    tiered.assert_readable();
+
+    let (objects, replica) = (tiered.objects.read_all("chunks"), Objects::open(&tiered.server, S3Server::SECOND_BUCKET));
+    objects.iter().for_each(|(name, content)| replica.put(name, content));
+    tiered.add_tier(&format!("--replace --replica-bucket second --replica-endpoint {}", tiered.server.endpoint())).ok();
+    tiered.proxy.set(Fault::Corrupt);
+    until("the node to use the replica bucket", || tiered.download(FILE));
+    for fault in [Fault::Corrupt, Fault::Throttle, Fault::Hang, Fault::None] {
+        tiered.proxy.set(fault);
+        tiered.assert_readable();
+    }
+
+    tiered.wait_for_status("the tier to work", |status| status["problems"] == json!([]));
+    objects.iter().for_each(|(name, _)| tiered.objects.delete(name));
+    assert_eq!(tiered.run_to_end("tier verify cold").code, 8);
+    tiered.wait_for_status("new objects", |status| status["damaged_chunks"] == 0 && status["moved_bytes"] == LENGTH);
+    objects.iter().for_each(|(name, _)| replica.delete(name));
+    tiered.wait_until_dropped();
+    tiered.assert_readable();
+}
+
+#[test]
+fn file_that_the_tier_has_lost_is_reported_until_its_object_returns() {
+    let Some(mut tiered) = Tiered::start(ONE_NODE, &[RECLAIM_SOON]) else { return };
+    tiered.upload(FILE, 70_000);
+    tiered.set_mode("move");
+    tiered.wait_until_dropped();
+    let (name, content) = tiered.objects.read_all("chunks").remove(0);
+    tiered.objects.delete(&name);
+    assert_eq!(tiered.run_to_end("tier verify cold").code, 8);
+    until("the file to be listed", || tiered.run("heal status --files").out.contains(FILE));
+
+    tiered.objects.put(&name, &content);
+    tiered.run_to_end("tier verify cold").ok();
+    tiered.assert_readable();
+    until("the file to be unlisted", || !tiered.run("heal status --files").ok().out.contains(FILE));
+}
+
+#[test]
+fn block_that_is_damaged_in_every_replica_is_repaired_from_the_tier() {
+    let Some(mut tiered) = Tiered::start(THREE_NODES, &[RECLAIM_SOON, SCRUB_SOON]) else { return };
+    tiered.upload(FILE, LENGTH);
+    tiered.set_mode("mirror");
+    tiered.run("heal pause").ok();
+    for node in &holders(&tiered.installation, FILE).unwrap()[0] {
+        damage(&tiered.installation, node, &tiered.files[FILE][..4096]);
+    }
+    until("the damage to be found", || holders(&tiered.installation, FILE).filter(|chunks| chunks[0].is_empty()));
+    tiered.assert_readable();
+    tiered.run("heal resume").ok();
+    until("two good replicas", || tiered.has_replicas(FILE, 2));
+    tiered.server.kill();
+    tiered.assert_readable();
+}

@@ -1,0 +1,45 @@
+//! The part of a fixture that uses a tier: one moved file, and the objects of the S3 bucket.
+
+use dbfs_tests::{Caller, Installation, S3Server, digest_of, until, write_generated};
+
+use super::objects::Objects;
+use super::proxy::Proxy;
+
+/// The directory of a fixture that holds the objects. A `+` in their file names stands for a slash.
+pub(crate) const OBJECTS: &str = "s3";
+pub(crate) const MOVED: &str = "/cold/moved";
+const LENGTH: u64 = 70_000;
+/// The fixture keeps its tier's endpoint. Only [`write`] listens on this host, so that a fixture cannot contact the
+/// server of another test.
+const HOST: &str = "127.0.33.1";
+
+pub(crate) fn write(installation: &Installation, caller: &Caller) {
+    let server = S3Server::start().unwrap();
+    let (proxy, source) = (Proxy::start(HOST, &server), installation.scratch().join("source"));
+    let run = |line: &str| caller.run(line.split(' ')).ok();
+    write_generated(&source, LENGTH, 2);
+    run(&format!("tier add cold {}", server.flags().join(" ").replace(&server.endpoint(), &proxy.endpoint())));
+    run("bucket create cold");
+    run("bucket set cold --tier cold --tier-mode move");
+    run(&format!("upload {} {MOVED}", source.display()));
+    until("the move", || run(&format!("placement --json {MOVED}")).json()["chunks"][0]["copies"][0].is_null());
+    let directory = installation.data().join(OBJECTS);
+    std::fs::create_dir(&directory).unwrap();
+    for (name, content) in Objects::open(&server, S3Server::BUCKET).read_all("chunks") {
+        std::fs::write(directory.join(name.replace('/', "+")), content).unwrap();
+    }
+}
+
+/// If the fixture has objects, puts them into a new S3 server and reads the moved file from there.
+pub(crate) fn check(installation: &Installation) {
+    let Ok(files) = std::fs::read_dir(installation.data().join(OBJECTS)) else { return };
+    let Some(server) = S3Server::start() else { return };
+    let objects = Objects::open(&server, S3Server::BUCKET);
+    for file in files.map(Result::unwrap) {
+        objects.put(&file.file_name().to_str().unwrap().replace('+', "/"), &std::fs::read(file.path()).unwrap());
+    }
+    installation.run(format!("tier add cold --replace {}", server.flags().join(" ")).split(' ')).ok();
+    let [source, copy] = ["source", "copy"].map(|name| installation.scratch().join(name));
+    until("the moved file", || installation.try_run(["download", MOVED, copy.to_str().unwrap()]));
+    assert_eq!(digest_of(&copy), write_generated(&source, LENGTH, 2));
+}

@@ -1,0 +1,114 @@
+//! Mirroring, moving, reading, deleting and removal, while S3 works.
+
+use dbfs_tests::{Shape, until};
+
+use super::{CHUNK, LENGTH, ONE_NODE, RECLAIM_SOON, THREE_NODES, Tiered, WITH_CACHE};
+use crate::replication::{kill_cluster, wait_for_copies};
+
+const FILE: &str = "/admin/file";
+
+#[test]
+fn files_are_mirrored_then_moved_then_brought_back() {
+    let Some(mut tiered) = Tiered::start(THREE_NODES, &[RECLAIM_SOON, WITH_CACHE]) else { return };
+    tiered.upload(FILE, LENGTH);
+    tiered.upload("/admin/empty", 0);
+    for mode in ["mirror", "move --tier-after 30d"] {
+        let status = tiered.set_mode(mode);
+        assert!(status["objects"] == 3 && status["moved_bytes"] == 0, "{mode}: {status}");
+        assert!(tiered.has_replicas(FILE, 2), "{mode}");
+    }
+
+    assert_eq!(tiered.set_mode("move --tier-after 0s")["moved_bytes"], LENGTH);
+    tiered.wait_until_dropped();
+    tiered.installation.wait_until_whole();
+    let (start, end) = (CHUNK as usize - 5, CHUNK as usize + 70_000);
+    assert!(tiered.download(&format!("--range {start}-{end} {FILE}")).unwrap() == tiered.files[FILE][start..=end]);
+    assert!(tiered.total("dbfs_tier_read_bytes_total") < CHUNK, "a short range fetches only its blocks");
+    until("a read that the cache serves completely", || {
+        let before = tiered.total("dbfs_tier_read_bytes_total");
+        tiered.assert_readable();
+        tiered.total("dbfs_tier_read_bytes_total") == before
+    });
+
+    tiered.upload("/admin/uncached", LENGTH);
+    assert_eq!(tiered.settle()["moved_bytes"], 2 * LENGTH);
+    tiered.wait_until_dropped();
+    tiered.run_to_end("tier remove cold --yes").ok();
+    assert_eq!(tiered.objects.list("chunks"), []);
+    tiered.server.kill();
+    assert!(tiered.has_replicas(FILE, 2) && tiered.has_replicas("/admin/uncached", 2));
+    tiered.assert_readable();
+}
+
+#[test]
+fn small_chunks_are_packed_and_deleted_data_leaves_the_tier() {
+    let repack_soon = &[("DBFS__CHUNKSERVER__TIER__REPACK_AFTER", "1s")];
+    let Some(mut tiered) = Tiered::start(ONE_NODE, &[RECLAIM_SOON, repack_soon]) else { return };
+    let paths = Vec::from_iter((0..10).map(|number| format!("/admin/{number}")));
+    paths.iter().for_each(|path| tiered.upload(path, 20_000));
+    assert_eq!(tiered.set_mode("move")["objects"], 1);
+    tiered.wait_until_dropped();
+
+    tiered.run("delete --yes /admin/0").ok();
+    paths[2..].iter().for_each(|path| tiered.delete(path));
+    until("the object to be repacked", || matches!(tiered.objects.list("chunks")[..], [(_, 40_000..41_000)]));
+    tiered.run("trash restore /admin/0").ok();
+    tiered.assert_readable();
+
+    paths[..2].iter().for_each(|path| tiered.delete(path));
+    until("the last object to be deleted", || tiered.objects.list("chunks").is_empty());
+    until("the chunks to be forgotten", || tiered.installation.status().filter(|it| it["clusters"][0]["chunks"] == 0));
+}
+
+#[test]
+fn moved_file_is_read_through_and_copied_to_another_cluster() {
+    let Some(mut tiered) = Tiered::start(Shape { clusters: 2, ..ONE_NODE }, &[RECLAIM_SOON]) else { return };
+    tiered.upload(FILE, LENGTH);
+    tiered.set_mode("move");
+    tiered.wait_until_dropped();
+    for node in ["alpha-1", "beta-1"] {
+        let home = tiered.installation.process(node).control.clone();
+        assert!(tiered.download(&format!("--endpoints {home} {FILE}")).unwrap() == tiered.files[FILE], "{node}");
+    }
+
+    let first = tiered.run("stat --json /admin/file").ok().json()["clusters"][0].clone();
+    tiered.run("bucket set admin --clusters 2").ok();
+    wait_for_copies(&tiered.installation);
+    tiered.wait_for_status("the copy to be moved too", |status| status["moved_bytes"] == 2 * LENGTH);
+    kill_cluster(&mut tiered.installation, first.as_str().unwrap());
+    tiered.assert_readable();
+}
+
+#[test]
+fn bad_tiers_and_policies_are_refused_and_secrets_are_not_shown() {
+    let Some(tiered) = Tiered::start(ONE_NODE, &[]) else { return };
+    let (endpoint, file) = (tiered.server.endpoint(), tiered.server.credentials_file());
+    let add = |bucket| format!("tier add other --endpoint {endpoint} --bucket {bucket} --credentials-file {file}");
+    tiered.add_tier("").ok();
+    assert_eq!(tiered.add_tier("--prefix elsewhere").code, 6);
+    for (line, code) in [
+        (add("missing").as_str(), 2),
+        (&add("second --replica-bucket missing"), 2),
+        (&add("second --prefix a/../b"), 2),
+        (&add("second -n"), 0),
+        ("bucket set admin --tier other", 3),
+        ("bucket set admin --tier-mode move", 2),
+        ("bucket set admin --tier cold --tier-after 1d", 2),
+        ("tier verify other", 3),
+        ("tier remove cold", 2),
+    ] {
+        let ran = tiered.run(line);
+        assert_eq!(ran.code, code, "{line}: {ran:?}");
+    }
+    let credentials = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(&file, format!("\u{feff}{}", credentials.replace('\n', "\r\n"))).unwrap();
+    tiered.run(&add("second -n")).ok();
+    std::fs::write(&file, credentials.replace("example-secret", "wrong-secret")).unwrap();
+    let refused = tiered.run(&add("second"));
+    assert!(refused.code == 2 && refused.err.contains("E_TIER") && !refused.err.contains("wrong-secret"), "{refused:?}");
+    assert_eq!(tiered.run("tier list --json").ok().json()["buckets"], 0);
+
+    let outputs = ["tier list --json", "status --json", "audit --json"].map(|line| tiered.run(line).ok().out);
+    let logs = tiered.installation.processes.iter().map(|process| std::fs::read_to_string(&process.log).unwrap());
+    assert!(logs.chain(outputs).all(|text| !text.contains(dbfs_tests::S3Server::SECRET)));
+}

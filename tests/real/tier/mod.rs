@@ -1,0 +1,155 @@
+//! S3 tiers, with real processes and a real S3 server.
+
+mod crashes;
+mod faults;
+pub(crate) mod fixture;
+mod lifecycle;
+mod objects;
+mod proxy;
+mod recovery;
+
+use std::collections::BTreeMap;
+
+use dbfs_tests::{Installation, Ran, S3Server, Shape, reserve, until, write_generated};
+use serde_json::Value;
+
+use crate::repair::holders;
+use crate::settings::{Overrides, SMALL_SEGMENTS};
+use objects::Objects;
+use proxy::Proxy;
+
+const CHUNK: u64 = 1 << 20;
+/// Two chunks that get an object each, and a short one that is packed.
+const LENGTH: u64 = 2 * CHUNK + 70_001;
+
+const ONE_NODE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
+const THREE_NODES: Shape = Shape { nodes: 3, ..ONE_NODE };
+
+/// The cache is off, so that every read of a moved chunk goes to S3.
+const DEFAULTS: Overrides = &[
+    ("DBFS__SUPERNODE__LIMITS__CHUNK_BYTES", "1MiB"),
+    ("DBFS__CHUNKSERVER__TIER__PERIOD", "200ms"),
+    ("DBFS__CHUNKSERVER__CACHE__BYTES_MAX", "0"),
+];
+const WITH_CACHE: Overrides =
+    &[("DBFS__CHUNKSERVER__CACHE__BYTES_MAX", "1GiB"), ("DBFS__CHUNKSERVER__CACHE__FREE_PERCENT_MIN", "0")];
+/// For tests that wait until replicas are dropped or deleted files are reclaimed.
+const RECLAIM_SOON: Overrides = &[
+    ("DBFS__SUPERNODE__TIMINGS__TIDY_PERIOD", "200ms"),
+    ("DBFS__CHUNKSERVER__TIMINGS__GRANT_LIFETIME", "5s"),
+    ("DBFS__CHUNKSERVER__TIMINGS__DROP_DELAY", "5s"),
+    ("DBFS__CHUNKSERVER__TIMINGS__MARK_UNDO_WINDOW", "500ms"),
+    ("DBFS__CHUNKSERVER__TIMINGS__RECLAIM_PERIOD", "200ms"),
+];
+
+/// An installation with the tier `cold`, which it reaches through `proxy`. No bucket uses the tier yet.
+struct Tiered {
+    installation: Installation,
+    server: S3Server,
+    proxy: Proxy,
+    objects: Objects,
+    /// The content of each acknowledged file, by path.
+    files: BTreeMap<String, Vec<u8>>,
+    seed: u64,
+}
+
+impl Tiered {
+    /// Returns `None` if the test is skipped.
+    fn start(shape: Shape, overrides: &[&[(&str, &str)]]) -> Option<Self> {
+        let _admitted = reserve(shape.processes() + 1);
+        let server = S3Server::start()?;
+        let installation = Installation::start_with(shape, &[DEFAULTS, SMALL_SEGMENTS, &overrides.concat()].concat());
+        let (proxy, objects) = (Proxy::start("127.0.0.1", &server), Objects::open(&server, S3Server::BUCKET));
+        let tiered = Self { installation, server, proxy, objects, files: BTreeMap::new(), seed: 0 };
+        tiered.add_tier("").ok();
+        Some(tiered)
+    }
+
+    fn run(&self, line: &str) -> Ran {
+        self.installation.run(line.split_whitespace())
+    }
+
+    fn add_tier(&self, flags: &str) -> Ran {
+        let (endpoint, file) = (self.proxy.endpoint(), self.server.credentials_file());
+        self.run(&format!("tier add cold --endpoint {endpoint} --bucket archive --credentials-file {file} {flags}"))
+    }
+
+    /// Makes the bucket `admin` use the tier, and waits until its files follow the new policy.
+    fn set_mode(&self, mode: &str) -> Value {
+        self.run(&format!("bucket set admin --tier cold --tier-mode {mode}")).ok();
+        self.settle()
+    }
+
+    /// Runs a command that waits for the servers, and fails if it hangs.
+    fn run_to_end(&self, line: &str) -> Ran {
+        let mut child = self.installation.command().args(line.split_whitespace()).spawn().unwrap();
+        until(line, || child.try_wait().unwrap());
+        Ran::from(child.wait_with_output().unwrap())
+    }
+
+    /// Waits until the tier has no work, and returns its status.
+    fn settle(&self) -> Value {
+        self.run_to_end("tier status cold --wait --json").ok().json()
+    }
+
+    fn wait_for_status(&self, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
+        until(what, || {
+            let status = self.status();
+            if !status.is_null() && holds(&status) { Ok(status) } else { Err(status.to_string()) }
+        })
+    }
+
+    /// Null if the supernode does not answer.
+    fn status(&self) -> Value {
+        self.installation.try_run(["tier", "status", "cold", "--json"]).map(|ran| ran.json()).unwrap_or_default()
+    }
+
+    fn upload(&mut self, path: &str, length: u64) {
+        let source = self.installation.scratch().join("source");
+        self.seed += 1;
+        write_generated(&source, length, self.seed);
+        self.run(&format!("upload {} {path}", source.display())).ok();
+        self.files.insert(path.to_owned(), std::fs::read(source).unwrap());
+    }
+
+    fn delete(&mut self, path: &str) {
+        self.run(&format!("delete --permanent --yes {path}")).ok();
+        self.files.remove(path);
+    }
+
+    /// Returns the bytes that `dbfs download ARGUMENTS` saves.
+    fn download(&self, arguments: &str) -> Result<Vec<u8>, Ran> {
+        let directory = tempfile::tempdir_in(self.installation.scratch()).unwrap();
+        let target = directory.path().join("file");
+        let ran = self.run(&format!("download {arguments} {}", target.display()));
+        assert_eq!(target.exists(), ran.code == 0, "{ran:?}");
+        std::fs::read(target).map_err(|_| ran)
+    }
+
+    #[track_caller]
+    fn assert_readable(&self) {
+        for (path, content) in &self.files {
+            assert!(self.download(path).unwrap() == *content, "{path}");
+        }
+    }
+
+    /// Whether every chunk of `path` has `count` stored replicas.
+    fn has_replicas(&self, path: &str, count: usize) -> bool {
+        holders(&self.installation, path).is_some_and(|chunks| chunks.iter().all(|nodes| nodes.len() == count))
+    }
+
+    /// Waits until no file has a replica in any state.
+    fn wait_until_dropped(&self) {
+        for path in self.files.keys() {
+            until(&format!("the replicas of {path} to be dropped"), || {
+                let placement = self.installation.try_run(["placement", "--json", path])?.json();
+                placement["chunks"].as_array()?.iter().all(|chunk| chunk["copies"][0].is_null()).then_some(())
+            });
+        }
+    }
+
+    /// The sum of `metric` over all processes.
+    fn total(&self, metric: &str) -> u64 {
+        self.installation.processes.iter().map(|process| self.installation.metric(&process.name, metric) as u64).sum()
+    }
+}
