@@ -24,7 +24,7 @@ pub struct BackupStatus {
     pub interval_millis: Option<u64>,
     /// Whether no backup has succeeded for twice the interval.
     pub overdue: bool,
-    /// The groups that keep data until an administrator confirms a recovery or restore.
+    /// The groups that were recovered or restored, and that reclaim no data until an administrator confirms the result.
     pub unconfirmed: Vec<String>,
 }
 

@@ -19,8 +19,8 @@ const WAITS: Schedule =
 /// Whether the node is healthy but asks for a retry: it is busy, or it does not know the grant's key yet. Such a node
 /// is not avoided.
 ///
-/// A refusal because of a revoked login is also retried. Once the cluster learns of the revocation, the request for a
-/// new grant fails and reports the revocation.
+/// The client also retries if a node refuses a grant because the login was revoked. Once the cluster learns of the
+/// revocation, the client's request for a new grant fails, and that error reports the revocation.
 pub(crate) fn is_busy(error: &DataError) -> bool {
     let (kind, code) = match error {
         DataError::NoneFree { .. } => return true,

@@ -67,8 +67,8 @@ impl DescriptorBudget {
         (self.free / 3 / 2).min(POOLED_CLUSTERS * CONNECTIONS_MAX)
     }
 
-    /// Whether small chunks may use pipelines. A pool never evicts a pipeline, so one pipeline per node could fill a
-    /// small pool.
+    /// Whether small chunks may use pipelines. They may not if descriptors are scarce: a pool never evicts a pipeline,
+    /// so one pipeline per node could fill a small pool.
     pub(crate) const fn allows_pipelines(self) -> bool {
         !self.is_scarce()
     }

@@ -1,4 +1,5 @@
-//! S3 tiers: S3 buckets that hold copies of chunks, or the only ones. All calls need an administrator.
+//! S3 tiers: S3 buckets that store chunks, either in addition to the replicas on the nodes or instead of them. All
+//! calls need an administrator.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::routing::{CallSpec, rpc};
 
-/// The supernodes try a new tier's buckets before they answer.
+/// The timeout of a change. It allows time for the supernodes to test a new tier's S3 buckets before they answer.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What happens to the replicas of a chunk that is in a tier.
@@ -20,9 +21,9 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum TierMode {
-    /// They are kept.
+    /// The replicas are kept.
     Mirror,
-    /// They are dropped.
+    /// The replicas are dropped.
     Move,
 }
 
@@ -61,7 +62,7 @@ impl From<wire::Policy> for TierPolicy {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct TierPolicyChange {
-    /// The tier's name. `Some(None)` brings the data back from the current tier.
+    /// The tier's name. `Some(None)` stops using the current tier, and copies the data back to the nodes.
     pub tier: Option<Option<String>>,
     /// The initial mode is [`TierMode::Mirror`].
     pub mode: Option<TierMode>,
@@ -77,9 +78,9 @@ pub struct TierStatus {
     pub name: String,
     /// The URL of the objects: endpoint, bucket and prefix.
     pub url: String,
-    /// The same for the replica bucket.
+    /// The URL of the objects in the replica bucket, if the tier has one.
     pub replica_url: Option<String>,
-    /// Whether its data is being brought back.
+    /// Whether the tier is being removed, and its data is being copied back to the nodes.
     pub removing: bool,
     /// How many buckets use it.
     pub buckets: u64,
@@ -108,15 +109,15 @@ pub struct TierStatus {
     pub report_age: Duration,
 }
 
-/// What a verification has found.
+/// The result of verifying a tier's objects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct Verification {
-    /// The objects that were expected.
+    /// The number of objects that were expected.
     pub objects: u64,
-    /// Those that do not exist.
+    /// The number of expected objects that do not exist.
     pub missing: u64,
-    /// Those with wrong content.
+    /// The number of objects with wrong content.
     pub damaged: u64,
 }
 

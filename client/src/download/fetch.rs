@@ -197,8 +197,8 @@ impl CopyReader {
                         busy.progress();
                         renewals = 0;
                         if served.iter().all(|known| known.id() != copy.id()) {
-                            // Another cluster had to serve the chunk. Later chunks then avoid the original cluster,
-                            // unless a copy was corrupt: damage affects only one chunk.
+                            // Another cluster had to serve this chunk, so avoid the original cluster for later chunks.
+                            // The exception is a corrupt copy, which says nothing about the cluster's other chunks.
                             if copy.cluster.id != chunk.cluster.id && !bad.iter().any(is_corrupt) {
                                 chunk.cluster.record_failure(seams.clock.now());
                             }
@@ -271,7 +271,8 @@ impl CopyReader {
     }
 
     /// Orders the copies for reading: stored before suspect, reachable before unreachable, near before far, otherwise
-    /// random. Read caches keep the order of their route, so that all clients use the same one.
+    /// random. If the copies are read caches, the order in the home cluster's reply replaces distance and randomness,
+    /// so that all clients use the same cache.
     fn order(&self, chunk: &Chunk, distrusted: &[CopyId], seams: &Seams) -> Vec<ChunkCopy> {
         let avoided = chunk.cluster.health.avoided(NodeProblem::Late, seams.clock.now());
         let mut ranked: Vec<(u8, (u8, u64), &ChunkCopy)> = chunk
@@ -320,7 +321,7 @@ impl CopyReader {
         if out_of_reach {
             copy.cluster.health.avoid(bad.node, NodeProblem::Down, self.router.settings.seams.clock.now());
         }
-        // A node repairs its read cache by itself.
+        // Only replicas are reported, not reads from a cache or an S3 tier. A node repairs its read cache by itself.
         let is_cache = copy.is_from_tier || chunk.is_routed && copy.cluster.id == chunk.cluster.id;
         if !is_cache && !is_transient(error) && self.note(copy.id(), bad.clone()) && is_of_copy(error) {
             self.router.report_copy(&copy.cluster, &copy.grant);

@@ -20,8 +20,9 @@ use crate::routing::Cluster;
 
 /// How long a cluster may take to answer before the next one is asked too.
 const HEDGE_AFTER: Duration = Duration::from_millis(300);
-/// How long a home cluster that fetches the version may be silent before the read goes elsewhere. It exceeds the period
-/// of a waiting node's PROGRESS frames, so that a slow link between clusters does not cause a second fetch.
+/// How long the home cluster may be silent while it fetches the version, before the client reads from another cluster.
+/// A node that waits for data sends PROGRESS frames at shorter intervals than this, so a slow link between clusters
+/// does not cause a second fetch.
 pub(super) const FETCH_PATIENCE: Duration = Duration::from_secs(3);
 /// The minimum time between two searches for new holders. It doubles with each search, to limit the load on the
 /// supernodes.
@@ -87,7 +88,8 @@ impl Holders {
     ) -> Result<T, Error> {
         let (mut asked, mut answers) = (Vec::<Arc<Cluster>>::new(), FuturesUnordered::new());
         let mut failure = None::<Error>;
-        // A home cluster that finds no copy of this version still works for other versions.
+        // The home cluster, if it has found no copy of this version. It is not recorded as failed, because it can still
+        // serve other versions.
         let mut without_route = None;
         loop {
             let is_waiting = !answers.is_empty();
@@ -127,7 +129,7 @@ impl Holders {
                 without_route = Some(id);
                 continue;
             }
-            // A temporary error takes precedence, because that cluster may still have the version.
+            // A temporary error takes precedence, because the cluster that returned it may still have the version.
             if failure.is_none() || error.kind().is_passing() {
                 failure = Some(error);
             }

@@ -47,8 +47,8 @@ pub(super) struct Part {
     holds_something: AtomicBool,
     /// Whether an earlier download started this part file.
     is_resumed: bool,
-    /// Whether to preallocate ranges. False if only a sparse file would fit on the disk, because preallocation
-    /// temporarily fills the holes.
+    /// Whether to preallocate ranges. False if the disk has no room for the file's full length. A sparse file may still
+    /// fit in that case, but not if preallocation temporarily fills its holes.
     preallocates: bool,
     direct: Option<DirectWriter>,
 }

@@ -154,7 +154,7 @@ impl Client {
     }
 }
 
-/// In a request, an empty name would select all stores or the store of the access key.
+/// Rejects an empty name, because the servers would interpret it as all stores, or as the store of the access key.
 pub(super) fn non_empty(name: &str) -> Result<&str, Error> {
     if name.is_empty() { Err(Error::Invalid("the name of the store is empty".to_owned())) } else { Ok(name) }
 }

@@ -8,7 +8,8 @@ use proto::kv::v1::operation::{Change, Condition};
 
 /// The operations for [`super::Store::batch`].
 ///
-/// All keys must have the same hash slot. Keys with the same hash tag do, such as `{user1}.name` and `{user1}.mail`.
+/// All keys must have the same hash slot. Keys with the same hash tag, such as `{user1}.name` and `{user1}.mail`,
+/// always share a slot.
 #[derive(Clone, PartialEq, Debug, Default)]
 #[must_use]
 pub struct Batch(pub(super) Vec<wire::Operation>);
@@ -31,7 +32,8 @@ pub struct OperationOutcome {
     pub existed: bool,
     /// The value that a `get` found, or the new value after an `increment`.
     pub value: Option<Bytes>,
-    /// The remaining lifetime before the operation; `None` if the key had no expiry, or without the read right.
+    /// The remaining lifetime before the operation; `None` if the key had no expiry, or if the caller lacks the read
+    /// right.
     pub ttl: Option<Duration>,
 }
 
@@ -66,7 +68,8 @@ impl Batch {
         self.with(operation(key.as_ref(), Some(Change::Increment(by))))
     }
 
-    /// Applies the batch only if the key has the value `expected` at this point. `None` requires a missing key.
+    /// Applies the batch only if the key has the value `expected` at this point. If `expected` is `None`, the key must
+    /// not exist.
     pub fn require(self, key: impl AsRef<[u8]>, expected: Option<&[u8]>) -> Self {
         self.with(requiring(expected, operation(key.as_ref(), None)))
     }
@@ -110,7 +113,7 @@ pub(super) fn requiring(expected: Option<&[u8]>, operation: wire::Operation) -> 
     wire::Operation { condition: Some(condition), ..operation }
 }
 
-/// Rounds up, because a lifetime of 0 deletes the key.
+/// Converts `ttl` to milliseconds. Rounds up, because a lifetime of 0 would delete the key.
 pub(super) fn millis(ttl: Duration) -> u64 {
     u64::try_from(ttl.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }

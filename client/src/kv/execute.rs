@@ -1,7 +1,7 @@
 //! Sends operations to a shard. A write applies at most once, and its error says whether it may have been applied.
 //!
-//! Invariant (P4): all attempts of a write carry the same id. If an attempt may have been applied and no later one gets
-//! the shard's answer, the error is `E_OUTCOME_UNKNOWN`.
+//! Invariant (P4): all attempts of a write carry the same id. If an attempt may have been applied and no later attempt
+//! gets the shard's answer, the error is `E_OUTCOME_UNKNOWN`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -53,7 +53,8 @@ impl OpenStore {
             write_id: Some(id.clone()),
             by_shard: true,
         };
-        // Counted before sending, because an attempt that times out is dropped without a result.
+        // The number of attempts that may have been applied. Each attempt is counted before it is sent, because an
+        // attempt that times out is dropped and never returns a result.
         let undecided = &AtomicU32::new(0);
         let send = |attempt: Attempt, request| async move {
             undecided.fetch_add(1, Ordering::Relaxed);
@@ -76,7 +77,8 @@ impl OpenStore {
 
     fn outcome_unknown(&self, operations: &[Operation], cause: Error) -> Error {
         let is_repeatable = |it: &Operation| it.condition.is_none() && !matches!(it.change, Some(Change::Increment(_)));
-        // Callers retry after temporary errors, which would count an increment twice.
+        // Callers retry after a temporary error, so the error is marked as temporary only if the write is safe to
+        // repeat. For example, a repeated increment could be applied twice.
         let kind = if operations.iter().all(is_repeatable) { Kind::Retry } else { Kind::Conflict };
         let message = format!("the write to store '{}' may or may not have been applied: {}", self.name, chain(&cause));
         let source =
@@ -102,7 +104,8 @@ fn had_no_effect(status: &Status) -> bool {
     }
 }
 
-/// Whether the shard recorded this refusal for the write's id. If so, every attempt has the same result.
+/// Whether `error` is a refusal that the shard stores under the write's id. If so, all attempts of the write have this
+/// same result, so none of them was applied.
 fn is_answer_of_shard(error: &Error) -> bool {
     use ErrorCode::{KvNotANumber, KvOverflow, Quota, TooLarge};
     matches!(error.error_code(), KvNotANumber | KvOverflow | Quota | TooLarge)

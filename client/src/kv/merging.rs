@@ -1,8 +1,9 @@
 //! Merges concurrent gets, or concurrent puts and deletes, of one shard into one request. A request costs far more than
 //! an operation does.
 //!
-//! Invariant: an operation is sent in a request that starts after its call began, so it stays linearizable. It fails
-//! only for its own reasons: if a merged request is refused, each of its operations is sent again alone.
+//! Invariant: an operation is sent in a request that starts after its call began, so it stays linearizable. An
+//! operation never fails because of another operation: if a merged request is refused, each of its operations is sent
+//! again alone.
 
 use std::sync::Arc;
 
@@ -16,10 +17,12 @@ use super::ticket::{OpenStore, Queue};
 use crate::error::Error;
 use crate::routing::Overlap;
 
-/// Larger operations gain little from merging, and would delay the small ones.
+/// The size limit for an operation that is merged. Larger operations gain little from merging, and would delay the
+/// small ones.
 const OPERATION_BYTES_MAX: usize = 4 << 10;
 
-/// A failed condition or increment would cancel the other operations of its request.
+/// Whether `operation` may share a request. Conditions and increments may not, because their failure would cancel the
+/// other operations in the request.
 fn can_merge(operation: &Operation) -> bool {
     operation.condition.is_none()
         && matches!(operation.change, None | Some(Change::Put(_) | Change::Delete(_)))
@@ -78,7 +81,8 @@ impl OpenStore {
     }
 }
 
-/// Whether the request had no effect, and a part of it may succeed.
+/// Whether the merged request was refused and had no effect. Some of its operations may still succeed if they are sent
+/// separately.
 fn is_refusal(error: &Error) -> bool {
     !error.kind().is_passing() && error.error_code() != ErrorCode::OutcomeUnknown
 }

@@ -1,4 +1,4 @@
-//! Brings one request to a replica that can answer it.
+//! Delivers one request to a replica that can answer it.
 //!
 //! The request is tried in short rounds. A single long call would back off to waits of a second, and would notice a new
 //! leader late. Between rounds, the request also picks up a new ticket and new addresses.
@@ -19,7 +19,7 @@ use crate::routing::{Attempt, CallSpec};
 const ROUND: Duration = Duration::from_millis(150);
 /// The shortest wait between rounds.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
-/// The timeout of an attempt allows for this transfer rate.
+/// The slowest transfer rate that is assumed when computing the timeout of an attempt.
 const BYTES_PER_MILLI_MIN: u64 = 1000;
 
 #[derive(Clone, Copy)]
@@ -56,13 +56,15 @@ impl OpenStore {
                 Ok(reply) => return Ok(reply),
                 Err(error) => error,
             };
-            // The ticket may have expired by the node's clock, or may predate a grant.
+            // Retry once with a new ticket. The old ticket may have expired by the node's clock, or may have been
+            // issued before the caller was granted the required right.
             if error.is_denied() && !was_refused {
                 was_refused = true;
                 self.renew(&ticket).await?;
                 continue;
             }
-            // After a restart, another process may listen at a node's old address.
+            // An untrusted certificate is retried like a temporary error, because after a restart another process may
+            // listen at a node's old address.
             let code = error.error_code();
             if !error.kind().is_passing() && code != ErrorCode::Untrusted {
                 return Err(error);

@@ -14,7 +14,8 @@ use super::store::{SHARDS_AT_ONCE_MAX, Store};
 use crate::error::Error;
 use crate::routing::rpc;
 
-/// The entries that a scan holds, over all shards. The nodes also limit the size of each page.
+/// The maximum number of entries that a scan holds in memory, summed over all shards. The nodes also limit the size of
+/// each page.
 const ENTRIES_HELD_MAX: u32 = 4096;
 
 /// A key with its value.

@@ -1,7 +1,7 @@
 //! [`Store`], the handle through which programs read and write keys.
 //!
-//! This file gives each operation its types. `merging` combines concurrent operations, `request` finds the shard's
-//! leader and retries, and `execute` makes the retries of a write apply once.
+//! This file defines the typed method for each operation. `merging` combines concurrent operations, `request` finds the
+//! shard's leader and retries, and `execute` ensures that a retried write is applied only once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::routing::rpc;
 
-/// Shards that one count or scan asks at the same time.
+/// The maximum number of shards that one count or scan queries at the same time.
 pub(super) const SHARDS_AT_ONCE_MAX: usize = 8;
 
 /// An open key-value store. Cloning is cheap; clones share their connections and their ticket, and
@@ -58,8 +58,8 @@ impl Store {
         &self.open.name
     }
 
-    /// Returns a handle whose reads any replica answers, even the last one that runs. Such reads may miss recent
-    /// writes. Writes are not affected.
+    /// Returns a handle that reads from any replica, so reads work even if only one replica of a shard is running. Such
+    /// reads may miss recent writes. Writes are not affected.
     #[must_use]
     pub fn stale(&self) -> Self {
         Self { open: Arc::clone(&self.open), stale: true }
@@ -91,7 +91,8 @@ impl Store {
         Ok(self.execute_one(batch::operation(key.as_ref(), Some(Change::Delete(wire::Delete {})))).await?.existed)
     }
 
-    /// Sets a key only if its value is `expected`, and returns whether it did. `None` requires a missing key.
+    /// Sets a key only if its value is `expected`, and returns whether it did. If `expected` is `None`, the key must
+    /// not exist.
     pub async fn compare_and_set(
         &self,
         key: impl AsRef<[u8]>,

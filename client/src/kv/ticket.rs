@@ -35,7 +35,8 @@ pub(super) struct OpenStore {
     pub(super) name: String,
     /// Distinguishes the store from a later one with the same name.
     id: u64,
-    /// One per shard. Each knows all nodes of the cluster, because any node redirects to the shard's leader.
+    /// The Raft group of each shard. Each group lists all nodes of the cluster, because any node redirects to the
+    /// shard's leader.
     pub(super) shards: Vec<RemoteGroup>,
     /// The reads and the writes of each shard. Reads have their own queue, so that they do not wait for a disk flush.
     pub(super) queues: Vec<(Queue, Queue)>,
@@ -45,11 +46,11 @@ pub(super) struct OpenStore {
 
 pub(super) struct Ticket {
     pub(super) bytes: Bytes,
-    /// In the time of the supernodes.
+    /// When the ticket was issued, by the supernodes' clock.
     pub(super) issued_millis: u64,
     /// When the client last asked for a ticket.
     asked_at: Instant,
-    /// After two thirds of the lifetime.
+    /// When to renew the ticket: after two thirds of its lifetime.
     renew_at: Instant,
     expires_at: Instant,
     /// Whether a task renews this ticket in the background.
@@ -71,7 +72,8 @@ impl Ticket {
         }
     }
 
-    /// The same ticket, ready for another renewal. It stays in use only if the `error` is temporary.
+    /// Returns a copy of this ticket for which renewal can be tried again. Unless the renewal's `error` is temporary,
+    /// the copy is marked as expired.
     fn after_failed_renewal(&self, error: &Error, now: Instant) -> Self {
         Self {
             bytes: self.bytes.clone(),

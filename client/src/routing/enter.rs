@@ -1,7 +1,8 @@
-//! Enters the installation at a supernode or a chunkserver.
+//! Makes the client's first contact with the installation, at a supernode or a chunkserver.
 //!
-//! A client greets its configured addresses as supernodes. If one of them presents a chunkserver's certificate instead,
-//! the client asks that node for the supernodes. Clients that name only supernodes thus make no additional call.
+//! A client first assumes that its configured addresses belong to supernodes, and sends `Hello` to them. If a server
+//! presents a chunkserver's certificate instead, the client asks that node for the addresses of the supernodes. A
+//! client that is configured with only supernodes therefore makes no additional call.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,8 +20,8 @@ use super::{Attempt, CallSpec, Cluster, RemoteGroup, Router, rpc};
 use crate::error::Error;
 
 impl Router {
-    /// Greets a supernode, and finds the home cluster if a configured address belongs to a chunkserver. After one
-    /// success, further calls do nothing.
+    /// Sends `Hello` to a supernode, and finds the home cluster if a configured address belongs to a chunkserver. After
+    /// one success, further calls do nothing.
     pub(crate) async fn enter(&self) -> Result<(), Error> {
         if self.entry.is_complete.load(Ordering::Relaxed) {
             return Ok(());
@@ -71,7 +72,7 @@ impl Router {
         }
     }
 
-    /// Applies `read` to the home. Returns `None` if the client has entered at a supernode.
+    /// Calls `read` with the client's [`Home`]. Returns `None` if the client has entered at a supernode.
     pub(crate) fn with_home<T>(&self, read: impl FnOnce(&Home) -> T) -> Option<T> {
         self.entry.home.lock().as_ref().map(read)
     }

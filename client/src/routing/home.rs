@@ -12,7 +12,8 @@ pub(super) struct Entry {
     pub(super) home: Mutex<Option<Home>>,
 }
 
-/// The home cluster, and the failure domains of the entry node, which stand for the client's own position.
+/// The home cluster, and the host and zone of the node that the client contacted first. The client treats that host and
+/// zone as its own location.
 #[derive(Clone)]
 pub(crate) struct Home {
     pub(crate) location: names::ClusterLocation,

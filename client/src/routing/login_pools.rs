@@ -2,8 +2,8 @@
 //! login that uses it, and closes the connection when that login ends.
 //!
 //! Invariant (P10): idle pools are limited in number, in connections and in age. The gateway limits the number of
-//! transfers, and thus the number of pools in use. A pool is created only for a cluster that a supernode has named, so
-//! invalid tokens evict nothing.
+//! transfers, and thus the number of pools in use. A pool is created only after a supernode has accepted the token and
+//! returned a cluster, so requests with invalid tokens cannot evict other pools.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

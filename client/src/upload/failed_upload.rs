@@ -154,7 +154,8 @@ pub(super) async fn abort_by_key(
         Ok(Opened::InCluster(session, UploadOutcome::Open)) => session::abort(router, session.upload, wait).await,
         Ok(Opened::InCluster(_, ended)) => Ok(ended),
         Ok(Opened::Inline(entry)) => Ok(UploadOutcome::Published(entry)),
-        // The servers refused the login before they looked up the key, which an earlier call may have used.
+        // The servers refused the login without looking up the key. An earlier call may have used that key, so the
+        // outcome remains unknown.
         Err(error) if options.key.is_some() && is_of_login(&error) => Err(error),
         // No upload has this key, and none can be opened with it.
         Err(error) if proves_absence(&error) => Ok(UploadOutcome::Aborted),

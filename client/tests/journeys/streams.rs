@@ -115,7 +115,8 @@ async fn chunks_are_read_back_no_faster_than_they_are_stored() {
         assert!(!upload.is_finished());
         tokio::task::yield_now().await;
     }
-    // Without the limit, the client would locate further chunks before these other calls finish.
+    // These unrelated calls give the upload time to continue. Without the memory limit, it would locate further chunks
+    // in that time.
     for _ in 0..200 {
         client.stat(&path("/me")).await.unwrap();
     }

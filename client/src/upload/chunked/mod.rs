@@ -82,7 +82,8 @@ impl Client {
             let header = Header::decode(&saved.header)?;
             let (session, outcome) = header.open(&self.0).await?;
             if session.upload != id {
-                // Idempotency keys are scoped to an access key, so the call above opened a different upload.
+                // The caller's credentials differ from those that opened the upload. Idempotency keys are scoped to an
+                // access key, so the call above opened a different upload, which must be aborted.
                 self.abort_upload(session.upload).await.ok();
                 return Err(refusal(
                     Kind::NotFound,
