@@ -51,7 +51,8 @@ pub(super) async fn list(context: &Context) -> Result<(), Failure> {
     console.format_table(&["CLUSTER", "LINKED TO"], &rows, &[]).iter().try_for_each(|line| console.line(line))
 }
 
-/// Explains the two cases that the links alone do not show.
+/// Prints a note if there are no links (all clusters are then neighbours), or if some clusters have no neighbours.
+/// Neither case is obvious from the list of links.
 fn note_on_neighbours(console: &Console, report: &Report) {
     let names = report.installation.clusters.iter().map(|cluster| cluster.name.as_str());
     let unlinked: Vec<&str> = names.filter(|name| report.overlay.linked_to(name).is_empty()).collect();

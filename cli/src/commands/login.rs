@@ -16,7 +16,7 @@ use client::Client;
 use client::profile::{Profile, is_profile_name};
 
 const PORT_DEFAULT: u16 = 7001;
-/// How many other nodes of the home cluster a profile keeps, in case the node of the login is down.
+/// How many other nodes of the home cluster a profile keeps, in case the node that was used for the login is down.
 const SPARE_HOME_NODES_MAX: usize = 3;
 
 /// Logs in to an installation and saves the token in a profile.
@@ -101,8 +101,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     context.console.line(&format!("logged in as {user}{home}; profile '{name}' is the default now"))
 }
 
-/// The addresses for the profile of a login at `address`. The nodes of a home cluster come first, so that the
-/// supernodes are greeted directly only if none of these nodes runs.
+/// The addresses to save in the profile after a login at `address`. The nodes of the home cluster come first, so that a
+/// client makes its first contact at a supernode only if none of these nodes is running.
 fn endpoints(client: &Client, address: String) -> Vec<String> {
     let mut endpoints = client.home_nodes();
     endpoints.retain(|node| *node != address);

@@ -46,7 +46,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 }
 
 async fn check(client: &Client, path: &RemotePath) -> Result<(), Failure> {
-    // Without the list right, the parents may be hidden.
+    // Skip the check for a caller who may write but not list, because the parent directories may be hidden from that
+    // caller.
     if rights::at(client, path).await?.is_some_and(|own| own.contains(Rights::WRITE) && !own.contains(Rights::LIST)) {
         return Ok(());
     }

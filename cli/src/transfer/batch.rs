@@ -273,7 +273,8 @@ impl Retry<'_> {
         let at = [("--profile", profile), ("--endpoints", endpoints), ("--ca", ca)];
         let at = at.into_iter().filter_map(|(flag, value)| Some([flag.to_owned(), quoted(&value?)]));
         let words = self.words.iter().copied().map(quoted).chain(at.flatten());
-        // The names are paths, even if they contain wildcards.
+        // The names are literal paths. If any contains a wildcard, add `--no-glob` so that it is not treated as a
+        // pattern.
         let is_literal = failed.iter().any(|name| common::glob::has_wildcard(name));
         let words = words.chain(is_literal.then(|| "--no-glob".to_owned()));
         let words = words.chain(failed.iter().map(|name| quoted(name)));

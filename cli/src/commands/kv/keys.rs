@@ -215,7 +215,7 @@ pub(super) async fn scan(context: &Context, args: ScanArgs) -> Result<(), Failur
         if console.is_json() {
             console.object(&entry_json(&entry.key, &entry.value, entry.ttl))?;
         } else {
-            // Escaped in a pipe too, so that each entry is one line with one tab.
+            // Keys and values are escaped even if stdout is a pipe, so that each entry is one line with one tab.
             console.raw(format!("{}\t{}\n", escaped(&entry.key), escaped(&entry.value)).as_bytes())?;
         }
     }

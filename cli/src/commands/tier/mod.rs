@@ -147,7 +147,8 @@ async fn status(context: &Context, client: &Client, name: Option<&str>, wait: bo
 
 async fn verify(context: &Context, client: &Client, name: &str) -> Result<(), Failure> {
     client.verify_tier(name).await?;
-    // The clusters continue after a failure, but this command must not hang on a tier that is down.
+    // Stop waiting if the tier is unreachable. The clusters keep retrying the verification, so this command would
+    // otherwise hang until the tier is back.
     let is_done = |tier: &TierStatus| tier.verification.is_some() || is_unreachable(tier);
     let tiers = wait_until(context, client, Some(name), |tiers| tiers.iter().all(is_done)).await?;
     let tier = tiers.first().ok_or_else(|| not_found(name))?;
@@ -190,7 +191,8 @@ fn not_found(name: &str) -> Failure {
     Failure::of(ErrorCode::TierNotFound, format!("there is no tier {name:?}"))
 }
 
-/// Polls the tier `name`, or all tiers, until `is_done`. Once it has an answer, it outlasts outages of the supernodes.
+/// Polls the tier `name`, or all tiers, until `is_done` returns true. The first request must succeed. After that,
+/// polling continues even while the supernodes are unavailable.
 async fn wait_until(
     context: &Context,
     client: &Client,
