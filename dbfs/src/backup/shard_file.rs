@@ -18,9 +18,9 @@ pub(super) struct Entry {
     pub(super) ttl: Option<Duration>,
 }
 
-/// Sends the entries of the verified database `file` that had not expired when it was written. Stops early if the
-/// receiver is dropped. Blocks the thread. SQLite writes next to a database that it opens, so this reads a copy in
-/// `scratch`.
+/// Sends the entries of the verified database `file` that had not expired at the time of the backup. Stops early if the
+/// receiver is dropped. Blocks the thread. SQLite creates files next to any database that it opens, so this function
+/// reads a copy in `scratch`.
 pub(super) fn send_entries(file: &BackupFile, scratch: &Path, entries: &Sender<Entry>) -> Result<(), Failure> {
     let directory = tempfile::tempdir_in(scratch).map_err(|error| scratch_failure(&error))?;
     let copy =

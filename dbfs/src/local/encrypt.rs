@@ -27,7 +27,8 @@ pub(super) fn check_key_file(file: &Path) -> Result<PathBuf, Failure> {
     std::path::absolute(file).map_err(|error| Failure::local("cannot use", file, &error))
 }
 
-/// Gives the key file `named`, or else the installation's own, to every server that has no master key yet.
+/// Configures a key file for every server that has no master key yet. Uses the file `named` if it is given, and
+/// otherwise the installation's default key file.
 pub(super) fn enable(home: &InstallationDir, plan: &Plan, named: Option<&Path>) -> Result<(), Failure> {
     let key = named.map_or_else(|| home.key_file(), Path::to_owned);
     let mut changes = Vec::new();

@@ -152,7 +152,8 @@ fn configure_node(args: &Args, directory: &Path, installation: &Installation) ->
         control: address(&args.host, args.control.unwrap_or(CONTROL_PORT)),
         data: address(&args.host, args.data.unwrap_or(DATA_PORT)),
     };
-    // Explicit ports suggest that several nodes share the machine. The Redis listener then takes any free port.
+    // Use the standard port for the Redis protocol only if no ports were given. Explicit ports suggest that several
+    // nodes share the machine, so the Redis listener takes any free port in that case.
     if args.control.is_none() && args.data.is_none() {
         own.kv.listen = address(&args.host, RESP_PORT);
     }

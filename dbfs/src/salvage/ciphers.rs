@@ -22,15 +22,16 @@ pub(super) fn master_keys(file: Option<&Path>, directories: &[PathBuf]) -> Resul
 }
 
 impl Ciphers {
-    /// Fails if the master key of `directory` is missing, because its files would look damaged. If its data key is
-    /// lost, only warns.
+    /// Loads the cipher of `directory`. Fails if the required master key is missing, because the directory's files
+    /// would otherwise look damaged. If the directory's own data key is lost, prints a warning and continues.
     pub(super) fn unlock(
         &mut self,
         directory: &Path,
         keys: Option<&MasterKeys>,
         console: &Console,
     ) -> Result<(), Failure> {
-        // A member's data key also covers the subdirectories of its rebuilds.
+        // The subdirectories that a rebuild creates are encrypted with the data key of their parent, the member's
+        // directory.
         let name = directory.file_name().unwrap_or_default().to_string_lossy();
         let is_nested = name.starts_with("superseded-") || name.starts_with("rebuild.");
         match key_file::read(if is_nested { parent(directory) } else { directory }, keys) {
