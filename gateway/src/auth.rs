@@ -21,7 +21,8 @@ use crate::problem::Problem;
 use crate::state::Gateway;
 
 pub(crate) const COOKIE: &str = "dbfs_session";
-/// A page of another origin cannot send this header, because the gateway approves no CORS preflight.
+/// The header that protects against CSRF. A page of another origin cannot send this header, because the gateway
+/// approves no CORS preflight.
 pub(crate) const CSRF_HEADER: &str = "x-dbfs-csrf";
 /// How long an access key's token is reused. Without reuse, every request would add a login to the audit log.
 const KEY_TOKEN_AGE_MAX: Duration = Duration::from_secs(300);

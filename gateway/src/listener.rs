@@ -48,7 +48,8 @@ pub(crate) async fn serve(
     while let Some((mut stream, slot)) = slots.accept(socket.as_mut(), &gateway.seams.shutdown).await {
         let (gateway, router, tls, slot) = (Arc::clone(gateway), router.clone(), tls.clone(), Arc::new(slot));
         let weak = Arc::downgrade(&slot);
-        // Each request in progress holds a reference.
+        // Each request in progress holds a reference to the slot, so more than one reference means that the connection
+        // is busy.
         slot.busy_while(move || weak.strong_count() > 1);
         tasks.spawn(async move {
             if let Some(tls) = tls {

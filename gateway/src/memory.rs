@@ -55,7 +55,7 @@ impl Budget {
         u64::from(self.large.share) * PERMIT_BYTES
     }
 
-    /// Whether enough memory is free for a transfer to run faster by using more than it needs.
+    /// Whether so much memory is free that a transfer may use larger buffers to run faster.
     pub(crate) fn is_plentiful(&self) -> bool {
         self.large.free.available_permits() >= self.large.share as usize
     }

@@ -13,7 +13,8 @@ use crate::exchange::Exchange;
 use crate::problem::Problem;
 use crate::state::Gateway;
 
-/// The stall timer is reset only once per this many bytes received, so that a very slow sender cannot hold memory.
+/// A sender must deliver this many bytes to reset the stall timer. Otherwise a sender could hold memory indefinitely by
+/// sending a few bytes at a time.
 const PROGRESS_BYTES_MIN: u64 = 64 << 10;
 
 pub(crate) struct RequestBody {

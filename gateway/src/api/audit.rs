@@ -16,8 +16,8 @@ use crate::auth::Caller;
 use crate::extract::{Json, Query};
 use crate::problem::Problem;
 
-/// The maximum number of calls for one page. This is enough calls to keep halving the first window until it holds one
-/// record, so every page makes progress.
+/// The maximum number of calls for one page. A window that does not fit into one call is halved. This limit allows
+/// enough halvings to reach a window of one record, so every page makes progress.
 const SCANS_MAX: u32 = 32;
 
 /// One request. Fields that are unknown or do not apply are empty. The texts come from other users.
@@ -129,7 +129,8 @@ async fn read_backward(
         if last == 0 || records.len() >= limit {
             break;
         }
-        // Trimming leaves gaps in the sequence numbers. Doubling the window skips a gap in a few calls.
+        // Removing records from the audit log leaves gaps in the sequence numbers. Doubling the window skips a gap in a
+        // few calls.
         window *= 2;
     }
     records.truncate(limit);

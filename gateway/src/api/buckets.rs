@@ -142,7 +142,8 @@ pub(super) async fn change_bucket(
 
     let sets_policy = policy != PolicyChange::default();
     if sets_policy {
-        // Validate the policy with a dry run, so that no commit after the first can be refused.
+        // Validate the policy with a dry run, so that an invalid policy is refused before any of the changes below is
+        // committed.
         caller.set_cluster_policy(&name, policy, true).await?;
     }
     if change != access::BucketChange::default() {

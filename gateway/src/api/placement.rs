@@ -86,8 +86,8 @@ pub(super) async fn get_placement(
     Query(query): Query<PlacementQuery>,
 ) -> Result<Json<Placement>, Problem> {
     let path = parse_path(&query.path)?;
-    // Reserve 1/2048 of the file size: a chunk's description takes about 2 KiB, and each chunk of a large file holds at
-    // least 4 MiB.
+    // Reserve memory for the response. It needs about 1/2048 of the file size: a chunk's description takes about 2 KiB,
+    // and each chunk of a large file holds at least 4 MiB.
     let needed = caller.stat(&path).await?.size().get() / 2048;
     let _memory = caller.reserve(needed.min(caller.exchange.gateway.memory.share_bytes())).await?;
     let placement = caller.placement(&path, None).await?;

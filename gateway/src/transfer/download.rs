@@ -85,7 +85,7 @@ async fn respond_with_version(
     Ok((status, headers, described, position, body).into_response())
 }
 
-/// How far a download that starts now may read ahead.
+/// The number of bytes that a new download may read ahead. It depends on how much memory is free now.
 pub(super) fn window_bytes(caller: &Caller) -> u64 {
     if caller.exchange.gateway.memory.is_plentiful() { 12 << 20 } else { 1 << 20 }
 }

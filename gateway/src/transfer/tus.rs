@@ -1,7 +1,7 @@
 //! Resumable uploads by the tus protocol 1.0.0, with its creation and termination extensions.
 //!
-//! Invariants: all bytes before a reported offset are stored durably, and any gateway can continue there. The offset
-//! equals the length only after the file is published (P1).
+//! Invariants: all bytes before a reported offset are stored durably, and any gateway can continue the upload from that
+//! offset. The offset equals the length only after the file is published (P1).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
