@@ -236,7 +236,8 @@ fn all_damage_of_a_node_heals_in_one_pass() {
     damaged.check_files();
     let at_start = damaged.await_scrub();
 
-    // Startup reads much of a disk, so add more damage now. Only the scrubber finds it: no client reads the files.
+    // The node reads much of its disk at startup, and may have found the earlier damage that way. Add more damage now.
+    // Only the scrubber can find the new damage, because no client reads the files.
     let segments = files(&damaged.directory().join("data")).remove("chunks/segment").unwrap();
     for number in 0..corruptions {
         damage(&segments[number as usize % segments.len()], 0, &random);

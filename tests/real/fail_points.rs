@@ -1,6 +1,6 @@
 //! Kills a process right before and right after every transition of the state table that this build implements.
 //!
-//! A test arms the fail point in all processes of a tier, so that the leader dies there, and perhaps the next leader
+//! A test arms the fail point in all processes of one role, so that the leader dies there, and perhaps the next leader
 //! too. The harness restarts dead processes without the fail point. Commands may be slow, but their results must be
 //! correct: either the whole file is visible or nothing is, and no retry creates a second version.
 

@@ -79,7 +79,7 @@ async fn a_transfer_is_one_trace() {
     assert_eq!(forwarded.filter(by_another).count(), 2, "{spans:#?}");
     let served = |service: &str| spans.iter().any(|span| span.service == service);
     assert!(served("dbfs-supernodes") && served("dbfs-alpha"));
-    // The command first checks whether the file exists.
+    // One failed span is expected, because the command first checks whether the file exists.
     let failed = spans.iter().filter(|span| !span.failure.is_empty()).map(|span| (&*span.name, &*span.failure));
     assert_eq!(failed.collect::<Vec<_>>(), [("Stat", "E_NOT_FOUND")]);
     assert!(spans.iter().all(|span| span.events.is_empty()), "{spans:#?}");

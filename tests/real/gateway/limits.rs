@@ -43,7 +43,8 @@ fn stalled_clients_lose_their_memory_to_waiting_ones() {
     web.send("PUT", file, content(48 * MIB)).expect(201);
     let _reader = web.begin("GET", file);
     wait_for_reserved(13);
-    // So many writers wait for memory that the gateway must abort every stalled transfer.
+    // Start enough stalled uploads that some have to wait for memory. The gateway must then abort every stalled
+    // transfer.
     let first = stall();
     wait_for_reserved(17);
     let others = [(); 12].map(|()| stall());

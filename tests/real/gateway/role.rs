@@ -28,7 +28,7 @@ fn gateway(installation: &Installation) -> Caller {
 
 fn link(caller: Caller, supernode: &str) -> GatewayLink {
     let mut settings = Settings::new(vec![supernode.to_owned()], "");
-    // A delayed login must fail instead of waiting for its turn.
+    // If the supernodes throttle a login, the client must give up instead of waiting until the delay is over.
     settings.limits.patient_give_up_after = Duration::from_secs(10);
     GatewayLink::new(settings, caller.control.into()).unwrap()
 }

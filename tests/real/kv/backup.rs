@@ -41,7 +41,7 @@ async fn lost_store_is_restored_from_its_last_backup_into_another_number_of_shar
     assert_eq!(complete["stores"], json!(["source", "target"]));
     source.put("late", "lost").await.unwrap();
 
-    // The only replica of a shard is lost. The next backup has everything else.
+    // Take down the only replica of one shard. The next backup omits that shard's store, but contains everything else.
     let holder = leader_of(&installation, "source", 1);
     installation.process(&holder).kill();
     leader_of(&installation, "target", 0);

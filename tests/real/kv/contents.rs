@@ -1,4 +1,4 @@
-//! A set of keys that a test rewrites between faults, and then expects through every node.
+//! A set of keys that a test rewrites between faults, and then reads back through every node.
 
 use bytes::Bytes;
 use client::kv::Store;

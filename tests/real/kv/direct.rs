@@ -40,7 +40,8 @@ pub(super) struct Direct {
     admin: Caller,
     supernode: StoresClient<Channel>,
     nodes: BTreeMap<String, KvClient<Channel>>,
-    /// Guards the ticket. It is dropped after every failure, because it may have expired.
+    /// The cached reply that holds the store's ticket. The cache is cleared after every failure, because the ticket may
+    /// have expired.
     opened: Mutex<Option<OpenStoreReply>>,
 }
 

@@ -37,7 +37,8 @@ async fn a_full_disk_refuses_writes_and_allows_deletes() {
         store.delete(stored.to_string()).await.unwrap();
     }
     assert_eq!(store.count().await.unwrap(), stored as u64);
-    // Purging the log frees some space. Other data keeps the free space below the reserve during the deletes.
+    // The shard frees some space when it purges its log. Add a filler file, so that the free space stays below the
+    // reserve while the keys are deleted.
     let filler = disk.path().join("filler");
     std::fs::write(&filler, vec![0; FILLER_BYTES]).unwrap();
     eventually("writes to be refused", async || {

@@ -6,7 +6,7 @@ use stateright::semantics::{ConsistencyTester, LinearizabilityTester, Sequential
 
 const REPLIES_PER_KEY: usize = 12;
 
-/// Every write has a value of its own.
+/// An operation on one key. No two writes use the same value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Call {
     Get,
@@ -52,7 +52,7 @@ pub(super) struct CallId {
 #[derive(Clone, Copy, Debug)]
 enum Event {
     Called(Call),
-    /// Contains the position of the call.
+    /// A reply, with the position of the call that it answers.
     Replied(usize, Reply),
 }
 
@@ -69,7 +69,8 @@ impl History {
         self.replies / REPLIES_PER_KEY
     }
 
-    /// The value of the latest call that may have set `key`: a guess that lets many swaps succeed.
+    /// Guesses the current value of `key` from the latest call that may have set it. Clients use the guess as the
+    /// expected value, so that many compare-and-set calls succeed.
     pub(super) fn likely_value(&self, key: usize) -> Option<u64> {
         self.keys.get(key)?.iter().rev().find_map(|event| match event {
             Event::Called(Call::Put(value) | Call::CompareAndSet(_, value)) => Some(*value),

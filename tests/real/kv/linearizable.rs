@@ -1,8 +1,8 @@
 //! Histories stay linearizable, and increments count once, while nodes are killed, paused and partitioned.
 //!
-//! Writers use the client library, which must ride out every fault. Each node also has a reader that asks no other
-//! node, so a deposed leader keeps receiving reads. The first round of faults hits the leader. `DBFS_KV_ROUNDS` adds
-//! rounds with random victims.
+//! Writers use the client library, which must tolerate every fault. Each node also has a reader that sends its reads
+//! only to that node, so a deposed leader keeps receiving reads. The first round of faults hits the leader.
+//! `DBFS_KV_ROUNDS` adds rounds with random victims.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

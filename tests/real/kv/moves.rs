@@ -45,7 +45,8 @@ async fn replicas_leave_dead_and_drained_nodes() {
     contents.wait_for_replicas(&direct, &[dead, third, fourth]).await;
     wait_until_balanced(&installation, "data", 3);
 
-    // One node misses the drop, and another returns with the files of replicas that have moved.
+    // One node is down while the store is dropped. Another node restarts with leftover files of replicas that have
+    // moved elsewhere. Both nodes must delete their files.
     installation.process(fourth).kill();
     installation.run(["kv", "drop", "--yes", "data"]).ok();
     installation.start_missing();

@@ -16,7 +16,7 @@ use super::setup::{
 };
 
 const NODES: [&str; 3] = ["alpha-1", "alpha-2", "alpha-3"];
-/// A shard purges its log after this many of the largest values.
+/// A shard purges its log after this many values of the maximum size have been written.
 const VALUES_BEYOND_LOG: usize = 56;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -64,7 +64,7 @@ async fn killed_nodes_return_in_any_order_and_on_other_ports() {
     contents.check(&store).await;
 }
 
-/// Repeats a write as a client does whose reply was lost with the leader.
+/// Sends the same write again after the leader is killed, as a client would if the leader died before replying.
 async fn a_retry_at_the_next_leader_counts_once(installation: &mut Installation, direct: &Direct, store: &Store) {
     let id = direct.new_write_id().await;
     let increment_at = async |node: &str| {
@@ -145,7 +145,8 @@ async fn lost_and_damaged_replicas_are_restored() {
     contents.change(&store).await;
     contents.check_through(&direct, &["alpha-1", "alpha-2"]).await;
 
-    // A replica without a readable identity cannot run, but its node serves the other shard and forwards.
+    // A replica without a readable identity cannot run. Its node still serves the other shard, and forwards requests
+    // for the damaged shard.
     std::fs::write(replica_directories(&installation, "alpha-3")[0].join("identity"), "damaged").unwrap();
     installation.restart("alpha-3", &[]);
     contents.check_through(&direct, &["alpha-3"]).await;

@@ -21,7 +21,8 @@ pub(crate) fn create_store(installation: &Installation, name: &str, shards: u32,
     wait_until_healthy(installation, name)
 }
 
-/// Returns the administrator's client and token. The client retries for a minute, so no tolerable fault fails a call.
+/// Returns the administrator's client and token. The client retries for a minute, so its calls succeed under any fault
+/// that the store should tolerate.
 pub(crate) async fn log_in(installation: &Installation) -> (Client, String) {
     let read = |name: &str| std::fs::read_to_string(installation.data().join(name)).unwrap();
     let (minute, call_timeout) = (Duration::from_secs(60), Duration::from_secs(4));
@@ -81,7 +82,8 @@ pub(crate) fn wait_until_healthy(installation: &Installation, store: &str) -> Va
     wait_for(installation, store, "the store to be healthy", |info| info["state"] == "healthy")
 }
 
-/// Waits until the store is healthy, and none of its `nodes` nodes leads two shards more than another.
+/// Waits until the store is healthy and its leaders are spread evenly over its `nodes` nodes: the numbers of shards
+/// that the nodes lead differ by at most 1.
 #[track_caller]
 pub(crate) fn wait_until_balanced(installation: &Installation, store: &str, nodes: usize) -> Value {
     wait_for(installation, store, "the leaders to be balanced", |info| {

@@ -93,7 +93,8 @@ fn fifth_cache_node_takes_about_a_fifth_of_the_chunks() {
         Some(overlay.installation.status()?["clusters"][0]["nodes"].as_array()?.iter().any(is_live))
     };
     overlay.upload("beta", FILE, CHUNKS << 16);
-    // The first download may still be routed to the dead node, and then uses each chunk's second choice.
+    // The first download may still be routed to the dead node. The affected chunks are then read through the second
+    // node of their route.
     overlay.installation.process("alpha-5").kill();
     until("four nodes to cache the file", || {
         overlay.download("alpha", FILE);

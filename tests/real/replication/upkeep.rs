@@ -12,7 +12,8 @@ fn file_that_is_damaged_in_both_clusters_is_read_and_repaired() {
     sites.run("bucket set admin --clusters 2 --cluster-ack sync").ok();
     sites.upload("/admin/file", 2 * CHUNK);
     let content = std::fs::read(sites.source()).unwrap();
-    // The damage is in different frames of the same chunk. Only the first page of each generated MiB is unique.
+    // Damage a different frame of the same chunk in each cluster. The offsets are multiples of 1 MiB, because `damage`
+    // finds a page by its content, and only the first page of each generated MiB is unique.
     for (cluster, at) in [("alpha", CHUNK as usize + (1 << 20)), ("beta", CHUNK as usize + (3 << 20))] {
         kill_cluster(&mut sites.installation, cluster);
         for node in 1..=2 {

@@ -101,8 +101,8 @@ impl Sharing {
         for (name, missing, held) in KEYS_WITHOUT {
             callers.push(with_key(name, held, "owner", "/owner", Rights::ALL.without(missing)).await);
         }
-        // As a string, this key's path is a prefix of most paths in the requests. The key lacks `list`, because that
-        // right would let it see the parent directory.
+        // The path `/owner/f` is a string prefix of paths such as `/owner/file`, but must not give access to them. The
+        // key lacks `list`, because that right would let it see the parent directory.
         let elsewhere = self.create_key("owner", "/owner/f", Rights::ALL.without(Rights::LIST)).await;
         callers.push(log_in("a key for another directory", &["user"], elsewhere).await);
         let revoked = self.create_key("owner", "/owner", Rights::ALL).await;

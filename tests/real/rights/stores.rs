@@ -76,7 +76,8 @@ impl Stores {
         }
     }
 
-    /// Returns a new store ticket for `caller` and its issue time. If that is refused, uses the caller's file ticket.
+    /// Returns a new store ticket for `caller`, and the time at which it was issued. If the supernode refuses to issue
+    /// a store ticket, returns the caller's ticket for reading a file instead.
     async fn open(&self, caller: &Caller) -> Result<(Option<kv::Target>, u64), Status> {
         let request = caller.request(kv::OpenStoreRequest { name: STORE.to_owned() });
         let (ticket, issued_millis) = match StoresClient::new(self.supernode.clone()).open_store(request).await {

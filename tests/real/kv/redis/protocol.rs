@@ -108,7 +108,8 @@ fn connection_commands(address: &str, (id, secret): &Key) {
     assert_eq!((raw.call("QUIT"), raw.reply()), ("+OK".to_owned(), String::new()));
 }
 
-/// No announced bytes are sent, so a reply proves that the server did not wait to buffer them.
+/// Some inputs announce a large length but never send that much data. A reply therefore proves that the server refused
+/// the input without waiting to buffer the data.
 fn bad_input_before_authentication(address: &str) {
     let endless_line = "a".repeat(20_000);
     for input in ["*1000000\r\n", "*2\r\n$4\r\nAUTH\r\n$100000\r\n", "*1\r\n$-5\r\n", "*x\r\n", &endless_line] {
@@ -155,7 +156,7 @@ fn the_redis_crate_works(addresses: &[String], (id, secret): &Key) {
 
 fn rights_apply(installation: &Installation, address: &str, (id, secret): &Key) {
     create_store(installation, "other", 1, 1);
-    // A key without rights in a store does not learn that the store exists.
+    // If an access key has no rights in a store, the reply must not reveal that the store exists.
     let hidden = "-ERR there is no key-value store 'other'";
     Raw::connect(address).check(&[(&format!("AUTH {id}@other {secret}"), hidden), ("DBSIZE", "-NOAUTH …")]);
     Raw::log_in(address, &create_key(installation, "other")).check(&[("GET many7", "$-1")]);

@@ -49,7 +49,8 @@ impl Raw {
         self.send(encode(command)).reply()
     }
 
-    /// Sends the commands as one pipeline and compares the replies. A reply that ends in `…` is a prefix.
+    /// Sends the commands as one pipeline and compares the replies. If an expected reply ends in `…`, only the text
+    /// before the `…` is compared.
     #[track_caller]
     pub(super) fn check(&mut self, dialogue: &[(&str, &str)]) {
         self.send(dialogue.iter().map(|(command, _)| encode(command)).collect::<String>());
