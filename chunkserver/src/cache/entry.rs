@@ -13,7 +13,8 @@ pub(super) const HEADER_BYTES: usize = 80;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ChunkInfo {
-    /// Identifies the chunk in all caches. Block checksums are bound to it, as those of a replica are to its attempt.
+    /// Identifies the chunk in all caches. Block checksums are bound to it, just as a replica's checksums are bound to
+    /// its attempt id.
     pub(crate) key: AttemptId,
     /// The length of every chunk of the file but the last.
     pub(crate) chunk_bytes: u64,
@@ -27,7 +28,8 @@ impl ChunkInfo {
         (HEADER_BYTES as u64 + 8 * self.length.div_ceil(BLOCK_BYTES as u64)).next_multiple_of(PAGE_BYTES as u64)
     }
 
-    /// The share of the budget that the chunk takes. It is at least one block, which also bounds the index (P10).
+    /// The bytes that the chunk takes from the cache's budget. Every chunk takes at least one block, so the budget also
+    /// limits the number of entries in the index (P10).
     pub(super) fn disk_bytes(&self) -> u64 {
         (self.data_offset() + self.length).next_multiple_of(PAGE_BYTES as u64).max(BLOCK_BYTES as u64)
     }

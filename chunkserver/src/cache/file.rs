@@ -25,7 +25,8 @@ use super::entry::{ChunkInfo, HEADER_BYTES};
 const MAGIC: &[u8; 8] = b"DBFSCCH1";
 const SUFFIX: &str = ".cached";
 
-/// The name of a new file. `unique` keeps it apart from an evicted file of the same chunk that is still being deleted.
+/// Returns the name for a new file. `unique` prevents a name clash with an evicted file of the same chunk, which may
+/// not be deleted yet.
 pub(super) fn name(key: AttemptId, unique: u64) -> String {
     format!("{:032x}-{unique:016x}{SUFFIX}", u128::from_be_bytes(key.to_bytes()))
 }

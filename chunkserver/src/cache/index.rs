@@ -62,8 +62,8 @@ impl Index {
         }
     }
 
-    /// Removes the least recently used entries until at most `bytes_max` remain, and all that were last used before
-    /// `unused_since_millis`.
+    /// Removes the least recently used entries until at most `bytes_max` remain. Also removes every entry that was last
+    /// used before `unused_since_millis`.
     pub(super) fn evict(&mut self, bytes_max: u64, unused_since_millis: Option<u64>) -> Vec<Arc<Entry>> {
         let (room, mut evicted) = (bytes_max.saturating_sub(self.filling_bytes()), Vec::new());
         while let Some((&key, (_, used))) = self.complete.peek_lru()

@@ -1,8 +1,8 @@
 //! The read cache: chunks of other clusters and of tiers, kept on this node's disk.
 //!
 //! Invariants:
-//! - Cached chunks are not replicas. No log, inventory or repair knows them, and losing one costs only a fetch. Files
-//!   are therefore never synced: checksums detect the effects of a power cut (P3).
+//! - Cached chunks are not replicas. The log, inventories and repair ignore them, and a lost chunk is simply fetched
+//!   again. Files are therefore never synced: checksums detect the effects of a power cut (P3).
 //! - A key is an attempt id, or is derived from a version's id and digest, so an entry can never be stale.
 //! - The cache stays within its budget, and shrinks when its file system gets full (P10, P11).
 //! - Each chunk is filled once, however many readers miss it. They read the file while it grows.
@@ -146,7 +146,7 @@ impl ReadCache {
         if self.bytes() == 0 {
             return Ok(());
         }
-        // If the directory is gone, so are the files.
+        // If the directory cannot be measured, assume that it is gone with all its files. The limit is then 0.
         let space = self.measure().ok();
         let unused_since = self.clock.wall().as_millis().saturating_sub(self.config.unused_max.as_millis());
         let mut index = self.index.lock();
@@ -172,7 +172,7 @@ impl ReadCache {
         disk::space_at(&self.directory).inspect(|space| *self.file_system.lock() = space.file_system)
     }
 
-    /// The largest size of the cache that keeps the budget and leaves enough free `space`.
+    /// Returns the largest size at which the cache stays within its budget and leaves enough of `space` free.
     fn limit(&self, index: &Index, space: Space) -> u64 {
         let kept_free = space.total.get() / 100 * u64::from(self.config.free_percent_min) + self.reserve_bytes;
         let written = index.bytes() - index.filling_bytes();

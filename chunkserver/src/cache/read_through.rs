@@ -1,4 +1,5 @@
-//! Serves a get from the cache. On a miss, a fill fetches the chunk from its origin, and the get follows the fill.
+//! Serves a get from the cache. On a miss, a separate task (a *fill*) copies the chunk from its origin into the cache.
+//! The get reads the cache file while the fill is still writing it.
 //!
 //! Invariant (P11): a problem of the cache never fails a read. If the cache has no room, or an entry cannot be filled
 //! or read, the get relays the remaining bytes from the origin.
@@ -48,7 +49,8 @@ pub(crate) trait FrameReader: Send + 'static {
     fn read_frame(&mut self, frame: &mut Vec<u8>) -> impl Future<Output = Result<(), RpcError>> + Send;
 }
 
-/// The cache as one kind of origin uses it. Each kind has its own limit, so that a hung tier cannot block other reads.
+/// A handle to the cache for one kind of origin. Each kind has its own limit on concurrent fills, so that a hung tier
+/// cannot block reads from other clusters.
 #[derive(Clone)]
 pub(crate) struct CacheAccess {
     cache: Arc<ReadCache>,
@@ -66,7 +68,8 @@ impl CacheAccess {
         ReadThrough { access: self.clone(), origin, source: None }
     }
 
-    /// Chooses the source of a get of `left`. On a miss, starts a fill if the cache has room.
+    /// Chooses the source from which a get reads its remaining range, `left`. On a miss, starts a fill if the cache has
+    /// room.
     async fn open<O: Origin>(&self, origin: &O, left: &Range<u64>) -> Result<(ChunkInfo, Source<O>), RpcError> {
         let ((key, index), cache) = (origin.key(), Arc::clone(&self.cache));
         let cached = |entry: Arc<Entry>| (entry.chunk, Source::Cache(CacheReader::new(Arc::clone(&self.cache), entry)));
@@ -77,7 +80,8 @@ impl CacheAccess {
         let permit = Arc::clone(&self.fills).acquire_owned().await;
         let (chunk, found) = origin.find().await?;
         let is_wanted = origin.is_worth_caching(chunk, left);
-        // The writer is created in the same step, so that the entry is discarded if this get is cancelled meanwhile.
+        // Create the writer in the same blocking task as the entry. If this get is cancelled meanwhile, the writer is
+        // dropped, which discards the empty entry.
         let admitted = blocking(move || {
             Ok(match if is_wanted { cache.admit(chunk)? } else { Admitted::Refused } {
                 Admitted::New(entry) => Some((Arc::clone(&entry), Some(CacheWriter::new(cache, entry, index)))),
@@ -91,7 +95,7 @@ impl CacheAccess {
             Some((entry, None)) => ("hit", cached(entry)),
             Some((entry, Some(writer))) => {
                 let reader = origin.reader(found, 0..chunk.length);
-                // The fill outlives this get, because other gets may be following it.
+                // The fill continues even if this get ends, because other gets may be reading the same entry.
                 tokio::spawn(async move {
                     if let Err(error) = fill(reader, writer).await {
                         tracing::warn!(%key, %error, "cannot cache a chunk");

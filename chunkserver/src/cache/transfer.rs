@@ -90,7 +90,8 @@ impl CacheReader {
             let read =
                 file.map_or_else(open, Ok).and_then(|file| Ok((file.read(offset, buffer.as_mut_slice())?, file)));
             let (checksums, file) = read.inspect_err(|error| {
-                // An entry that is still filling belongs to its writer. The next read will discard it.
+                // While an entry is being filled, only its writer may discard it. A damaged entry is therefore
+                // discarded by the first read that fails after the fill.
                 if entry.is_complete() {
                     tracing::warn!(path = %entry.path.display(), %error, "discarding an unreadable cached chunk");
                     cache.discard(&entry);

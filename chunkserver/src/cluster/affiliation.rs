@@ -5,9 +5,9 @@
 //! [`Affiliation`]. Supernodes of other groups refuse the request with a transient error, so that the cluster tries the
 //! next address.
 //!
-//! An upgraded cluster already has files but no committed group id, so it cannot simply bind to the first group that
-//! answers a heartbeat. Until the id is committed, only a group that has already registered the cluster accepts its
-//! requests.
+//! A cluster that was upgraded from an older release already has files but no committed group id, so it cannot simply
+//! bind to the first group that answers a heartbeat. Until the id is committed, only a group that has already
+//! registered the cluster accepts its requests.
 
 use common::ids::{ClusterId, Epoch};
 use prost::bytes::Bytes;

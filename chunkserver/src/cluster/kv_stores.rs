@@ -1,6 +1,7 @@
 //! The leader's part in key-value stores: it commits the placements that [`kv::core`] plans, and reports on them.
 //!
-//! Invariant (P6): a store is dropped only if the supernodes list it as dropped, never because they omit it.
+//! Invariant (P6): a store is dropped only if the supernodes list it as dropped, never merely because it is missing
+//! from their reply.
 
 use std::sync::Arc;
 
@@ -65,7 +66,8 @@ pub(super) async fn follow_supernodes(
         };
         commit_plan(cluster, leadership, plan).await?;
     }
-    // Dropping a store has no effect if its placement changed after the drop was planned. The drop is then retried.
+    // Acknowledge only the stores that are really gone. A drop has no effect if the store's placement changed after the
+    // drop was planned. Such a drop stays unacknowledged, and is retried.
     let topology = cluster.topology.current().await?;
     let runs = |id: &u64| topology.stores.iter().any(|it| store_id(it) == *id && !it.shards.is_empty());
     *leadership.stores_dropped.lock() = dropped.into_iter().filter(|id| !runs(id)).collect();

@@ -51,8 +51,8 @@ pub(crate) struct Leadership {
     attempts: Mutex<BTreeMap<UserId, u64>>,
     /// Guards the last report of each node.
     nodes: Mutex<BTreeMap<NodeId, NodeReport>>,
-    /// The nodes whose identity a second process has used in a heartbeat. The leader refused that process. A node stays
-    /// listed until the leader has told it about the duplicate.
+    /// The nodes for which a second process has sent a heartbeat under the same identity. The leader refused that
+    /// process. A node stays listed until the leader has told it about the duplicate.
     rivals: Mutex<BTreeSet<NodeId>>,
     pub(crate) uploads: KnownUploads,
     pub(crate) repairs: Repairs,
@@ -210,8 +210,8 @@ impl Leadership {
             return Heartbeat::Rival;
         }
         if restarted {
-            // A process that restarts before its predecessor has timed out is at first refused as a duplicate. This
-            // process was not a duplicate after all, so forget that refusal.
+            // A restarted process is refused as a duplicate until its predecessor has timed out. The predecessor has
+            // now timed out, so there was no duplicate. Forget the refusal.
             self.rivals.lock().remove(&node);
         }
         let before = nodes.remove(&node);

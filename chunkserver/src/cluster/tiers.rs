@@ -1,7 +1,7 @@
 //! The tiers in the cluster's heartbeat: commits the supernodes' definitions, and reports on each tier.
 //!
-//! Invariant (P6): a tier that holds data is never forgotten, even if restored supernodes omit it. Its data is brought
-//! back instead.
+//! Invariant (P6): a tier that holds data is never forgotten, even if the supernodes no longer list it after a restore
+//! from a backup. Instead, the tier's chunks are copied back to the cluster's disks.
 
 use proto::cluster_log::v1::command::Command as C;
 use proto::cluster_log::v1::reply::Reply;

@@ -250,10 +250,12 @@ fn request(beat: &HeartbeatSender, unreported: &Unreported) -> wire::HeartbeatRe
     }
 }
 
-/// Adds the space of the read cache to the free space of `disk`, because the cache releases it as the disk fills.
+/// Adds the space of the read cache to the free space of `disk`, because the cache releases that space as the disk
+/// fills.
 fn count_as_free(disk: &mut DiskUsage, cached_bytes: u64) {
     let available = ByteCount::new(disk.file_system.available.get() + cached_bytes);
-    // Otherwise the configured capacity limits the disk, not its file system.
+    // The cache's space helps only if the file system limits the disk's free space. If the two values differ, the
+    // configured capacity is the limit.
     if disk.free == disk.file_system.available {
         let unused = ByteCount::new(disk.capacity.get().saturating_sub(disk.used.get()));
         disk.free = available.min(unused).max(disk.free);

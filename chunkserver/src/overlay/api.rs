@@ -44,7 +44,7 @@ async fn discover(overlay: Arc<Overlay>) -> Result<wire::DiscoverReply, RpcError
         leader: false,
     };
     let mut endpoints: Vec<_> = members.iter().filter(|member| member.active).map(endpoint).collect();
-    // The client asks the members in this order, and knows that this node is alive.
+    // List this node first. The client asks the members in order, and this node is known to be alive.
     endpoints.sort_by_key(|member| member.node_id != own.get());
     let own = members.iter().find(|member| member.node_id == own);
     Ok(wire::DiscoverReply {

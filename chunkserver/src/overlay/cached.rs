@@ -1,4 +1,5 @@
-//! Finds cached chunks in one cluster. No table records them, so the node that would cache each chunk is asked.
+//! Finds cached chunks in one cluster. No table lists the cached chunks. Instead, the search computes which node would
+//! cache each chunk, and asks that node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,7 +24,8 @@ use crate::cluster::store::topology::ClusterTopology;
 
 /// A cache that does not answer counts as empty, so it gets only one round of attempts.
 const PATIENCE: Patience = Patience::of(Duration::from_millis(50));
-/// Shorter than one attempt of the caller, so that a hung node does not hide the other nodes' chunks.
+/// How long to wait for one node. This is shorter than the caller's timeout for one attempt, so that the caller still
+/// learns of the other nodes' chunks if one node hangs.
 const NODE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The live nodes of the cluster, in their order of preference for a chunk.
@@ -33,7 +35,8 @@ pub(super) fn cache_nodes<'a>(topology: &'a ClusterTopology, file: &File, index:
     nodes
 }
 
-/// Describes how to read a chunk from the caches of `nodes`. With `fetch`, they fetch it on a miss.
+/// Describes how to read a chunk from the caches of `nodes`. If `fetch` is true, these nodes fetch the chunk on a cache
+/// miss.
 pub(super) fn location(
     file: &File,
     index: u32,
@@ -56,7 +59,7 @@ pub(super) fn location(
 }
 
 impl Overlay {
-    /// Returns those of the chunks `indices` that this cluster has cached.
+    /// Looks up the chunks with the given `indices`, and returns those that this cluster has cached.
     pub(super) async fn find_in_cluster(
         &self,
         file: &File,
@@ -91,7 +94,7 @@ impl Overlay {
         Ok(all)
     }
 
-    /// Returns those of the chunks `indices` that this node has cached.
+    /// Looks up the chunks with the given `indices`, and returns those that this node has cached.
     pub(super) async fn find_on_node(&self, file: &File, indices: &[u32]) -> Result<wire::FindCachedReply, RpcError> {
         let topology = self.cluster.topology.view().await?;
         let (own, mut reply) = (topology.nodes.get(&self.cluster.node_id()), wire::FindCachedReply::default());

@@ -31,7 +31,7 @@ impl File {
     }
 
     /// The cache key of a chunk. It includes the digest, because a restore from a backup could reuse a version id. It
-    /// includes the version, so that nobody learns that another file has the same content (P9).
+    /// also includes the version id, so that a cache hit does not reveal that another file has the same content (P9).
     pub(super) fn key(&self, index: u32) -> AttemptId {
         let (mut hasher, mut key) = (blake3::Hasher::new_derive_key("dbfs cache key 1"), [0; 16]);
         hasher.update(&self.version.to_be_bytes()).update(self.digest.bytes()).update(&index.to_be_bytes());

@@ -1,4 +1,4 @@
-//! Makes the nearest copy in another cluster the origin of a get from the read cache.
+//! Fetches chunks of other clusters for the read cache. On a miss, the chunk is read from its nearest copy.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -44,7 +44,8 @@ impl CachedChunks for Overlay {
 }
 
 impl Overlay {
-    /// Verifies a ticket, and fails as a grant would, so that the client renews it or waits.
+    /// Verifies a ticket. A failure is reported as the equivalent grant error, so that the client reacts in the usual
+    /// way: it renews the ticket or waits.
     fn verify(&self, ticket: &[u8]) -> Result<Body, Failure> {
         self.cluster.names.verify(ticket).map_err(|error| {
             let error = match error {
@@ -65,9 +66,10 @@ struct NearestCopies {
     file: Arc<File>,
     index: u32,
     principal: Principal,
-    /// Whether the chunk may be fetched. Gets of other clusters do not allow it, so fetches cannot form a cycle.
+    /// Whether the chunk may be fetched on a cache miss. This is false for gets that come from other clusters, so that
+    /// clusters cannot fetch from each other in a cycle.
     fetch: bool,
-    /// The clusters that were tried since the last progress.
+    /// The clusters that were tried since data was last received.
     tried: Vec<ClusterId>,
     is_exhausted: bool,
 }
@@ -111,7 +113,8 @@ impl Sources for NearestCopies {
         let found = self.find().await.map(|(_, found)| found);
         self.is_exhausted = found.is_err();
         self.tried.extend(found.iter().map(|found| found.peer.id));
-        // If no further cluster exists, the previous error says more.
+        // If no cluster is left to try, return `None`. The caller then reports the previous cluster's error, which is
+        // more informative.
         let is_last = found.as_ref().is_err_and(|error| error.kind == Kind::Conflict);
         (!is_last).then(|| found.map(|found| (found.peer, found.location)))
     }

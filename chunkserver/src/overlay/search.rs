@@ -1,7 +1,8 @@
 //! Searches the cluster graph breadth-first for the nearest copy of each chunk.
 //!
 //! The searching node knows the whole graph and asks each cluster itself. Forwarding the search from neighbour to
-//! neighbour would need duplicate suppression for cycles, and would lose every cluster behind a dead one.
+//! neighbour would need duplicate suppression for cycles, and would miss the clusters that are reachable only through a
+//! dead cluster.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -35,7 +36,7 @@ struct Search<'a> {
     file: &'a File,
     wanted: Range<u32>,
     found: BTreeMap<u32, Found>,
-    /// Why the last cluster that stores the file did not answer.
+    /// The latest error from a cluster that stores the file.
     failure: Option<RpcError>,
 }
 
@@ -101,7 +102,7 @@ impl Search<'_> {
             }
             Ok(_) => self.failure = Some(peer.read_error("its manifest describes other content")),
             Err(error) if error.kind.is_passing() => self.failure = Some(peer.read_error(error)),
-            // The client reacts to the original error, for example by renewing its ticket.
+            // Pass the error on unchanged, so that the client can react to it, for example by renewing its ticket.
             Err(error) => self.failure = Some(error),
         }
     }

@@ -1,6 +1,7 @@
-//! This node as a client of clusters, its own included. Copies across clusters and the overlay both read through it.
+//! The client with which this node reads from clusters, including its own. Both replication between clusters and the
+//! overlay use this client.
 //!
-//! Invariant (P9): the node has no authority of its own there. Every call carries a ticket.
+//! Invariant (P9): being a node gives this client no right to read a file. Every call carries a ticket.
 
 pub(crate) mod reader;
 

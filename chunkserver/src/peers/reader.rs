@@ -24,11 +24,11 @@ pub(crate) type Located = (Arc<Peer>, files::ChunkLocation);
 
 /// The clusters from which a chunk can be read.
 pub(crate) trait Sources: Send {
-    /// Locates the chunk in the next cluster that has not been tried since the last progress. Returns `None` if there
-    /// is none.
+    /// Locates the chunk in the next cluster that has not been tried since data was last received. Returns `None` if
+    /// there is none.
     fn next(&mut self) -> impl Future<Output = Option<Result<Located, RpcError>>> + Send;
 
-    /// Records progress, after which every cluster may be tried again.
+    /// Records that `bytes` were received. From then on, every cluster may be tried again.
     fn received(&mut self, bytes: u64) -> impl Future<Output = ()> + Send;
 }
 

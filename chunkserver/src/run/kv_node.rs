@@ -54,8 +54,8 @@ pub(super) fn create(
     Ok(node)
 }
 
-/// Starts the replicas. This must precede the reloading of certificates, which waits for all hosted groups. Redis
-/// clients are served on `data`.
+/// Starts the replicas. Call this before starting to reload certificates, because a reload waits for all Raft groups
+/// that this process hosts. Redis clients are served on the runtime `data`.
 pub(super) async fn start(
     node: &Arc<kv::Node>,
     cluster: &Cluster,

@@ -1,7 +1,7 @@
 //! Compares a tier's bucket with the tables, one page at a time.
 //!
-//! A periodic audit only lists the bucket, and reads the objects that are not listed with their recorded size. An audit
-//! that an administrator has ordered reads all objects. Both deal with objects that have no row ([`Stray`]).
+//! A periodic audit lists the bucket, and reads an object only if the listing omits it or shows an unexpected size. An
+//! audit that an administrator has ordered reads all objects. Both deal with objects that have no row ([`Stray`]).
 
 use std::collections::BTreeMap;
 
@@ -17,18 +17,20 @@ use super::verify::{Condition, Round};
 use crate::cluster::Cluster;
 use crate::cluster::store::tiering::objects::{self, ObjectRow, Stray};
 
-/// Objects per step, if they are only listed, and if they are read.
+/// Limits on the objects per step: `LISTED_MAX` for a periodic audit, and `READ_MAX` for an audit that reads all
+/// objects.
 const LISTED_MAX: u32 = 1000;
 const READ_MAX: u32 = 64;
-/// How long a server may take to complete a request that its client has abandoned, in request timeouts.
+/// How long an S3 server may keep working on a request that its client has abandoned, as a multiple of the request
+/// timeout.
 const LATE_WRITE_TIMEOUTS: u32 = 2;
 
-/// The default state is due at once, so that each new leader begins with an audit.
+/// The audit state of one tier. In the default state an audit is due at once, so each new leader begins with an audit.
 #[derive(Default)]
 pub(super) struct Audit {
     pass: Option<Pass>,
     next_due: Instant,
-    /// When an abandoned upload will have been completed, if at all.
+    /// The time after which the S3 server is no longer expected to complete an abandoned upload.
     late_write: Option<Instant>,
 }
 
@@ -36,7 +38,7 @@ pub(super) struct Audit {
 struct Pass {
     /// The last object that was compared.
     after: u64,
-    /// Present if the audit was ordered.
+    /// Present if the audit was ordered by an administrator.
     result: Option<Verification>,
 }
 
@@ -81,7 +83,8 @@ async fn compare_page(round: &Round<'_>, pass: &mut Pass) -> Result<bool, RpcErr
     let listing = tier.buckets.primary.list(&tier.directory, &file_name(after)).try_filter_map(own);
     let mut listed: BTreeMap<u64, u64> = listing.take(limit as usize).try_collect().await?;
     let mut rows = round.cluster().scan_local(move |tables| objects::page(tables, id, after, limit)).await?;
-    // The page ends where the shorter of the two lists was cut off.
+    // The bucket's listing and the rows may each have been cut off at `limit`. Compare them only up to the lowest
+    // object number at which either was cut off.
     let ends = [(listed.len(), listed.keys().last().copied()), (rows.len(), rows.last().map(|row| row.number))];
     let end = ends.into_iter().filter_map(|(count, last)| last.filter(|_| count == limit as usize)).min();
     listed.retain(|number, _| end.is_none_or(|end| *number <= end));

@@ -1,4 +1,4 @@
-//! S3 tiers: takes this cluster's chunks to S3 and back, and serves them from there.
+//! S3 tiers: moves this cluster's chunks to S3 and back, and serves reads of the chunks that are in S3.
 //!
 //! The leader asks the supernodes for the policy of each version (`policies.rs`), and runs one worker per tier
 //! (`worker.rs`). A worker commits the intent to write an object, uploads it (`upload.rs`), reads it back

@@ -23,7 +23,7 @@ use crate::cluster::Cluster;
 use crate::cluster::store::{chunk, version};
 use crate::peers::Peers;
 
-/// More than the tiers that can exist at once.
+/// Limit on cached S3 clients. It exceeds the number of tiers that can exist at once.
 const CLIENTS_MAX: usize = 64;
 
 pub(crate) struct Tiering {
@@ -81,7 +81,7 @@ impl Tiering {
 }
 
 impl Tier {
-    /// The key of an object, if it is encrypted.
+    /// The encryption key of an object, if it is encrypted.
     pub(super) fn key(&self, is_encrypted: bool) -> Option<&DataKey> {
         is_encrypted.then_some(&self.key)
     }
@@ -91,7 +91,7 @@ impl Tier {
     }
 }
 
-/// The names sort like the numbers.
+/// Returns the name of the object `number`. Names have a fixed width, so they sort in numeric order.
 pub(super) fn file_name(number: u64) -> String {
     format!("{number:016x}")
 }

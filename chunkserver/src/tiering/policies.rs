@@ -25,7 +25,7 @@ const BATCH: u32 = 1000;
 /// Recalls wait while this many chunks are under-replicated, so that they do not crowd out repairs.
 const RECALLS_MAX: u64 = 256;
 
-/// Assigns the next queued versions. Returns whether more are waiting.
+/// Applies the buckets' policies to the next queued versions. Returns whether more versions are waiting.
 pub(super) async fn assign(cluster: &Cluster, leadership: &Leadership, overview: &Overview) -> Result<bool, RpcError> {
     if !overview.tiering.has_unassigned {
         return Ok(false);
@@ -51,7 +51,8 @@ pub(super) async fn assign(cluster: &Cluster, leadership: &Leadership, overview:
         affiliation: Some(cluster.affiliation().await?),
     };
     let reply = cluster.supernodes.tier_rules(&request).await?;
-    // Newer rules may name a tier that the next heartbeat defines.
+    // Rules of a newer revision may name a tier that this cluster does not know yet. Wait for the next heartbeat, which
+    // brings the tier's definition.
     if reply.policy_revision != overview.tiering.policy_revision {
         return Ok(false);
     }
@@ -72,7 +73,8 @@ pub(super) async fn recall(cluster: &Cluster, leadership: &Leadership, overview:
     let Some(wanted) = overview.tiering.tiers_with(Task::Recall).collect::<BTreeSet<_>>().pop_first() else {
         return Ok(());
     };
-    // Chunks that need more nodes than the cluster has stay under-replicated, and must not block recalls.
+    // Count only the chunks that repair can work on. A chunk that needs more nodes than the cluster has stays
+    // under-replicated indefinitely, and must not block recalls.
     let busy = leadership.repairs.queue.lock().active() as u64;
     let room = RECALLS_MAX.saturating_sub(busy) as u32;
     if room == 0 || overview.tiering.is_held || leadership.repairs.findings.lock().held_because.is_some() {
@@ -86,7 +88,7 @@ pub(super) async fn recall(cluster: &Cluster, leadership: &Leadership, overview:
     Ok(())
 }
 
-/// Examines the page of chunks after `cursor`, and advances it. Returns whether there are more.
+/// Examines the page of chunks after `cursor`, and advances `cursor`. Returns whether there are more pages.
 pub(super) async fn release(
     cluster: &Cluster,
     leadership: &Leadership,

@@ -1,4 +1,4 @@
-//! Makes a tier the origin of a get from the read cache.
+//! Fetches chunks from a tier for the read cache.
 //!
 //! Invariant (P3, P5): only verified blocks are returned. After a failure, the read continues from the same block in
 //! the replica bucket.
@@ -37,7 +37,7 @@ impl CachedChunk for ReadThrough<InTier> {
         self.origin.grant.principal
     }
 
-    /// The data plane checks the grant.
+    /// Always succeeds, because the data plane checks the grant itself.
     fn check_permission(&self) -> Result<(), Failure> {
         Ok(())
     }
@@ -100,7 +100,8 @@ impl Origin for InTier {
         Box::new(TierReader { tiering: Arc::clone(&self.tiering), found, left, bucket: 0, stream: None })
     }
 
-    /// Repair and uploads read a chunk once. A short range should not pay for the whole chunk.
+    /// Only a user's read of at least half the chunk is cached. Repair and uploads to a tier read a chunk just once,
+    /// and a short read does not justify fetching the whole chunk.
     fn is_worth_caching(&self, chunk: ChunkInfo, range: &Range<u64>) -> bool {
         self.grant.principal != Principal::NOBODY && 2 * (range.end - range.start) >= chunk.length
     }
@@ -129,7 +130,8 @@ impl FrameReader for TierReader {
             (self.bucket, self.stream) = ((self.bucket + 1) % buckets, None);
             failures.push(error);
             if failures.len() == buckets {
-                // The chunk counts as corrupt only if no bucket is merely unavailable.
+                // If any bucket was unavailable, report that error rather than corruption, because that bucket may
+                // still hold an intact record.
                 failures.sort_by_key(|error| !matches!(error, tier::Error::Unavailable(_)));
                 return Err(failures.swap_remove(0).into());
             }

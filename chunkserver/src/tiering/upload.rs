@@ -1,5 +1,5 @@
-//! Writes chunks to a tier: new chunks, those whose record is damaged, and those that share an object with deleted
-//! ones. The leader reads them like any client, so their source can be a replica or a tier.
+//! Writes chunks to a tier: new chunks, chunks whose record is damaged, and chunks that share an object with deleted
+//! chunks. The leader reads a chunk in the same way as a client, so the data can come from a replica or from a tier.
 //!
 //! Invariant (P3): an object is recorded only after each of its records was read back and matched its chunk's digest.
 
@@ -24,7 +24,7 @@ use crate::cluster::store::tiering::chunks::{self, Task};
 use crate::cluster::store::tiering::objects;
 use crate::peers::reader::{ChunkReader, Located, Sources};
 
-/// Shorter chunks share objects.
+/// Chunks shorter than this are packed together into shared objects.
 const PACKED_BYTES_MAX: u64 = 1 << 20;
 const PACK_BYTES_MAX: u64 = 16 << 20;
 /// Limits on one step, so that the worker's other steps are not delayed for long.
@@ -33,12 +33,12 @@ const STEP_BYTES_MAX: u64 = 1 << 30;
 const STEP_REPACKS_MAX: u32 = 16;
 /// Concurrent reads of the chunks of one object.
 const READS_MAX: usize = 16;
-/// How long an unreadable chunk is skipped, in periods.
+/// How long an unreadable chunk is skipped, as a multiple of `tier.period`.
 const SKIPPED_PERIODS: u32 = 12;
 const SKIPPED_MAX: usize = 100_000;
 
 pub(super) struct Uploads {
-    /// The last chunk that the walk through the waiting chunks has passed.
+    /// The scan of the waiting chunks continues after this chunk.
     cursor: AttemptId,
     /// The chunks that could not be read, with the time of the failure.
     skipped: BTreeMap<AttemptId, Instant>,
@@ -121,7 +121,7 @@ fn pack(chunks: Vec<Described>) -> Vec<Vec<Described>> {
     packs
 }
 
-/// Writes one object. Returns the chunks that are not in it because they could not be read.
+/// Writes one object. Returns the chunks that were left out of the object because they could not be read.
 async fn upload(round: &Round<'_>, chunks: Vec<Described>) -> Result<Vec<AttemptId>, RpcError> {
     let (tier, encrypted) = (&round.tier, round.cluster().group.master_keys().is_some());
     let read = |described: Described| async move { (described, Box::pin(encode(round, described, encrypted)).await) };
@@ -179,7 +179,8 @@ async fn encode(round: &Round<'_>, described: Described, is_encrypted: bool) -> 
         hasher.update(&frame);
         writer.push(&frame);
     }
-    // Without this check, one bad chunk would fail the verification of its whole object, and be blamed on the tier.
+    // Without this check, one bad chunk would make its whole object fail verification, and the tier would be blamed for
+    // the damage.
     if hasher.finish() == described.chunk.digest { Ok(writer.finish()) } else { Err(failed("it has a wrong digest")) }
 }
 
@@ -187,7 +188,7 @@ async fn encode(round: &Round<'_>, described: Described, is_encrypted: bool) -> 
 struct OwnCluster<'a> {
     round: &'a Round<'a>,
     described: Described,
-    /// Whether the chunk was located since the last progress.
+    /// Whether the chunk was located since data was last received.
     is_tried: bool,
 }
 

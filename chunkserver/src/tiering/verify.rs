@@ -56,7 +56,8 @@ impl Round<'_> {
     ) -> Result<(Condition, log::Verified), Error> {
         let bucket = &self.tier.buckets.primary;
         let mut body = match bucket.get(&self.tier.object_name(number), None).await {
-            // A server also answers 404 if the whole bucket is missing, which may be a mistake in its configuration.
+            // An S3 server also answers 404 if the whole bucket is missing, which may be only a configuration mistake.
+            // Probe the bucket before treating the object as lost.
             Err(Error::Missing(_)) => bucket.probe().await.map(|()| None)?,
             body => Some(body?),
         };
@@ -121,7 +122,8 @@ impl Round<'_> {
         Ok(condition)
     }
 
-    /// Records an object that a lost history has written, with those of its chunks that the tables know.
+    /// Adds the row of an object that the tables lost in a rebuild. Records only those chunks of the object that still
+    /// exist in the tables.
     pub(super) async fn adopt(&self, number: u64, bytes: u64) -> Result<(), RpcError> {
         let name = self.tier.object_name(number);
         let header = match async { Header::read(&mut self.tier.buckets.primary.get(&name, None).await?).await }.await {

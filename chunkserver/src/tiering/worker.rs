@@ -1,7 +1,7 @@
 //! The leader's worker for one tier. Each round deletes, uploads, moves and audits a bounded number of objects.
 //!
-//! Invariant (P8): the steps of a round never overlap, and a tier has one worker. An unfinished object that the
-//! deletion step finds is therefore abandoned.
+//! Invariant (P8): the steps of a round never overlap, and a tier has one worker. If the deletion step finds an
+//! unfinished object, the worker cannot still be uploading it, so the object can be deleted.
 
 use std::sync::Arc;
 
@@ -19,12 +19,13 @@ use crate::cluster::Leadership;
 use crate::cluster::store::tiering::chunks;
 use crate::cluster::store::tiering::objects::{self, ObjectState};
 
-/// The pause between probes, and after a failed round, in periods.
+/// The pause between probes, and after a failed round, as a multiple of `tier.period`.
 const PROBE_PERIODS: u32 = 6;
 const DELETIONS_MAX: u32 = 1000;
-/// Chunks examined per step for objects to move.
+/// Limit on the chunks that one step examines to find the objects that are due for a move.
 const MOVES_MAX: u32 = 64;
-/// The sources of a tier's problems. The first one is reported.
+/// A tier's problem comes either from the probe or from the worker's rounds. If both fail, the probe's problem is
+/// reported.
 const PROBE: u8 = 0;
 const WORK: u8 = 1;
 
@@ -119,7 +120,8 @@ async fn delete_empty(round: &Round<'_>, audit: &mut Audit) -> Result<bool, RpcE
     Ok(has_more)
 }
 
-/// Verifies the objects whose chunks are due to be moved, which drops their replicas. Returns whether there are more.
+/// Verifies the objects whose chunks are due to be moved. Committing a successful verification drops the replicas of
+/// those chunks. Returns whether more objects are due.
 async fn move_due(round: &Round<'_>) -> Result<bool, RpcError> {
     let (cluster, id) = (round.cluster(), round.tier.definition.id);
     let (overview, now) = (cluster.overview.current().await?, cluster.group.now());

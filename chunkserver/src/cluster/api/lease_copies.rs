@@ -248,8 +248,8 @@ fn planned_copy(
     // spread the load.
     let mut sources: Vec<&Copy> = pick.copies.iter().filter(|copy| copy.is_source()).collect();
     sources.sort_by_cached_key(|source| (!source.is_good(), source.node == node, cluster.random.number()));
-    // Unlike a reader, a copy operation cannot renew its grant, so the grant lasts longer. A source replica may be
-    // dropped while this longer grant is still valid. The operation then uses the next source.
+    // Unlike a reader, a copy operation cannot renew its grant, so its grant lasts longer than a reader's. A source
+    // replica may be dropped while this longer grant is still valid. The operation then uses the next source.
     let lifetime = cluster.config.timings.grant_lifetime.get() + copy::duration_max(chunk.length);
     let grant = |source: NodeId| Grant {
         operation: Operation::Copy { peer: node },

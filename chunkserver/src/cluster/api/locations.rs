@@ -68,8 +68,9 @@ impl<'a> Locator<'a> {
         }
     }
 
-    /// The nodes that serve the chunk from its tier. Clients prefer the state `Stored`, so only the node that caches
-    /// the chunk has it, and only if no replica does.
+    /// Returns up to two nodes that serve the chunk from its tier. The first is the node that caches the chunk. Clients
+    /// prefer locations in the state `Stored`, so the first node gets that state only if the chunk has no good replica.
+    /// In every other case a node is listed as `Leaving`.
     fn tier_readers(&self, stored: &Statement, has_good_replica: bool) -> Vec<wire::ReplicaLocation> {
         let mut nodes: Vec<&NodeRow> = self.topology.nodes.values().filter(|row| row.state.may_be_chosen()).collect();
         rank(stored.attempt, &mut nodes, |row| row.node);

@@ -33,8 +33,8 @@ use crate::cluster::store::upload;
 const CHUNKS_PER_PLAN_MAX: usize = 64;
 /// Limit on nodes to avoid for one chunk.
 const AVOID_NODES_MAX: usize = 64;
-/// For a user without a quota, retried attempts are limited to the free space divided by this value. Each attempt has
-/// up to two copies, so at least half of the space remains for other users.
+/// For a user without a quota, the total bytes of retried attempts are limited to the free space divided by this value.
+/// Each attempt has up to two copies, so at least half of the space remains for other users.
 const REPEATED_SHARE: u64 = 4;
 
 pub(crate) async fn plan_chunks(
@@ -275,7 +275,8 @@ impl Planner<'_> {
         let copies_min = self.cluster.copies_min(self.copies);
         let (sets, random) = (self.topology.copy_sets(), &self.cluster.random);
         let place = match placement::place(&self.candidates, sets, copies_min, length, avoid, random) {
-            // Full nodes are not candidates. Report them as a lack of space, because a retry would not help.
+            // Full nodes are not candidates. If there would be enough nodes with the full ones, report a lack of space
+            // rather than a lack of nodes, because a retry would not help.
             Err(Refusal::NotEnoughNodes { available, needed })
                 if available + self.leadership.full_nodes(self.topology) >= needed =>
             {

@@ -108,8 +108,8 @@ impl Part {
         let bounds = (self.after, self.through);
         let rows = replica::between(tables, disk, bounds, Replica::ALL, RECORDED_MAX)?;
         let is_cut = rows.len() == RECORDED_MAX as usize;
-        // The node's list is shorter than `RECORDED_MAX`. So if any stored replicas are missing from the list, this
-        // query returns at least one of them despite its limit.
+        // The limit cannot hide all missing replicas. The node lists fewer than `RECORDED_MAX` replicas, so a result
+        // that reaches the limit contains at least one replica that the node did not list.
         let stored = replica::between(tables, disk, bounds, &[Replica::Stored], RECORDED_MAX)?;
         let missing = stored.iter().map(ReplicaRow::id).filter(|id| !self.listed.contains(id));
         Ok(Some(Recorded {

@@ -48,7 +48,7 @@ async fn record(
         match opened.result() {
             Opened::Open => leadership.uploads.confirm(upload, ClusterUploadSeq::new(opened.upload_number)),
             Opened::Ended | Opened::Forgotten => leadership.ended(upload, cluster.clock.now()),
-            // The seal can still create this upload's row.
+            // The upload has no row yet, but it will get one when it is sealed.
             Opened::TooMany | Opened::Unspecified => {}
         }
     }

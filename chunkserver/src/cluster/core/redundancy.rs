@@ -101,8 +101,8 @@ pub(crate) fn may_drop(copies: &[Copy], copy: &Copy, wanted: u32) -> bool {
     copy.state.may_be_read() && has_enough(&others, wanted)
 }
 
-/// Whether the chunk has `wanted` copies on nodes that are known to be up. Only a chunk that was moved to a
-/// tier wants none.
+/// Whether the chunk has `wanted` copies on nodes that are known to be up. `wanted` is 0 only for a chunk that was
+/// moved to a tier.
 pub(crate) fn has_enough(copies: &[Copy], wanted: u32) -> bool {
     let sure: Vec<Copy> =
         copies.iter().filter(|copy| copy.availability == ReplicaAvailability::Sound).copied().collect();

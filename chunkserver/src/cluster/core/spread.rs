@@ -164,7 +164,7 @@ mod tests {
         nodes.iter().map(copy).collect()
     }
 
-    /// Plans a move of 10 bytes among disks of 100 bytes, of which `used` are taken.
+    /// Plans the move of a 10-byte chunk. Each disk has room for 100 bytes, and `used` gives the bytes already in use.
     fn plan(domains: &Domains, copies: &[Copy], wanted: u32, used: &[u64]) -> Plan {
         let disk = |(node, bytes): (u8, &u64)| {
             let (disk, node) = (i64::from(node), NodeId::new(u64::from(node)));

@@ -53,7 +53,8 @@ pub(crate) struct Chunk {
     pub(crate) index: u32,
     /// The most bytes that the attempt may have.
     pub(crate) length: u64,
-    /// Quota available to the upload, in bytes. If there is no quota, this is the limit on repeated attempts.
+    /// Quota available to the upload, in bytes. If there is no quota, this is the limit on the total bytes of repeated
+    /// attempts.
     pub(crate) room: u64,
     pub(crate) has_quota: bool,
 }
@@ -228,9 +229,9 @@ impl WriteQuota {
         self.drops.range(of_node).take(limit).map(|(_, _, attempt)| *attempt).collect()
     }
 
-    /// Records that `node` has dropped `replicas`. Returns the replicas that may have a drop order in the log. A
-    /// replica is left out of the result if [`WriteQuota::due`] ordered its drop and this is the first report of that
-    /// drop.
+    /// Records that `node` has dropped `replicas`. Returns the replicas that may have a drop order in the log. Drops
+    /// that [`WriteQuota::due`] ordered are not in the log, so the first report of such a drop is left out of the
+    /// result.
     pub(crate) fn dropped(&mut self, node: NodeId, mut replicas: Vec<ReplicaId>) -> Vec<ReplicaId> {
         replicas.retain(|replica| {
             let attempt = replica.attempt();

@@ -45,7 +45,7 @@ const UNRECORDED_MAX: usize = 16;
 const GATHER: Duration = Duration::from_millis(20);
 /// How often the tables are scanned for versions that this leadership does not know.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
-/// The shortest wait before a version that needs copies in other clusters is sent again.
+/// The minimum retry delay for a version that cannot be published until other clusters have copied it.
 const HELD_PERIOD: Duration = Duration::from_millis(25);
 /// The scan period while the group is idle.
 const IDLE_LOOK_PERIOD: Duration = Duration::from_secs(10);

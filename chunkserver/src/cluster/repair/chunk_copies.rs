@@ -115,10 +115,10 @@ fn damage_of(
     }))
 }
 
-/// A chunk that repair looks after.
+/// A chunk whose replication factor repair must maintain.
 pub(crate) struct KeptChunk {
     row: ChunkRow,
-    /// Its record in a tier.
+    /// The chunk's record in a tier, if it has one.
     pub(crate) record: Option<TierChunk>,
 }
 

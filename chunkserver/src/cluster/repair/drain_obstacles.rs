@@ -1,8 +1,8 @@
 //! Finds out why drains do not finish, for `dbfs status` and `dbfs node drain --wait`. Changes nothing.
 //!
-//! The check examines one page of the chunks on each draining disk. Movable chunks leave the disk, so that page
-//! eventually holds only blocked chunks. The check also examines one page of the repair queue, because no copy is
-//! dropped while any chunk waits for repair.
+//! The check examines one page of the chunks on each draining disk. One page is enough: movable chunks leave the disk,
+//! so the page eventually holds only blocked chunks. The check also examines one page of the repair queue, because no
+//! copy is dropped while any chunk waits for repair.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -68,7 +68,7 @@ async fn of_all_drains(
 ) -> Result<BTreeSet<Obstacle>, RpcError> {
     let first = leadership.repairs.queue.lock().attempts_after(None, PAGE as usize);
     let mut obstacles = of_chunks(cluster, leadership, topology, move |_| Ok(first)).await?;
-    // Only these two obstacles delay drains. A chunk with any other obstacle does not hold up the repair queue.
+    // Drains wait for the repair queue to empty, and only these two obstacles keep a chunk waiting in that queue.
     obstacles.retain(|obstacle| matches!(obstacle, Obstacle::NoSpace | Obstacle::CopiesFail));
     // Every new leader waits briefly for the inventories, which is not worth reporting.
     let is_overdue = cluster.clock.now().since(leadership.since) >= cluster.config.timings.dead_after.get();

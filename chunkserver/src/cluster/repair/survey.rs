@@ -32,8 +32,8 @@ const PERIOD: Duration = Duration::from_millis(500);
 pub(super) const PAGE: u32 = 1000;
 /// Limit on versions that are reported as damaged.
 const DAMAGED_MAX: usize = 10_000;
-/// How often to scan for under-replicated chunks while their count in the log exceeds the length of the repair queue.
-/// The queue can miss the chunks of a sealed version if the leader learned too late that the seal was committed.
+/// How often to scan for under-replicated chunks when the log counts more of them than the repair queue holds. The
+/// queue can miss the chunks of a sealed version if the leader learned too late that the seal was committed.
 const SHORT_PERIOD: Duration = Duration::from_secs(2);
 /// How often to scan for surplus copies even if nothing has changed. A copy that could not be dropped earlier may be
 /// droppable now.

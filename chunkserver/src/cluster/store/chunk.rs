@@ -113,8 +113,8 @@ pub(crate) fn short(tables: &Connection, after: Option<AttemptId>, limit: u32) -
     row::all(tables, query, params![sql(after.unwrap_or(AttemptId::MIN)), limit])
 }
 
-/// Counts the chunks with too few stored replicas. Leaves out those that satisfy `is_obsolete_damage`, but checks only
-/// the first 100 for this.
+/// Counts the chunks with too few stored replicas. Chunks that satisfy `is_obsolete_damage` are not counted. To bound
+/// the cost, only the first 100 chunks are checked for that condition.
 pub(crate) fn count_short(tables: &Connection) -> rusqlite::Result<u64> {
     let query = "SELECT * FROM chunks WHERE stored < copies AND attempt > ?1 ORDER BY attempt LIMIT ?2";
     let count = counter::SHORT_CHUNKS.get(tables)?;

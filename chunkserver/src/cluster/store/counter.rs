@@ -24,7 +24,8 @@ pub(crate) const NAMES_TIMELINE: Counter = Counter("names_timeline");
 pub(crate) const TIERS: Counter = Counter("tiers");
 /// The revision of the tier policies that the supernodes have last reported.
 pub(crate) const TIER_POLICY: Counter = Counter("tier_policy");
-/// The scan for tier policies has yet to queue the versions below this id.
+/// The position of the scan that queues every version for a lookup of its tier policy. The scan runs from the newest
+/// version to the oldest, so it has not reached the versions below this id.
 pub(crate) const TIER_SCAN: Counter = Counter("tier_scan");
 /// The highest assigned number of a tier object.
 pub(crate) const TIER_OBJECT: Counter = Counter("tier_object");

@@ -38,7 +38,7 @@ impl PlacedChunk {
         Ok(Self { chunk, replicas: replica::of(tables, chunk.attempt)?, is_in_tier })
     }
 
-    /// Reads the parts that can change again.
+    /// Reads the mutable fields from the tables again.
     pub(crate) fn refreshed(&self, tables: &Connection) -> rusqlite::Result<Self> {
         let mut placed = Self::of(tables, self.chunk)?;
         if placed.is_in_tier || self.is_in_tier {

@@ -15,8 +15,8 @@ use crate::id_list;
 
 pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqlite::Result<()> {
     recovery::begin(tables, at, &[counter::UPLOAD_NUMBER, counter::GENERATION, counter::KEY])?;
-    // Delete all keys, to invalidate every grant and receipt from the history that the rebuild lost. The first leader
-    // creates a new key.
+    // Delete all keys, to invalidate every grant and receipt issued before the rebuild. The first leader creates a new
+    // key.
     row::execute(tables, "DELETE FROM keys", [])?;
     // Mark the copies in progress as stored: they may have been completed, and their sources dropped. Inventories will
     // report any of these copies that do not exist.

@@ -1,7 +1,7 @@
 //! Streams one chunk from another cluster to the nodes that this cluster has planned for it.
 //!
 //! Invariant (P3): the put completes only if the bytes match the digest in the source's manifest. A file of one chunk
-//! is also compared with the supernodes' digest here; for longer files, the seal does that.
+//! is also compared with the supernodes' digest here. For longer files, the seal makes that comparison.
 use std::collections::VecDeque;
 use std::sync::Arc;
 

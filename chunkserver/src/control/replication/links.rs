@@ -17,8 +17,8 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use crate::cluster::Cluster;
 use crate::peers::{Peer, Peers, failed};
 
-/// Limit on large chunks in flight. With so few transfers, each one can move a frame before a node times out, even at
-/// the lowest bandwidth limit.
+/// Limit on large chunks in flight. The transfers share the bandwidth limit. Their number is kept low so that, even at
+/// the lowest bandwidth limit, each transfer moves a frame before the node at the other end times out.
 pub(super) const STREAMS_MAX: usize = 4;
 /// The buffer memory of one large chunk: a frame that is being read, and one that is being written.
 const STREAM_BYTES: u64 = 2 << 20;

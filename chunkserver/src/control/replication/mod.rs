@@ -1,8 +1,8 @@
 //! Copies files from other clusters into this one. Runs only on the leader.
 //!
 //! The leader acts as a client of both clusters: it downloads with a read ticket, and fills an upload that the
-//! supernodes have opened. It keeps no durable state. Every poll returns all current copies, and the supernodes restart
-//! those that this leader does not report as running.
+//! supernodes have opened. It keeps no durable state. Every poll returns all copies that should be in progress. If this
+//! leader does not report a copy as running, the supernodes restart that copy.
 //!
 //! Read `file.rs` first, then `chunk.rs`.
 mod chunk;

@@ -21,7 +21,7 @@ pub(crate) trait CachedChunks: Send + Sync {
 
 /// The provider of this cluster's chunks that are in a tier.
 pub(crate) trait TieredChunks: Send + Sync {
-    /// `grant` is verified. Does no I/O.
+    /// Starts a get. The caller must have verified `grant`. Does no I/O.
     fn open_granted(self: Arc<Self>, grant: Grant) -> Box<dyn CachedChunk>;
 }
 

@@ -41,7 +41,7 @@ pub(crate) struct AdmittedGet {
 
 enum Source {
     Store(StoredGet),
-    /// A get from a tier has a grant.
+    /// A get from the read cache. The grant is present only if the chunk comes from a tier.
     Cache(Box<dyn CachedChunk>, Option<Grant>),
 }
 
@@ -143,7 +143,8 @@ async fn send_part(
     is_open.ok_or_else(|| failure::too_slow(plane.me(), "the reader receives the chunk too slowly"))
 }
 
-/// Returns `None` if the connection is closed. Waiting for the origin does not count against the reader's rate.
+/// Returns `None` if the connection is closed. Time spent waiting for the chunk's origin is excluded when the reader's
+/// minimum rate is checked.
 async fn send_cached(
     mut chunk: Box<dyn CachedChunk>,
     grant: Option<Grant>,

@@ -110,7 +110,8 @@ fn end_object(at: ApplyContext<'_>, command: &log::EndObject) -> rusqlite::Resul
     for record in &read.records {
         let Ok(attempt) = AttemptId::try_from(record.attempt.as_ref()) else { continue };
         let Some(chunk) = chunk::find(tables, attempt)?.filter(|chunk| chunk.state.may_be_named()) else { continue };
-        // Until its policy is known again, the chunk of a lost object stays in that object's tier.
+        // If a rebuild lost the object's row, the chunk's policy may be unknown too. Keep the chunk in the object's
+        // tier until the policy has been fetched again.
         let unknown = TierChunk { wanted: if is_lost { tier } else { 0 }, ..TierChunk::untiered(&chunk) };
         let row = chunks::find(tables, attempt)?.unwrap_or(unknown);
         let is_better = row.object == 0 || !record.damaged && (row.damaged || row.object < *number);
@@ -137,7 +138,8 @@ fn verified(at: ApplyContext<'_>, command: &log::Verified) -> rusqlite::Result<(
         let mut next = TierChunk { damaged: record.damaged, ..row };
         let is_due = row.tier == row.wanted && row.move_at.is_some_and(|time| time <= at.now);
         if record.damaged && row.moved {
-            // Repair now tries the replica bucket, and reports the file if that fails.
+            // The chunk has no replicas, and its record is damaged. After the recall, repair tries to read the chunk
+            // from the tier's replica bucket. If that fails too, the file is reported as damaged.
             next = recall(tables, next)?;
         } else if !record.damaged && !row.moved && is_due && !is_held {
             drop_replicas(at, attempt, command.drop_delay_millis)?;
@@ -159,7 +161,7 @@ fn drop_replicas(at: ApplyContext<'_>, attempt: AttemptId, delay_millis: u64) ->
     Ok(())
 }
 
-/// Restores the chunk's replication factor, so that repair copies it from the tier.
+/// Restores the chunk's replication factor, so that repair copies the chunk back from the tier.
 fn recall(tables: &Connection, row: TierChunk) -> rusqlite::Result<TierChunk> {
     if let Some(chunk) = chunk::find(tables, row.attempt)? {
         let copies = version::find(tables, chunk.version)?.map_or(proto::COPIES_DEFAULT, |version| version.copies);
@@ -178,7 +180,7 @@ fn release(at: ApplyContext<'_>, command: &log::Attempts) -> rusqlite::Result<()
     Ok(())
 }
 
-/// Whether the chunk has enough replicas to do without its record.
+/// Whether the chunk has enough replicas on disks that its record in the tier is no longer needed.
 pub(crate) fn may_release(
     tables: &Connection,
     topology: &ClusterTopology,
@@ -191,7 +193,7 @@ pub(crate) fn may_release(
     Ok(chunk::find(tables, attempt)?.is_some_and(|chunk| has_enough(&copies, wanted(chunk))))
 }
 
-/// The named chunks that need `task`. Each occurs once.
+/// Returns the chunks that are listed in `command` and need `task`, without duplicates.
 fn with_task(tables: &Connection, command: &log::Attempts, task: Task) -> rusqlite::Result<Vec<TierChunk>> {
     let attempts = std::collections::BTreeSet::<AttemptId>::from_iter(id_list::decode(&command.attempts));
     let rows = attempts.into_iter().filter_map(|attempt| chunks::find(tables, attempt).transpose());

@@ -12,13 +12,13 @@ use crate::cluster::store::counter::TIERS;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Task {
     None,
-    /// It needs an intact record in the wanted tier.
+    /// The chunk needs an intact record in the wanted tier.
     Upload,
-    /// Its replicas are dropped at `move_at`.
+    /// The chunk's replicas will be dropped at `move_at`.
     Move,
-    /// It needs replicas again.
+    /// The chunk was moved to a tier, but needs replicas on disks again.
     Recall,
-    /// Its record is forgotten once it has enough replicas.
+    /// The chunk's record will be forgotten once the chunk has enough replicas.
     Release,
 }
 
@@ -29,17 +29,17 @@ service::row! {
     pub(crate) struct TierChunk in tier_chunks {
         pub(crate) attempt: AttemptId,
         pub(crate) length: u64,
-        /// The tier that its policy names, or 0.
+        /// The tier that the chunk's policy names, or 0 for none.
         pub(crate) wanted: u64,
-        /// `None` if its policy keeps the replicas.
+        /// When the chunk's replicas are due to be dropped; `None` if its policy keeps them.
         pub(crate) move_at: Option<ClusterTime> = move_millis,
-        /// The tier that has its record. This field and the next two are 0 if it has no record.
+        /// The tier that holds the chunk's record. This field and the next two are 0 if the chunk has no record.
         pub(crate) tier: u64,
         pub(crate) object: u64,
         pub(crate) position: u64,
         /// Whether the last verification found its record missing or damaged.
         pub(crate) damaged: bool,
-        /// Whether it needs no replicas.
+        /// Whether the chunk was moved to the tier, and therefore needs no replicas.
         pub(crate) moved: bool,
         /// Derived from the other fields by [`set`].
         pub(crate) task: Task,
@@ -75,7 +75,7 @@ impl TierChunk {
     }
 }
 
-/// Works at every feature level.
+/// Returns the chunk's row. Safe to call at any feature level, even before the tier tables exist.
 pub(crate) fn find(tables: &Connection, attempt: AttemptId) -> rusqlite::Result<Option<TierChunk>> {
     if TIERS.get(tables)? == 0 {
         return Ok(None);
@@ -111,7 +111,7 @@ pub(crate) fn to_move(tables: &Connection, tier: u64, limit: u32) -> rusqlite::R
     row::all(tables, query, (sql(tier), limit))
 }
 
-/// Replaces the chunk's row. A chunk that neither has nor needs a record gets none.
+/// Replaces the chunk's row. A chunk that neither has nor needs a record gets no row.
 pub(in crate::cluster::store) fn set(tables: &Connection, chunk: TierChunk) -> rusqlite::Result<()> {
     row::execute(tables, "DELETE FROM tier_chunks WHERE attempt = ?1", [sql(chunk.attempt)])?;
     if chunk.wanted == 0 && chunk.object == 0 {
@@ -120,7 +120,8 @@ pub(in crate::cluster::store) fn set(tables: &Connection, chunk: TierChunk) -> r
     TierChunk { task: chunk.next_task(), ..chunk }.insert(tables)
 }
 
-/// Deletes the chunk's row, and with it the reference to its object. Works at every feature level.
+/// Deletes the chunk's row, and with it the reference to its object. Safe to call at any feature level, even before the
+/// tier tables exist.
 pub(in crate::cluster::store) fn forget(
     tables: &Connection,
     attempt: AttemptId,

@@ -28,19 +28,19 @@ service::row! {
         pub(crate) bytes: u64,
         /// How many chunks refer to it.
         pub(crate) chunks: u32,
-        /// Since when it has had a record that no chunk refers to.
+        /// When a record of the object first became unused, which means that no chunk refers to the record any more.
         pub(crate) shrunk: Option<ClusterTime> = shrunk_millis,
     }
 }
 
-/// What the tables say about an object that has no row.
+/// Why an object exists in a tier although it has no row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Stray {
-    /// It was written in a history that a rebuild has lost, and may hold the only copies of its chunks.
+    /// The object's row may have been lost in a rebuild. The object may hold the only copies of its chunks.
     Lost,
-    /// Its deletion was committed, but a delayed request has written it afterwards.
+    /// The object's deletion was committed, but a delayed request wrote the object afterwards.
     Deleted,
-    /// These tables have not assigned its number.
+    /// These tables never assigned the object's number.
     Foreign,
 }
 
@@ -69,7 +69,7 @@ pub(crate) fn empty(tables: &Connection, tier: u64, limit: u32) -> rusqlite::Res
     row::all(tables, query, (sql(tier), limit))
 }
 
-/// The objects of `tier` that have had unused records since `time` or longer.
+/// The objects of `tier` that have had unused records since `time` or earlier.
 pub(crate) fn shrunk_by(tables: &Connection, tier: u64, time: ClusterTime, limit: u32) -> rusqlite::Result<Vec<u64>> {
     let query =
         "SELECT object FROM tier_objects WHERE tier = ?1 AND shrunk_millis <= ?2 ORDER BY shrunk_millis LIMIT ?3";

@@ -1,7 +1,7 @@
 //! The queue of versions whose policy must be requested from the supernodes.
 //!
-//! Invariant: unless a scan is in progress, every version whose chunks may not reflect its policy is in the queue. A
-//! trigger adds each new version.
+//! Invariant: if a version's current policy may not have been applied to its chunks, the version is in the queue, or a
+//! scan in progress will add it. An SQL trigger adds each new version.
 
 use common::ids::VersionId;
 use rusqlite::Connection;

@@ -23,7 +23,7 @@ service::row! {
 }
 
 service::row! {
-    /// The number and size of the chunks that have these values.
+    /// The number and total size of the chunks in one group. The other fields identify the group.
     struct Total in tier_totals {
         wanted: u64,
         tier: u64,
@@ -44,11 +44,12 @@ pub(crate) struct Summary {
     /// See [`is_held`].
     pub(crate) is_held: bool,
     totals: Vec<Total>,
-    /// The time of the next move to each tier that has one.
+    /// For each tier with pending moves, the time at which the next move is due.
     next_moves: Vec<(u64, ClusterTime)>,
 }
 
-/// Whether the tables may be missing some history. Nothing is moved, released or deleted meanwhile (P6).
+/// Whether the tables may have lost committed changes, for example in a rebuild. While this is true, nothing is moved,
+/// released or deleted (P6).
 pub(crate) fn is_held(tables: &Connection) -> rusqlite::Result<bool> {
     Ok(recovery::is_unconfirmed(tables)? || node::is_reclaim_held(tables, None)?)
 }
@@ -67,7 +68,7 @@ pub(in crate::cluster::store) fn delete(tables: &Connection, id: u64) -> rusqlit
 }
 
 impl Summary {
-    /// Works at every feature level.
+    /// Safe to call at any feature level, even before the tier tables exist.
     pub(crate) fn read(tables: &Connection) -> rusqlite::Result<Self> {
         let query = "SELECT * FROM tiers ORDER BY tier";
         let tiers: Vec<TierRow> = if TIERS.get(tables)? > 0 { row::all(tables, query, [])? } else { Vec::new() };
