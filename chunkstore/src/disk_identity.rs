@@ -101,7 +101,8 @@ fn refuse(disk: &Disk, reason: String) -> Error {
     Error::Directory { path: disk.describe().into(), reason }
 }
 
-/// Makes builds without encryption refuse the directory. They would otherwise take it for an empty disk.
+/// Marks the directory as encrypted, so that builds without encryption support refuse it. They would otherwise mistake
+/// it for an empty disk.
 pub(super) async fn mark_encrypted(disk: &Disk, owner: Owner) -> Result<(), Error> {
     let marked = print_format(owner, ENCRYPTED_FORMAT);
     if read_page(disk, NAME).await? == marked.as_slice() { Ok(()) } else { replace(disk, NAME, marked).await }

@@ -30,8 +30,9 @@ const PREFIXES: [&str; 3] = ["segment-", "journal-", "checkpoint-"];
 /// Space that a conversion needs in addition to the copy of one file.
 const MARGIN_BYTES: u64 = 1 << 20;
 
-/// Returns the disk on which the store keeps its files: `disk` itself without `keys`, and otherwise its encrypted view.
-/// With `keys`, first wraps the data key with the current master key, and encrypts all unencrypted files.
+/// Returns the disk on which the store keeps its files. Without `keys`, this is `disk` itself. With `keys`, it is an
+/// encrypted view of `disk`. In that case, this function first wraps the data key with the current master key, and
+/// encrypts all unencrypted files.
 pub(super) async fn unlock(
     slot: &DataDirectory,
     disk: &Disk,
@@ -77,8 +78,8 @@ async fn read_key(disk: &Disk, names: &[String], keys: Option<&MasterKeys>) -> R
     }
 }
 
-/// Fails if the disk has no room for a copy of the largest file. Once the conversion has begun, the disk cannot carry
-/// out drops until it has ended, so it could not free the space.
+/// Fails if the disk has no room for a copy of the largest file. This must be checked in advance: a partly converted
+/// disk cannot carry out drops, so a conversion that ran out of space would have no way to free any.
 async fn check_space(disk: &Disk, names: &[&String]) -> Result<(), Error> {
     let mut needed = 0;
     for name in names {
@@ -90,7 +91,8 @@ async fn check_space(disk: &Disk, names: &[&String]) -> Result<(), Error> {
     }
 }
 
-/// Replaces the file `name` with an encrypted copy that has the same holes. Incomplete files are only removed.
+/// Replaces the file `name` with an encrypted copy that has the same holes. An incomplete file is removed without being
+/// copied.
 async fn convert(disk: &Disk, encrypted: &Disk, name: &str) -> Result<(), Error> {
     if !name.ends_with(&aside("")) {
         let source = disk.open(name, OpenMode::ReadDirect).await?;

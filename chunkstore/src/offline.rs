@@ -73,7 +73,8 @@ pub fn has_first_format(path: &Path) -> bool {
 }
 
 impl SegmentFile {
-    /// `cipher` is that of the segment's directory, which may still hold unencrypted segments too.
+    /// Opens the segment at `path`. `cipher` is the cipher of its directory. It is ignored for an unencrypted segment,
+    /// which a partly converted directory may still hold.
     pub fn open(path: &Path, cipher: &Cipher) -> io::Result<Self> {
         let name = name_of(path).ok_or_else(|| io::Error::other("the file is not a segment"))?;
         let file = File::open(path)?;
@@ -90,7 +91,8 @@ impl SegmentFile {
             let page = self.read(at, PAGE.min(self.length - at) as usize).unwrap_or_default();
             let header = self.header(&page, at);
             let expected = header.as_ref().map(|(record, layout)| at + layout.trailer_at(record.length));
-            // If the header states only an upper bound, the expected position may hold another record's trailer.
+            // If the header states only an upper bound for the length, the expected position may hold another record's
+            // trailer.
             let own = expected.and_then(|expected| self.trailer(expected)).filter(|(record, _)| {
                 header.as_ref().is_some_and(|(header, _)| header.payload_at == record.payload_at)
             });

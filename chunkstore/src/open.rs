@@ -113,7 +113,8 @@ pub(super) async fn open(
     let opened = inner.open_disks().await;
     let converting: Vec<_> = inner.slots.iter().filter(|slot| slot.is_converting()).collect();
     let reports = inner.recover_disks(opened).await;
-    // A node that became ready now would let a rolling restart continue, which takes a second replica offline.
+    // Wait for the disks that are being encrypted. If this node reported ready without them, a rolling restart would
+    // stop the next node, and two replicas of a chunk could be offline at once.
     for slot in converting {
         drop(slot.lock_recovery().await);
     }
@@ -303,7 +304,7 @@ impl StoreState {
         reports
     }
 
-    /// Opens the disk of `slot` checks its owner, and unlocks it.
+    /// Opens the disk of `slot`, checks its owner, and unlocks it.
     pub(super) async fn open_disk(&self, slot: &DataDirectory) -> Opened {
         let (disk, beside) = slot.open().await.map_err(|error| (None, error))?;
         let claimed = async {

@@ -53,7 +53,7 @@ pub(super) struct DataDirectory {
     converting: AtomicBool,
 }
 
-/// Marks a directory as being encrypted until it is dropped.
+/// A guard that marks a directory as being encrypted. Dropping the guard clears the mark.
 pub(super) struct Conversion<'a>(&'a AtomicBool);
 
 impl Drop for Conversion<'_> {
@@ -111,8 +111,8 @@ impl DataDirectory {
         self.converting.load(Ordering::SeqCst)
     }
 
-    /// Returns the reason why the directory is offline, if the cause is the process's encryption settings and not the
-    /// disk.
+    /// Returns the reason why the directory is offline, if the cause is this process's encryption settings rather than
+    /// a disk fault.
     pub(super) fn take_encryption_failure(&self) -> Option<Error> {
         self.offline.lock().encryption_failure.take()
     }

@@ -84,7 +84,7 @@ fn unusable_key_changes_nothing_and_rotation_rewrites_only_the_key_files() {
         }
         let after = files(&lab);
         assert!(before.iter().filter(|(_, name)| name.starts_with("segment-")).all(|file| after.contains(file)));
-        // One key file is enough, and restores the other.
+        // Either key file is enough to open the store, which then restores the other file.
         for name in ["data-key", "data-key.copy"] {
             assert!(lab.disk().flip(name, 60, 1));
             assert_stored(&lab.after_power_cut().await.0, 1, 300).await;
