@@ -15,7 +15,7 @@ pub(crate) struct Access {
     pub(crate) store: Arc<Store>,
     pub(crate) rights: Rights,
     pub(crate) user: UserId,
-    /// In the time of the supernodes, as is `expires_millis`.
+    /// When the ticket was issued. This field and `expires_millis` use the cluster time of the supernodes.
     pub(crate) issued_millis: u64,
     pub(crate) expires_millis: u64,
 }

@@ -103,8 +103,8 @@ impl Replica {
         shard.retirement().or(failure).unwrap_or(Error::Closed)
     }
 
-    /// A node runs many replicas, so each gets smaller caches and fewer threads than the cluster's own group. Elections
-    /// are shorter, because writes wait for them.
+    /// A node runs many replicas, so each gets smaller caches and fewer threads than the cluster's own group. Election
+    /// timeouts are shorter too, because writes are blocked until a shard has a leader.
     fn settings(&self, node: &Node) -> Settings {
         let (shared, seams) = (&node.replica_settings, &node.seams);
         let timings = shared.timings;
@@ -148,7 +148,8 @@ impl Replica {
     }
 }
 
-/// The label contains the founder, so that nobody joins a group whose founder was replaced.
+/// The label identifies the group. It contains the founder's id, so that if the founder is replaced, no replica joins a
+/// group that the old founder may have started.
 fn label(assignment: &Assignment) -> String {
     format!("kv/{}", assignment.founder)
 }

@@ -69,7 +69,7 @@ pub struct Node {
     pub(crate) identity_dir: PathBuf,
     pub(crate) metrics: Metrics,
     pub(crate) exports: Exports,
-    /// For the writes of Redis clients, which have no ids of their own.
+    /// Issues ids for the writes of Redis clients, because these clients send no write ids.
     pub(crate) sessions: WriteSessions,
     /// Guards the stores, by id. Only `supervisor.rs` replaces them.
     pub(crate) stores: RwLock<BTreeMap<u64, Arc<Store>>>,

@@ -10,7 +10,7 @@ use proto::nodes::v1::KvReplicaReport;
 
 use crate::shard::requests::Shard;
 
-/// The settings of a replica that can change only by restarting it.
+/// The settings that can change only when the replica restarts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Assignment {
     pub(crate) id: u64,

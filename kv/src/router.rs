@@ -1,7 +1,8 @@
-//! Checks a request and brings it to a replica that can answer it: on this node, by a redirect, or by forwarding.
+//! Checks a request and routes it to a replica that can answer it. This node either answers from its own replica,
+//! redirects the caller, or forwards the request.
 //!
-//! Invariant (P4): all attempts of a write carry the same id. If an attempt may have been applied and no later one gets
-//! the shard's answer, the error says that the outcome is unknown.
+//! Invariant (P4): all attempts of a write carry the same id. If an attempt may have been applied and no later attempt
+//! gets the shard's answer, the error says that the outcome is unknown.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -194,7 +195,7 @@ impl Node {
         leader.or_else(next).map(String::as_str)
     }
 
-    /// The error that sends a caller to the shard's leader, if this node knows it.
+    /// The error that sends a caller to the shard's leader, if this node knows the leader.
     pub(crate) fn redirect(&self, view: &ShardView) -> RpcError {
         RpcError::not_leader(self.leader_of(view).and_then(|node| view.others.get(&node)).cloned())
     }
@@ -211,7 +212,8 @@ impl ShardView {
     }
 }
 
-/// Validates a caller's id, so that the shard can store it and will forget it in time.
+/// Checks that the shard's tables can store a caller's write id. Also caps `born_millis` at the ticket's expiry,
+/// because a time in the far future would keep the shard from ever forgetting the session.
 fn checked_id(id: WriteId, access: &Access) -> Result<WriteId, RpcError> {
     if id.session.len() != 16 || id.sequence > NUMBER_MAX {
         let message = "a write id needs a session of 16 bytes and a sequence number below 2^63";

@@ -116,7 +116,8 @@ impl Supervisor {
             id: own.id,
             directory: self.node.replica_settings.directory.join(format!("{}-{index}-{}", store.id, own.id)),
             founder: shard.founder,
-            // The only voter cannot replace itself. It must first give its successor a second vote.
+            // A sole voter can leave only after its successor has become a voter too. Raise the target number of
+            // voters, so that the group promotes the successor.
             voters: if store.replicas == 1 && own.leaving { 3 } else { store.replicas as usize },
             join: others.values().cloned().collect(),
         })
@@ -126,14 +127,14 @@ impl Supervisor {
     async fn run(&mut self, assignment: Assignment, shard: &ShardPlacement) -> Arc<Replica> {
         if let Some(replica) = self.running.get(&assignment.id) {
             let current = &replica.assignment;
-            // A member that has a quorum learns new addresses from its group.
+            // New addresses need no restart while the member has a quorum, because it learns them from its group.
             let knows_addresses = current.join == assignment.join || has_quorum(replica);
             if knows_addresses && current.voters == assignment.voters && current.founder == assignment.founder {
                 *replica.placement.lock() = shard.clone();
                 return Arc::clone(replica);
             }
         }
-        // A group has one member in a process, so an earlier replica of the same shard must stop first.
+        // A process can run only one member of each group, so an earlier replica of the same shard must stop first.
         let is_rival =
             |it: &&Arc<Replica>| it.assignment.id == assignment.id || it.assignment.founder == assignment.founder;
         join_all(self.running.values().filter(is_rival).map(|replica| replica.stop())).await;

@@ -85,7 +85,7 @@ async fn maintain(node: &Node, replica: &Replica, shard: &Shard) -> Error {
             None => last_handover = clock.now(),
         }
         let has_expired = status.epoch.is_some() && summary.next_expiry.is_some_and(|at| at <= status.now.as_millis());
-        // A full removal is followed by the next one at once.
+        // If a removal deleted many keys, more may have expired, so the next removal follows without a pause.
         let is_full_removal = has_expired && requests::remove_expired(shard).await.is_ok() && {
             let before = summary.totals.keys;
             summary = summarize(shard, summary).await.unwrap_or(summary);
@@ -124,8 +124,8 @@ fn is_superseded(member: &Member, members: &[Member]) -> bool {
 
 /// Returns the members that should give up their vote, and those that should be removed.
 ///
-/// A voter is removed only after another member has taken its vote, unless its node is lost. A member that is missing
-/// from the placement is not removed either, because this node's placement may be outdated.
+/// A voter is removed only after another member has replaced it as a voter, unless its node is lost. A member that is
+/// missing from the placement gives up its vote but is not removed, because this node's placement may be outdated.
 fn departures(members: &[Member], placement: &ShardPlacement) -> (BTreeSet<NodeId>, BTreeSet<NodeId>) {
     let (mut leaving, mut retired) = (BTreeSet::new(), BTreeSet::new());
     for member in members {

@@ -1,10 +1,11 @@
 //! Decides which nodes hold the replicas of each shard, and which replica should lead.
 //!
-//! A move has three steps. The placement gains a replica and marks the old one as leaving. The shard's own leader then
-//! moves the vote and retires the old member (`upkeep.rs`). Finally the placement removes the old replica.
+//! A move has three steps. First, the planner adds a new replica to the placement and marks the old replica as leaving.
+//! The shard's own leader then makes the new member a voter and retires the old member (`upkeep.rs`). Finally, the
+//! planner removes the old replica from the placement.
 //!
-//! Invariant (P6): a replica is removed only after its group has retired it, before its group is founded, or when its
-//! store is dropped.
+//! Invariant (P6): a replica is removed in only three cases: its group has retired it, its group has not been founded
+//! yet, or its store is dropped.
 
 use std::collections::BTreeMap;
 
@@ -13,13 +14,14 @@ use proto::kv_log::v1::{Placement, RemovedReplica, ReplicaPlacement, ShardPlacem
 
 use super::nodes::{Availability, Nodes};
 
-/// Plans changes of placements. It counts its own decisions, so that consecutive shards go to different nodes.
+/// Plans changes of placements. Each decision immediately updates the planner's counts per node, so that consecutive
+/// shards go to different nodes.
 pub struct Planner<'a> {
     nodes: &'a Nodes,
     /// The number of replicas, and of preferred leaders, on each node.
     replicas: BTreeMap<u64, usize>,
     leaders: BTreeMap<u64, usize>,
-    /// The cluster time after which the files of replicas that are removed now may be deleted.
+    /// If this planner removes a replica, the replica's files may be deleted after this cluster time.
     delete_after_millis: u64,
     new_id: &'a mut (dyn FnMut() -> u64 + Send),
 }
@@ -90,7 +92,8 @@ impl<'a> Planner<'a> {
         matches!(self.nodes.availability(replica.node_id), Availability::Leaving | Availability::Gone)
     }
 
-    /// Takes the replicas out of `shard` that its group no longer needs, and marks those of removed nodes as lost.
+    /// Removes and returns the replicas that the shard's group no longer needs. Also marks replicas as lost if their
+    /// nodes are gone.
     fn take_removable(&self, shard: &mut ShardPlacement) -> Vec<ReplicaPlacement> {
         let (leader, founded) = (self.nodes.leader_of(shard), shard.founded);
         let is_removable = |replica: &mut ReplicaPlacement| {
@@ -106,7 +109,8 @@ impl<'a> Planner<'a> {
         shard.replicas.extract_if(.., is_removable).collect()
     }
 
-    /// Fills the shard up to `wanted` replicas, and then replaces unwanted ones, as far as there are spare nodes.
+    /// Adds replicas until the shard has `wanted` of them. Then adds replacements for the replicas whose nodes are
+    /// leaving or gone. Stops when no spare node is left.
     fn add_replicas(&mut self, shard: &mut ShardPlacement, wanted: usize) {
         loop {
             let is_short = shard.replicas.iter().filter(|replica| !replica.leaving).count() < wanted;
@@ -122,7 +126,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Prefers another host, then another zone, then the node with the fewest replicas.
+    /// Chooses the node for a new replica. Prefers a host that the shard's other replicas do not use, then a zone that
+    /// they do not use, then the node with the fewest replicas.
     fn spare_node(&self, shard: &ShardPlacement) -> Option<u64> {
         let staying = shard.replicas.iter().filter(|replica| !replica.leaving && !self.is_unwanted(replica));
         let neighbors: Vec<_> = staying.filter_map(|replica| self.nodes.0.get(&replica.node_id)).collect();
@@ -137,7 +142,8 @@ impl<'a> Planner<'a> {
         best.map(|(id, _)| *id)
     }
 
-    /// Moves the preference if the preferred replica is leaving, or if the move evens out the nodes.
+    /// Chooses the shard's preferred leader. The current choice changes only if that replica is leaving, or if the
+    /// change spreads the leaders more evenly over the nodes.
     fn choose_leader(&mut self, shard: &mut ShardPlacement) {
         let led_by = |replica: &ReplicaPlacement| self.leaders.get(&replica.node_id).copied().unwrap_or(0);
         let candidates = shard.replicas.iter().filter(|it| self.nodes.availability(it.node_id) == Availability::Live);

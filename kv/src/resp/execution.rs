@@ -1,4 +1,4 @@
-//! Executes plans: single commands, which may span shards, and transactions, which may not.
+//! Executes single commands and transactions. A single command may span several shards, but a transaction may not.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ pub(super) async fn run(node: &Node, target: Target, shards: u32, plan: Plan) ->
             executed => Ok(answer.reply(executed?)),
         };
     }
-    // An invalid operation must be found before the first shard changes.
+    // Validate all operations first, so that an invalid operation fails the command before any shard is changed.
     check_operations(&operations)?;
     let mut results = vec![OperationResult::default(); operations.len()];
     let mut by_shard: BTreeMap<u32, (Vec<&mut OperationResult>, Vec<Operation>)> = BTreeMap::new();
@@ -50,7 +50,8 @@ pub(super) async fn run(node: &Node, target: Target, shards: u32, plan: Plan) ->
     Ok(answer.reply(ExecuteReply { results, condition_failed: false }))
 }
 
-/// Requires one hash slot, so that success does not depend on which keys happen to share a shard.
+/// Executes `operations` as one batch. If the store has several shards, all keys must have the same hash slot.
+/// Otherwise success would depend on which keys happen to share a shard.
 async fn atomically(
     node: &Node,
     target: Target,
@@ -69,7 +70,8 @@ fn request(target: Target, operations: Vec<Operation>) -> ExecuteRequest {
 
 impl Transaction {
     pub(super) fn queue(&mut self, plan: Plan, memory: HeldBytes) -> Outcome {
-        // A failed condition would cancel the whole batch, but in Redis it affects only its own command.
+        // Refuse conditional writes. Here a failed condition would cancel the whole transaction, whereas in Redis it
+        // affects only its own command.
         if plan.operations.iter().any(|operation| operation.condition.is_some()) {
             return Err(Reply::error("conditional writes are not supported inside MULTI"));
         }

@@ -41,7 +41,8 @@ impl Login {
         login.renew(node).await.map(|()| login)
     }
 
-    /// Returns the current ticket. While the supernodes are unreachable, this is the previous one.
+    /// Returns a ticket, and renews it first if that is due. While the supernodes are unreachable, returns the last
+    /// ticket that they issued.
     pub(super) async fn ticket(&mut self, node: &Node) -> Result<Bytes, RpcError> {
         if node.seams.clock.now() >= self.renew_at {
             match self.renew(node).await {

@@ -6,7 +6,7 @@ use proto::kv::v1::{Delete, ExecuteReply, Expire, Operation, OperationResult, Pu
 
 use super::reply::{Outcome, Reply, keyword, parse_integer, quote};
 
-/// A command as operations.
+/// A Redis command, translated into operations.
 pub(super) struct Plan {
     pub(super) operations: Vec<Operation>,
     pub(super) answer: Answer,
@@ -28,14 +28,15 @@ pub(super) enum Answer {
     Float,
     Length,
     Type,
-    /// The expiry in this unit of milliseconds, after adding `base_millis` to the remaining lifetime.
+    /// The key's remaining lifetime plus `base_millis`, in units of `unit` milliseconds.
     Expiry {
         unit: u64,
         base_millis: u64,
     },
 }
 
-/// `arguments` exclude the name, and their number is valid. Absolute times are relative to the clock `wall_millis`.
+/// Translates the command `name`. `arguments` does not include the name, and the caller has checked the number of
+/// arguments. `wall_millis` is the current Unix time, which is used to convert absolute times into lifetimes.
 pub(super) fn plan(name: &str, arguments: &[Bytes], wall_millis: u64) -> Outcome<Plan> {
     let [key, rest @ ..] = arguments else { return Err(Reply::syntax_error()) };
     let one = |operation, answer| (vec![operation], answer);

@@ -1,7 +1,7 @@
 //! Reads commands from a connection.
 //!
-//! Invariant (P10): every length is checked, and charged to the connection, before its bytes are buffered. The
-//! available RESP libraries parse complete buffers and cannot do this.
+//! Invariant (P10): before an argument is buffered, its length is checked and its memory is charged to the connection.
+//! The available RESP libraries parse complete buffers and cannot do this.
 
 use std::io;
 
@@ -47,7 +47,7 @@ pub(super) enum Failure {
 pub(super) struct Unread {
     /// The length of the argument whose header was just read.
     bytes: Option<u64>,
-    /// The arguments after that one.
+    /// The number of arguments whose headers have not been read yet.
     arguments: u64,
 }
 

@@ -1,7 +1,7 @@
-//! The patterns of `SCAN ... MATCH`. They match bytes, which the path patterns of `common::glob` do not. Matching takes
-//! linear time, because all positions in the pattern are tracked at once, as bits.
+//! The patterns of `SCAN ... MATCH`. The path patterns of `common::glob` cannot be used here, because keys are
+//! arbitrary bytes. Matching takes linear time, because all positions in the pattern are tracked at once, as bits.
 
-/// The most bytes, `?` and sets that can follow the literal prefix.
+/// Limit on the tokens after the literal prefix. A token is a literal byte, a `?`, or a set such as `[a-z]`.
 pub(super) const TOKENS_MAX: u32 = u128::BITS - 1;
 
 pub(super) struct Pattern {
@@ -9,7 +9,7 @@ pub(super) struct Pattern {
     pub(super) prefix: Vec<u8>,
     /// For each byte, the tokens that match it.
     matching: Vec<u128>,
-    /// The positions at which a `*` stands.
+    /// The positions in the pattern that have a `*`, one bit each.
     stars: u128,
     tokens: u32,
 }
@@ -65,7 +65,8 @@ impl Pattern {
     }
 }
 
-/// Gives the members of a set the value `is_member`, and returns the text after the set.
+/// Parses a set such as `[a-z]`. For each byte that the set lists, stores `is_member` in `set`. Returns the text after
+/// the closing bracket.
 fn parse_set<'a>(mut text: &'a [u8], set: &mut [bool; 256], is_member: bool) -> &'a [u8] {
     loop {
         let (from, to, rest) = match text {

@@ -42,7 +42,8 @@ impl Reply {
         let mut line = |kind: char, text: &dyn std::fmt::Display| out.extend(format!("{kind}{text}\r\n").into_bytes());
         match self {
             Self::Status(text) => line('+', text),
-            // An error may quote the client's text, which must not end the line.
+            // An error may quote the client's text. Replace control characters, because a line break would end the
+            // reply early.
             Self::Error(text) => line('-', &text.replace(char::is_control, " ")),
             Self::Integer(number) => line(':', number),
             Self::Nil if is_resp3 => line('_', &""),

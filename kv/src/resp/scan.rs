@@ -1,4 +1,4 @@
-//! `SCAN` and `DBSIZE`. Both cover the whole store, on every node.
+//! `SCAN` and `DBSIZE`. Both cover the whole store, whichever node the client is connected to.
 
 use bytes::Bytes;
 use proto::kv::v1::scan_request::Position;

@@ -16,7 +16,7 @@ use super::table::{self, COMMANDS, Command};
 use super::{cluster, operations, scan};
 use crate::node::{Node, Store};
 
-/// Clients choose their features by this version.
+/// The Redis version that this server reports. Clients use it to decide which features are available.
 const REDIS_VERSION: &str = "7.2.0";
 const NAME_BYTES_MAX: usize = 1024;
 
@@ -188,7 +188,8 @@ impl Session {
     async fn authenticate(&mut self, user: &[u8], secret: &[u8]) -> Outcome {
         proto::kv::check_size("access key", user.len() + secret.len(), NAME_BYTES_MAX)?;
         let (user, secret) = (String::from_utf8_lossy(user), String::from_utf8_lossy(secret));
-        // Clients that have only a password send it with this user name.
+        // A client that supports only a password sends the user name `default`. Its password then holds both the real
+        // user name and the secret, separated by a colon.
         let (user, secret) = secret.split_once(':').filter(|_| user == "default").unwrap_or((&user, &secret));
         let _permit = self.logins.admit_for(Some(self.slot.holder())).await?;
         let mut login = Login::new(&self.node, user, secret).await?;

@@ -8,7 +8,8 @@ pub(super) struct Command {
     arity: i64,
     /// `readonly` or `write` for commands that take keys; otherwise empty.
     access: &'static str,
-    /// The position of the last key (-1: the last argument), and the distance between keys. The first is at 1.
+    /// The position of the last key (-1: the last argument), and the distance between keys. The first key is always at
+    /// position 1.
     keys: (i64, i64),
 }
 

@@ -1,4 +1,4 @@
-//! The meaning of operations. Reads and writes share this code.
+//! Evaluates a batch of operations against a shard's tables. Reads and writes share this code.
 //!
 //! Invariant: a batch is atomic. It is evaluated in memory, and changes the tables only if every operation succeeds.
 
@@ -16,7 +16,8 @@ use service::row::{self, Column, sql};
 
 use super::tables::Totals;
 
-/// Longer values are read only if an operation needs them. No number is longer than this.
+/// A value longer than this is read only if an operation needs its content. A value that holds a valid number is never
+/// longer than this.
 const SHORT_VALUE_BYTES: u64 = 1024;
 
 pub(super) enum Failure {

@@ -12,7 +12,7 @@ use rusqlite::{Connection, Transaction};
 use super::batch::{self, Failure};
 use super::tables::{self, Totals};
 
-/// How long after its birth a write is accepted.
+/// How long a write and its retries are accepted, counted from `born_millis` in the write's id.
 pub(super) const RETRY_WINDOW_MILLIS: u64 = 600_000;
 /// The interval between removals of old sessions.
 const SESSION_SWEEP_MILLIS: u64 = 60_000;

@@ -1,7 +1,8 @@
 //! Answers requests from a local replica. The caller has checked rights and limits.
 //!
-//! Invariant: once a linearizable read has seen a key expire, no later read sees the key again. A write with an earlier
-//! timestamp could still extend the key's life, so such a read first commits its own time to the log.
+//! Invariant: once a linearizable read has seen a key expire, no later read sees the key again. However, a write with
+//! an earlier timestamp may still be in flight, and could extend the key's lifetime. A read that finds an expired key
+//! therefore commits the current time to the log, and then runs again at that time.
 
 use std::sync::Arc;
 

@@ -6,8 +6,9 @@ use proto::kv_log::v1::Reply;
 use rusqlite::Connection;
 use service::row::{self, Encoded, sql};
 
-/// A key keeps its `id` when it is overwritten, so a scan in order of `id` returns every key that exists throughout.
-/// `expires_millis` is in the shard's cluster time. The times of `sessions` and `totals` are those of the supernodes.
+/// A key keeps its `id` when it is overwritten, so a scan in order of `id` returns every key that exists for the whole
+/// scan. `expires_millis` is in the shard's cluster time. The times in `sessions` and `totals` are in the cluster time
+/// of the supernodes.
 pub(super) const SCHEMA: &str = "
 CREATE TABLE entries (
     id             INTEGER PRIMARY KEY,
@@ -39,7 +40,7 @@ pub(crate) const EXPIRED_PER_COMMAND_MAX: u64 = 1000;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Totals {
     pub(crate) keys: u64,
-    /// Of keys and values.
+    /// The total size of all keys and values.
     pub(crate) bytes: u64,
     /// The latest time of the supernodes that any command has carried.
     pub(super) names_millis: u64,
@@ -83,7 +84,8 @@ pub(super) fn last_write(tables: &Connection, id: &WriteId) -> rusqlite::Result<
     row::first(tables, "SELECT sequence, reply FROM sessions WHERE session = ?1", [id.session.as_ref()])
 }
 
-/// The row keeps the latest birth time, so that it outlives the retries of all earlier writes too.
+/// Records a session's last write and its reply. The row keeps the highest `born_millis` of the session, so that the
+/// row is not removed while any earlier write can still be retried.
 pub(super) fn record_write(tables: &Connection, id: &WriteId, reply: &Reply) -> rusqlite::Result<()> {
     let statement = "INSERT INTO sessions VALUES (?1, ?2, ?3, ?4) ON CONFLICT DO UPDATE
         SET sequence = ?2, born_millis = max(born_millis, ?3), reply = ?4";

@@ -144,7 +144,7 @@ fn pages_in_either_order_return_each_live_key_with_the_prefix_once() {
         loop {
             let page = scan::page(&shard.tables, shard.now, &request).unwrap();
             keys.extend(page.entries.into_iter().map(|entry| entry.key));
-            // Overwriting a key must not move it behind the cursor.
+            // Overwriting a key must not change its position in the scan.
             shard.write(&[put("p2", "w")]);
             request.position = match request.position {
                 _ if !page.more => break,
