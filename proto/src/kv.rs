@@ -130,8 +130,9 @@ impl v1::Operation {
     }
 }
 
-/// Issues the ids that make writes apply exactly once (P4). Sessions are reused, so a shard stores one row per
-/// concurrent write and not one per write.
+/// Issues the ids that make writes apply exactly once (P4). Sessions are reused, and a shard stores one row per
+/// session. The number of rows therefore depends on how many writes run concurrently, not on the total number of
+/// writes.
 #[derive(Debug, Default)]
 pub struct WriteSessions(Mutex<Vec<v1::WriteId>>);
 

@@ -4,7 +4,8 @@ use prost::Message;
 
 generated!(pub, "overlay");
 
-/// The first byte of an encoded [`v1::CacheRead`]. A grant begins with its format version, which is much lower.
+/// The first byte of an encoded [`v1::CacheRead`]. It distinguishes the message from a grant, whose first byte is a
+/// small format version number.
 const CACHE_READ_TAG: u8 = 0xCA;
 
 impl v1::CacheRead {

@@ -61,7 +61,7 @@ pub fn connect(
 pub(super) struct Handshakes {
     /// How many succeeded.
     pub(super) completed: AtomicU64,
-    /// The server's role, if the last handshake failed because it is not the expected one.
+    /// The server's role, if the last handshake failed because a different role was expected.
     pub(super) other_role: Mutex<Option<Role>>,
 }
 
@@ -145,7 +145,8 @@ impl PeerConnector {
             Err(error) => tls::untrusted_peer(error),
         };
         let other_role = outcome.as_ref().err().and_then(tls::presented_role);
-        // A client may name a chunkserver in place of a supernode, to enter the installation there.
+        // A client may be given the address of a chunkserver instead of a supernode as its entry point. That is normal,
+        // so it is not logged as a warning.
         let is_entry = self.role == Role::Supernode && matches!(other_role, Some(Role::Chunkserver(_)));
         *self.handshakes.other_role.lock() = other_role;
         let was_untrusted = self.is_untrusted.swap(reason.is_some(), Ordering::Relaxed);
@@ -161,7 +162,8 @@ impl PeerConnector {
     }
 }
 
-/// Replaces the TLS alert with which a node's data port answers a gRPC client.
+/// If a gRPC client connects to a node's data port by mistake, it gets a TLS alert. This function replaces that alert
+/// with a message that explains the mistake.
 fn explain_wrong_port(error: std::io::Error) -> BoxError {
     match error.get_ref().and_then(|error| error.downcast_ref()) {
         Some(rustls::Error::AlertReceived(rustls::AlertDescription::NoApplicationProtocol)) => {

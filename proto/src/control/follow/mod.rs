@@ -157,7 +157,7 @@ impl GroupClient {
         Self { shares_deadlines: false, ..self }
     }
 
-    /// If the process at `address` was last found to have another role than `expected`, returns that role.
+    /// If the last handshake with `address` showed a role other than `expected`, returns that role.
     pub fn other_role_at(&self, address: &str, expected: &Role) -> Option<Role> {
         self.channels.shared(address, expected).ok()?.handshakes.other_role.lock().clone()
     }
