@@ -59,7 +59,7 @@ impl PublicCertificate {
 
 fn server_config(chain_file: &Path, key_file: &Path) -> Result<ServerConfig, String> {
     let chain: Vec<CertificateDer> = read_pem(chain_file, "certificate")?;
-    // The file holds two keys during a key replacement.
+    // Try each key, because the file holds both the old and the new key during a key replacement.
     let config = read_pem::<PrivateKeyDer>(key_file, "unencrypted private key")?.into_iter().find_map(|key| {
         let builder = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions().ok()?;
         builder.with_no_client_auth().with_single_cert(chain.clone(), key).ok()

@@ -65,7 +65,7 @@ crate::metrics! {
     }
 }
 
-/// Counts a request as in progress until it is dropped.
+/// A guard that counts a request as in progress until the guard is dropped.
 #[derive(Debug)]
 pub(crate) struct InProgress(IntGauge);
 
