@@ -99,7 +99,8 @@ pub fn member_record(control: String, data: String, name: &str, host: &str, zone
 /// A server process whose Raft member is open.
 pub struct Process<M: Machine> {
     pub group: Group<M>,
-    /// Further groups that share the port and the certificate. They must stop by themselves at shutdown.
+    /// Other Raft groups that run in this process and share its port and certificate. They must stop by themselves at
+    /// shutdown.
     pub hosted: HostedGroups,
     /// Triggered when the parts must stop.
     pub ending: Shutdown,
