@@ -43,8 +43,8 @@ impl Context {
         self.read_local(|tables| Ok(kv_store::all(tables)?)).await
     }
 
-    /// Asks the leader of a shard. If the shard is unavailable, the error is final, so that the backup continues
-    /// without it.
+    /// Reads a piece of a shard's snapshot from the shard's leader. If the shard is unavailable, the error is not
+    /// retryable, so that the backup skips the shard and continues.
     async fn read_shard(
         &self,
         name: &str,
@@ -133,7 +133,8 @@ impl Context {
         let (clusters, reports) = (self.active_clusters().await?, self.reports.all(self.policy()));
         let waits = |one: &Cluster| reports.get(&one.id).is_some_and(|report| report.status.recovery_unconfirmed);
         unconfirmed.extend(clusters.into_iter().filter(waits).map(|cluster| cluster.name));
-        // A rebuilt cluster may have been retired before the rebuild was confirmed. List the supernodes in its place.
+        // If a rebuilt cluster was retired before its rebuild was confirmed, the confirmation is still needed. The
+        // retired cluster is not listed, so report the supernodes as unconfirmed instead.
         if unconfirmed.is_empty() && self.read_local(|tables| Ok(LOCATIONS_IN_DOUBT.get(tables)?)).await? > 0 {
             unconfirmed.push(proto::SUPERNODES.to_owned());
         }

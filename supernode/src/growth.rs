@@ -18,7 +18,7 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         | Command::RecordUploads(_)
         | Command::SaveProgress(_)
         | Command::MakeDirectory(_)
-        // The next two commands keep data that would otherwise be freed, possibly under longer paths.
+        // A rename may make paths longer, and a restore keeps data that would otherwise be freed.
         | Command::Rename(_)
         | Command::RestoreTrash(_) => SpaceUse::Adds,
         // A `Publish` without items only reports which outcomes the cluster has recorded, so that sessions can be

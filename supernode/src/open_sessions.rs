@@ -311,7 +311,8 @@ mod tests {
         assert!(reserved.lock().await.free.is_empty());
         sessions.recorded(OURS, [UploadId::new(7)]);
         assert_eq!(sessions.close(OURS, 10).await, 10);
-        // A block that is still being reserved may hold ids below the last reserved id.
+        // While a block of ids is being reserved, no ids can be closed: the block may hold ids below the last reserved
+        // id.
         reserved.lock().await.reserving = true;
         assert_eq!(sessions.close(OURS, 10).await, 0);
         let mut numbers = reserved.lock().await;

@@ -14,7 +14,7 @@ use crate::store::tiers::{self, Tier};
 
 /// A cluster below this feature level stores nothing in tiers.
 const TIERING_LEVEL: FeatureLevel = FeatureLevel::new(6);
-/// An older report counts as missing.
+/// A report older than this is treated as missing.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
@@ -86,7 +86,7 @@ impl Rows {
         status.settled &= is_current && own.is_some_and(|own| !own.moving) && usage.waiting_chunks == 0;
         status.report_age_millis = status.report_age_millis.max(report.map_or(0, |it| it.age.as_millis() as u64));
         sum(status.usage.get_or_insert_default(), &usage);
-        // The status of the installation already lists a silent cluster as a problem.
+        // Add no problem for a cluster without a report, because the installation's status already lists it as silent.
         let needs_upgrade = |report: &ReportView| report.level < TIERING_LEVEL && report.reporting_for > REPORT_AGE_MAX;
         if report.is_some_and(needs_upgrade) {
             status.problems.push(format!("cluster {cluster} needs an upgrade to use tiers"));

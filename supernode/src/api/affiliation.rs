@@ -19,8 +19,8 @@ use crate::store::{recovery, schema};
 const ADDRESSES_MAX: usize = 8;
 const ADDRESS_BYTES_MAX: usize = 300;
 
-/// A cluster's timeline number encodes a start time. This limits how far that time may be ahead of this machine's
-/// clock. Recording a false timeline would lock the cluster out.
+/// A cluster's timeline number encodes a start time. This constant limits how far that time may be ahead of this
+/// machine's clock. If a timeline far in the future were recorded, the real cluster would be refused as outdated.
 const TIMELINE_AHEAD_MILLIS_MAX: u64 = 600_000;
 
 const REJOIN: &str = "if the supernode lost its data, stop it, empty its data_dir and start it with the other \
@@ -119,7 +119,8 @@ fn check_names_timeline(context: &Context, said: Option<&Affiliation>) -> Result
 }
 
 /// Refuses the former members of a rebuilt cluster. `position` is the caller's timeline or its epoch. Either works,
-/// because an epoch is never below its timeline. Returns the recorded timeline.
+/// because an epoch is a log index, and a timeline's log indexes start at the timeline's number. Returns the recorded
+/// timeline.
 pub(super) async fn check_cluster_timeline(
     context: &Context,
     cluster: &Cluster,

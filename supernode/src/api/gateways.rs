@@ -20,7 +20,8 @@ pub(super) async fn locate(call: Call, _: wire::LocateRequest) -> Result<wire::L
     Ok(wire::LocateReply { url: context.gateways.locate(context.leading()?, context.clock.now())? })
 }
 
-/// The gateways in the installation's status. Their load reveals the activity of other users (P9).
+/// The gateways in the installation's status. Their load is included only if `sees_load` is set, because it reveals the
+/// activity of other users (P9).
 pub(super) fn status(context: &Context, sees_load: bool) -> Vec<wire::GatewayStatus> {
     let all = context.group.epoch().into_iter().flat_map(|ours| context.gateways.list(ours, context.clock.now()));
     all.map(|gateway| wire::GatewayStatus { load: gateway.load.filter(|_| sees_load), ..gateway }).collect()

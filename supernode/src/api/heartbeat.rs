@@ -98,8 +98,8 @@ async fn register(
     if let Some(known) = &known {
         call.require_member(ours, known)?;
         affiliation::follow_cluster(context, known, said).await?;
-        // Refuse a higher generation. Rebuilding a cluster is not supported yet, and accepting the generation would
-        // lock out all lower generations.
+        // Refuse a higher generation. Raising a cluster's generation is not supported yet, and recording a higher one
+        // would lock out all nodes that report the current generation.
         let reported = ClusterGeneration::new(status.generation);
         if reported > known.generation {
             return Err(Refusal::stale_generation(&known.name, known.generation, reported).into());

@@ -122,8 +122,8 @@ async fn open_in_memory(
     context.sessions.open(context, epoch, opening, context.clock.now()).await.map(Some)
 }
 
-/// Chooses the cluster for a new session. If no cluster can be chosen, this fails, unless `key` already has a session.
-/// In that case it returns `None`.
+/// Chooses the cluster for a new session. If no cluster can be chosen, returns `None` when `key` already has a session,
+/// and an error otherwise.
 async fn choose(
     context: &Context,
     epoch: Epoch,

@@ -56,7 +56,7 @@ pub(super) async fn handle(call: Call, request: wire::PollCopiesRequest) -> Resu
     reply(context, target).await
 }
 
-/// Returns false if there is nothing to commit within [`WAIT_MAX`].
+/// Waits until there is something to commit for the cluster `target`. Returns false if [`WAIT_MAX`] passes first.
 async fn wait_for_work(context: &Context, target: ClusterNumber, running: &[u64]) -> Result<bool, RpcError> {
     let begun = context.clock.now();
     loop {

@@ -100,7 +100,8 @@ fn place(member: &Member) -> wire::GroupPlace {
     }
 }
 
-/// Returns how many distinct `places` (hosts or zones) a set of `copies` voters covers in the worst case.
+/// `places` has the host or zone of each voter. Returns the smallest number of distinct places that any `copies` of
+/// these voters can be in.
 fn least_spread<'a>(places: impl Iterator<Item = &'a String>, copies: usize) -> u32 {
     let mut voters: BTreeMap<&String, usize> = BTreeMap::new();
     places.for_each(|place| *voters.entry(place).or_default() += 1);

@@ -62,8 +62,8 @@ pub(super) async fn reconcile(call: Call, request: wire::ReconcileRequest) -> Re
     let stored = context.ask_cluster(&cluster, question).await?.versions;
     next.version_after = stored.last().map_or(next.version_after, |last| last.id);
     let mut surplus = call.scan(move |tables| unreferenced(tables, number, stored)).await?;
-    // Adopt copies in the examination pass, before the pass that sets `apply`, because the confirmation must check
-    // every location, including the adopted ones.
+    // Reconciliation takes two passes, and only the second sets `apply`. Adopt copies in the first pass, because the
+    // second must check every location, including the adopted ones.
     if !request.apply && !surplus.is_empty() {
         context.commit_recovery(Some(cluster.id), Step::AdoptCopies(AdoptCopies { versions: surplus.clone() })).await?;
         surplus = call.scan(move |tables| unreferenced(tables, number, surplus)).await?;

@@ -45,7 +45,7 @@ pub(super) async fn limit(
     call: Call,
     request: wire::LimitReplicationRequest,
 ) -> Result<names::ReplicationStatus, RpcError> {
-    // In the log, 0 means no limit. A requested limit of 0 must be refused as too low.
+    // In the log, 0 means no limit. Turn a requested limit of 0 into 1, so that it is refused as too low.
     let rate = request.bytes_per_second_max.map_or(0, |rate| rate.max(1));
     commit(&call, Change::BytesPerSecondMax(rate), false).await?;
     read_status(&call).await

@@ -19,7 +19,7 @@ pub(super) async fn handle(call: Call, request: wire::SetPasswordRequest) -> Res
     let command = move |user: UserId, password_hash: String| {
         Command::SetPassword(log::SetPassword { caller: Some(session.claim()), user_id: user.get(), password_hash })
     };
-    // The request digest excludes the hash.
+    // A retry can be recognized without hashing the password, because the request digest excludes the hash.
     let without_hash = move |user| command(user, String::new());
     let account = account::find(&call, session, request.user, None, without_hash).await?;
     let password = Zeroizing::new(request.password);

@@ -58,7 +58,7 @@ pub(super) async fn change(call: Call, request: wire::ChangeTiersRequest) -> Res
     Ok(wire::ChangeTiersReply {})
 }
 
-/// Tries the buckets of a new tier. A dry run writes nothing to them.
+/// Checks that the S3 buckets of a new tier are accessible. A dry run writes nothing to them.
 async fn check_access(context: &Context, location: &wire::Location, dry_run: bool) -> Result<(), RpcError> {
     // Not retryable, because the usual cause is a typing error.
     let refuse = |role: &str, error: tier::Error| {

@@ -3,8 +3,8 @@
 use proto::ITEMS_PER_REQUEST_MAX;
 use proto::names::v1 as wire;
 
-/// The number of permits is proportional to the number of processors. With this value, a full batch of lookups takes
-/// the permits of one processor.
+/// The lookup lane has a fixed number of permits per processor. This value is chosen so that a full batch of lookups
+/// takes one processor's share of the permits.
 const LOOKUPS_PER_PERMIT: usize = 16;
 /// Chosen so that one user has at most three full batches of changes in the log's queue, ahead of other users'
 /// commands.

@@ -34,7 +34,8 @@ pub(super) async fn commit(context: Arc<Context>) -> Result<Step, RpcError> {
         return Ok(Step::NotYet);
     };
     match outcome {
-        // On a full disk, users must still be able to log in and delete files without delay (P11).
+        // Drop the records if the disk is full. Users must still be able to log in and delete files without delay
+        // (P11).
         Err(error) if error.kind == Kind::Full => context.metrics.audit_dropped.inc_by(count as u64),
         outcome => outcome?,
     }

@@ -84,7 +84,8 @@ async fn copy_to_tier(context: &Context, backup: &stored::Backup) -> Result<(), 
     let bucket = Buckets::open(&found.location.0, &context.clock, TIER_TIMEOUT)?.primary;
     let group = hex::encode(context.group.status().cluster_id.bytes());
     tier::backups::store(&bucket, &group, &backup.path).await?;
-    // As in the directory, an older backup may be the last one that has some key-value store.
+    // Delete older backups only if this backup includes every key-value store. Otherwise an older backup may hold the
+    // only copy of a missing store. The local backup directory has the same safeguard.
     if backup.manifest.missing_stores.is_empty() {
         tier::backups::prune(&bucket, &group, keep).await?;
     }

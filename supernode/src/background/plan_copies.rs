@@ -39,8 +39,9 @@ pub(super) async fn plan(context: Arc<Context>, epoch: Epoch) -> Result<Step, Rp
     for known in &overview.clusters {
         let report = reports.get(&known.id);
         let seen = observe(&context, epoch, known, report).await?;
-        // A scan releases surplus locations. Each cluster that counts as reporting must therefore have sent a report
-        // after the administrator's last change, which proves that the cluster is still alive (P6).
+        // A scan releases surplus locations, which is safe only if the clusters with the remaining copies are alive
+        // (P6). Scan only if every cluster that counts as reporting has proved this with a report since the
+        // administrator's last change.
         scans &= seen.damaged.is_empty() && (!seen.reports || report.is_some_and(|report| report.age < age_max));
         let has_other_load = seen.weight.abs_diff(known.weight) > seen.weight.min(known.weight) / 2;
         if seen.reports != known.reports || has_other_load || !seen.damaged.is_empty() {

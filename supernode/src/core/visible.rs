@@ -42,7 +42,8 @@ impl Visible {
         Some(names)
     }
 
-    /// Like [`Visible::names_in`], but returns the names that would be visible if they were files, in name order.
+    /// Like [`Visible::names_in`], but for files, and in name order. Leaves out the names that only lead to a visible
+    /// subtree, because a file with such a name is not visible.
     pub(crate) fn file_names_in(&self, directory: &str) -> Option<Vec<&str>> {
         let mut names = self.names_in(directory)?;
         names.retain(|name| self.0.contains(&format!("{directory}{name}/")));

@@ -75,8 +75,8 @@ service::row! {
         pub(super) sequence: u64,
         pub(super) directory: DirectoryId = directory_id,
         pub(super) name: String,
-        /// The latest change that the tables contained when blocks were last written. Blocks may lack names that were
-        /// removed by this change or an earlier one.
+        /// The sequence number of the newest change in the tables when blocks were last written. Blocks are built from
+        /// the current tables, so they may already reflect removals up to this change, even if `sequence` is lower.
         pub(super) sequence_read: u64,
         /// The last file that the initial build has reached. The directory is `None` once the build is complete.
         pub(super) built_directory: Option<DirectoryId> = built_directory_id,

@@ -1,8 +1,8 @@
 //! Builds the search index and applies name changes to it, in bounded steps of one transaction each.
 //!
-//! While a block has few changes, they are added to it as small documents. Once the changes amount to a third of the
-//! block's names, the block's range is read again and the block is rewritten. A change therefore costs about as much as
-//! indexing four names, wherever it occurs, and removed names eventually leave the index.
+//! The first few changes to a block are added to the block as small documents. Once the changes amount to a third of
+//! the block's names, the block's range is read again and the block is rewritten. A change therefore costs about as
+//! much as indexing four names, wherever it occurs, and removed names eventually leave the index.
 //!
 //! The initial build reads all files in table order. It skips changes to files that it has not reached yet.
 
@@ -18,7 +18,7 @@ use crate::store::name_change::{self, NameChange};
 
 /// Maximum number of changes per step, and of files per step of the initial build.
 const NAMES_PER_STEP_MAX: u32 = if cfg!(test) { 20 } else { 8192 };
-/// A block is rewritten once its number of changes multiplied by this constant exceeds its number of names.
+/// A block is rewritten once `changes * NAMES_PER_CHANGE` exceeds its number of names.
 const NAMES_PER_CHANGE: u64 = 3;
 const _: () = assert!(BLOCK_NAMES_MAX as u64 / NAMES_PER_CHANGE < DOCUMENTS_PER_BLOCK_MAX);
 

@@ -25,8 +25,8 @@ pub(crate) const SIGNING_KEY: Counter = Counter("signing_key");
 pub(crate) const REVOCATION: Counter = Counter("revocation");
 /// 1 once the tables of feature level 5 exist.
 pub(crate) const SHARING: Counter = Counter("sharing");
-/// 1 from the rebuild of any group until the rebuild is confirmed. Meanwhile a recorded location may not exist, so no
-/// location is treated as surplus (P6).
+/// Set to 1 when any group is rebuilt, and cleared when the rebuild is confirmed. In between, a cluster may lack a copy
+/// that the tables list, so no location is treated as surplus (P6).
 pub(crate) const LOCATIONS_IN_DOUBT: Counter = Counter("locations_in_doubt");
 /// Sequence numbers of audit records.
 pub(crate) const AUDIT: Counter = Counter("audit");
@@ -49,5 +49,5 @@ pub(crate) const LINKS: Counter = Counter("links");
 pub(crate) const TIERS: Counter = Counter("tiers");
 /// The revision of the buckets' tier policies.
 pub(crate) const TIER_POLICY: Counter = Counter("tier_policy");
-/// The last order to verify a tier.
+/// Sequence numbers of the orders to verify a tier.
 pub(crate) const TIER_VERIFY: Counter = Counter("tier_verify");

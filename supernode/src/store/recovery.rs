@@ -19,8 +19,8 @@ pub(super) const DIGEST_INDEX: &str = "CREATE INDEX IF NOT EXISTS versions_by_di
 
 pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqlite::Result<()> {
     let first = at.timeline.get();
-    // Abort all open uploads, because the history lost in the rebuild may have decided any of them. A cluster that asks
-    // about one again gets a refusal.
+    // Abort all open uploads, because commands that were lost in the rebuild may already have decided their outcomes.
+    // If a cluster asks about such an upload again, it gets a refusal.
     for open in session::idle(tables, at.now, u32::MAX)? {
         session::end(tables, &open, &End::Aborted { recorded: true }, at.now)?;
     }
@@ -106,8 +106,9 @@ pub(crate) fn is_referenced(tables: &Connection, cluster: ClusterNumber, id: Ver
         || session::by_id(tables, id.upload())?.is_some_and(|upload| upload.state == Session::Open))
 }
 
-/// Adds `stored` as a location of a file with the same content, if there is one. The history lost in the rebuild may
-/// have copied the file to `cluster` and released the location that these tables list (P6).
+/// Adds `stored` as a location of a file with the same content, if there is one. This may be the file's only copy:
+/// commands that were lost in the rebuild may have copied the file to `cluster`, and then released the location that
+/// these tables still list (P6).
 pub(super) fn adopt_copy(tables: &Connection, cluster: ClusterNumber, stored: &StoredVersion) -> rusqlite::Result<()> {
     if !stored.published || stored.id > row::NUMBER_MAX || !service::recovery::is_unconfirmed(tables)? {
         return Ok(());

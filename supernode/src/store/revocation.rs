@@ -32,12 +32,13 @@ pub(crate) fn end_all(tables: &Connection, user: UserId) -> rusqlite::Result<()>
         tables,
         "UPDATE users SET token_generation = max(token_generation, ?2) + 1 WHERE user_id = ?1
          RETURNING token_generation",
-        // Raise the generation above the timeline number. Tokens from the history lost in a rebuild have lower
-        // generations.
+        // Raise the generation above the timeline number. This also revokes tokens that were issued in the history that
+        // a rebuild lost, because their generations are below that number.
         (sql(user), sql(service::recovery::TIMELINE.get(tables)?)),
     )?;
     row::execute(tables, "DELETE FROM revocations WHERE user_id = ?1", [sql(user)])?;
-    // Kept forever, because the ticket lifetimes configured in the past are unknown.
+    // Keep this revocation forever. Tickets may have been issued under an earlier configuration with a longer lifetime,
+    // so it is unknown when the last ticket expires.
     let expires = ClusterTime::from_millis(NUMBER_MAX);
     let sequence = counter::REVOCATION.next(tables)?;
     Revocation { sequence, user, login: None, generation, expires }.insert(tables)

@@ -61,7 +61,8 @@ pub(in crate::api) async fn commit(
     let Reply::AccessChanged(reply) = session.propose(call, Command::ChangeAccess(command)).await? else {
         return Err(unexpected());
     };
-    // Opening an upload uses `read_lagging`. As a side effect, this read makes the change visible to `read_lagging`.
+    // This empty read forces a SQLite commit, which makes the change visible to `read_lagging`. Opening an upload uses
+    // `read_lagging`, and must see the change.
     context.read_local(|_| Ok(())).await?;
     Ok(reply)
 }

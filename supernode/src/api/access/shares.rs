@@ -84,7 +84,8 @@ async fn count_download(call: &Call, link: LoginSession, usable: Result<(), Refu
         Command::ChangeAccess(log::ChangeAccess { caller, wall_millis: 0, change: Some(Change::CountDownload(id)) });
     let dedupe = call.key.map(|key| key.dedupe(link.principal, &command));
     if let Err(refusal) = usable {
-        // An earlier attempt of this request may have used up the link's last allowed download (P4).
+        // Do not refuse a retry that has a stored reply. Its own first attempt may have used up the link's last allowed
+        // download (P4).
         let asked = dedupe.clone();
         let query = move |tables: &Connection| asked.map_or(Ok(None), |asked| kept_reply(tables, &asked));
         if call.context.read_local(query).await?.is_none() {

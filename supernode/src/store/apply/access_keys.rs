@@ -83,9 +83,9 @@ pub(super) fn revoke(at: ApplyContext<'_>, caller: Caller, id: u64) -> Result<()
     Ok(revocation::end_login(at.tables, key.user, id, at.now + REVOCATION_KEPT, at.now)?)
 }
 
-/// Deletes a share link. Too many recorded revocations would end all logins of the user, so beyond a limit the
-/// revocation is not recorded and the nodes are not notified. Running transfers then stop when their short-lived
-/// tickets expire.
+/// Deletes a share link. Normally this also records a revocation, which notifies the nodes. That step is skipped if the
+/// user already has many revocations, because reaching the limit would end all of the user's logins. Running transfers
+/// then stop when their short-lived tickets expire.
 pub(super) fn revoke_share_key(at: ApplyContext<'_>, key: &AccessKey) -> rusqlite::Result<()> {
     if !revocation::is_half_full(at.tables, key.user, at.now)? {
         revocation::end_login(at.tables, key.user, key.id.login(), at.now + REVOCATION_KEPT, at.now)?;

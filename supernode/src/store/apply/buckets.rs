@@ -143,7 +143,8 @@ pub(crate) fn is_releasing(
 
 /// Whether the bucket or its trash has a file or directory.
 fn has_entries(tables: &Connection, bucket: &Bucket, details: Details) -> rusqlite::Result<bool> {
-    // An empty bucket's entry count equals its root directory's weight minus 1, because only the metadata counts.
+    // A bucket's entry count includes the metadata of its root directory, but not the root directory itself. An empty
+    // bucket's count is therefore the root's weight minus 1, and any entry raises it to at least that weight.
     Ok(details.entries >= tree::bucket_and_weight(tables, bucket.directory)?.1)
 }
 

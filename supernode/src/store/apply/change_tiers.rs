@@ -46,7 +46,8 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::ChangeTiers) -> Result<
     Ok(log::Done {})
 }
 
-/// Invariant (P6): the clusters' reports were made at `policy_revision`, so they are outdated if it has changed.
+/// Deletes a tier that every cluster has reported as unused. Does nothing if the tier policies have changed since
+/// `command.policy_revision`, because those reports are then outdated (P6).
 pub(super) fn forget(at: ApplyContext<'_>, command: &log::ForgetTier) -> Result<log::Done, ApplyError> {
     let is_removing = tiers::all(at.tables)?.iter().any(|tier| tier.id == command.tier_id && tier.removing);
     if is_removing && TIER_POLICY.get(at.tables)? == command.policy_revision {

@@ -52,7 +52,7 @@ pub(super) fn create(
         return Err(refusal.hint("try again").into());
     }
     let bucket = buckets::insert(at, &command.name, owner.id, wall_millis)?;
-    // Add a restrictions row, because without one, uploads do not check whether the bucket belongs to a store.
+    // Add a restrictions row. Uploads check whether a bucket belongs to a store only if the bucket has such a row.
     restrictions::set(at.tables, bucket, &Restrictions::default())?;
     Ok(row::execute(
         at.tables,

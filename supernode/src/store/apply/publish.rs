@@ -113,7 +113,8 @@ fn publish_item(
         Found::Nothing if at.level >= SIXTH && recovery::is_referenced(at.tables, cluster.number, id.version())? => {
             return Ok(published(item.upload_id));
         }
-        // The upload's row was deleted. A request carries no `Opening` for an upload that once had a row.
+        // The upload must have had a row that has since been deleted. If it had never had a row, the request would
+        // carry its `Opening`.
         Found::Nothing if item.opening.is_none() => return Ok(undecided(id, &forgotten(id))),
         Found::Nothing => {
             return Ok(refused(item.upload_id, ErrorCode::UploadUnknown, "there is no such upload"));
@@ -164,8 +165,8 @@ fn decide(
     }
 }
 
-/// Leaves a held upload undecided. Inserts its session's row if necessary, because the copies of a failed upload are
-/// released when that row is marked as ended.
+/// Leaves an upload undecided while it waits for copies in other clusters. Inserts the session's row if there is none
+/// yet. The row is needed if the upload fails later, because ending the row is the step that releases the copies.
 fn keep_open(
     at: ApplyContext<'_>,
     session: &UploadSession,

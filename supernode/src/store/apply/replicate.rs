@@ -18,7 +18,7 @@ use crate::store::replication::reconcile::{Reconciler, StoredFile};
 use crate::store::schema::SIXTH;
 use crate::store::session::UploadSession;
 
-/// A held upload is refused after this many failed copies.
+/// A held upload (one whose publication waits for copies) is refused after this many failed copies.
 const FAILURES_MAX: u32 = 4;
 
 /// The result of a publication that was not refused.
@@ -34,7 +34,7 @@ pub(super) enum Progress {
 pub(super) fn hold(at: ApplyContext<'_>, session: &UploadSession, upload: HeldUpload) -> Result<bool, ApplyError> {
     let policy = policy::of(at.tables, upload.bucket)?;
     let earlier = held::find(at.tables, session.id)?;
-    // The bucket may have been deleted and created again.
+    // Compare the bucket ids, because the bucket may have been deleted and recreated since the upload was first held.
     let is_held = earlier.is_some_and(|row| row.bucket == upload.bucket && row.digest == upload.digest);
     if earlier.is_some() && !is_held {
         held::discard(at.tables, session.id)?;

@@ -112,7 +112,8 @@ impl<'a> RangeWalk<'a> {
         {
             let (path, version) = (cursor.path.clone(), cursor.version);
             self.advance(cursor)?;
-            // Among cursors at the same path, those with a version sort last.
+            // If several cursors are at the same path, only the last is used. This loses no file, because cursors with
+            // a version sort last.
             let comes_again = self.cursors.peek().is_some_and(|Reverse(next)| next.path == path);
             if comes_again || path <= self.position {
                 continue;

@@ -110,8 +110,8 @@ fn newest(
     let (mut rows, mut cutoff) = (Vec::new(), None);
     for bucket in buckets {
         let found = items(connection, bucket.id, asked.before, share)?;
-        // A bucket that returned a full `share` of rows may have older, unread items. End the page before any such item
-        // is skipped.
+        // A bucket that returned a full `share` of rows may have older, unread items. End the page at the oldest row
+        // that the bucket returned, so that the next page does not skip those items.
         cutoff = cutoff.max(found.last().filter(|_| found.len() >= share as usize).map(|last| last.id));
         rows.extend(found);
     }

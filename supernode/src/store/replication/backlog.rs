@@ -7,8 +7,8 @@ use service::row::{self, TableRow, sql};
 use super::condition;
 use crate::store::cluster::ClusterNumber;
 
-/// How many files a cluster copies at once. This many extra slots are reserved for held uploads, so that they never
-/// wait for other copies.
+/// How many files a cluster copies at once. The same number of additional slots is reserved for held uploads, so that
+/// they never wait for other copies.
 const RUNNING_MAX: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
