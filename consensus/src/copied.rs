@@ -145,8 +145,9 @@ impl StateCopy {
         self.position.applied.map(|id| (id.term, id.index))
     }
 
-    /// Applies the next entry from the first of `logs` that has it intact. Returns `false` if none has. `logs` must be
-    /// sorted with the most recent first. Like a new leader, this also applies entries that were not yet committed.
+    /// Applies the next entry, taking it from the first log in `logs` that holds an intact copy. Returns `false` if no
+    /// log holds one. `logs` must be sorted with the most recent first. Like a new leader, this also applies entries
+    /// that were not yet committed.
     ///
     /// # Errors
     /// The entry cannot be applied. The state is then unchanged.

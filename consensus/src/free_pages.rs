@@ -68,9 +68,9 @@ impl FreePages {
             Err(error) if error.sqlite_error_code() == Some(ErrorCode::DiskFull) => {
                 self.failed_at.store(self.count.load(Ordering::Relaxed), Ordering::Relaxed);
             }
-            // Do not fail the member. The damage may be in a free page, which `VACUUM` reads before overwriting it. The
-            // startup check skips free pages, so the member would restart unrepaired and fail here again. The scrubber
-            // finds damage in used pages.
+            // Do not fail the member, because the damage may be in a free page (`VACUUM` reads free pages before
+            // overwriting them). The startup check skips free pages, so a failed member would restart without a repair
+            // and fail here again. If the damage is in a used page, the scrubber will find it.
             Err(error) if is_damage(&error) => {
                 tracing::warn!(path = connection.path(), %error, "cannot shrink a database that has a damaged page");
                 self.has_damage.store(true, Ordering::Relaxed);

@@ -55,7 +55,7 @@ pub struct Group<M: Machine> {
 /// A consistent copy of a group's database.
 #[derive(Debug)]
 pub struct ExportedState {
-    /// The copy. It has no name, so closing it frees its space.
+    /// The copy. The file is unlinked, so closing it frees its space.
     file: std::fs::File,
     cipher: Cipher,
     /// Its length in bytes.
@@ -212,8 +212,8 @@ impl<M: Machine> Group<M> {
         self.put(Some(epoch), &command).await
     }
 
-    /// Runs `proposing`. The commands that it proposes before it first yields share one log entry, up to the entry's
-    /// size limit.
+    /// Runs the future `proposing`. All commands that the future proposes before its first yield go into the same log
+    /// entry, up to the entry's size limit.
     pub async fn together<F: Future>(&self, proposing: F) -> F::Output {
         self.inner.plug.during(proposing).await
     }

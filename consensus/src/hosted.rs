@@ -30,7 +30,7 @@ pub(crate) struct HostedMember {
     pub(crate) adopt_key: Arc<dyn Fn(Identity) -> BoxFuture<'static, Result<(), Error>> + Send + Sync>,
 }
 
-/// The entry of one group in [`HostedGroups`]. Dropping it ends the hosting.
+/// The entry of one group in [`HostedGroups`]. Dropping this value removes the entry.
 pub struct Hosting {
     groups: HostedGroups,
     label: String,

@@ -164,7 +164,8 @@ impl Writer {
                     end.last = (0, 0);
                 }
                 Write::Purge { upto, .. } => {
-                    // A snapshot replaces all entries, even those with a higher term than the snapshot's.
+                    // Clear the end mark if the purge removes the whole log. The log is then replaced by a snapshot,
+                    // whose term may be lower than the term in the mark.
                     if upto.index >= end.last.1.max(self.mark.last_index()) {
                         self.mark.forget_entries()?;
                         end.last = (0, 0);

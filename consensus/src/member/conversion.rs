@@ -54,7 +54,7 @@ pub(super) fn encrypt_files(directory: &Path, cipher: &Cipher) -> io::Result<()>
             remove_if_there(partial.path())?;
             let mut target = File::create_new(partial.path())?;
             copy_encrypting(&source, &mut target, cipher)?;
-            // A rebuild derives the age of the tables from this time.
+            // Preserve the modification time, because a rebuild derives the age of the tables from it.
             target.set_modified(source.metadata()?.modified()?)?;
             sync_file(&target)?;
             rename_durably(partial.path(), &path)?;

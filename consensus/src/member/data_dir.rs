@@ -89,12 +89,13 @@ impl DataDir {
         if self.cipher.is_active() { Ok(()) } else { self.encrypt_with(&key) }
     }
 
-    /// Marks the identity, and encrypts all unencrypted files with `key`, which is durable.
+    /// Upgrades the identity file to [`ENCRYPTED_IDENTITY_FORMAT`], and encrypts all unencrypted files with `key`. The
+    /// key must already be stored durably.
     fn encrypt_with(&mut self, key: &DataKey) -> Result<(), Error> {
         self.cipher = Cipher::new(key);
         match read_identity(&self.path) {
             Ok(identity) if identity.format < ENCRYPTED_IDENTITY_FORMAT => self.save(&identity)?,
-            // The caller refuses a newer format when it reads the identity.
+            // Do not change a directory from a newer build. The caller refuses it when it reads the identity.
             Ok(identity) if identity.format > ENCRYPTED_IDENTITY_FORMAT => return Ok(()),
             Ok(_) | Err(_) => {}
         }
@@ -190,8 +191,8 @@ impl DataDir {
         self.clear_mark()
     }
 
-    /// Moves the log and the state machine, if any, to a subdirectory. Its name contains `timeline`, the timeline that
-    /// replaces them.
+    /// Moves the log and the state machine, if any, to a subdirectory. The subdirectory is named after the new
+    /// `timeline`.
     pub(crate) fn set_stores_aside(&self, timeline: u64) -> io::Result<()> {
         let aside = self.path.join(format!("superseded-{timeline}"));
         for entry in std::fs::read_dir(&self.path)? {

@@ -25,8 +25,8 @@ const STARTUP_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// Returns the identity of a fenced member that must join `timeline`.
 ///
-/// An older build ignores `superseded`, but treats an empty nonce as lost data. The nonce is therefore cleared, so that
-/// such a build also rejoins before it takes part in the group.
+/// The nonce is cleared for the sake of older builds. They ignore `superseded`, but take an empty nonce to mean that
+/// the member has lost its data. They therefore also rejoin before they take part in the group.
 pub(crate) fn fenced(identity: Identity, timeline: Timeline) -> Identity {
     Identity { timeline: timeline.get(), superseded: true, nonce: Bytes::new(), ..identity }
 }

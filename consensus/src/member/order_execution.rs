@@ -48,7 +48,8 @@ pub(crate) fn execute<'a>(
             let (MemberOrder::Retire { .. }, Some(policy)) = (order, order.policy()) else {
                 return Err(refuse(order_validation::UNKNOWN));
             };
-            // The member is already retired, or was forgotten after a long absence. The group may still have its keys.
+            // The member is already retired, or was forgotten after a long absence. Record the order anyway, because
+            // the group may still have the member's keys.
             if !dry_run {
                 record(proposer, node, policy).await?;
             }
@@ -100,7 +101,7 @@ async fn record(proposer: &LogProposer, node: NodeId, policy: VotePolicy) -> Res
     proposer.commit(Kind::SetVotePolicy(set)).await.map(drop)
 }
 
-/// Adds `key` to the committed keys of `member`. When the member next joins or starts, the group removes the committed
+/// Adds `key` to the committed keys of `member`. When the member next joins or starts, the group drops any of these
 /// keys that the member does not hold.
 async fn accept_key(proposer: &LogProposer, member: &Member, key: Digest) -> Result<(), Error> {
     let mut record = member.record.clone();

@@ -153,7 +153,8 @@ fn find_loss(directory: &DataDir, identity: &Identity) -> io::Result<Option<Stri
 }
 
 /// Rejoins the group as the same member, and removes the log and the tables once the group no longer relies on them. If
-/// the process crashes between the two steps, the next start still finds the log and the tables damaged or missing.
+/// the process crashes between the two steps, the next start still finds the log and the tables damaged or missing, and
+/// rejoins again.
 async fn join_again(
     settings: &Settings,
     seed: &Seed,

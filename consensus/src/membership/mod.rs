@@ -95,8 +95,8 @@ impl View {
             && !self.departures.leaving.contains(&node)
     }
 
-    /// Whether this leader is the only voter that a preferred learner could replace. The leader must then hand over
-    /// first, because it cannot replace itself.
+    /// Whether a preferred learner can become a voter only by replacing this leader. The leader must then transfer its
+    /// leadership first, because a leader never removes its own vote.
     fn blocks_preferred_learner(&self, wanted: &MembershipTargets, voters: &BTreeSet<u64>) -> bool {
         let is_preferred = |node: &u64| self.preferred.contains(node);
         let mut waiting = self.learners.iter().filter(|node| is_preferred(node));

@@ -124,7 +124,8 @@ impl StoppedMember {
                 }
             },
         };
-        // Unencrypted databases stay unchanged here. The next start converts them together with the new ones.
+        // Turn on encryption here only if the directory has no databases, because existing files must stay unchanged
+        // until the rebuild is committed. Otherwise the next start encrypts both the old and the new databases.
         if let Some(keys) = self.settings.keys.as_ref().filter(|_| !self.directory.has_databases()) {
             self.directory.protect(keys)?;
         }

@@ -40,7 +40,7 @@ pub(crate) struct Applier<M> {
     needs_checkpoint: bool,
 }
 
-/// A transaction that has this many entries is committed. One large batch may exceed it.
+/// A transaction is committed once it has this many entries. One large batch may exceed this limit.
 const TRANSACTION_ENTRIES_MAX: usize = 2048;
 
 /// The changes that a batch made to this crate's tables.
@@ -258,8 +258,8 @@ impl<M: Machine> Applier<M> {
         shared.events.snapshots_installed.add(1);
         tracing::info!(applied = applied.index().get(), "a snapshot was installed");
         shared.position.send_replace(applied);
-        // Cancels outgoing snapshots of the old state. Their files are removed below, and the log entries that follow
-        // them are gone.
+        // Cancel outgoing snapshots of the old state. Their files are removed below, and this member no longer has the
+        // log entries that a receiver would need next.
         shared.transfers.give_up();
         shared.files.remove_leftovers()
     }

@@ -167,7 +167,8 @@ pub(crate) fn join(
         )?;
         return Ok(Ok(node.cast_unsigned()));
     }
-    // A rebuilt group has no row for a member that joined in the lost part of its history.
+    // Refuse a returning member without a row, unless its id predates this timeline. Such a member may have joined
+    // during the part of the history that a rebuild lost.
     if join.node != 0 && join.node >= timeline {
         return Ok(Err(JoinRefusal::Other(format!("the group has forgotten node {}", join.node))));
     }
@@ -262,8 +263,8 @@ pub(crate) fn set_vote_policy(tx: &Transaction<'_>, node: u64, policy: i32) -> r
     .map(drop)
 }
 
-/// Retires a member permanently. Its row stays, so that the member gets a clear refusal if it comes back. Its keys stay
-/// if they were revoked.
+/// Retires a member permanently. Its row stays, so that the member gets a clear refusal if it comes back. Revoked keys
+/// stay in the row, so that no process can join with them again.
 pub(crate) fn retire(tx: &Transaction<'_>, node: u64) -> rusqlite::Result<()> {
     tx.execute(
         "UPDATE consensus_members SET active = ?2, record = iif(vote_policy = ?3, record, x'') WHERE node = ?1",

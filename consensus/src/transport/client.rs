@@ -243,7 +243,8 @@ async fn feed(
     if parts.send(first).await.is_err() {
         return Ok(());
     }
-    // The receiver may hold part of a page, but only whole pages can be decrypted.
+    // A resumed transfer may start in the middle of a page, but only whole pages can be decrypted. Read from the start
+    // of that page, and skip the bytes that the receiver already has.
     let mut skip = (offset % PAGE_BYTES as u64) as usize;
     offset = file.seek(io::SeekFrom::Start(offset - skip as u64)).await?;
     loop {

@@ -5,8 +5,9 @@
 //! member that did not vote for the leader therefore asks the other voters for their last vote. It refuses the leader
 //! if their answers rule out a majority for that leader.
 //!
-//! Voters that do not respond count as votes for the leader, so that a bare majority can still make progress. A member
-//! that has not heard from a leader for a while skips the check, because its list of voters may be outdated.
+//! A voter that does not respond is assumed to have voted for the leader, so that a bare majority can still make
+//! progress. A member that has not heard from a leader for a while skips the check, because its list of voters may be
+//! outdated.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,8 +27,8 @@ use crate::transport::peers::Peers;
 const ANSWERED_WITHIN: Duration = Duration::from_millis(300);
 /// Time after which the other voters are asked again about a refused leader.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
-/// A vote request may arrive before its leadership transfer is announced. The request then waits this long for the
-/// announcement.
+/// During a leadership transfer, the candidate's vote request may arrive before the old leader's announcement of the
+/// transfer. The request then waits up to this long for the announcement.
 const ANNOUNCED_WITHIN: Duration = Duration::from_millis(500);
 
 pub(crate) struct Elections {

@@ -132,9 +132,9 @@ impl MemberKeys {
     }
 
     /// Returns the replies in `found` that can be trusted. If the known voters that replied form a majority together
-    /// with this member, only their replies are trusted. Otherwise all replies are trusted, because the voters that
-    /// replied may all have missed another member's key change. If those voters trusted only each other, they would be
-    /// stuck: they are too few to elect a leader, and they would refuse a leader that has a new key.
+    /// with this member, only their replies are trusted. If they are a minority, all replies are trusted. A minority
+    /// that trusted only its own members could get stuck: it cannot elect a leader, and it would refuse the real leader
+    /// if all its members had missed that leader's key change.
     fn trusted_replies<'a>(&self, found: &[&'a Described]) -> Vec<&'a Described> {
         let is_known = |said: &Described| {
             self.is_committed(said.reply.node, said.public_key) && self.votes_as_applied(said.reply.node)

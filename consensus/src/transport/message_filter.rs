@@ -147,7 +147,8 @@ impl MessageFilter {
         if !self.votes(node) {
             self.peers.record_unknown_caller();
             let reason = "it has no vote";
-            // A voter that was replaced while it was down stands for election until it learns of the change.
+            // This can be harmless: a voter that was replaced while it was down keeps standing for election until it
+            // learns that it is no longer a voter.
             self.refusal_log.raise(node, &caller.address, reason, leads && self.progress.is_current());
             return Err(implausible(node, reason));
         }
@@ -206,8 +207,8 @@ impl MessageFilter {
         }
     }
 
-    /// Refuses the message that carries `vote` if `checked` is an error. `checked` is the result of checking the
-    /// message's log positions.
+    /// Takes `checked`, the result of checking a message's log positions, and refuses the message if that check failed.
+    /// `vote` is the vote in the message.
     pub(crate) fn pass(&self, vote: &Vote, caller: &Caller, checked: Result<(), String>) -> Result<(), Status> {
         checked.or_else(|reason| self.refuse(vote.leader_id.voted_for, caller, &reason))
     }

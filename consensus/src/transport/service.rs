@@ -313,8 +313,8 @@ impl RaftRpc for RaftService {
         // when the entry is applied.
         let mut is_another = self.gate.peers.keys.contradicts_committed_keys(node, caller.public_key);
         if is_another {
-            // A refusal makes the member fail, so confirm leadership first: a deposed leader may lack the member's new
-            // key.
+            // A refusal makes the announcing member fail, so first confirm that this member is still the leader. A
+            // deposed leader may not know the announcing member's new key.
             self.peer_requests.read_index().await.map_err(status)?;
             is_another = self.gate.peers.keys.contradicts_committed_keys(node, caller.public_key);
         }

@@ -2,7 +2,7 @@
 //!
 //! The units are the pieces that SQLite writes: the pages of the main file, and the header, frame headers and pages of
 //! the write-ahead log. No write therefore re-encrypts bytes of an earlier transaction, and a crash tears an encrypted
-//! file only where it would tear an unencrypted one (P1). Offsets and lengths are the same in both.
+//! file only where it would tear an unencrypted one (P1). Offsets and lengths are the same with and without encryption.
 
 use std::ops::Range;
 
@@ -10,7 +10,8 @@ use common::encryption::{Cipher, Domain};
 
 use super::PAGE_BYTES;
 
-/// The domain of all main files. They share one because a received snapshot is renamed.
+/// The encryption domain of all main database files. It cannot depend on the file name, because a received snapshot is
+/// renamed when it is installed.
 pub(crate) const PAGES: Domain = Domain::new(1);
 const WAL: Domain = Domain::new(2);
 

@@ -12,9 +12,9 @@
 //! Not covered: pages that are still in the write-ahead log. That log has its own checksums, but SQLite verifies them
 //! only during recovery, not on reads.
 //!
-//! With an active [`Cipher`], the main file and the write-ahead log are encrypted below the checksums (`layout.rs`).
-//! SQLite then writes no content to any other file: temporary tables stay in memory, and a rollback journal refuses
-//! pages.
+//! With an active [`Cipher`], the main file and the write-ahead log are encrypted after their checksums are added
+//! (`layout.rs`). No content can leak into an unencrypted file: temporary tables stay in memory, and the VFS refuses to
+//! write pages to a rollback journal.
 //!
 //! If a write finds the disk full, space comes from the ballast (`ballast.rs`).
 //!

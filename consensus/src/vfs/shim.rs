@@ -39,8 +39,9 @@ const FRAME_COMMIT_AT: std::ops::Range<usize> = 4..8;
 const GATHERED_BYTES_MAX: usize = 64 << 10;
 
 thread_local! {
-    /// The cipher for the database that this thread is opening. SQLite reads the header before it returns the
-    /// connection, and has no way to pass an argument to `xOpen`.
+    /// The cipher for the database that this thread is opening. It is thread-local because SQLite has no way to pass an
+    /// argument to `xOpen`. Setting it on the connection would be too late: SQLite reads the database header before it
+    /// returns the connection.
     static OPENING: RefCell<Cipher> = const { RefCell::new(Cipher::NONE) };
 }
 
@@ -243,7 +244,8 @@ unsafe extern "C" fn open(
         if code != ffi::SQLITE_OK {
             return code;
         }
-        // Set only now, because nothing drops the fields after a failed open.
+        // Set these fields only after the open has succeeded. After a failed open nothing drops them, so they would
+        // leak.
         let frames = || BufferedFrames { cipher: cipher.clone(), ..BufferedFrames::default() };
         (*shim).gathered = (flags & ffi::SQLITE_OPEN_WAL != 0).then(frames);
         (*shim).cipher = cipher;
@@ -391,8 +393,9 @@ unsafe extern "C" fn read(
     let bytes = unsafe { std::slice::from_raw_parts(buffer.cast::<u8>(), amount as usize) };
     match code {
         ffi::SQLITE_OK if is_main => verify_read(bytes, offset as u64),
-        // SQLite would treat a page beyond the end of the file as zeros, but it never needs such a page. The pages that
-        // a transaction adds stay in the cache or in the log until they are written to this file.
+        // Fail a read beyond the end of the file, which SQLite would otherwise treat as zeros. An intact database never
+        // causes such a read, because the pages that a transaction adds stay in the cache or in the log until they are
+        // written to this file.
         ffi::SQLITE_IOERR_SHORT_READ if is_main && !is_head(bytes, offset as u64) => ffi::SQLITE_IOERR_DATA,
         code => code,
     }
@@ -450,7 +453,8 @@ unsafe extern "C" fn write(
         return gather(file, shim.space, gathered, bytes, offset);
     }
     if !shim.is_main {
-        // A rollback journal is not encrypted. It is used only for an empty database, which has no pages to save.
+        // Refuse to write pages to a rollback journal, because it is not encrypted. SQLite uses the journal only while
+        // the database is empty, so it should never have a page to save there.
         if shim.cipher.is_active() && bytes.len() >= PAGE_BYTES {
             return ffi::SQLITE_IOERR_WRITE;
         }
