@@ -23,7 +23,7 @@ fn match_itself(bytes: &[u8]) -> Option<String> {
     Some(text.to_owned())
 }
 
-/// Keys have no printed form either.
+/// Master keys have no printed form, so the round trip returns the input text.
 fn read_master_keys(bytes: &[u8]) -> Option<String> {
     MasterKeys::read(bytes).ok().and(from_utf8(bytes).ok()).map(str::to_owned)
 }

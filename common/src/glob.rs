@@ -152,8 +152,8 @@ impl Glob {
     }
 }
 
-/// The literal substrings in the file name, longest first. Uses only what follows the last part that can match a slash,
-/// because earlier text may match a directory instead.
+/// The literal substrings that a matching file name must contain, longest first. They are taken only from the end of
+/// the pattern, after the last part that can match a slash. Text before that part may match a directory name instead.
 fn texts_in_name(parts: &[Part]) -> Vec<String> {
     let name = parts.rsplit(|part| matches!(part, Part::Exactly('/') | Part::Across | Part::Directories)).next();
     let letter = |part: &Part| if let Part::Exactly(letter) = part { Some(*letter) } else { None };

@@ -156,9 +156,9 @@ counter!(
 );
 counter!(
     /// A cluster's own sequence number for an upload, written into every chunk record. The leader takes it from a block
-    /// of numbers reserved by a commit. The highest reserved number is the cluster's high-water mark. A number at or
-    /// below the mark belongs to a dead upload, unless the cluster lists that upload as live. A number above the mark
-    /// proves that the cluster lost state.
+    /// of numbers reserved by a commit. The highest reserved number is the cluster's high-water mark. If a chunk record
+    /// has a number at or below the mark, its upload is dead unless the cluster lists it as live. A record with a
+    /// number above the mark proves that the cluster lost state.
     ClusterUploadSeq,
     "upload number"
 );

@@ -274,8 +274,8 @@ fn descriptors_max() -> u64 {
     line.and_then(|line| line.split_whitespace().next()?.parse().ok()).unwrap_or(u64::MAX)
 }
 
-/// How many connections of one kind to allow. Returns `wanted`, capped at the process's descriptor limit divided by
-/// `each`. The result is at least 1. This leaves descriptors for files and for other kinds of connections.
+/// How many connections of one kind to allow. Returns `min(wanted, descriptor limit / each)`, but at least 1. The cap
+/// leaves descriptors for files and for other kinds of connections.
 pub fn limit_by_descriptors(wanted: usize, each: u64) -> usize {
     let most = usize::try_from(descriptors_max() / each.max(1)).unwrap_or(usize::MAX);
     wanted.min(most).max(1)

@@ -63,8 +63,8 @@ pub fn check_private(path: &Path) -> Result<(), Exposed> {
 }
 
 /// Checks that other users cannot read the files of a Raft group in `directory`, which include its key and password
-/// hashes. Access by the Unix group is allowed, because container platforms grant it for every file of a volume. A
-/// directory without a key does not hold a Raft group yet, and passes.
+/// hashes. Access by the Unix group is allowed, because container platforms grant group access to every file of a
+/// volume. A directory without a key does not hold a Raft group yet, and passes.
 ///
 /// # Errors
 /// Others have access.

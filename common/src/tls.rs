@@ -211,8 +211,8 @@ pub fn untrusted_peer(error: &std::io::Error) -> Option<String> {
         .then(|| error.to_string())
 }
 
-/// If a handshake failed only because the server has another role in this installation, returns that role. It is a hint
-/// for the next connection, which verifies it.
+/// If a handshake failed only because the server has another role in this installation, returns that role. The role is
+/// only a hint: the caller can connect again expecting that role, and the new handshake verifies it.
 pub fn presented_role(error: &std::io::Error) -> Option<Role> {
     let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
     let rustls::Error::InvalidCertificate(CertificateError::NotValidForNameContext { presented, .. }) = error else {
@@ -273,7 +273,8 @@ fn trusted(path: &Path, pem: &str) -> Result<Arc<RootCertStore>, Error> {
 mod tests {
     use super::*;
 
-    /// The rustls builders that take no provider install a default provider, or panic if the application enables two.
+    /// Guards against calling a rustls builder without a provider. Such a builder installs a default provider, or
+    /// panics if the application has enabled two providers.
     #[test]
     fn configurations_neither_need_nor_install_a_default_provider() {
         let directory = tempfile::tempdir().unwrap();

@@ -18,17 +18,17 @@ use crate::units::ByteCount;
 /// The suffix of an encrypted file's name.
 pub const SUFFIX: &str = ".enc";
 
-/// Memory per disk that is kept for ciphertext. Writes beyond it allocate their buffers. The callers' limits on writes
-/// in flight bound the total (P10).
+/// The size of each disk's pool of ciphertext buffers. If the pool is exhausted, a write allocates its own buffer.
+/// Total memory is still bounded, because callers limit their writes in flight (P10).
 const POOLED_BYTES_MAX: ByteCount = ByteCount::mib(32);
 
-/// The domain of the file `name`, given without [`SUFFIX`].
+/// The encryption domain of the file `name`. Pass the name without [`SUFFIX`].
 pub fn domain_of(name: &str) -> Domain {
     Domain::of_name(name.strip_suffix(".new").unwrap_or(name))
 }
 
 impl Disk {
-    /// The encrypted files of this disk. Both handles share the disk's lock and health.
+    /// Returns a view of this disk that encrypts its files. The view shares the lock and the health state of `self`.
     #[must_use]
     pub fn encrypted(&self, cipher: Cipher) -> Self {
         let driver = Encrypted { below: Arc::clone(&self.driver), cipher, buffers: BufferPool::new(POOLED_BYTES_MAX) };

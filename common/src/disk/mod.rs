@@ -129,8 +129,9 @@ pub trait DriverFile: Send + Sync {
 
 /// The file that a probe writes.
 const PROBE: &str = "probe.new";
-/// Space that a probe must be able to allocate after a disk quota was exceeded. The file system's free space does not
-/// reflect the quota, and a single page may fit even when a chunk does not.
+/// Space that a probe must be able to allocate after a disk quota was exceeded. The probe has to try a large
+/// allocation: the reported free space ignores the quota, and a one-page write may succeed even when a chunk would not
+/// fit.
 const QUOTA_PROBE_BYTES: u64 = crate::units::CHUNK_BYTES_MAX;
 
 /// A cloneable handle to one data directory.

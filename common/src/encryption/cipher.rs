@@ -27,7 +27,7 @@ impl Domain {
         Self(number)
     }
 
-    /// The domain of a file that keeps its `name`.
+    /// Derives the domain from a file's `name`. The same name is needed to decrypt the file.
     pub fn of_name(name: &str) -> Self {
         Self(crate::checksum::crc64(name.as_bytes()))
     }
@@ -53,7 +53,7 @@ impl Cipher {
         Self(Some(Arc::new(derive(&key.0, &[], &[b"dbfs pages 1"]))))
     }
 
-    /// Whether this is not [`Cipher::NONE`].
+    /// Whether this cipher encrypts. False only for [`Cipher::NONE`].
     pub const fn is_active(&self) -> bool {
         self.0.is_some()
     }

@@ -32,7 +32,8 @@ impl DataKey {
         Self(Zeroizing::new(Random::system().bytes()))
     }
 
-    /// A key that is stored in encrypted tables, and therefore needs no wrapping.
+    /// Creates a key from its raw bytes. Use this for a key that needs no wrapping because it is stored in encrypted
+    /// tables.
     pub fn from_bytes(bytes: [u8; KEY_BYTES]) -> Self {
         Self(Zeroizing::new(bytes))
     }
@@ -55,8 +56,8 @@ impl fmt::Debug for DataKey {
     }
 }
 
-/// A data key that is encrypted with a master key. Store its text form under a checksum: a damaged id would look like
-/// the id of another master key.
+/// A data key that is encrypted with a master key. Store its text form together with a checksum. Otherwise damage to
+/// the master key's id would be reported as a wrong master key.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct WrappedKey {
@@ -71,7 +72,7 @@ impl WrappedKey {
         self.master
     }
 
-    /// Decrypts the data key of `path`, which only appears in errors.
+    /// Decrypts the data key. `path` names the key's directory or backup, and is used only in error messages.
     ///
     /// # Errors
     /// [`Error::Missing`], [`Error::Wrong`], or [`Error::DataKey`] if the wrapped key was altered.

@@ -1,7 +1,8 @@
 //! The files in which a directory stores its wrapped data key.
 //!
-//! Losing the key loses the whole directory, so there are two copies. They are replaced one after the other, and each
-//! is sufficient: they always wrap the same data key, although after a crash with different master keys.
+//! Losing the key loses the whole directory, so there are two copies. Both always hold the same data key, so either
+//! copy is sufficient. They are replaced one after the other, so a crash can leave them wrapped with different master
+//! keys.
 
 use std::path::Path;
 
@@ -44,7 +45,7 @@ pub(crate) fn decode(content: &[u8]) -> Result<WrappedKey, &'static str> {
 }
 
 /// Unwraps the data key of `directory`. `copies` has the content or the read error of each key file that exists.
-/// Returns `None` if it is empty.
+/// Returns `None` if `copies` is empty.
 ///
 /// # Errors
 /// No copy can be unwrapped. An error about the master key takes precedence over damage to the other copy.

@@ -113,7 +113,7 @@ impl MasterKeys {
 const EXPECTED: &str = "each key must be 32 bytes, written as 64 hexadecimal digits or in Base64";
 
 fn parse_key(text: &str) -> Option<Secret> {
-    // 64 hexadecimal digits are also valid Base64, but of 48 bytes.
+    // Try hexadecimal first: 64 hexadecimal digits are also valid Base64, but would decode to 48 bytes instead of 32.
     let bytes = Zeroizing::new(hex::decode(text).ok().or_else(|| STANDARD.decode(text).ok())?);
     bytes.as_slice().try_into().ok().map(Zeroizing::new)
 }

@@ -1,8 +1,8 @@
 //! Authenticated encryption for data that is written once and stored elsewhere, such as the files of a backup.
 //!
 //! An object is a random salt followed by frames. Each frame is sealed with AES-256-GCM and can be opened on its own,
-//! so ranges can be read. Every frame but the last holds [`FRAME_BYTES`] of content. The last one holds less, possibly
-//! nothing, which reveals a truncated object.
+//! so ranges can be read. Every frame but the last holds [`FRAME_BYTES`] of content. The last frame always holds less,
+//! possibly nothing, so an object that ends with a full frame must have been truncated.
 //!
 //! Invariant: no nonce is used twice with one key. The key is derived from the salt, which is new for every
 //! [`Sealer`], and the nonce is the index of the frame.
@@ -35,7 +35,7 @@ fn nonce(index: u64) -> Nonce {
 /// Encrypts one object. The object is the concatenation of the results of all calls.
 pub struct Sealer {
     key: LessSafeKey,
-    /// The salt, until it is returned.
+    /// The salt. Empty once it has been returned as the first bytes of the object.
     salt: Vec<u8>,
     /// The content of the incomplete frame.
     frame: Vec<u8>,

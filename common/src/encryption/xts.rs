@@ -61,7 +61,8 @@ impl Context {
     unsafe fn apply_raw(&mut self, tweak: [u8; BLOCK_BYTES], from: *const u8, to: *mut u8, length: usize) {
         assert!((BLOCK_BYTES..=UNIT_BYTES_MAX).contains(&length), "the data unit has a valid length");
         let raw = self.raw.as_ptr();
-        // SAFETY: the context has a cipher and a key, which null arguments keep. The library copies the tweak.
+        // SAFETY: the context has a cipher and a key, and the null arguments leave both unchanged. The library copies
+        // the tweak.
         let is_done = unsafe {
             EVP_CipherInit_ex(raw, ptr::null(), ptr::null_mut(), ptr::null(), tweak.as_ptr(), self.direction) == 1
                 && EVP_Cipher(raw, to, from, length) > 0

@@ -245,8 +245,8 @@ fn wall_time(time: ASN1Time) -> WallTime {
     WallTime::from_millis(u64::try_from(time.timestamp()).unwrap_or(0).saturating_mul(1000))
 }
 
-/// The subject of `authority`, which is the issuer name of the certificates that it signs. Returns `None` if it has
-/// an attribute that rcgen cannot write.
+/// Returns the subject of `authority`. Certificates that the authority signs carry this subject as their issuer name.
+/// Returns `None` if the subject has an attribute that rcgen cannot write.
 pub(super) fn subject_of(authority: &CertificateDer<'_>) -> Option<DistinguishedName> {
     let mut name = DistinguishedName::new();
     for attribute in parse(authority)?.subject().iter_attributes() {

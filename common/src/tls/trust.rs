@@ -21,9 +21,9 @@ pub fn own_authorities(all: &[CertificateDer<'static>]) -> Vec<CertificateDer<'s
     all.iter().filter(|one| !issued.iter().any(|other| is_issuer_of(one, other))).cloned().collect()
 }
 
-/// Accepts a matching issuer name or a valid signature. The signature alone is not enough, because the issuer may use
-/// an algorithm that we cannot verify. The name alone is not enough either, because all CAs that `dbfs cert` creates
-/// have the same name.
+/// Whether `issuer` issued `certificate`, judged by either the issuer name or the signature. Both tests are needed. The
+/// signature test misses an issuer whose algorithm we cannot verify. The name test cannot tell apart the CAs that
+/// `dbfs cert` creates, because they all have the same name.
 fn is_issuer_of(issuer: &CertificateDer<'_>, certificate: &CertificateDer<'_>) -> bool {
     if key_of(issuer) == key_of(certificate) {
         return false;
