@@ -1,6 +1,6 @@
 //! Copies of metadata backups, as `backups/GROUP/BACKUP/FILE`. `GROUP` is the id of the supernodes' group.
 //!
-//! Invariant: a backup's manifest is written last and deleted first, so a backup that has one is complete.
+//! Invariant: a backup's manifest is written last and deleted first, so a backup that has a manifest is complete.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,17 +16,17 @@ use crate::bucket::Bucket;
 
 const DIRECTORY: &str = "backups";
 const MANIFEST: &str = "manifest.json";
-/// S3 allows 10,000 parts, so a file can have 156 GiB.
+/// The part size of a multipart upload. S3 allows 10,000 parts, which limits a file to 156 GiB.
 const PART_BYTES: u64 = 16 << 20;
 
-/// The files of each backup, by its creation time and name, for each group.
+/// Maps each group to its backups, and each backup (creation time, name) to its files.
 type Listing = BTreeMap<String, BTreeMap<(u64, String), Vec<String>>>;
 
 fn local(path: &Path) -> impl Fn(io::Error) -> Error {
     move |error| Error::unavailable(&format!("use {}", path.display()), &error)
 }
 
-/// Copies the local `backup`, and reads it back.
+/// Uploads the local `backup`, and reads it back to verify it.
 pub async fn store(bucket: &Bucket, group: &str, backup: &Path) -> Result<(), Error> {
     let (mut entries, mut files) = (fs::read_dir(backup).await.map_err(local(backup))?, Vec::new());
     while let Some(entry) = entries.next_entry().await.map_err(local(backup))? {
@@ -50,7 +50,7 @@ pub async fn store(bucket: &Bucket, group: &str, backup: &Path) -> Result<(), Er
     Ok(())
 }
 
-/// Returns the digest of the file.
+/// Uploads the file at `path` as the object `name`, and returns the file's digest.
 async fn upload(bucket: &Bucket, name: &str, path: &Path) -> Result<blake3::Hash, Error> {
     let (mut file, mut hasher) = (File::open(path).await.map_err(local(path))?, blake3::Hasher::new());
     let mut upload = bucket.put_multipart(name).await?;
@@ -65,14 +65,14 @@ async fn upload(bucket: &Bucket, name: &str, path: &Path) -> Result<blake3::Hash
         }
     };
     if let Err(error) = send.await {
-        // The first error says more.
+        // Ignore a failure to abort, because the upload's own error is more useful to the caller.
         let _ = bucket.request("abort the upload of", name, 0, upload.abort()).await;
         return Err(error);
     }
     Ok(hasher.finalize())
 }
 
-/// Deletes all backups of `group` but the newest `keep` complete ones.
+/// Keeps the newest `keep` complete backups of `group`, and deletes the group's other backups.
 pub async fn prune(bucket: &Bucket, group: &str, keep: usize) -> Result<(), Error> {
     let mut kept = 0;
     for ((_, backup), mut files) in list(bucket).await?.remove(group).unwrap_or_default().into_iter().rev() {
@@ -126,7 +126,8 @@ fn is_complete(files: &[String]) -> bool {
     files.iter().any(|file| file == MANIFEST)
 }
 
-/// Ignores objects with other names. The library refuses names with `..`, so the results are safe as local names.
+/// Lists the backups, ignoring objects that are not named like backup files. `object_store` refuses names with `..`, so
+/// the results are safe to use in local paths.
 async fn list(bucket: &Bucket) -> Result<Listing, Error> {
     let (mut objects, mut listing) = (bucket.list(DIRECTORY, ""), Listing::new());
     while let Some((name, _)) = objects.try_next().await? {

@@ -22,7 +22,7 @@ pub struct Body {
 }
 
 impl Body {
-    /// Returns up to `limit` bytes, and nothing only at the end.
+    /// Returns up to `limit` bytes. The result is empty only at the end of the body.
     pub(crate) async fn next(&mut self, limit: usize) -> Result<Bytes, Error> {
         while self.rest.is_empty() {
             let silent = || Error::Unavailable(format!("cannot read {}: the transfer has stalled", self.name));

@@ -21,12 +21,13 @@ use proto::tier::v1::{Location, S3Bucket};
 use crate::body::Body;
 use crate::{Error, location};
 
-/// An upload may take this rate's worth of time in addition to the timeout.
+/// The slowest acceptable upload rate. An upload's time limit is the timeout plus its transfer time at this rate.
 const UPLOAD_BYTES_PER_SECOND_MIN: u64 = 256 << 10;
-/// Retries within one request. The callers retry too, so these only bridge brief throttling.
+/// The maximum number of retries within one request. Callers also retry, so a few retries to outlast brief throttling
+/// are enough.
 const RETRIES_MAX: usize = 3;
 
-/// Object names are relative to the tier's prefix. Cloning is cheap.
+/// A client of one S3 bucket. Object names are relative to the tier's prefix. Cloning is cheap.
 #[derive(Clone)]
 pub struct Bucket {
     store: Arc<dyn ObjectStore>,
@@ -79,7 +80,7 @@ fn client(bucket: &S3Bucket, ca_pem: &str) -> Result<Arc<dyn ObjectStore>, Error
         .with_credentials(Arc::new(credentials))
         .with_client_options(authorities.into_iter().fold(options, ClientOptions::with_root_certificate))
         .with_retry(RetryConfig { backoff, max_retries: RETRIES_MAX, ..RetryConfig::default() })
-        // Every object is read back, so hashing it for the signature would add nothing.
+        // Leave the payload's hash out of the request signature. Every object is verified by reading it back anyway.
         .with_unsigned_payload(true)
         // Not every S3-compatible server has bulk deletion.
         .with_disable_bulk_delete(true)
@@ -97,7 +98,8 @@ impl Bucket {
         self.list("probe", "").next().await.transpose().map(drop)
     }
 
-    /// Checks that an object can be written, read and deleted. `unique` keeps concurrent checks apart.
+    /// Checks that an object can be written, read and deleted. `unique` goes into the object's name, so that concurrent
+    /// checks do not collide.
     pub async fn check_writable(&self, unique: u64) -> Result<(), Error> {
         let name = format!("probe/{unique:016x}");
         self.put(&name, vec![Bytes::from(name.clone())]).await?;
@@ -132,7 +134,7 @@ impl Bucket {
         Ok(Body { name, pieces: found.into_stream(), rest: Bytes::new(), position, clock, timeout })
     }
 
-    /// Succeeds if the object does not exist.
+    /// Deletes the object `name`. A missing object is not an error.
     pub async fn delete(&self, name: &str) -> Result<(), Error> {
         let delete = async {
             match self.store.delete(&self.path(name)).await {
@@ -143,8 +145,8 @@ impl Bucket {
         self.request("delete", name, 0, delete).await
     }
 
-    /// Lists the objects below `directory` that follow `after`, each with its size. `after` and the returned names are
-    /// relative to `directory`. S3 lists in order of name.
+    /// Lists the objects below `directory` whose names sort after `after`, each with its size. `after` and the returned
+    /// names are relative to `directory`. S3 lists in order of name.
     pub fn list<'a>(
         &'a self,
         directory: &'a str,
@@ -163,7 +165,8 @@ impl Bucket {
         }))
     }
 
-    /// Runs a request that sends `bytes`, within its time limit. The future is boxed because it is large.
+    /// Runs the request `work` with a time limit that grows with `bytes`, the size of its payload. The future is boxed
+    /// because it is large.
     pub(crate) fn request<T>(
         &self,
         verb: &str,

@@ -3,14 +3,14 @@
 use common::error::Kind;
 use proto::error::{ErrorCode, RpcError};
 
-/// The limit on the text that a remote server contributes to an error.
+/// The maximum number of characters from a server's message that an error includes.
 const REASON_CHARS_MAX: usize = 400;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     #[error("{0}")]
     Invalid(String),
-    /// The request failed. This says nothing about the object.
+    /// The request failed, so it is unknown whether the object exists or is intact.
     #[error("{0}")]
     Unavailable(String),
     #[error("object {0} is missing")]
@@ -20,9 +20,9 @@ pub enum Error {
 }
 
 impl Error {
-    /// `request` names what failed.
+    /// `request` describes the failed operation, and follows "cannot" in the message.
     pub(crate) fn unavailable(request: &str, error: &dyn std::error::Error) -> Self {
-        // The outer errors repeat the inner ones, at length.
+        // Report only the root cause, because the outer errors just repeat it in more words.
         let cause = std::iter::successors(Some(error), |error| error.source()).last().unwrap_or(error).to_string();
         let reason: String = cause.replace(char::is_control, " ").chars().take(REASON_CHARS_MAX).collect();
         Self::Unavailable(format!("cannot {request}: {reason}"))

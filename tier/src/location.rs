@@ -47,7 +47,7 @@ pub(crate) fn endpoint(text: &str) -> Result<Url, Error> {
     let url = Url::parse(text).ok().filter(is_plain).ok_or_else(|| {
         invalid("the endpoint must be a URL such as https://s3.example.com:9000, without credentials or a query")
     })?;
-    // Cloud providers serve instance credentials in this range.
+    // Refuse link-local addresses, because cloud providers serve instance credentials there.
     match url.host() {
         Some(Host::Ipv4(address)) if address.is_link_local() => Err(invalid("the endpoint has a link-local address")),
         _ => Ok(url),

@@ -1,7 +1,7 @@
 //! The format of the objects that hold chunks (docs/internals/formats.md): a header, and one record per chunk.
 //!
 //! Invariant (P3): a record consists of blocks that are verified one at a time, so that no byte of a range is returned
-//! unverified. Each block is bound to its chunk and its position.
+//! unverified. A block from another chunk or another position fails verification.
 
 use std::ops::Range;
 
@@ -16,13 +16,13 @@ use crate::Error;
 use crate::body::Body;
 use crate::bucket::Bucket;
 
-/// The limit on the records of one object.
+/// The maximum number of records in one object.
 pub const RECORDS_MAX: usize = 1000;
 
 const MAGIC: &[u8; 8] = b"DBFSTIR1";
-/// The magic, the flag for encryption, and the number of records.
+/// The length of the header's fixed part: the magic number, the encryption flag and the number of records.
 const START_BYTES: usize = 16;
-/// An attempt id and a length.
+/// The length of one header entry, which holds a chunk's attempt id and length.
 const ENTRY_BYTES: usize = 24;
 const CHECKSUM_BYTES: usize = 8;
 const TAG_BYTES: usize = SEALED_FRAME_BYTES - BLOCK_BYTES;
@@ -81,7 +81,7 @@ impl Header {
         let entry =
             |_| (AttemptId::from_bytes(entries.get_u128().to_be_bytes()), entries.get_u64().min(CHUNK_BYTES_MAX));
         let header = Self::new(flag == 1, &Vec::from_iter((0..count.min(RECORDS_MAX)).map(entry)));
-        // This compares the checksum too.
+        // Encoding the header recomputes its checksum, so this comparison also verifies the stored checksum.
         if header.encode() == bytes { Ok(header) } else { Err(body.damaged()) }
     }
 }
@@ -100,7 +100,7 @@ impl RecordWriter {
         Self { attempt, sealer: key.map(|key| Sealer::new(key, &record_name(attempt))), blocks: 0, parts: Vec::new() }
     }
 
-    /// Adds whole blocks, or the rest of the chunk.
+    /// Appends `data`, which must consist of whole blocks unless it ends the chunk.
     pub fn push(&mut self, data: &[u8]) {
         if let Some(sealer) = &mut self.sealer {
             return self.parts.push(sealer.push(data).into());
@@ -134,7 +134,8 @@ pub struct RecordReader {
 }
 
 impl RecordReader {
-    /// Begins to read a whole record from `body`, which must not be past it. `key` is given for an encrypted object.
+    /// Begins to read a whole record. `body` must be positioned at or before the record's start. Pass `key` if the
+    /// object is encrypted.
     pub async fn begin(body: &mut Body, record: Record, key: Option<&DataKey>) -> Result<Self, Error> {
         body.skip_to(record.position).await?;
         let mut salt = Vec::new();
