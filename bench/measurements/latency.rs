@@ -1,6 +1,6 @@
-//! Measures the latency of a normal client without and with each flood. It asserts nothing, because the result depends
-//! on the machine's load. Run it by hand: `cargo bench -p dbfs --bench measurements -- flood-latency`.
-//! `DBFS_CROWD=plans,logins` selects floods.
+//! Measures the latency of a normal client with and without each kind of request flood. The benchmark asserts nothing,
+//! because the result depends on the machine's load. Run it by hand:
+//! `cargo bench -p dbfs --bench measurements -- flood-latency`. `DBFS_CROWD=plans,logins` selects floods.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -162,9 +162,10 @@ fn humble() -> Runtime {
     builder.build().unwrap()
 }
 
-/// The baseline: keeps the flood's threads busy without sending requests. A server thread that wakes up must wait
-/// milliseconds for a busy thread to leave the CPU. Remote callers would not cause this delay. The baseline includes
-/// the delay so that it cancels out in the comparison.
+/// The baseline: keeps the flood's threads busy without sending requests. A flood runs on the same machine as the
+/// servers, so a server thread that wakes up can wait milliseconds for a flood thread to leave the CPU. A real flood
+/// from other machines would not cause this delay. The baseline causes the same delay, which therefore cancels out in
+/// the comparison.
 fn idlers() -> Crowd {
     crowd("nobody", THREADS, |_| {
         Box::pin(async {

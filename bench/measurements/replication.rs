@@ -1,4 +1,5 @@
-//! Measures copies across clusters: their rate against uploads, the lag of small files, and read failover.
+//! Measures replication across clusters: the copy rate compared with the upload rate, the replication lag of small
+//! files, and read failover.
 use std::io::Read;
 use std::time::Duration;
 

@@ -49,8 +49,8 @@ pub(crate) async fn a_node_with_a_million_chunks() {
     }
 }
 
-/// Inserts `NAMES` copies of the one existing file's rows, in directories of 1000. This takes 1 % of the time of real
-/// uploads, but the files have no content and serve only metadata reads.
+/// Creates `NAMES` files, 1000 per directory, by copying the rows of the only existing file. This takes 1 % of the time
+/// of real uploads, but the files have no content and serve only metadata reads.
 const GENERATE: &str = "
 BEGIN;
 CREATE TEMP VIEW numbers AS WITH RECURSIVE all_(n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM all_ LIMIT NAMES) SELECT n FROM all_;

@@ -87,7 +87,8 @@ impl Workload {
     pub(super) async fn run(self, connections: &[Connection]) -> Figures {
         let clock = Clock::real();
         let begun = clock.now() + self.lasting / 10;
-        // A seed of its own keeps a row from repeating the deletes of the previous row, which would find no keys.
+        // Use a new seed for each row of the results table. With the same seed, a row would repeat the deletes of the
+        // previous row, and those keys would already be gone.
         let clients = connections.iter().cycle().take(self.clients).map(|connection| {
             let random = Random::seeded(Random::system().number());
             tokio::spawn(self.run_client(connection.clone(), random, clock.clone(), begun))

@@ -23,7 +23,7 @@ use load::{Connection, Figures, Keys, Workload};
 
 pub(crate) const NAME: &str = "kv";
 
-/// The shards and replicas of the store that is also measured unmerged and through RESP.
+/// The numbers of shards and replicas for which [`Part::Unmerged`] and [`Part::Resp`] are also measured.
 const MAIN_SHAPE: (u32, u32) = (3, 3);
 const IDLE_REPLICAS: u32 = 16;
 /// The pause after a change, in which leaders move to their preferred nodes and start-up work ends.
@@ -161,7 +161,7 @@ impl<'a> Table<'a> {
     }
 }
 
-/// Measures the stores with `replicas` replicas, on as many nodes.
+/// Measures stores that have `replicas` replicas per shard. The cluster has one node per replica.
 async fn add_stores(table: &Table<'_>, replicas: u32) {
     let options = table.options;
     let wants_client = options.only.contains(&Part::Dbfs);
@@ -194,7 +194,7 @@ async fn add_stores(table: &Table<'_>, replicas: u32) {
     }
 }
 
-/// Times a write that a client with default settings begins when the shard's leader is killed.
+/// Kills a shard's leader, and measures the time until a write succeeds again. The client uses default settings.
 async fn measure_failover(rounds: usize) {
     let (mut installation, clock) = (setup::start(3, &[]), Clock::real());
     setup::create_store(&installation, "bench", 1, 3);

@@ -29,7 +29,8 @@ impl Valkey {
     }
 }
 
-/// Opens `count` connections, spread over `addresses`. They ignore hash slots, so the nodes of DBFS must forward.
+/// Opens `count` connections, spread over `addresses`. The connections ignore hash slots, so DBFS nodes must forward
+/// commands to the right shard.
 pub(super) async fn connect(addresses: &[String], key: Option<&(String, String)>, count: usize) -> Vec<Connection> {
     let config = AsyncConnectionConfig::default().set_response_timeout(None).set_connection_timeout(None);
     let mut connections = Vec::new();
