@@ -212,7 +212,8 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for SpanExport {
 }
 
 thread_local! {
-    /// The id of the span being built on this thread. The SDK accepts ids only from its generator.
+    /// The id of the span being built on this thread. The SDK takes span ids only from an id generator, so our
+    /// generator returns this value.
     static GIVEN: Cell<u64> = const { Cell::new(0) };
 }
 
