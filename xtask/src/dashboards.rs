@@ -64,7 +64,7 @@ enum PanelKind {
     Chart,
     /// The value at the end of the time range.
     Stat,
-    /// The name of each existing series, without its value.
+    /// The names of the series that exist, without their values.
     Names,
 }
 

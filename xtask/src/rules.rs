@@ -126,7 +126,7 @@ fn foreign_words(file: &SourceFile) -> Vec<String> {
     findings(file, file.path != "Cargo.lock", bad, "do not name a registry host")
 }
 
-/// rustfmt does not wrap comments.
+/// Finds comments that exceed the line width. This rule is needed because rustfmt does not wrap comments.
 fn long_comments(file: &SourceFile) -> Vec<String> {
     let bad = |line: &str| line.trim_start().starts_with("//") && line.chars().count() > COLUMNS_MAX;
     findings(file, file.is_rust() || file.path.ends_with(".proto"), bad, "wrap comments at 120 columns")
