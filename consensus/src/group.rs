@@ -352,7 +352,7 @@ impl<M: Machine> Group<M> {
         self.inner.proposer.member_view.epoch()
     }
 
-    /// If this member is the leader, ends its epoch and begins a new one. A tier calls this when its own leader tasks
+    /// If this member is the leader, ends its epoch and begins a new one. A layer calls this when its own leader tasks
     /// have failed and it must not continue under the old epoch.
     pub fn restart_epoch(&self) {
         let member_view = &self.inner.proposer.member_view;

@@ -1,11 +1,11 @@
-//! A replicated SQLite state machine. Both tiers build on it: the names group of the supernodes, and the Raft group
+//! A replicated SQLite state machine. Both layers build on it: the names group of the supernodes, and the Raft group
 //! of every cluster.
 //!
 //! **Owns**: the Raft log and its format, elections, epochs, cluster time, membership, snapshots, the transport
 //! between members, and the rule that a group is founded once. Only this crate imports openraft, and its API exposes
 //! no openraft type.
 //!
-//! **Never knows**: what a command means. A tier implements [`Machine`]; everything else is the same for all tiers.
+//! **Never knows**: what a command means. A layer implements [`Machine`]; everything else is the same for all layers.
 //!
 //! Read [`machine`] first, then [`group`], then `member/start.rs`, then `schema.rs` for the formats on disk.
 

@@ -1,11 +1,11 @@
-//! The interface that a tier implements: its deterministic state machine.
+//! The interface that a layer implements: its deterministic state machine.
 
 use common::ids::{Epoch, LogIndex};
 use common::time::ClusterTime;
 
 use crate::timeline::Timeline;
 
-/// A tier's tables, and how a command changes them.
+/// A layer's tables, and how a command changes them.
 ///
 /// Every member applies the same commands in the same order and must end with the same tables. So [`Machine::apply`]
 /// reads no clock, no randomness, no environment, and runs no query whose order is not fixed by `ORDER BY`. It keeps

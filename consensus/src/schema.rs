@@ -70,7 +70,7 @@ CREATE TABLE IF NOT EXISTS log (
 ) STRICT;
 ";
 
-/// The tables of this crate in the state machine. The tier's tables are in the same database.
+/// The tables of this crate in the state machine. The layer's tables are in the same database.
 pub(crate) const STATE_TABLES: &str = "
 CREATE TABLE IF NOT EXISTS consensus_state (
     id INTEGER PRIMARY KEY CHECK (id = 1),
@@ -178,7 +178,7 @@ pub(crate) fn decode_entry(payload: &Bytes) -> io::Result<Entry> {
     Ok(entry)
 }
 
-/// Decodes a tier's command. Fails if the command has fields that this build does not know. prost drops unknown fields,
+/// Decodes a layer's command. Fails if the command has fields that this build does not know. prost drops unknown fields,
 /// so they are detected by comparing the encoded lengths.
 pub(crate) fn decode_command<C: Message + Default>(body: Bytes) -> io::Result<C> {
     let length = body.len();

@@ -1,4 +1,4 @@
-//! The metrics common to both tiers: requests, background loops, connections, queues and Raft. Read [`table`] first: it
+//! The metrics common to both layers: requests, background loops, connections, queues and Raft. Read [`table`] first: it
 //! shows how metrics are declared.
 //!
 //! `call` is the name of an RPC, `outcome` is `ok` or the kind of an error. The binary adds the labels `cluster` and

@@ -1,4 +1,4 @@
-//! The external dependencies of a server process, for both tiers.
+//! The external dependencies of a server process, for both layers.
 
 use crate::readiness::Readiness;
 use common::encryption::MasterKeys;

@@ -1,4 +1,4 @@
-//! Uploads that a leader opens without a commit, in either tier
+//! Uploads that a leader opens without a commit, in either layer
 //! (`docs/internals/decisions.md#uploads-open-without-a-commit`).
 //!
 //! These uploads exist only in the leader's memory ([`OpenUploads`]). Each takes its upload number from a block that an

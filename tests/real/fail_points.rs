@@ -41,9 +41,9 @@ const NOTICE_SOON: &[(&str, &str)] =
 
 /// Restarts every process of `role`, with `environment` added to its own.
 pub(crate) fn restart_all(installation: &mut Installation, role: Role, environment: &[(&str, &str)]) {
-    let of_tier = |process: &&dbfs_tests::Process| process.role == role;
+    let has_role = |process: &&dbfs_tests::Process| process.role == role;
     let names: Vec<String> =
-        installation.processes.iter().filter(of_tier).map(|process| process.name.clone()).collect();
+        installation.processes.iter().filter(has_role).map(|process| process.name.clone()).collect();
     for name in names {
         installation.restart(&name, environment);
     }

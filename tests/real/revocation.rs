@@ -8,7 +8,7 @@ use common::ids::{AttemptId, ClusterId, NodeId};
 use common::net::Network;
 use common::time::Clock;
 use common::tls::Role;
-use dbfs_tests::{Installation, Process, Role as Tier, Shape, eventually, transient, until, write_generated};
+use dbfs_tests::{Installation, Process, Role as ProcessRole, Shape, eventually, transient, until, write_generated};
 use proto::bulk::dial::{Dialer, Target};
 use proto::bulk::frame::DATA_BYTES_MAX;
 use proto::bulk::message::GetRequest;
@@ -34,18 +34,18 @@ struct Access {
     manifest: files::GetManifestReply,
 }
 
-fn running(installation: &Installation, tier: Tier) -> impl Iterator<Item = &Process> {
-    installation.processes.iter().filter(move |process| process.role == tier && process.is_running())
+fn running(installation: &Installation, role: ProcessRole) -> impl Iterator<Item = &Process> {
+    installation.processes.iter().filter(move |process| process.role == role && process.is_running())
 }
 
 /// Retries `call` at each process in turn until one succeeds. Panics on an error that is not transient.
 async fn ask<T, F: Future<Output = Result<tonic::Response<T>, Status>>>(
     installation: &Installation,
-    tier: Tier,
+    role: ProcessRole,
     call: impl Fn(&Process) -> F,
 ) -> T {
     eventually("an answer", async || {
-        for process in running(installation, tier) {
+        for process in running(installation, role) {
             let answer = call(process).await.map_err(RpcError::from);
             assert!(answer.as_ref().err().is_none_or(|error| error.kind.is_passing()), "{:?}", answer.err());
             if let Some(answer) = transient(answer) {
@@ -70,25 +70,25 @@ impl Access {
     async fn of(installation: &Installation, user: &'static str) -> Self {
         let mut caller = Caller::client(installation, user, &[]);
         let names = |process: &Process| names_at(&caller, process);
-        let token = ask(installation, Tier::Supernode, |at| {
+        let token = ask(installation, ProcessRole::Supernode, |at| {
             let mut names = names(at);
             async move { names.login(login(user, PASSWORD)).await }
         });
         let token = token.await.token;
-        let time = ask(installation, Tier::Supernode, |at| {
+        let time = ask(installation, ProcessRole::Supernode, |at| {
             let mut names = names(at);
             async move { names.hello(hello()).await }
         });
         let time = time.await.names_time_millis;
         caller.token = token;
-        let resolved = ask(installation, Tier::Supernode, |at| {
+        let resolved = ask(installation, ProcessRole::Supernode, |at| {
             let request = caller
                 .request(names::ResolveRequest { path: format!("/{user}/file"), ..names::ResolveRequest::default() });
             let mut names = names_at(&caller, at);
             async move { names.resolve(request).await }
         });
         let resolved = resolved.await;
-        let opened = ask(installation, Tier::Supernode, |at| {
+        let opened = ask(installation, ProcessRole::Supernode, |at| {
             let request = caller.request(open(time, &format!("/{user}/new"), [1; 16]));
             let mut names = names_at(&caller, at);
             async move { names.open_upload(request).await }
@@ -97,7 +97,7 @@ impl Access {
         let version = resolved.entry.unwrap().version;
         caller.read_ticket = resolved.ticket.to_vec();
         caller.upload_ticket = opened.ticket.to_vec();
-        let manifest = ask(installation, Tier::Chunkserver, |at| {
+        let manifest = ask(installation, ProcessRole::Chunkserver, |at| {
             let mut files = files_at(&caller, at);
             let request = manifest_request(version, &caller);
             async move { files.get_manifest(request).await }
@@ -110,12 +110,12 @@ impl Access {
     async fn try_all(&self, installation: &Installation) -> Vec<(String, Result<(), Kind>)> {
         let mut all = Vec::new();
         let kind = |outcome: Result<(), Status>| outcome.map_err(|status| RpcError::from(status).kind);
-        for process in running(installation, Tier::Supernode) {
+        for process in running(installation, ProcessRole::Supernode) {
             let who = self.caller.request(names::WhoAmIRequest {});
             let outcome = names_at(&self.caller, process).who_am_i(who).await.map(drop);
             all.push((format!("{} knows the caller", process.name), kind(outcome)));
         }
-        for process in running(installation, Tier::Chunkserver) {
+        for process in running(installation, ProcessRole::Chunkserver) {
             let mut files = files_at(&self.caller, process);
             let read = files.get_manifest(manifest_request(self.version, &self.caller)).await.map(drop);
             all.push((format!("{} returns the manifest", process.name), kind(read)));
@@ -224,7 +224,7 @@ async fn a_login_that_has_ended_is_refused_everywhere() {
 
     // Logging out revokes only that login.
     let (left, stays) = (Access::of(&installation, "left").await, Access::of(&installation, "left").await);
-    ask(&installation, Tier::Supernode, |at| {
+    ask(&installation, ProcessRole::Supernode, |at| {
         let request = left.caller.request(names::LogoutRequest::default());
         let mut names = names_at(&left.caller, at);
         async move { names.logout(request).await }

@@ -109,7 +109,7 @@ async fn restart_keeps_complete_chunks_in_order_of_use() {
     for (number, age) in [(1, 10), (2, 30), (3, 20)] {
         fill(&cache, number);
         let used = common::time::WallTime::from_millis(cache.clock.wall().as_millis() - age * 1000);
-        file::CacheFile::open(&cache.get(chunk(number).key).unwrap().path, chunk(number), used).unwrap();
+        file::CacheFile::open(&cache.get(chunk(number).key).unwrap().path, chunk(number), &cache.cipher, used).unwrap();
     }
     let mut interrupted = begin(&cache, 4);
     interrupted.append(&content(4)[..BLOCK_BYTES]).unwrap();

@@ -29,7 +29,7 @@ use staging::{Source, Staged};
 /// The timeout for checking whether other members are still running.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// [`staging::stage`], instantiated for the tier's state machine.
+/// [`staging::stage`], instantiated for the layer's state machine.
 type Stager = fn(&Settings, &DataDir, &Source) -> io::Result<Staged>;
 
 /// A member that is not running. Its directory stays locked.
@@ -57,7 +57,7 @@ impl StoppedMember {
         Ok(Self { settings, directory, identity, owner, stage: staging::stage::<M> })
     }
 
-    /// Sets the member's group and id to the values recorded on the tier's other disks. Those disks may have survived
+    /// Sets the member's group and id to the values recorded on the layer's other disks. Those disks may have survived
     /// the loss of the directory.
     ///
     /// # Errors

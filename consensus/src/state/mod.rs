@@ -1,4 +1,4 @@
-//! The replicated state machine: one SQLite file with the tables of the tier and of this crate, one thread that
+//! The replicated state machine: one SQLite file with the tables of the layer and of this crate, one thread that
 //! writes, and connections that read.
 //!
 //! Invariants:
@@ -8,7 +8,7 @@
 //! - `durable` is an index up to which the file would survive a power cut. The log is never purged beyond it.
 //! - A snapshot replaces the whole file: the new generation is complete and durable before `state.current` names it.
 //!
-//! Not owned: the meaning of the tier's commands ([`crate::Machine`]), and the times at which snapshots are made
+//! Not owned: the meaning of the layer's commands ([`crate::Machine`]), and the times at which snapshots are made
 //! (`background/maintenance.rs`).
 
 mod applier;

@@ -218,3 +218,20 @@ spec:
           annotations:
             summary: "A recent scheduled backup lacks a key-value store"
             runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsbackupincomplete"
+        - alert: DbfsTierFailing
+          expr: max by (namespace, tier) (dbfs_tier_failing) > 0
+          for: 5m
+          labels: {severity: warning}
+          annotations:
+            summary: "Tier {{ $labels.tier }} is failing or has lost chunks"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfstierfailing"
+        - alert: DbfsTierBacklog
+          # Under steady uploads the backlog is never empty, so it is compared with the write rate of all tiers.
+          expr: |
+            max by (namespace, tier) (dbfs_tier_waiting_bytes)
+              > on (namespace) group_left () 3600 * sum by (namespace) (rate(dbfs_tier_written_bytes_total[15m]))
+          for: 30m
+          labels: {severity: warning}
+          annotations:
+            summary: "Tier {{ $labels.tier }} needs over an hour to upload its backlog of {{ $value | humanize1024 }}B"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfstierbacklog"

@@ -115,7 +115,7 @@ pub struct Entry {
 pub mod entry {
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Kind {
-        /// The tier's commands, in order.
+        /// The layer's commands, in order.
         #[prost(message, tag = "3")]
         Commands(super::Commands),
         /// A leadership begins. The index of this entry is its epoch.

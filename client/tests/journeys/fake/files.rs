@@ -163,6 +163,7 @@ fn locate(world: &World, state: &mut State, receipt: &Receipt) -> ChunkLocation 
     let replicas = receipt.copies.iter().map(|copy| {
         let node = &world.nodes.get().unwrap()[copy.node.get() as usize - 1];
         ReplicaLocation {
+            from_tier: false,
             node_id: copy.node.get(),
             disk_id: copy.disk.bytes().to_vec().into(),
             data: node.address.clone(),
