@@ -1,6 +1,6 @@
 //! Measures reads through the read cache against reads from replicas.
 
-use dbfs_tests::{Installation, S3Server, Shape};
+use dbfs_tests::{Installation, S3Server, Shape, until};
 
 use crate::transfer::{ROUNDS, Tree, download};
 
@@ -14,11 +14,15 @@ pub(crate) fn compare_cached_with_direct_reads() {
 
 pub(crate) fn compare_tiered_with_local_reads() {
     let Some(server) = S3Server::start() else { return };
-    let installation = Installation::start_with(Shape::ONE_CLUSTER, KEEP_CACHE);
+    let drop_soon = ["DBFS__CHUNKSERVER__TIMINGS__GRANT_LIFETIME", "DBFS__CHUNKSERVER__TIMINGS__DROP_DELAY"];
+    let installation =
+        Installation::start_with(Shape::ONE_CLUSTER, &[KEEP_CACHE, &drop_soon.map(|key| (key, "5s"))].concat());
     installation.run(format!("tier add cold {}", server.flags().join(" ")).split(' ')).ok();
     compare(&installation, &[], &[], |bucket| {
         installation.run(["bucket", "set", bucket, "--tier", "cold", "--tier-mode", "move"]).ok();
         installation.run(["tier", "status", "--wait"]).ok();
+        let file = format!("/{bucket}/tree/0");
+        until("the replicas to be dropped", || !installation.run(["placement", &file]).ok().out.contains("alpha-"));
     });
 }
 

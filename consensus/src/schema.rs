@@ -178,8 +178,8 @@ pub(crate) fn decode_entry(payload: &Bytes) -> io::Result<Entry> {
     Ok(entry)
 }
 
-/// Decodes a layer's command. Fails if the command has fields that this build does not know. prost drops unknown fields,
-/// so they are detected by comparing the encoded lengths.
+/// Decodes a layer's command. Fails if the command has fields that this build does not know. prost drops unknown
+/// fields, so they are detected by comparing the encoded lengths.
 pub(crate) fn decode_command<C: Message + Default>(body: Bytes) -> io::Result<C> {
     let length = body.len();
     let command = C::decode(body).map_err(invalid)?;

@@ -95,7 +95,11 @@ impl Bucket {
 
     /// Checks that the bucket exists and accepts the credentials. Changes nothing.
     pub async fn probe(&self) -> Result<(), Error> {
-        self.list("probe", "").next().await.transpose().map(drop)
+        self.has_objects("probe").await.map(drop)
+    }
+
+    pub async fn has_objects(&self, directory: &str) -> Result<bool, Error> {
+        Ok(self.list(directory, "").next().await.transpose()?.is_some())
     }
 
     /// Checks that an object can be written, read and deleted. `unique` goes into the object's name, so that concurrent

@@ -18,6 +18,8 @@ use crate::bucket::Bucket;
 
 /// The maximum number of records in one object.
 pub const RECORDS_MAX: usize = 1000;
+/// The directory that holds the objects, with one subdirectory per cluster.
+pub const DIRECTORY: &str = "chunks";
 
 const MAGIC: &[u8; 8] = b"DBFSTIR1";
 /// The length of the header's fixed part: the magic number, the encryption flag and the number of records.

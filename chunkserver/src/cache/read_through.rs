@@ -44,8 +44,8 @@ pub(crate) trait Origin: Send + Sync + 'static {
 }
 
 pub(crate) trait FrameReader: Send + 'static {
-    /// Fills `frame` with the next [`DATA_BYTES_MAX`] verified bytes, or with the rest of the range, which may be
-    /// empty.
+    /// Fills `frame` with the next verified blocks, at most [`DATA_BYTES_MAX`] bytes. Leaves it empty only at the end
+    /// of the range.
     fn read_frame(&mut self, frame: &mut Vec<u8>) -> impl Future<Output = Result<(), RpcError>> + Send;
 }
 

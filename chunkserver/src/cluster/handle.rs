@@ -8,7 +8,7 @@ use common::ids::{ClusterId, NodeId};
 use common::random::Random;
 use common::time::Clock;
 use consensus::{Group, Member};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use proto::error::{ErrorCode, RpcError};
 use rusqlite::Connection;
 use server::admission::Admission;
@@ -25,6 +25,7 @@ use super::store::ClusterMachine;
 use super::store::overview::Overview;
 use super::store::topology::ClusterTopology;
 use super::supernodes::Supernodes;
+use super::tier_health::SuspectObjects;
 use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::node::{NamesView, NodeContext};
@@ -67,6 +68,8 @@ pub(crate) struct Cluster {
     pub(super) bound_to: OnceLock<ClusterId>,
     pub(crate) outcomes: OutcomeWaiters,
     pub(crate) exports: Exports,
+    /// Guards the tier objects that this node has failed to read since its last heartbeat.
+    pub(crate) unreadable_objects: Mutex<SuspectObjects>,
     pub(crate) manifests: ManifestCache,
     pub(crate) dispatcher: Dispatcher,
     /// Bounds concurrent client calls (P10).
@@ -92,6 +95,7 @@ impl Cluster {
             overview: QueryCache::new(parts.group.clone(), parts.clock.clone(), Overview::read),
             bound_to: OnceLock::new(),
             outcomes: OutcomeWaiters::default(),
+            unreadable_objects: Mutex::default(),
             exports: Exports::default(),
             manifests: ManifestCache::new(limits.manifest_cache_bytes_max),
             requests: lane(limits.requests_in_flight_max),

@@ -32,6 +32,7 @@ use super::repair::repairs::Repairs;
 use super::store::disk::DiskRow;
 use super::store::node::NodeRow;
 use super::store::topology::{ClusterTopology, domain};
+use super::tier_health::TierHealth;
 
 /// Each user gets a range of 2^40 attempt numbers. There are 2^24 such ranges.
 const ATTEMPTS_PER_USER_BITS: u32 = 40;
@@ -62,8 +63,8 @@ pub(crate) struct Leadership {
     pub(crate) last_status: Mutex<ClusterStatus>,
     /// Guards the ids of the dropped key-value stores that the next heartbeat acknowledges.
     pub(crate) stores_dropped: Mutex<Vec<u64>>,
-    /// Guards the current failures of the tiers, by tier and by the source of the failure.
-    pub(crate) tier_problems: Mutex<BTreeMap<(u64, u8), String>>,
+    /// Guards the state that the tiers' workers share with the request handlers.
+    pub(crate) tiers: Mutex<TierHealth>,
     /// Guards the copies that readers could not read.
     pub(crate) reported: Mutex<ReportedCopies>,
     /// Guards the disk space charged to each user.
@@ -155,7 +156,7 @@ impl Leadership {
             moves_wait: AtomicBool::new(false),
             replicates: AtomicBool::new(false),
             stores_dropped: Mutex::default(),
-            tier_problems: Mutex::default(),
+            tiers: Mutex::default(),
             attempts: Mutex::default(),
             nodes: Mutex::default(),
             rivals: Mutex::default(),

@@ -22,6 +22,7 @@ mod leadership;
 mod open_uploads;
 mod query_cache;
 mod supernodes;
+pub(crate) mod tier_health;
 mod tiers;
 
 pub(crate) mod api;

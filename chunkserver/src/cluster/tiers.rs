@@ -43,14 +43,15 @@ pub(super) async fn follow_supernodes(
 
 /// `None` if there are no tiers.
 pub(super) fn report(cluster: &Cluster, leadership: &Leadership, summary: &Summary) -> Option<wire::ClusterReport> {
-    let problems = leadership.tier_problems.lock();
+    let (health, encrypts) = (leadership.tiers.lock(), cluster.group.master_keys().is_some());
     let of_tier = |tier: &TierRow| wire::TierReport {
         id: tier.id,
         removing: tier.definition.0.removing,
         usage: Some(summary.usage(tier)),
         unused: summary.is_unused(tier),
-        moving: summary.has_moves_due(tier.id, cluster.group.now()),
-        problem: problems.iter().find(|((id, _), _)| *id == tier.id).map(|(_, text)| text.clone()).unwrap_or_default(),
+        moving: summary.has_moves_due(tier.id, cluster.group.now())
+            || encrypts && summary.unencrypted.contains(&tier.id),
+        problem: health.problem(tier.id).cloned().unwrap_or_default(),
     };
     let recalls = summary.tiers_with(Task::Recall).chain(summary.tiers_with(Task::Release)).next().is_some();
     (!summary.tiers.is_empty()).then(|| wire::ClusterReport {

@@ -242,6 +242,7 @@ fn request(beat: &HeartbeatSender, unreported: &Unreported) -> wire::HeartbeatRe
             cache_bytes_max: beat.cache.as_ref().map_or(0, |cache| cache.bytes_max()),
         }),
         disks,
+        unreadable_objects: std::mem::take(&mut *beat.cluster.unreadable_objects.lock()).numbers(),
         kv: beat.kv.as_ref().and_then(|kv| kv.report()),
         epoch_seen: beat.store.epoch().get(),
         dropped_replicas: id_list::encode(dropped.into_iter().map(ReplicaId::to_bytes)),

@@ -67,6 +67,7 @@ impl Audit {
         if pass.result.is_some() {
             round.commit(Step::EndVerification(EndVerification { tier_id, result: pass.result })).await?;
         }
+        round.leadership.tiers.lock().audited.insert(tier_id);
         (self.pass, self.next_due) = (None, now + cluster.config.tier.audit_period.get());
         Ok(false)
     }

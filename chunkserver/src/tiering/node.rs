@@ -7,6 +7,7 @@ use common::encryption::DataKey;
 use common::error::Kind;
 use common::ids::AttemptId;
 use common::net::Network;
+use common::time::Instant;
 use common::tls::Reloadable;
 use parking_lot::Mutex;
 use proto::bulk::dial::Deadlines;
@@ -40,6 +41,8 @@ pub(super) struct Tier {
     pub(super) buckets: Buckets,
     /// The directory of this cluster's objects.
     pub(super) directory: String,
+    /// Guards the time until which reads start at the replica bucket, because the primary bucket was unavailable.
+    pub(super) avoid_primary_until: Mutex<Instant>,
     key: DataKey,
 }
 
@@ -69,7 +72,12 @@ impl Tiering {
         let tier = Arc::new(Tier {
             definition: definition.clone(),
             buckets: Buckets::open(&location, &cluster.clock, cluster.config.tier.timeout.get())?,
-            directory: format!("chunks/{:032x}", u128::from_be_bytes(*cluster.cluster_id().bytes())),
+            directory: format!(
+                "{}/{:032x}",
+                tier::object::DIRECTORY,
+                u128::from_be_bytes(*cluster.cluster_id().bytes())
+            ),
+            avoid_primary_until: Mutex::default(),
             key: DataKey::from_bytes(key),
         });
         if clients.len() >= CLIENTS_MAX {

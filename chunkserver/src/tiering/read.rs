@@ -26,6 +26,9 @@ use crate::cache::read_through::{FrameReader, Origin, ReadThrough};
 use crate::cluster::store::tiering::{chunks, objects, summary};
 use crate::data_plane::read::cached::{CachedChunk, TieredChunks};
 
+/// How long reads avoid an unavailable primary bucket, as a multiple of `tier.timeout`.
+const AVOID_TIMEOUTS: u32 = 3;
+
 impl TieredChunks for Tiering {
     fn open_granted(self: Arc<Self>, grant: Grant) -> Box<dyn CachedChunk> {
         Box::new(self.cache.get(InTier { tiering: Arc::clone(&self), grant }))
@@ -97,7 +100,9 @@ impl Origin for InTier {
     }
 
     fn reader(&self, found: Found, left: Range<u64>) -> Box<TierReader> {
-        Box::new(TierReader { tiering: Arc::clone(&self.tiering), found, left, bucket: 0, stream: None })
+        let is_avoided = self.tiering.cluster.clock.now() < *found.tier.avoid_primary_until.lock();
+        let bucket = usize::from(is_avoided && found.tier.buckets.replica.is_some());
+        Box::new(TierReader { tiering: Arc::clone(&self.tiering), found, left, bucket, stream: None })
     }
 
     /// Only a user's read of at least half the chunk is cached. Repair and uploads to a tier read a chunk just once,
@@ -125,11 +130,14 @@ impl FrameReader for TierReader {
                 failures.clear();
                 continue;
             };
-            tracing::warn!(tier = self.found.tier.definition.name, bucket = self.bucket, %error, "cannot read a chunk");
-            self.tiering.cluster.metrics.tier_read_failures.inc();
+            self.report(&error);
             (self.bucket, self.stream) = ((self.bucket + 1) % buckets, None);
             failures.push(error);
             if failures.len() == buckets {
+                // Return the verified blocks first. The next call tries the failed block again.
+                if !frame.is_empty() {
+                    break;
+                }
                 // If any bucket was unavailable, report that error rather than corruption, because that bucket may
                 // still hold an intact record.
                 failures.sort_by_key(|error| !matches!(error, tier::Error::Unavailable(_)));
@@ -142,6 +150,20 @@ impl FrameReader for TierReader {
 }
 
 impl TierReader {
+    /// Records a failed read from the bucket in use. For the primary bucket, asks the leader to verify the object.
+    fn report(&self, error: &tier::Error) {
+        let (cluster, Found { tier, object, .. }) = (&self.tiering.cluster, &self.found);
+        tracing::warn!(tier = tier.definition.name, bucket = self.bucket, %error, "cannot read a chunk");
+        cluster.metrics.tier_read_failures.inc();
+        if self.bucket == 0 {
+            cluster.unreadable_objects.lock().add(&[object.number]);
+            if matches!(error, tier::Error::Unavailable(_)) {
+                *tier.avoid_primary_until.lock() =
+                    cluster.clock.now() + AVOID_TIMEOUTS * cluster.config.tier.timeout.get();
+            }
+        }
+    }
+
     async fn read_block(&mut self, frame: &mut Vec<u8>) -> Result<(), tier::Error> {
         let Found { tier, object, record } = &self.found;
         let (reader, body) = match &mut self.stream {

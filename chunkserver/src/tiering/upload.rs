@@ -1,9 +1,10 @@
-//! Writes chunks to a tier: new chunks, chunks whose record is damaged, and chunks that share an object with deleted
-//! chunks. The leader reads a chunk in the same way as a client, so the data can come from a replica or from a tier.
+//! Writes chunks to a tier: new chunks, chunks whose record is damaged or not yet encrypted, and chunks that share an
+//! object with deleted chunks. The leader reads a chunk in the same way as a client, so the data can come from a
+//! replica or from a tier.
 //!
 //! Invariant (P3): an object is recorded only after each of its records was read back and matched its chunk's digest.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use common::ids::AttemptId;
@@ -58,7 +59,8 @@ impl Uploads {
         let (config, now) = (&cluster.config.tier, cluster.clock.now());
         self.skipped.retain(|_, failed| now.since(*failed) < SKIPPED_PERIODS * config.period.get());
         let shrunk_by = cluster.group.now().as_millis().checked_sub(config.repack_after.as_millis());
-        let query = move |tables: &Connection| select(tables, id, after, shrunk_by.map(ClusterTime::from_millis));
+        let (shrunk_by, encrypts) = (shrunk_by.map(ClusterTime::from_millis), cluster.group.master_keys().is_some());
+        let query = move |tables: &Connection| select(tables, id, after, &to_rewrite(tables, id, shrunk_by, encrypts)?);
         let Selection { mut chunks, next, has_more_repacks } = cluster.scan_local(query).await?;
         chunks.retain(|described| !self.skipped.contains_key(&described.chunk.attempt));
         let selected = chunks.len();
@@ -79,13 +81,20 @@ struct Selection {
     has_more_repacks: bool,
 }
 
-/// Selects the waiting chunks after `after`, and the chunks of objects that have had unused records since `shrunk_by`.
-fn select(
+/// The objects that have had unused records since `shrunk_by`. If `encrypts` is set, also the unencrypted objects.
+fn to_rewrite(
     tables: &Connection,
     tier: u64,
-    after: AttemptId,
     shrunk_by: Option<ClusterTime>,
-) -> rusqlite::Result<Selection> {
+    encrypts: bool,
+) -> rusqlite::Result<BTreeSet<u64>> {
+    let shrunk = shrunk_by.map_or(Ok(Vec::new()), |time| objects::shrunk_by(tables, tier, time, STEP_REPACKS_MAX))?;
+    let unencrypted = if encrypts { objects::unencrypted(tables, tier, STEP_REPACKS_MAX)? } else { Vec::new() };
+    Ok(shrunk.into_iter().chain(unencrypted).collect())
+}
+
+/// Selects the waiting chunks after `after`, and the chunks of the objects in `rewritten`.
+fn select(tables: &Connection, tier: u64, after: AttemptId, rewritten: &BTreeSet<u64>) -> rusqlite::Result<Selection> {
     let (mut rows, mut bytes) = (chunks::with_task(tables, (Task::Upload, tier), after, STEP_CHUNKS_MAX)?, 0);
     rows.retain(|row| {
         bytes += row.length;
@@ -93,13 +102,12 @@ fn select(
     });
     let is_cut = bytes > STEP_BYTES_MAX || rows.len() == STEP_CHUNKS_MAX as usize;
     let next = rows.last().filter(|_| is_cut).map(|row| row.attempt);
-    let shrunk = shrunk_by.map_or(Ok(Vec::new()), |time| objects::shrunk_by(tables, tier, time, STEP_REPACKS_MAX))?;
-    for object in &shrunk {
+    for object in rewritten {
         let staying = chunks::in_object(tables, *object)?.into_iter();
         rows.extend(staying.filter(|row| row.wanted == tier && row.task != Task::Upload));
     }
     let chunks = rows.iter().filter_map(|row| Described::find(tables, row.attempt).transpose());
-    let has_more_repacks = shrunk.len() == STEP_REPACKS_MAX as usize;
+    let has_more_repacks = rewritten.len() >= STEP_REPACKS_MAX as usize;
     Ok(Selection { chunks: chunks.collect::<rusqlite::Result<_>>()?, next, has_more_repacks })
 }
 

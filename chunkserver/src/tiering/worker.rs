@@ -18,16 +18,13 @@ use super::verify::Round;
 use crate::cluster::Leadership;
 use crate::cluster::store::tiering::chunks;
 use crate::cluster::store::tiering::objects::{self, ObjectState};
+use crate::cluster::tier_health::Activity;
 
 /// The pause between probes, and after a failed round, as a multiple of `tier.period`.
 const PROBE_PERIODS: u32 = 6;
 const DELETIONS_MAX: u32 = 1000;
 /// Limit on the chunks that one step examines to find the objects that are due for a move.
 const MOVES_MAX: u32 = 64;
-/// A tier's problem comes either from the probe or from the worker's rounds. If both fail, the probe's problem is
-/// reported.
-const PROBE: u8 = 0;
-const WORK: u8 = 1;
 
 struct Worker {
     tiering: Arc<Tiering>,
@@ -47,11 +44,11 @@ impl Worker {
         self.tiering.open(&overview.tiering.tier(self.id).ok_or_else(|| failed("the tier was removed"))?.definition.0)
     }
 
-    fn record<T>(&self, source: u8, outcome: &Result<T, RpcError>) {
-        let mut problems = self.leadership.tier_problems.lock();
+    fn record<T>(&self, activity: Activity, outcome: &Result<T, RpcError>) {
+        let problems = &mut self.leadership.tiers.lock().problems;
         match outcome {
-            Ok(_) => problems.remove(&(self.id, source)),
-            Err(error) => problems.insert((self.id, source), error.message.clone()),
+            Ok(_) => problems.remove(&(self.id, activity)),
+            Err(error) => problems.insert((self.id, activity), error.message.clone()),
         };
     }
 
@@ -60,8 +57,13 @@ impl Worker {
         let cluster = &self.tiering.cluster;
         let step = || async {
             let outcome = async { Ok(self.tier().await?.buckets.primary.probe().await?) }.await;
-            self.record(PROBE, &outcome);
-            outcome.map(|()| Step::Idle)
+            self.record(Activity::Probe, &outcome);
+            let of_replica = match &self.tier().await?.buckets.replica {
+                Some(replica) => replica.probe().await.map_err(|error| failed(format!("replica bucket: {error}"))),
+                None => Ok(()),
+            };
+            self.record(Activity::ReplicaProbe, &of_replica);
+            outcome.and(of_replica).map(|()| Step::Idle)
         };
         cluster.periodic_loop("tier_probe", PROBE_PERIODS * cluster.config.tier.period.get()).run(step).await;
     }
@@ -71,9 +73,9 @@ impl Worker {
         let (mut pace, mut uploads, mut audit) =
             (cluster.periodic_loop("tier", period), Uploads::new(), Audit::default());
         loop {
-            let is_down = self.leadership.tier_problems.lock().contains_key(&(self.id, PROBE));
+            let is_down = self.leadership.tiers.lock().problems.contains_key(&(self.id, Activity::Probe));
             let outcome = if is_down { Ok(Step::Idle) } else { self.round(&mut uploads, &mut audit).await };
-            self.record(WORK, &outcome);
+            self.record(Activity::Round, &outcome);
             let has_failed = outcome.is_err();
             pace.pause(outcome, std::future::pending()).await;
             if has_failed {
@@ -87,6 +89,7 @@ impl Worker {
         let round = Round { tiering: &self.tiering, leadership: &self.leadership, tier: self.tier().await? };
         let outcomes = [
             Box::pin(delete_empty(&round, audit)).await,
+            Box::pin(verify_suspects(&round)).await.map(|()| false),
             Box::pin(uploads.step(&round)).await,
             Box::pin(move_due(&round)).await,
             Box::pin(audit.step(&round)).await,
@@ -118,6 +121,19 @@ async fn delete_empty(round: &Round<'_>, audit: &mut Audit) -> Result<bool, RpcE
     let has_more = numbers.len() == DELETIONS_MAX as usize;
     round.commit(TierStep::Forget(Objects { objects: numbers })).await?;
     Ok(has_more)
+}
+
+/// Verifies the objects of this tier that nodes have failed to read (P5).
+async fn verify_suspects(round: &Round<'_>) -> Result<(), RpcError> {
+    let suspects = round.leadership.tiers.lock().suspects.numbers();
+    for number in suspects {
+        let object = round.cluster().read_local(move |tables| objects::find(tables, number)).await?;
+        if object.is_none_or(|object| object.tier == round.tier.definition.id) {
+            round.verify_stored(number).await?;
+            round.leadership.tiers.lock().suspects.remove(number);
+        }
+    }
+    Ok(())
 }
 
 /// Verifies the objects whose chunks are due to be moved. Committing a successful verification drops the replicas of

@@ -67,8 +67,8 @@ codes! {
     ChunkNotHere, NotFound, "A node is missing a copy of a chunk. Readers use \
         another copy.", "";
     ChunkNotReadable, Unavailable, "No copy of a chunk can be read at the moment. Two nodes that hold its \
-        copies may be down.", "`dbfs placement PATH` shows the nodes; start those that are down: their data is \
-        still there";
+        copies may be down, or its S3 tier may be failing.", "`dbfs placement PATH` shows where the chunks are, and \
+        `dbfs status` shows the nodes and tiers that are down";
     ChunkNotStored, Unavailable, "A chunk could not be stored on any of the assigned nodes, despite retries.", "check with `dbfs \
         status` that at least two live nodes of the cluster have free space";
     ClientVersion, Usage, "This small file is stored inline on the supernodes, and the client is too old to read inline files.", "upgrade the client to the servers' version";

@@ -15,8 +15,8 @@ states! {
         /// copy, so a replacement is made, and it is never dropped before the replacement exists. The cluster log marks
         /// it `Stored` again once its digest is verified, or marks it `Leaving`.
         Suspect = 3 "suspect",
-        /// The copy is waiting to be dropped by its node. It is not readable with new grants and never counts as a copy
-        /// again. It becomes `Tombstoned` when the node has fsynced a tombstone.
+        /// The copy is waiting to be dropped by its node. It never counts as a copy again, and readers get new grants
+        /// for it only if its chunk is in a tier. It becomes `Tombstoned` when the node has fsynced a tombstone.
         Leaving = 4 "leaving",
         /// The node has recorded the drop on its disk and refuses any late write of the same attempt. Final.
         Tombstoned = 5 "tombstoned",

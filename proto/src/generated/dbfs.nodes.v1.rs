@@ -68,6 +68,9 @@ pub struct HeartbeatRequest {
     /// Absent while the cluster has no key-value store.
     #[prost(message, optional, tag = "11")]
     pub kv: ::core::option::Option<KvReport>,
+    /// The numbers of tier objects that the node has failed to read since its last heartbeat, at most 64.
+    #[prost(uint64, repeated, tag = "12")]
+    pub unreadable_objects: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DataPlaneKey {

@@ -44,7 +44,11 @@ pub(super) async fn change(call: Call, request: wire::ChangeTiersRequest) -> Res
         call.read(move |tables| validate_tier_change(tables, &checked)).await?;
     }
     match change {
-        Some(Change::Add(add)) => check_access(context, &add.location.unwrap_or_default(), request.dry_run).await?,
+        Some(Change::Add(add)) => {
+            let buckets = Buckets::open(&add.location.unwrap_or_default(), &context.clock, CHECK_TIMEOUT)?;
+            check_access(context, &buckets, request.dry_run).await?;
+            check_objects_remain(&call, &add.name, &buckets).await?;
+        }
         Some(Change::Remove(name)) if !name.is_empty() && name == context.config.backup.tier => {
             let refusal =
                 RpcError::new(Kind::Invalid, ErrorCode::Invalid, format!("backups are copied to tier {name}"));
@@ -59,12 +63,12 @@ pub(super) async fn change(call: Call, request: wire::ChangeTiersRequest) -> Res
 }
 
 /// Checks that the S3 buckets of a new tier are accessible. A dry run writes nothing to them.
-async fn check_access(context: &Context, location: &wire::Location, dry_run: bool) -> Result<(), RpcError> {
+async fn check_access(context: &Context, buckets: &Buckets, dry_run: bool) -> Result<(), RpcError> {
     // Not retryable, because the usual cause is a typing error.
     let refuse = |role: &str, error: tier::Error| {
         RpcError::new(Kind::Invalid, ErrorCode::Tier, format!("the {role} does not work: {error}"))
     };
-    let Buckets { primary, replica } = Buckets::open(location, &context.clock, CHECK_TIMEOUT)?;
+    let Buckets { primary, replica } = buckets;
     primary.probe().await.map_err(|error| refuse("S3 bucket", error))?;
     if let Some(replica) = replica {
         replica.probe().await.map_err(|error| refuse("replica bucket", error))?;
@@ -75,10 +79,28 @@ async fn check_access(context: &Context, location: &wire::Location, dry_run: boo
     Ok(())
 }
 
+/// Refuses to point a tier with moved chunks at a location without objects, for example because of a mistyped prefix.
+async fn check_objects_remain(call: &Call, name: &str, buckets: &Buckets) -> Result<(), RpcError> {
+    let known = status(call).await?.into_iter().find(|tier| tier.name == name);
+    if known.and_then(|tier| tier.usage).is_none_or(|usage| usage.moved_chunks == 0) {
+        return Ok(());
+    }
+    for bucket in buckets.all() {
+        if bucket.has_objects(tier::object::DIRECTORY).await? {
+            return Ok(());
+        }
+    }
+    let refusal = RpcError::new(Kind::Invalid, ErrorCode::Tier, "the new location has none of the tier's objects");
+    Err(refusal.hint("compare --endpoint, --bucket and --prefix with `dbfs tier list`"))
+}
+
 pub(super) async fn list(call: Call, _: wire::ListTiersRequest) -> Result<wire::ListTiersReply, RpcError> {
     authorize(&call).await?;
-    let rows = call.read(|tables| Ok(tier_status::Rows::read(tables)?)).await?;
-    Ok(wire::ListTiersReply { tiers: rows.status(&call.context) })
+    Ok(wire::ListTiersReply { tiers: status(&call).await? })
+}
+
+async fn status(call: &Call) -> Result<Vec<wire::TierStatus>, RpcError> {
+    Ok(call.read(|tables| Ok(tier_status::Rows::read(tables)?)).await?.status(&call.context))
 }
 
 async fn authorize(call: &Call) -> Result<LoginSession, RpcError> {

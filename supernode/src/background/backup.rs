@@ -13,6 +13,7 @@ use service::backup::writer::{WriteError, Writer};
 use tier::bucket::Buckets;
 
 use crate::context::Context;
+use crate::store::counter::TIER_ADDED;
 use crate::store::{backup, tiers};
 
 /// The longest wait after a failure. Each attempt may copy gigabytes.
@@ -31,8 +32,11 @@ pub(super) async fn write_if_due(context: Arc<Context>, _: Epoch) -> Result<Step
     if !schedule.is_scheduled() {
         return Ok(Step::Done);
     }
-    let latest = context.read_local(|tables| Ok(backup::LATEST_SCHEDULED.get(tables)?)).await?;
-    let is_due = context.now().as_millis().saturating_sub(latest) >= schedule.interval.as_millis();
+    let (latest, tier_added) =
+        context.read_local(|tables| Ok((backup::LATEST_SCHEDULED.get(tables)?, TIER_ADDED.get(tables)?))).await?;
+    // Earlier backups do not contain the key of a new tier, so they cannot restore the files that are moved there.
+    let is_due =
+        tier_added > latest || context.now().as_millis().saturating_sub(latest) >= schedule.interval.as_millis();
     // Neither write nor delete backups until a rebuild is confirmed: the operator may want to restore another backup.
     if is_due
         && context.backup_status().await?.is_some_and(|status| status.unconfirmed.is_empty())
@@ -67,7 +71,10 @@ async fn write(context: &Context) -> Result<(), RpcError> {
     if !schedule.tier.is_empty() {
         let problem = Box::pin(copy_to_tier(context, &backup)).await.err();
         let problem = problem.map(|error| format!("the last backup was not copied: {}", error.message));
-        problem.iter().for_each(|problem| tracing::error!(tier = schedule.tier, "{problem}"));
+        if let Some(problem) = &problem {
+            context.metrics.backup_failures.inc();
+            tracing::error!(tier = schedule.tier, "{problem}");
+        }
         *context.backups.tier_problem.lock() = problem;
     }
     for deleted in writer.prune(backup, schedule.keep as usize).await.map_err(local)? {

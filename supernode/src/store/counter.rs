@@ -51,3 +51,5 @@ pub(crate) const TIERS: Counter = Counter("tiers");
 pub(crate) const TIER_POLICY: Counter = Counter("tier_policy");
 /// Sequence numbers of the orders to verify a tier.
 pub(crate) const TIER_VERIFY: Counter = Counter("tier_verify");
+/// The cluster time at which a tier was last added or replaced.
+pub(crate) const TIER_ADDED: Counter = Counter("tier_added_millis");

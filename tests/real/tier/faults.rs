@@ -7,13 +7,14 @@ use super::objects::Objects;
 use super::proxy::Fault;
 use super::{LENGTH, ONE_NODE, RECLAIM_SOON, THREE_NODES, Tiered};
 use crate::repair::{damage, holders};
-use crate::settings::SCRUB_SOON;
+use crate::settings::{Overrides, SCRUB_SOON};
 
 const FILE: &str = "/admin/file";
+const SHORT_TIMEOUT: Overrides = &[("DBFS__CHUNKSERVER__TIER__TIMEOUT", "3s")];
 
 #[test]
 fn failing_server_is_reported_while_uploads_continue_and_replicas_stay() {
-    let Some(mut tiered) = Tiered::start(ONE_NODE, &[&[("DBFS__CHUNKSERVER__TIER__TIMEOUT", "3s")]]) else { return };
+    let Some(mut tiered) = Tiered::start(ONE_NODE, &[SHORT_TIMEOUT]) else { return };
     tiered.set_mode("move");
     // `None` stands for a killed server.
     for (moved, fault) in (0..).zip([None, Some(Fault::Hang), Some(Fault::Throttle), Some(Fault::Corrupt)]) {
@@ -35,10 +36,30 @@ fn failing_server_is_reported_while_uploads_continue_and_replicas_stay() {
             None => tiered.server.restart(),
             Some(_) => tiered.proxy.set(Fault::None),
         }
-        tiered.wait_for_status("the move", |it| it["moved_bytes"] == (moved + 1) * LENGTH && it["problems"] == json!([]));
+        tiered
+            .wait_for_status("the move", |it| it["moved_bytes"] == (moved + 1) * LENGTH && it["problems"] == json!([]));
     }
     tiered.assert_readable();
     until("the objects of failed uploads to be deleted", || tiered.objects.list("chunks").len() == 4 * 3);
+}
+
+#[test]
+fn replicas_of_a_moved_file_are_not_dropped_while_the_tier_fails() {
+    let delay = &[("DBFS__CHUNKSERVER__TIMINGS__DROP_DELAY", "15s")];
+    let Some(mut tiered) = Tiered::start(ONE_NODE, &[RECLAIM_SOON, delay]) else { return };
+    tiered.run("bucket create local").ok();
+    tiered.upload("/local/file", 100);
+    tiered.upload(FILE, LENGTH);
+    tiered.set_mode("move");
+    tiered.server.kill();
+    // The replica of this file is due to be dropped after those of the moved file.
+    tiered.delete("/local/file");
+    until("a drop", || {
+        tiered.installation.metric_with("alpha-1", "dbfs_chunks_reclaimed_total", "versions_gone") > 0.0
+    });
+    tiered.assert_readable();
+    tiered.server.restart();
+    tiered.wait_until_dropped();
 }
 
 #[test]
@@ -50,8 +71,7 @@ fn missing_and_damaged_objects_are_found_and_replaced() {
     tiered.objects.delete(&objects[0].0);
     tiered.objects.put_damaged(&objects[1].0, &objects[1].1);
     let ran = tiered.run_to_end("tier verify cold --json");
-    let found: serde_json::Value = serde_json::from_str(ran.out.lines().next().unwrap()).unwrap();
-    assert_eq!((ran.code, found), (8, json!({ "objects": 3, "missing": 1, "damaged": 1 })));
+    assert_eq!((ran.code, ran.json()), (8, json!({ "objects": 3, "missing": 1, "damaged": 1 })));
     tiered.settle();
     tiered.run_to_end("tier verify cold").ok();
 
@@ -63,46 +83,51 @@ fn missing_and_damaged_objects_are_found_and_replaced() {
 }
 
 #[test]
-fn moved_file_is_never_read_wrongly_and_falls_back_to_the_replica_bucket() {
-    let Some(mut tiered) = Tiered::start(ONE_NODE, &[RECLAIM_SOON]) else { return };
+fn moved_file_is_read_and_repaired_from_the_replica_bucket() {
+    let Some(mut tiered) = Tiered::start(ONE_NODE, &[RECLAIM_SOON, SHORT_TIMEOUT]) else { return };
     tiered.upload(FILE, LENGTH);
     tiered.set_mode("move");
     tiered.wait_until_dropped();
-    tiered.proxy.set(Fault::Corrupt);
-    assert_eq!(tiered.download(FILE).map(drop).unwrap_err().code, 8);
     tiered.proxy.set(Fault::Throttle);
     assert_eq!(tiered.download(FILE).map(drop).unwrap_err().code, 5);
     tiered.proxy.set(Fault::None);
     tiered.assert_readable();
+    assert!(tiered.add_tier("--replace --prefix mistyped").err.contains("none of the tier's objects"));
 
-    let (objects, replica) = (tiered.objects.read_all("chunks"), Objects::open(&tiered.server, S3Server::SECOND_BUCKET));
+    let (objects, replica) =
+        (tiered.objects.read_all("chunks"), Objects::open(&tiered.server, S3Server::SECOND_BUCKET));
     objects.iter().for_each(|(name, content)| replica.put(name, content));
     tiered.add_tier(&format!("--replace --replica-bucket second --replica-endpoint {}", tiered.server.endpoint())).ok();
-    tiered.proxy.set(Fault::Corrupt);
+    tiered.proxy.set(Fault::Throttle);
     until("the node to use the replica bucket", || tiered.download(FILE));
-    for fault in [Fault::Corrupt, Fault::Throttle, Fault::Hang, Fault::None] {
-        tiered.proxy.set(fault);
-        tiered.assert_readable();
-    }
+    tiered.proxy.set(Fault::Hang);
+    tiered.assert_readable();
+    tiered.proxy.set(Fault::None);
 
-    tiered.wait_for_status("the tier to work", |status| status["problems"] == json!([]));
-    objects.iter().for_each(|(name, _)| tiered.objects.delete(name));
-    assert_eq!(tiered.run_to_end("tier verify cold").code, 8);
-    tiered.wait_for_status("new objects", |status| status["damaged_chunks"] == 0 && status["moved_bytes"] == LENGTH);
+    objects.iter().for_each(|(name, content)| tiered.objects.put_damaged(name, content));
+    until("reads to cause the replacement of all objects", || {
+        tiered.assert_readable();
+        tiered.objects.list("chunks").iter().all(|(name, _)| objects.iter().all(|(old, _)| old != name))
+    });
     objects.iter().for_each(|(name, _)| replica.delete(name));
     tiered.wait_until_dropped();
     tiered.assert_readable();
 }
 
 #[test]
-fn file_that_the_tier_has_lost_is_reported_until_its_object_returns() {
+fn file_whose_only_object_is_damaged_is_reported_until_the_object_is_restored() {
     let Some(mut tiered) = Tiered::start(ONE_NODE, &[RECLAIM_SOON]) else { return };
-    tiered.upload(FILE, 70_000);
+    tiered.upload(FILE, 5 << 16);
     tiered.set_mode("move");
     tiered.wait_until_dropped();
     let (name, content) = tiered.objects.read_all("chunks").remove(0);
-    tiered.objects.delete(&name);
-    assert_eq!(tiered.run_to_end("tier verify cold").code, 8);
+    tiered.objects.put_damaged(&name, &content);
+    assert_eq!(tiered.download(FILE).map(drop).unwrap_err().code, 8);
+    let (target, mut expected) = (tiered.installation.scratch().join("saved"), tiered.files[FILE].clone());
+    assert_eq!(tiered.run(&format!("download --skip-damaged {FILE} {}", target.display())).code, 8);
+    expected[2 << 16..3 << 16].fill(0);
+    assert!(std::fs::read(target.with_extension("damaged")).unwrap() == expected, "only one block is lost");
+    tiered.wait_for_status("the damage to be recorded", |status| status["damaged_chunks"] == 1);
     until("the file to be listed", || tiered.run("heal status --files").out.contains(FILE));
 
     tiered.objects.put(&name, &content);
@@ -122,7 +147,7 @@ fn block_that_is_damaged_in_every_replica_is_repaired_from_the_tier() {
     }
     until("the damage to be found", || holders(&tiered.installation, FILE).filter(|chunks| chunks[0].is_empty()));
     tiered.assert_readable();
-    tiered.run("heal resume").ok();
+    tiered.run("heal start").ok();
     until("two good replicas", || tiered.has_replicas(FILE, 2));
     tiered.server.kill();
     tiered.assert_readable();

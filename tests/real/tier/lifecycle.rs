@@ -41,6 +41,16 @@ fn files_are_mirrored_then_moved_then_brought_back() {
 }
 
 #[test]
+fn tier_is_removed_while_every_node_still_has_a_leaving_replica() {
+    let Some(mut tiered) = Tiered::start(ONE_NODE, &[]) else { return };
+    tiered.upload(FILE, LENGTH);
+    tiered.set_mode("move");
+    tiered.run_to_end("tier remove cold --yes").ok();
+    assert!(tiered.has_replicas(FILE, 1));
+    tiered.assert_readable();
+}
+
+#[test]
 fn small_chunks_are_packed_and_deleted_data_leaves_the_tier() {
     let repack_soon = &[("DBFS__CHUNKSERVER__TIER__REPACK_AFTER", "1s")];
     let Some(mut tiered) = Tiered::start(ONE_NODE, &[RECLAIM_SOON, repack_soon]) else { return };
@@ -105,7 +115,10 @@ fn bad_tiers_and_policies_are_refused_and_secrets_are_not_shown() {
     tiered.run(&add("second -n")).ok();
     std::fs::write(&file, credentials.replace("example-secret", "wrong-secret")).unwrap();
     let refused = tiered.run(&add("second"));
-    assert!(refused.code == 2 && refused.err.contains("E_TIER") && !refused.err.contains("wrong-secret"), "{refused:?}");
+    assert!(
+        refused.code == 2 && refused.err.contains("E_TIER") && !refused.err.contains("wrong-secret"),
+        "{refused:?}"
+    );
     assert_eq!(tiered.run("tier list --json").ok().json()["buckets"], 0);
 
     let outputs = ["tier list --json", "status --json", "audit --json"].map(|line| tiered.run(line).ok().out);

@@ -58,7 +58,8 @@ impl Tiered {
     fn start(shape: Shape, overrides: &[&[(&str, &str)]]) -> Option<Self> {
         let _admitted = reserve(shape.processes() + 1);
         let server = S3Server::start()?;
-        let installation = Installation::start_with(shape, &[DEFAULTS, SMALL_SEGMENTS, &overrides.concat()].concat());
+        let start = if shape.nodes < 3 { Installation::start_with } else { Installation::with_one_supernode };
+        let installation = start(shape, &[DEFAULTS, SMALL_SEGMENTS, &overrides.concat()].concat());
         let (proxy, objects) = (Proxy::start("127.0.0.1", &server), Objects::open(&server, S3Server::BUCKET));
         let tiered = Self { installation, server, proxy, objects, files: BTreeMap::new(), seed: 0 };
         tiered.add_tier("").ok();

@@ -1,33 +1,37 @@
 //! Backups in a tier, and restores that involve moved files.
 
-use dbfs_tests::{Ran, S3Server, dbfs_binary, until};
+use dbfs_tests::{Ran, S3Server, until};
 
+use super::proxy::Fault;
 use super::{LENGTH, ONE_NODE, RECLAIM_SOON, Tiered, WITH_CACHE};
 use crate::encryption::{MARKER, files_with_markers};
+
+const SERVERS: [&str; 2] = ["supernode-1", "alpha-1"];
 
 /// Deletes the data directories of all servers, chunks included, and restores the metadata from `backups`.
 fn lose_everything_and_restore(tiered: &mut Tiered, backups: &str, environment: &[(&str, &str)]) {
     tiered.installation.kill_all();
     let data = tiered.installation.data();
-    for name in ["supernode-1", "alpha-1"] {
+    for name in SERVERS {
         std::fs::remove_dir_all(data.join(name).join("data")).unwrap();
     }
     let mut restore = tiered.installation.command();
     restore.args(["backup", "restore", backups, "--yes", "--data"]).arg(data).envs(environment.iter().copied());
     Ran::from(restore.output().unwrap()).ok();
-    tiered.installation.start_missing();
-    for (path, content) in &tiered.files {
-        assert!(until(path, || tiered.download(path)) == *content, "{path}");
-    }
+    SERVERS.iter().for_each(|name| tiered.installation.restart(name, environment));
+}
+
+fn wait_for_backup(tiered: &Tiered) {
+    until("a backup in S3", || tiered.objects.list("backups").iter().any(|(name, _)| name.ends_with("manifest.json")));
 }
 
 #[test]
-fn encrypted_installation_shows_no_markers_in_s3_and_is_restored_from_it() {
-    let directory = tempfile::tempdir().unwrap();
-    let [key, source, fetched] = ["key", "source", "fetched"].map(|name| directory.path().join(name).display().to_string());
-    Ran::from(std::process::Command::new(dbfs_binary()).args(["encryption", "create-key", &key]).output().unwrap()).ok();
+fn converted_installation_shows_no_markers_in_s3_and_is_restored_from_it() {
+    let Some(mut tiered) = Tiered::start(ONE_NODE, &[RECLAIM_SOON, WITH_CACHE]) else { return };
+    let [key, source, fetched] =
+        ["key", "source", "fetched"].map(|name| tiered.installation.scratch().join(name).display().to_string());
+    tiered.run(&format!("encryption create-key {key}")).ok();
     let encrypted = &[("DBFS__ENCRYPTION__KEY_FILE", key.as_str())];
-    let Some(mut tiered) = Tiered::start(ONE_NODE, &[RECLAIM_SOON, WITH_CACHE, encrypted]) else { return };
     for repeats in [10, 200_000] {
         let (path, content) = (format!("/admin/{MARKER}-{repeats}"), MARKER.repeat(repeats));
         std::fs::write(&source, &content).unwrap();
@@ -37,35 +41,66 @@ fn encrypted_installation_shows_no_markers_in_s3_and_is_restored_from_it() {
     tiered.set_mode("move");
     tiered.wait_until_dropped();
     tiered.assert_readable();
+    let plain = tiered.objects.read_all("chunks");
+    assert!(plain.iter().all(|(_, content)| String::from_utf8_lossy(content).contains(MARKER)));
+
+    tiered.installation.restart("alpha-1", encrypted);
+    until("all objects to be rewritten", || {
+        tiered.objects.list("chunks").iter().all(|(name, _)| plain.iter().all(|(old, _)| old != name))
+    });
+    tiered.assert_readable();
     until("the chunks to be cached", || tiered.total("dbfs_read_cache_bytes") > 1_600_000);
 
     let schedule = [("DBFS__SUPERNODE__BACKUP__TIER", "cold"), ("DBFS__SUPERNODE__BACKUP__INTERVAL", "5s")];
-    tiered.installation.restart("supernode-1", &schedule);
-    until("a backup in S3", || tiered.objects.list("backups").iter().any(|(name, _)| name.ends_with("manifest.json")));
+    tiered.installation.restart("supernode-1", &[&schedule[..], encrypted].concat());
+    wait_for_backup(&tiered);
     assert!(tiered.run("tier remove cold --yes").err.contains("backups are copied"));
     tiered.installation.kill_all();
-    assert_eq!(files_with_markers(&tiered.installation.data()), "");
+    SERVERS.iter().for_each(|name| assert_eq!(files_with_markers(&tiered.installation.data().join(name)), ""));
     for (name, content) in ["chunks", "backups"].into_iter().flat_map(|directory| tiered.objects.read_all(directory)) {
         let text = String::from_utf8_lossy(&content);
         assert!(![MARKER, S3Server::SECRET].iter().any(|it| name.contains(it) || text.contains(it)), "{name}");
     }
 
     tiered.run(&format!("backup fetch {fetched} {}", tiered.server.flags().join(" "))).ok();
-    lose_everything_and_restore(&mut tiered, &fetched, &[("DBFS__ENCRYPTION__KEY_FILE", &key)]);
+    lose_everything_and_restore(&mut tiered, &fetched, encrypted);
+    for (path, content) in &tiered.files {
+        assert!(until(path, || tiered.download(path)) == *content, "{path}");
+    }
 }
 
 #[test]
 fn restore_finds_chunks_that_were_moved_after_the_backup() {
     let Some(mut tiered) = Tiered::start(ONE_NODE, &[RECLAIM_SOON]) else { return };
     let backups = tiered.installation.scratch().join("backups").display().to_string();
-    tiered.upload("/admin/file", LENGTH);
-    tiered.settle();
-    tiered.run(&format!("backup create {backups}")).ok();
+    tiered.run("bucket create later").ok();
+    tiered.upload("/later/file", LENGTH);
     tiered.set_mode("move");
-    lose_everything_and_restore(&mut tiered, &backups, &[]);
+    // The backup is taken while the objects of this file are being written.
+    tiered.proxy.set(Fault::Hang);
+    tiered.upload("/admin/file", LENGTH);
+    tiered.wait_for_status("the uploads to begin", |status| status["objects"] == 3);
+    tiered.run(&format!("backup create {backups}")).ok();
+    tiered.proxy.set(Fault::None);
+    tiered.run("bucket set later --tier cold --tier-mode move").ok();
+    tiered.settle();
 
-    // The restored bucket has no tier, so its chunks return to the node.
-    until("the confirmation", || tiered.installation.try_run(["backup", "confirm", "--yes"]));
-    until("the objects to be deleted", || tiered.objects.list("chunks").is_empty());
+    tiered.proxy.set(Fault::Throttle);
+    lose_everything_and_restore(&mut tiered, &backups, &[]);
+    until("the report to wait for the tier", || tiered.run("backup report").err.contains("tier cold"));
+    tiered.proxy.set(Fault::None);
+    let report = until("the report", || tiered.installation.try_run(["backup", "report"]));
+    assert!(report.err.starts_with("0 files without content"), "{report:?}");
     tiered.assert_readable();
+
+    // The restored bucket `later` has no tier, so its chunks return to the node.
+    tiered.run("backup confirm --yes").ok();
+    until("the objects of `later` to be deleted", || tiered.objects.list("chunks").len() == 3);
+    tiered.assert_readable();
+}
+
+#[test]
+fn adding_a_tier_triggers_a_scheduled_backup() {
+    let Some(tiered) = Tiered::start(ONE_NODE, &[&[("DBFS__SUPERNODE__BACKUP__TIER", "cold")]]) else { return };
+    wait_for_backup(&tiered);
 }

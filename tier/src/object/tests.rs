@@ -83,5 +83,8 @@ async fn any_changed_byte_of_a_header_is_detected() {
 
 #[test]
 fn unencrypted_format_is_frozen() {
-    assert_eq!(blake3::hash(&encode(None).1).to_string(), "FROZEN");
+    assert_eq!(
+        blake3::hash(&encode(None).1).to_string(),
+        "a3328e404f0438d8f90f83844a088a74c4c483e63f9edce3f0998bc4a6e1f356"
+    );
 }

@@ -23,6 +23,7 @@ use crate::cluster::leadership::{Heartbeat, Leadership, NodeReport};
 use crate::cluster::repair::chunk_copies::suspect_copies;
 use crate::cluster::store::drop_order;
 use crate::cluster::store::node::NodeRow;
+use crate::cluster::store::tiering;
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::{Cluster, kv_stores};
 use crate::data_plane::read::heat::HOT_CHUNKS_MAX;
@@ -179,6 +180,7 @@ async fn report(cluster: &Cluster, leadership: &Leadership, request: &wire::Hear
             cluster.count_reclaimed(done);
         }
     }
+    leadership.tiers.lock().suspects.add(&request.unreadable_objects);
     leadership.repairs.hot.lock().record(id_list::decode(&request.hot_attempts), cluster.clock.now());
     for replica in id_list::decode::<ReplicaId>(&request.verified_replicas) {
         leadership.reported.lock().verified(node, replica.attempt());
@@ -227,10 +229,15 @@ async fn due_drops(
     }
     let is_held = leadership.repairs.findings.lock().held_because.is_some();
     let surplus = (!is_held && leadership.is_all_compared(topology)).then(|| Arc::clone(topology));
-    let now = cluster.group.now();
+    let (now, working_tiers) = (cluster.group.now(), leadership.tiers.lock().working());
     cluster
         .read_local(move |connection| {
-            let mut orders = drop_order::due(connection, node, surplus.as_deref(), now, ORDERS_PER_REPLY_MAX)?;
+            let mut orders = Vec::new();
+            for replica in drop_order::due(connection, node, surplus.as_deref(), now, ORDERS_PER_REPLY_MAX)? {
+                // A moved chunk keeps its last replicas while its tier fails.
+                let record = tiering::chunks::record(connection, replica.attempt())?;
+                orders.extend(record.is_none_or(|it| !it.moved || working_tiers.contains(&it.tier)).then_some(replica));
+            }
             // Check the replicated state again before ordering a drop (P6).
             let unnamed = drop_order::unnamed(connection, node, &leftovers)?;
             orders.extend(unnamed.into_iter().map(ReplicaId::first));

@@ -138,6 +138,7 @@ impl KeptChunk {
         ReplicaDeficit {
             copies: local.copies.max(safe),
             has_source: local.has_source || self.record.is_some(),
+            needs_tier: local.copies == 0 && self.record.is_some(),
             ..local
         }
     }
@@ -166,6 +167,7 @@ pub(crate) fn deficit(topology: &ClusterTopology, copies: &[Copy], wanted: u32, 
     ReplicaDeficit {
         copies: count(good.len()),
         has_source: copies.iter().any(Copy::is_source),
+        needs_tier: false,
         wanted,
         missing: redundancy::missing(copies, wanted),
         places: count(places),

@@ -37,6 +37,8 @@ pub(crate) struct ReplicaDeficit {
     pub(crate) copies: u32,
     /// Whether there is any source to copy from, even a damaged one.
     pub(crate) has_source: bool,
+    /// Whether the only good copy is in a tier. An outage of that tier must not block other repairs or drains.
+    pub(crate) needs_tier: bool,
     /// The replication factor.
     pub(crate) wanted: u32,
     /// Copies to make. This exceeds `wanted - copies` if a copy is on a draining node. It is 0 for a rebalancing move.
@@ -140,7 +142,7 @@ impl RepairQueue {
     /// Adds a chunk, or updates its deficit.
     pub(crate) fn add(&mut self, attempt: AttemptId, deficit: ReplicaDeficit, now: Instant) {
         self.remove(attempt);
-        let is_given_up = deficit.copies == 0 && self.failures(attempt) >= RETRIES_OF_DAMAGED;
+        let is_given_up = (deficit.copies == 0 || deficit.needs_tier) && self.failures(attempt) >= RETRIES_OF_DAMAGED;
         let is_blocked = !deficit.has_source || deficit.places == 0;
         if !is_blocked && !is_given_up {
             self.waiting.insert(attempt, deficit);
@@ -378,7 +380,7 @@ mod tests {
     use super::*;
 
     const DEFICIT: ReplicaDeficit =
-        ReplicaDeficit { copies: 1, has_source: true, wanted: 2, missing: 1, places: 1, length: 10 };
+        ReplicaDeficit { copies: 1, has_source: true, needs_tier: false, wanted: 2, missing: 1, places: 1, length: 10 };
 
     fn attempt(sequence: u64) -> AttemptId {
         AttemptId::new(Epoch::new(1), sequence)
@@ -497,6 +499,17 @@ mod tests {
     }
 
     #[test]
+    fn chunk_in_a_failing_tier_is_retried_without_blocking_the_queue() {
+        let (mut queue, now) = (RepairQueue::default(), Instant::default());
+        for _ in 0..RETRIES_OF_DAMAGED {
+            queue.lease(copy(1), NodeId::new(1), ReplicaDeficit { needs_tier: true, ..DEFICIT }, now);
+            queue.ended(copy(1), false, now);
+        }
+        assert!(queue.is_empty() && queue.unreadable().is_empty());
+        assert!(queue.has_work(now + Duration::from_secs(60)));
+    }
+
+    #[test]
     fn chunk_that_needs_more_nodes_than_exist_creates_no_work() {
         let (node, now) = (NodeId::new(1), Instant::default());
         let mut queue = RepairQueue::default();
@@ -532,7 +545,7 @@ mod tests {
     fn a_copy_that_ends_while_the_tables_are_read_is_not_adopted() {
         let (mut queue, node, now) = (RepairQueue::default(), NodeId::new(1), Instant::default());
         let copy = ReplicaId::first(AttemptId::MIN);
-        let deficit = ReplicaDeficit { copies: 1, has_source: true, wanted: 2, missing: 1, places: 1, length: 9 };
+        let deficit = ReplicaDeficit { length: 9, ..DEFICIT };
         queue.lease(copy, node, deficit, now);
         queue.begin_adoption();
         queue.ended(copy, true, now);

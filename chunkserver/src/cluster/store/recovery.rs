@@ -10,6 +10,7 @@ use service::recovery;
 use service::row::{self, NUMBER_MAX, amount, sql};
 
 use super::replica::{self, ReplicaRow, Role};
+use super::tiering::objects::{self, ObjectState};
 use super::{chunk, counter, disk, tiering, version};
 use crate::id_list;
 
@@ -23,6 +24,13 @@ pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
     for attempt in replica::attempts_being_written(tables, u32::MAX)? {
         for copy in replica::of(tables, attempt)?.iter().filter(|copy| copy.state == Replica::Writing) {
             chunk::move_replica(tables, copy, ReplicaEvent::Store)?;
+        }
+    }
+    // Likewise, an unfinished tier object may have been completed, and may hold the only copies of its chunks. Delete
+    // its row, so that the audit adopts the object.
+    for tier in tiering::summary::Summary::read(tables)?.tiers {
+        for object in objects::empty(tables, tier.id, u32::MAX)?.iter().filter(|it| it.state == ObjectState::Writing) {
+            objects::delete(tables, object.number)?;
         }
     }
     Ok(())

@@ -13,7 +13,7 @@ use service::row::Encoded;
 use super::{ApplyContext, ApplyError, caller};
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
-use crate::store::counter::{TIER_POLICY, TIER_VERIFY};
+use crate::store::counter::{TIER_ADDED, TIER_POLICY, TIER_VERIFY};
 use crate::store::tiers::{self, Policy, Tier};
 use crate::store::{bucket, kv_store};
 
@@ -35,7 +35,10 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::ChangeTiers) -> Result<
     let tables = at.tables;
     match validated(tables, command)? {
         Validated::Unchanged => {}
-        Validated::Add(tier) => tiers::set(tables, &tier)?,
+        Validated::Add(tier) => {
+            tiers::set(tables, &tier)?;
+            TIER_ADDED.set(tables, at.now.as_millis())?;
+        }
         Validated::Remove(tier) => {
             tiers::clear_policies(tables, tier.id)?;
             tiers::set(tables, &Tier { removing: true, ..tier })?;

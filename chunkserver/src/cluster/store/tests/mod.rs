@@ -12,3 +12,4 @@ mod ranges;
 mod reclaim;
 mod repair;
 mod repair_walk;
+mod tiering;

@@ -76,6 +76,13 @@ pub(crate) fn shrunk_by(tables: &Connection, tier: u64, time: ClusterTime, limit
     row::all(tables, query, (sql(tier), sql(time), limit))
 }
 
+/// The objects of `tier` that hold unencrypted chunks.
+pub(crate) fn unencrypted(tables: &Connection, tier: u64, limit: u32) -> rusqlite::Result<Vec<u64>> {
+    let query = "SELECT object FROM tier_objects INDEXED BY tier_objects_unencrypted
+                 WHERE tier = ?1 AND encrypted = 0 AND chunks > 0 ORDER BY object LIMIT ?2";
+    row::all(tables, query, (sql(tier), limit))
+}
+
 /// Adds the row of an object that is about to be written, and returns its number.
 pub(in crate::cluster::store) fn begin(tables: &Connection, tier: u64) -> rusqlite::Result<u64> {
     TIER_OBJECT.raise(tables, TIMELINE.get(tables)?)?;

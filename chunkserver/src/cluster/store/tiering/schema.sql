@@ -27,6 +27,7 @@ CREATE TABLE tier_objects (
 ) STRICT;
 CREATE INDEX tier_objects_in_order ON tier_objects (tier, object);
 CREATE INDEX tier_objects_empty ON tier_objects (tier, object) WHERE chunks = 0;
+CREATE INDEX tier_objects_unencrypted ON tier_objects (tier, object) WHERE encrypted = 0 AND chunks > 0;
 CREATE INDEX tier_objects_shrunk ON tier_objects (tier, shrunk_millis) WHERE shrunk_millis IS NOT NULL;
 CREATE TRIGGER tier_object_added AFTER INSERT ON tier_objects BEGIN
     UPDATE tiers SET objects = objects + 1, bytes = bytes + new.bytes WHERE tier = new.tier;

@@ -7,7 +7,7 @@ use service::recovery;
 use service::row::{self, Encoded, TableRow, sql};
 
 use super::chunks::{self, Task};
-use super::queue;
+use super::{objects, queue};
 use crate::cluster::store::counter::{TIER_POLICY, TIERS};
 use crate::cluster::store::node;
 
@@ -43,6 +43,8 @@ pub(crate) struct Summary {
     pub(crate) has_unassigned: bool,
     /// See [`is_held`].
     pub(crate) is_held: bool,
+    /// The ids of the tiers that hold unencrypted chunks.
+    pub(crate) unencrypted: Vec<u64>,
     totals: Vec<Total>,
     /// For each tier with pending moves, the time at which the next move is due.
     next_moves: Vec<(u64, ClusterTime)>,
@@ -75,8 +77,9 @@ impl Summary {
         if tiers.is_empty() {
             return Ok(Self::default());
         }
-        let mut next_moves = Vec::new();
+        let (mut next_moves, mut unencrypted) = (Vec::new(), Vec::new());
         for tier in &tiers {
+            unencrypted.extend(objects::unencrypted(tables, tier.id, 1)?.first().map(|_| tier.id));
             next_moves
                 .extend(chunks::to_move(tables, tier.id, 1)?.iter().filter_map(|it| Some((tier.id, it.move_at?))));
         }
@@ -87,6 +90,7 @@ impl Summary {
             is_held: is_held(tables)?,
             totals: row::all(tables, "SELECT * FROM tier_totals", [])?,
             next_moves,
+            unencrypted,
         })
     }
 
@@ -103,9 +107,9 @@ impl Summary {
         self.next_moves.iter().any(|(tier, at)| *tier == id && *at <= now)
     }
 
-    /// Whether no chunk or object refers to `tier`.
+    /// Whether no chunk or object refers to `tier`. False while the tables may be missing some objects.
     pub(crate) fn is_unused(&self, tier: &TierRow) -> bool {
-        tier.objects == 0 && self.totals.iter().all(|total| total.wanted != tier.id)
+        !self.is_held && tier.objects == 0 && self.totals.iter().all(|total| total.wanted != tier.id)
     }
 
     pub(crate) fn usage(&self, tier: &TierRow) -> wire::Usage {

@@ -1,0 +1,78 @@
+//! The commands of tiers keep an intact record or the replicas of every chunk (P6).
+
+use proto::cluster_log::v1::{command::Command as C, reply::Reply};
+use proto::tier::v1::{Definition, Definitions};
+use proto::tier_log::v1::{self as wire, step::Step};
+use service::recovery;
+
+use super::log::{Log, attempt, attempt_bytes};
+use crate::cluster::store::tiering::chunks::{self, TierChunk};
+use crate::cluster::store::tiering::objects::{self, ObjectState};
+
+const TIER: u64 = 7;
+
+impl Log {
+    fn step(&mut self, step: Step) -> Reply {
+        self.apply(C::Tier(wire::Step { step: Some(step) }))
+    }
+
+    fn end_object(&mut self, object: u64, damaged: bool) {
+        let verified = Some(verified(object, damaged));
+        self.step(Step::EndObject(wire::EndObject { tier_id: TIER, bytes: 100, encrypted: false, verified }));
+    }
+
+    fn tier_chunk(&self) -> TierChunk {
+        chunks::find(&self.connection, attempt(1)).unwrap().unwrap()
+    }
+}
+
+fn verified(object: u64, damaged: bool) -> wire::Verified {
+    let records = vec![wire::Record { attempt: attempt_bytes(1), position: 48, damaged }];
+    wire::Verified { object, records, drop_delay_millis: 0 }
+}
+
+/// One chunk is due to be moved, and object 1 is begun.
+fn moving() -> Log {
+    let mut log = Log::with_nodes(2);
+    let tiers = vec![Definition { id: TIER, ..Definition::default() }];
+    log.step(Step::Define(Definitions { tiers, policy_revision: 1 }));
+    log.sealed(1, &[1]);
+    log.outcome(1, true);
+    let versions = vec![wire::Assignment { version: 1, tier_id: Some(TIER), move_in_millis: Some(0) }];
+    log.step(Step::Assign(wire::Assign { versions }));
+    assert_eq!(log.step(Step::BeginObject(TIER)), Reply::Object(1));
+    log
+}
+
+#[test]
+fn object_is_either_doomed_or_used_whichever_is_committed_first() {
+    let doom = || Step::Doom(wire::Objects { objects: vec![1] });
+    let mut log = moving();
+    log.step(doom());
+    log.end_object(1, false);
+    assert!(log.tier_chunk().object == 0 && log.orders(1).is_empty());
+
+    let mut log = moving();
+    log.end_object(1, false);
+    log.step(doom());
+    assert_eq!(objects::find(&log.connection, 1).unwrap().unwrap().state, ObjectState::Stored);
+}
+
+#[test]
+fn damage_found_after_a_move_withholds_the_drop_orders() {
+    let mut log = moving();
+    log.end_object(1, false);
+    assert_eq!(log.orders(1).len(), 1);
+    log.step(Step::Verified(verified(1, true)));
+    assert_eq!(log.orders(1), []);
+}
+
+#[test]
+fn object_of_a_lost_history_replaces_a_missing_one_even_if_its_read_fails() {
+    let mut log = moving();
+    log.end_object(1, false);
+    recovery::TIMELINE.set(&log.connection, 100).unwrap();
+    log.step(Step::Verified(verified(1, true)));
+    log.end_object(2, true);
+    assert_eq!(log.tier_chunk().object, 2);
+}

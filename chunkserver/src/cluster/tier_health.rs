@@ -1,0 +1,54 @@
+//! A leader's soft state about its tiers: current failures, completed audits, and objects that nodes could not read.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The limit on the objects in one [`SuspectObjects`].
+const SUSPECTS_MAX: usize = 64;
+
+/// The activity that has failed. If several have failed, the first in this order is reported.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Activity {
+    Probe,
+    Round,
+    ReplicaProbe,
+}
+
+/// Tiers are identified by their ids.
+#[derive(Default)]
+pub(crate) struct TierHealth {
+    pub(crate) problems: BTreeMap<(u64, Activity), String>,
+    /// The tiers whose buckets this leader has compared with the tables.
+    pub(crate) audited: BTreeSet<u64>,
+    pub(crate) suspects: SuspectObjects,
+}
+
+impl TierHealth {
+    pub(crate) fn problem(&self, tier: u64) -> Option<&String> {
+        self.problems.iter().find(|((id, _), _)| *id == tier).map(|(_, text)| text)
+    }
+
+    /// The tiers that are audited and have no problem.
+    pub(crate) fn working(&self) -> BTreeSet<u64> {
+        self.audited.iter().copied().filter(|tier| self.problem(*tier).is_none()).collect()
+    }
+}
+
+/// The numbers of objects that need a verification because a read has failed. Objects beyond the limit are ignored:
+/// the next failed read reports them again.
+#[derive(Default)]
+pub(crate) struct SuspectObjects(BTreeSet<u64>);
+
+impl SuspectObjects {
+    pub(crate) fn add(&mut self, numbers: &[u64]) {
+        let valid = numbers.iter().filter(|number| **number <= service::row::NUMBER_MAX);
+        self.0.extend(valid.take(SUSPECTS_MAX - self.0.len()));
+    }
+
+    pub(crate) fn remove(&mut self, number: u64) {
+        self.0.remove(&number);
+    }
+
+    pub(crate) fn numbers(&self) -> Vec<u64> {
+        self.0.iter().copied().collect()
+    }
+}
