@@ -10,7 +10,7 @@ mod restore;
 use std::sync::Arc;
 
 use chunkstore::config::StoreConfig;
-use common::encryption::{Cipher, key_file};
+use common::encryption::{Cipher, key_file, room};
 use common::shutdown::Shutdown;
 use common::tls::{Identity, Role};
 use consensus::{Group, Settings};
@@ -89,6 +89,10 @@ async fn run_on_control(
 
     let bound = (listener.address(), data_listener.address());
     let settings = settings(&config, &seams, identity, bound)?;
+    if settings.keys.is_some() && !key_file::exists(&settings.directory) {
+        let mut disks = config.store.directories.iter();
+        disks.try_for_each(|disk| room::check(&disk.path)).map_err(Error::part("the conversion to encryption"))?;
+    }
     let Some(mut process) =
         Process::open("chunkserver", settings.clone(), ClusterMachine, listener.as_mut(), seams.clone()).await?
     else {

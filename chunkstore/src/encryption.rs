@@ -14,6 +14,7 @@ use common::disk::buffer::AlignedBuf;
 use common::disk::encrypted::SUFFIX;
 use common::disk::{Disk, OpenMode};
 use common::encryption::key_file::{self, Unlocked};
+use common::encryption::room::MARGIN_BYTES;
 use common::encryption::{Cipher, DataKey, MasterKeys};
 use common::error::chain;
 use common::units::ByteCount;
@@ -27,8 +28,6 @@ use super::slot::DataDirectory;
 
 /// The name prefixes of the files that are encrypted.
 const PREFIXES: [&str; 3] = ["segment-", "journal-", "checkpoint-"];
-/// Space that a conversion needs in addition to the copy of one file.
-const MARGIN_BYTES: u64 = 1 << 20;
 
 /// Returns the disk on which the store keeps its files. Without `keys`, this is `disk` itself. With `keys`, it is an
 /// encrypted view of `disk`. In that case, this function first wraps the data key with the current master key, and

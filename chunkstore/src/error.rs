@@ -20,7 +20,9 @@ pub enum Error {
     #[error("cannot unlock a disk")]
     Encryption(#[from] common::encryption::Error),
     /// An unencrypted data directory is too full to be converted. It is unchanged.
-    #[error("encrypting {disk} needs {needed} of free space; start without a master key, and free that much first")]
+    #[error(
+        "encrypting {disk} needs {needed} of free space; free that much, or remove the disk from the configuration"
+    )]
     NoRoomToEncrypt { disk: String, needed: ByteCount },
     /// No disk accepts the record, because all of them are full.
     #[error("no disk of this node has room for {bytes} more bytes; add a disk or delete data")]

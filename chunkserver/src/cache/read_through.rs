@@ -123,6 +123,11 @@ enum Source<O: Origin> {
 }
 
 impl<O: Origin> ReadThrough<O> {
+    /// Whether the get will have to wait for its origin.
+    pub(crate) fn is_miss(&self) -> bool {
+        self.access.cache.peek(self.origin.key().0).is_none()
+    }
+
     /// Returns the blocks at the start of `left`, at most 1 MiB, and the length of the chunk.
     pub(crate) async fn read(&mut self, left: Range<u64>) -> Result<(Part, u64), RpcError> {
         let (chunk, mut source) = match self.source.take() {

@@ -18,7 +18,7 @@ use super::node::Overlay;
 use super::search::Found;
 use crate::cache::entry::ChunkInfo;
 use crate::cache::read_through::{FrameReader, Origin, ReadThrough};
-use crate::data_plane::read::cached::{CachedChunk, CachedChunks};
+use crate::data_plane::read::cached::{CachedChunk, CachedChunks, Remote};
 use crate::data_plane::server::failure;
 use crate::peers::failed;
 use crate::peers::reader::{ChunkReader, Located, Sources};
@@ -126,6 +126,10 @@ impl Sources for NearestCopies {
 }
 
 impl CachedChunk for ReadThrough<NearestCopies> {
+    fn remote(&self) -> Option<Remote> {
+        self.is_miss().then_some(Remote::Cluster)
+    }
+
     fn principal(&self) -> Principal {
         self.origin.principal
     }

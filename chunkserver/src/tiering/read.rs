@@ -24,7 +24,7 @@ use super::node::{Described, Tier, Tiering};
 use crate::cache::entry::ChunkInfo;
 use crate::cache::read_through::{FrameReader, Origin, ReadThrough};
 use crate::cluster::store::tiering::{chunks, objects, summary};
-use crate::data_plane::read::cached::{CachedChunk, TieredChunks};
+use crate::data_plane::read::cached::{CachedChunk, Remote, TieredChunks};
 
 /// How long reads avoid an unavailable primary bucket, as a multiple of `tier.timeout`.
 const AVOID_TIMEOUTS: u32 = 3;
@@ -36,6 +36,10 @@ impl TieredChunks for Tiering {
 }
 
 impl CachedChunk for ReadThrough<InTier> {
+    fn remote(&self) -> Option<Remote> {
+        self.is_miss().then_some(Remote::Tier)
+    }
+
     fn principal(&self) -> Principal {
         self.origin.grant.principal
     }

@@ -43,10 +43,14 @@ impl Router {
         let greeted = self.hello_with(stop_at_chunkserver).await;
         match found.into_inner() {
             None => greeted?,
-            Some((address, role)) => {
-                Box::pin(self.discover(address, role)).await?;
-                Box::pin(self.hello()).await?
-            }
+            Some((address, role)) => match Box::pin(self.discover(address, role)).await {
+                Ok(()) => Box::pin(self.hello()).await?,
+                // The node is too old to be an entry point, but another configured address may be a supernode's.
+                Err(error) if error.error_code() == ErrorCode::FeatureLevel => {
+                    Box::pin(self.hello()).await.or(Err(error))?
+                }
+                Err(error) => return Err(error),
+            },
         };
         self.entry.is_complete.store(true, Ordering::Relaxed);
         Ok(())

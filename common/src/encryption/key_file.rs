@@ -82,6 +82,11 @@ pub fn read(directory: &Path, keys: Option<&MasterKeys>) -> Result<Option<Unlock
     unlock(directory, &copies, keys)
 }
 
+/// Whether `directory` has a data key, which means that its conversion has at least begun.
+pub fn exists(directory: &Path) -> bool {
+    NAMES.iter().any(|name| directory.join(name).exists())
+}
+
 /// The error for a directory that has encrypted files but no key file.
 pub fn lost(directory: &Path) -> Error {
     Error::DataKey { path: directory.to_owned(), reason: format!("{} are missing", NAMES.join(" and ")) }

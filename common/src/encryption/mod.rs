@@ -15,6 +15,7 @@ mod master_keys;
 
 mod data_key;
 pub mod key_file;
+pub mod room;
 
 mod cipher;
 pub mod object;

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use common::disk::{create_directories, rename_durably, sync_directory, write_durably};
 use common::encryption::key_file::{self, Unlocked};
-use common::encryption::{Cipher, DataKey, MasterKeys};
+use common::encryption::{Cipher, DataKey, MasterKeys, room};
 use common::net::Greeting;
 
 use crate::error::Error;
@@ -79,6 +79,7 @@ impl DataDir {
 
     /// Encrypts the directory if it has no data key yet, and wraps its data key with the current master key.
     pub(crate) fn protect(&mut self, keys: &MasterKeys) -> Result<(), Error> {
+        room::check(&self.path).map_err(|error| refusal(&self.path, error.to_string()))?;
         let found = key_file::read(&self.path, Some(keys))?;
         let Unlocked { key, is_current } =
             found.unwrap_or_else(|| Unlocked { key: DataKey::generate(), is_current: false });

@@ -49,6 +49,10 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         let json = json!({ "path": path, "groups": groups, "stores": stores, "size": null, "dry_run": true });
         return console.answer(&json, || format!("would back up {} into {path}", contents(&groups, &stores)));
     }
+    if let Some(keys) = &keys {
+        console
+            .message(&format!("Restoring this backup needs master key {}. Keep a copy of that key.", keys.current()));
+    }
     let writer = Writer::open(&directory, keys, seams.clock.clone(), seams.random.clone()).await.map_err(explain)?;
     let backup = match writer.write(clusters, stores, false, |request| client.read_snapshot(request)).await {
         Ok(backup) => backup,

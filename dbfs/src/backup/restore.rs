@@ -55,6 +55,9 @@ pub(crate) struct Args {
     /// The file with the master key of an encrypted backup. Default: the keys of the server or of `dbfs up`
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
+    /// Restore an encrypted backup even if the server has no master key
+    #[arg(long, requires = "key_file", conflicts_with = "kv")]
+    unencrypted: bool,
     /// Also roll back groups that still have metadata. With --kv: write into a store that has keys
     #[arg(long)]
     force: bool,
@@ -129,6 +132,14 @@ async fn plan(context: &Context, args: &Args, backup: &Backup) -> Result<Vec<Pla
                 .hint("use another backup, or select the other groups with --group")
         })?;
         let file = file.unlock(keys.as_ref().or_else(|| followers.first()?.master_keys()))?;
+        let is_plain = followers.first().is_some_and(|member| member.master_keys().is_none());
+        if file.sealed_with.is_some() && is_plain && !args.unencrypted {
+            return Err(Failure::of(
+                ErrorCode::MasterKey,
+                format!("the backup is encrypted, but {group} would not be"),
+            )
+            .hint("set encryption.key_file in the server's configuration, or use --unencrypted"));
+        }
         followers.iter().try_for_each(|member| member.check_group(file.group)).map_err(group_failure)?;
         let rebuild = followers.remove(0).prepare(Some(file)).await.map_err(group_failure)?;
         plan.push(Planned { group, rebuild, followers });

@@ -47,6 +47,10 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 }
 
 pub(super) async fn confirm_deletion(context: &Context, home: &InstallationDir) -> Result<(), Failure> {
+    if home.key_file().exists() {
+        let key = home.key_file().display().to_string();
+        context.console.warn(&format!("this deletes {key}; backups cannot be restored without a copy of that key"));
+    }
     let question = format!("Delete the installation in {} with all its files?", home.path().display());
     context.confirm(question).await
 }

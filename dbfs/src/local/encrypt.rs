@@ -27,6 +27,17 @@ pub(super) fn check_key_file(file: &Path) -> Result<PathBuf, Failure> {
     std::path::absolute(file).map_err(|error| Failure::local("cannot use", file, &error))
 }
 
+/// Refuses a key file that `--reset` would delete.
+pub(super) fn check_survives_reset(file: &Path, home: &InstallationDir) -> Result<(), Failure> {
+    match (file.canonicalize(), home.path().canonicalize()) {
+        (Ok(file), Ok(home)) if file.starts_with(&home) => {
+            Err(Failure::usage(format!("--reset would delete {}", file.display()))
+                .hint("copy the key file to another directory, and pass that copy"))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Configures a key file for every server that has no master key yet. Uses the file `named` if it is given, and
 /// otherwise the installation's default key file.
 pub(super) fn enable(home: &InstallationDir, plan: &Plan, named: Option<&Path>) -> Result<(), Failure> {

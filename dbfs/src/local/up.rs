@@ -82,6 +82,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let home = installation_dir(context, args.data.clone())?;
     let key_file = args.key_file.as_deref().map(encrypt::check_key_file).transpose()?;
     if args.reset {
+        key_file.iter().try_for_each(|file| encrypt::check_survives_reset(file, &home))?;
         reset(context, &home).await?;
     }
     // Before creating any file, check the options, the directory, and the location of the profile (which is written

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use dbfs_tests::{Installation, Ran, Shape, is_ready, until};
 
+use crate::full_disk::SmallDisk;
 use crate::kv::setup::create_store;
 use crate::restart::move_to_own_ports;
 use crate::upgrade::unpack;
@@ -130,6 +131,22 @@ fn servers_convert_one_at_a_time_and_then_store_no_markers() {
     }
 }
 
+#[test]
+fn node_without_room_to_convert_still_starts_without_a_key() {
+    let mut installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });
+    let (key, chunks) = (create_key(&installation, "key"), installation.scratch().join("chunks"));
+    std::fs::create_dir(&chunks).unwrap();
+    let Some(_disk) = SmallDisk::mount(chunks.clone(), "4m") else { return };
+    std::fs::write(chunks.join("segment-1"), vec![1; 3 << 20]).unwrap();
+    let disks = serde_json::json!([{ "path": chunks }]).to_string();
+    installation.process("alpha-1").kill();
+    let environment = [(KEY_FILE, text(&key)), ("DBFS__CHUNKSERVER__STORE__DIRECTORIES", &disks)];
+    let refused = run_server(&installation, "alpha-1", &environment);
+    assert!(refused.err.contains("needs 4 MiB of free space"), "{refused:?}");
+    installation.restart("alpha-1", &[]);
+    until("the unconverted node", || is_ready(&installation.process("alpha-1").metrics));
+}
+
 /// The fixture is a stopped installation of one supernode and one node. It has the markers of round `old`, and a
 /// backup that contains them.
 #[test]
@@ -153,6 +170,11 @@ fn stored_format_opens_for_salvage_recovery_and_restore() {
     let (restore, wrong) = (["backup", "restore", text(&backups), "--yes"], create_key(&installation, "wrong"));
     let supernodes = [&restore[..], &["--data", text(&data), "--group", "supernodes"]].concat();
     assert!(installation.run([&supernodes[..], &["--key-file", text(&wrong)]].concat()).err.contains("E_MASTER_KEY"));
+    let without_key = ["--key-file", text(&key), "--set", "encryption.key_file="];
+    let refused = installation.run([&supernodes[..], &without_key].concat());
+    assert!(refused.err.contains("--unencrypted"), "{refused:?}");
+    let reset = ["up", "--detach", "--reset", "--yes", "--data", text(&data), "--encrypt", "--key-file", text(&key)];
+    assert!(installation.run(reset).err.contains("--reset would delete"));
     installation.run(supernodes).ok();
     assert_eq!(files_with_markers(&data), "");
 

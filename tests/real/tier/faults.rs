@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::objects::Objects;
 use super::proxy::Fault;
-use super::{LENGTH, ONE_NODE, RECLAIM_SOON, THREE_NODES, Tiered};
+use super::{CHUNK, LENGTH, ONE_NODE, RECLAIM_SOON, THREE_NODES, Tiered};
 use crate::repair::{damage, holders};
 use crate::settings::{Overrides, SCRUB_SOON};
 
@@ -60,6 +60,26 @@ fn replicas_of_a_moved_file_are_not_dropped_while_the_tier_fails() {
     tiered.assert_readable();
     tiered.server.restart();
     tiered.wait_until_dropped();
+}
+
+#[test]
+fn reads_that_wait_for_a_hung_server_do_not_block_reads_of_replicas() {
+    let settings =
+        &[("DBFS__CHUNKSERVER__DATA_PLANE__GETS_IN_FLIGHT_MAX", "4"), ("DBFS__CHUNKSERVER__TIER__TIMEOUT", "5m")];
+    let Some(mut tiered) = Tiered::start(ONE_NODE, &[RECLAIM_SOON, settings]) else { return };
+    tiered.upload(FILE, 8 * CHUNK);
+    tiered.set_mode("move");
+    tiered.wait_until_dropped();
+    tiered.run("bucket create local").ok();
+    tiered.upload("/local/file", 100);
+    tiered.proxy.set(Fault::Hang);
+    let target = tiered.installation.scratch().join("waiting");
+    let waiting = tiered.installation.command().args(["download", FILE]).arg(&target).spawn().unwrap();
+    until("a read to wait for S3", || tiered.total("dbfs_read_cache_gets_total") > 0);
+    assert!(tiered.download("/local/file").unwrap() == tiered.files["/local/file"]);
+    tiered.proxy.set(Fault::None);
+    tiered.installation.supervise(waiting, "the download").0.ok();
+    assert!(std::fs::read(target).unwrap() == tiered.files[FILE]);
 }
 
 #[test]

@@ -13,6 +13,13 @@ use proto::ticket::Principal;
 
 pub(crate) type CacheOrigins = (Arc<dyn CachedChunks>, Arc<dyn TieredChunks>);
 
+/// The kind of server that a cache miss waits for.
+#[derive(Clone, Copy)]
+pub(crate) enum Remote {
+    Cluster,
+    Tier,
+}
+
 /// The provider of other clusters' chunks.
 pub(crate) trait CachedChunks: Send + Sync {
     /// Checks that `read` permits reading `attempt`. Does no I/O.
@@ -28,6 +35,9 @@ pub(crate) trait TieredChunks: Send + Sync {
 /// One get from the cache.
 pub(crate) trait CachedChunk: Send {
     fn principal(&self) -> Principal;
+
+    /// Where the chunk must be fetched from; `None` if it is completely cached.
+    fn remote(&self) -> Option<Remote>;
 
     /// Fails once the ticket has expired or its login has ended.
     fn check_permission(&self) -> Result<(), Failure>;

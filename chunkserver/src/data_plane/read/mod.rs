@@ -154,6 +154,10 @@ async fn send_cached(
     answers: &ResponseWriter,
 ) -> Result<Option<GetEnd>, Failure> {
     let principal = chunk.principal().user;
+    let _miss = match chunk.remote() {
+        Some(remote) => Some(plane.admit_miss(remote, principal, answers.motion()).await?),
+        None => None,
+    };
     let _turn = plane.admit_get(principal, answers.motion()).await?;
     let start = range.start / BLOCK_BYTES as u64 * BLOCK_BYTES as u64;
     let (mut at, mut sending) = (start, Duration::ZERO);

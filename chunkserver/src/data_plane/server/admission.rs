@@ -8,7 +8,8 @@
 //! requests (`awaited_peers.rs`).
 //!
 //! A get holds a slot for its whole duration. It reserves memory for one part at a time, until that part is written to
-//! its connection.
+//! its connection. Cache misses may use only a part of the slots and the memory, so that a slow cluster or tier cannot
+//! block the reads of stored chunks.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -22,6 +23,7 @@ use prometheus::IntGauge;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::awaited_peers::AwaitedPeers;
+use crate::data_plane::read::cached::Remote;
 use server::fair_queue::{CapacityGuard, FairQueue};
 use server::metrics::Usage;
 
@@ -90,6 +92,8 @@ impl MemoryBudget {
 /// The slots for concurrent gets, and the memory for their reads.
 pub(super) struct ReadBudget {
     turns: FairQueue<UserId>,
+    cluster_misses: FairQueue<UserId>,
+    tier_misses: FairQueue<UserId>,
     room: FairQueue<UserId>,
     /// Peers that have not yet received the data read for them.
     pub(super) readers: AwaitedPeers,
@@ -101,10 +105,21 @@ impl ReadBudget {
     pub(super) fn new(gets_max: u32, bytes_max: ByteCount, share_percent: u32, readers: AwaitedPeers) -> Self {
         // Gets may use 7/8 of the memory. The store needs the rest to read trailers and to verify records.
         let pages_max = (bytes_max.get() / PAGE_BYTES as u64 * 7 / 8).max(pages(1, BufferSize::Bulk));
+        let misses_max = (u64::from(gets_max).min(pages_max / pages(1, BufferSize::Bulk)) / 4).max(1);
         Self {
+            cluster_misses: FairQueue::new(misses_max, share_percent, WAITING_MAX),
+            tier_misses: FairQueue::new(misses_max, share_percent, WAITING_MAX),
             turns: FairQueue::new(gets_max.into(), share_percent, WAITING_MAX),
             room: FairQueue::new(pages_max, share_percent, WAITING_MAX),
             readers,
+        }
+    }
+
+    /// The slots for the gets that wait for `remote`.
+    pub(super) const fn misses(&self, remote: Remote) -> &FairQueue<UserId> {
+        match remote {
+            Remote::Cluster => &self.cluster_misses,
+            Remote::Tier => &self.tier_misses,
         }
     }
 

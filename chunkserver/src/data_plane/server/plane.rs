@@ -31,7 +31,7 @@ use super::failure;
 use super::request_progress::RequestProgress;
 use super::settings::DataPlaneSettings;
 use crate::data_plane::copy_pace::CopyPace;
-use crate::data_plane::read::cached::CacheOrigins;
+use crate::data_plane::read::cached::{CacheOrigins, Remote};
 use crate::data_plane::read::heat::ReadHeat;
 use crate::data_plane::read::hot_cache::HotCache;
 use crate::node::{NamesView, NodeContext};
@@ -325,6 +325,19 @@ impl DataPlane {
         let _queued = motion.queue();
         let turn = self.0.gets.admit(principal, &self.0.clock, wait_max).await;
         turn.ok_or_else(|| self.reads_busy())
+    }
+
+    /// Admits a get that waits for `remote`. The get must then also pass [`Self::admit_get`].
+    pub(crate) async fn admit_miss(
+        &self,
+        remote: Remote,
+        principal: UserId,
+        motion: &RequestProgress,
+    ) -> Result<CapacityGuard<UserId>, Failure> {
+        let wait_max = self.0.settings.admission_wait_max.get();
+        let _queued = motion.queue();
+        let turn = self.0.clock.timeout(wait_max, self.0.gets.misses(remote).take(principal, 1)).await;
+        turn.flatten().ok_or_else(|| self.reads_busy())
     }
 
     /// Reserves memory for the next `bytes` of a get. Waits for the principal's turn.

@@ -1,0 +1,30 @@
+//! Checks that a directory can be converted to encryption.
+
+use std::io;
+use std::path::Path;
+
+use super::key_file;
+use crate::disk::space_at;
+use crate::units::ByteCount;
+
+/// Space that a conversion needs in addition to the copy of one file.
+pub const MARGIN_BYTES: u64 = 1 << 20;
+
+/// Checks that an unencrypted `directory` has room for a copy of its largest file. A server checks all its directories
+/// before it converts the first, because afterwards it can no longer run without a key in order to free space.
+///
+/// # Errors
+/// There is too little space. An unreadable directory passes, because opening it reports a better error.
+pub fn check(directory: &Path) -> io::Result<()> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    // The ballast only reserves space, and is not converted.
+    let lengths =
+        entries.filter(|entry| entry.file_name() != "ballast").filter_map(|it| Some(it.metadata().ok()?.len()));
+    let needed = ByteCount::new(lengths.max().map_or(0, |largest| largest + MARGIN_BYTES));
+    if key_file::exists(directory) || !space_at(directory).is_ok_and(|space| space.available < needed) {
+        return Ok(());
+    }
+    let advice = "start without a master key, and free that much first";
+    let message = format!("encrypting {} needs {needed} of free space; {advice}", directory.display());
+    Err(io::Error::new(io::ErrorKind::StorageFull, message))
+}
