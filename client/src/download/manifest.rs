@@ -90,12 +90,13 @@ pub(crate) struct ChunkCopy {
     pub(super) attempt: AttemptId,
 }
 
-/// Identifies a copy of a given chunk. Node ids are unique only within a cluster.
-pub(crate) type CopyId = (ClusterId, NodeId);
+/// Identifies a copy of a given chunk. Node ids are unique only within a cluster. The flag is `is_from_tier`, because
+/// one node can offer both its replica and the tier's copy.
+pub(crate) type CopyId = (ClusterId, NodeId, bool);
 
 impl ChunkCopy {
     pub(crate) fn id(&self) -> CopyId {
-        (self.cluster.id, self.target.node)
+        (self.cluster.id, self.target.node, self.is_from_tier)
     }
 }
 

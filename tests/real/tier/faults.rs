@@ -144,9 +144,14 @@ fn file_whose_only_object_is_damaged_is_reported_until_the_object_is_restored() 
     tiered.objects.put_damaged(&name, &content);
     assert_eq!(tiered.download(FILE).map(drop).unwrap_err().code, 8);
     let (target, mut expected) = (tiered.installation.scratch().join("saved"), tiered.files[FILE].clone());
-    assert_eq!(tiered.run(&format!("download --skip-damaged {FILE} {}", target.display())).code, 8);
+    let saved = tiered.run(&format!("download --skip-damaged {FILE} {}", target.display()));
+    assert_eq!(saved.code, 8);
     expected[2 << 16..3 << 16].fill(0);
-    assert!(std::fs::read(target.with_extension("damaged")).unwrap() == expected, "only one block is lost");
+    assert!(
+        std::fs::read(target.with_extension("damaged")).unwrap() == expected,
+        "only one block is lost: {}",
+        saved.err
+    );
     tiered.wait_for_status("the damage to be recorded", |status| status["damaged_chunks"] == 1);
     until("the file to be listed", || tiered.run("heal status --files").out.contains(FILE));
 
