@@ -5,6 +5,7 @@
 use axum::http::StatusCode;
 use client::access::{self, BucketDetails};
 use client::replication::{ClusterAck, PolicyChange};
+use client::tier::TierPolicy;
 use common::units::ByteCount;
 use proto::COPIES_MAX;
 use serde::{Deserialize, Serialize};
@@ -42,6 +43,9 @@ pub(super) struct Bucket {
     max_file_bytes: Option<u64>,
     /// An empty list allows every name.
     allowed_extensions: Vec<String>,
+    /// The S3 tier in use: its `name`, `mode` (`mirror` or `move`) and `after_millis`.
+    #[schema(value_type = Option<Object>)]
+    tier: Option<TierPolicy>,
 }
 
 impl From<BucketDetails> for Bucket {
@@ -60,6 +64,7 @@ impl From<BucketDetails> for Bucket {
             audit_reads: details.audit_reads,
             max_file_bytes: details.max_file_bytes,
             allowed_extensions: details.allowed_extensions,
+            tier: details.tier,
         }
     }
 }
