@@ -174,8 +174,8 @@ impl Environment {
         self.0.iter().map(|(name, value)| (name.clone(), value.clone()))
     }
 
-    /// A directory of the XDG base directory specification: the value of `variable`, or `below_home` in the home
-    /// directory.
+    /// Returns an XDG base directory: the value of `variable` if it is an absolute path, otherwise
+    /// `$HOME/<below_home>`.
     pub fn xdg(&self, variable: &str, below_home: &str) -> Option<PathBuf> {
         // The specification requires that relative paths are ignored.
         let named = self.get(variable).map(PathBuf::from).filter(|path| path.is_absolute());

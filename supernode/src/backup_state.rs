@@ -16,7 +16,7 @@ pub(crate) struct BackupState {
     pub(crate) clusters: Mutex<BTreeMap<ClusterId, Arc<RemoteGroup>>>,
     /// Guards the last known leader of each shard, by store id and index.
     pub(crate) shards: Mutex<BTreeMap<(u64, u32), Arc<RemoteGroup>>>,
-    /// Guards the reason why the last backup was not copied to its tier.
+    /// Why the last backup could not be copied to its tier, if the copy failed.
     pub(crate) tier_problem: Mutex<Option<String>>,
     /// Guards the status that the metrics show.
     pub(crate) last_status: Mutex<Option<BackupStatus>>,

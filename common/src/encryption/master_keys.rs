@@ -70,7 +70,7 @@ impl MasterKeys {
     /// and comments after `#` are ignored.
     ///
     /// # Errors
-    /// The reason, which never quotes the text.
+    /// The input is unreadable, too long or invalid. The message never quotes the input.
     pub fn read(input: impl Read) -> Result<Self, String> {
         let mut bytes = Zeroizing::new(Vec::with_capacity(Self::TEXT_BYTES_MAX + 1));
         input.take(Self::TEXT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;

@@ -24,7 +24,7 @@ use crate::store::replication::reconcile::StoredFile;
 use crate::store::{bucket, schema};
 
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// Publications within this period are batched into one check and one command.
+/// How long to wait after the backlog changes, so that one `LeaseCopies` command covers several new files.
 const GATHER: Duration = Duration::from_millis(5);
 /// The lifetime of the read tickets. Every reply renews them.
 const TICKET_LIFETIME: Duration = Duration::from_secs(300);

@@ -63,7 +63,7 @@ pub(super) fn next_id(at: ApplyContext<'_>) -> rusqlite::Result<UploadId> {
     Ok(id)
 }
 
-/// Opens an upload without a user, which moves or copies an existing file to `cluster`.
+/// Opens an internal upload for moving or copying an existing file to `cluster`. The upload belongs to no user.
 pub(super) fn open_internal(at: ApplyContext<'_>, cluster: &Cluster) -> rusqlite::Result<UploadId> {
     let id = next_id(at)?;
     // The session is never looked up by its key, so the key only has to be unique.
