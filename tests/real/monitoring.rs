@@ -78,7 +78,7 @@ fn everything_is_seen_and_faults_fire_alerts() {
     let source = installation.scratch().join("source");
     write_generated(&source, 3 << 20, 1);
     use_everything(&installation, source.to_str().unwrap());
-    let s3 = S3Server::start();
+    let mut s3 = S3Server::start();
     if let Some(s3) = &s3 {
         installation.run(["tier", "add", "cold"].map(str::to_owned).into_iter().chain(s3.flags())).ok();
         installation.run(["bucket", "set", "bob", "--tier", "cold"]).ok();
@@ -121,11 +121,12 @@ fn everything_is_seen_and_faults_fire_alerts() {
     let (damaged, killed) = (holders[0].as_str(), holders[1].as_str());
     let expected = [("DbfsDiskNearFull", other), ("DbfsCorruptionFound", damaged), ("DbfsMemberDown", killed)];
     assert!(!expected.into_iter().any(|(name, node)| is_firing(name, node)), "{:?}", prometheus.firing());
-    if let Some(s3) = s3 {
+    if let Some(s3) = &mut s3 {
         let is_failing = || prometheus.firing().iter().any(|(name, _)| name == "DbfsTierFailing");
         until("the tier to work", || (!is_failing()).then_some(()));
-        drop(s3);
+        s3.kill();
         until("DbfsTierFailing", || is_failing().then_some(()));
+        s3.restart();
     }
 
     let small = SmallDisk::give_to(&mut installation, other);

@@ -177,7 +177,7 @@ impl Torture {
         let key = key_file.map(|file| ("DBFS__ENCRYPTION__KEY_FILE", file));
         let mut installation =
             Installation::start_with(faults.shape(), &[SMALL_CHUNKS, &FAST, key.as_slice()].concat());
-        assert_eq!(installation.metric(BAD_NODE, "dbfs_encrypted") > 0.0, key.is_some());
+        assert_eq!(installation.metric("alpha-1", "dbfs_encrypted") > 0.0, key.is_some());
         let disks = [BAD_NODE, BAD_SUPERNODE].map(|server| {
             let faults = DiskFaults::prepare(&installation.scratch().join("faults").join(server));
             for process in installation.processes.iter_mut().filter(|process| process.name == server) {

@@ -61,6 +61,9 @@ pub(crate) struct CacheAccess {
 
 impl CacheAccess {
     pub(crate) fn new(cache: Arc<ReadCache>, gets: IntCounterVec) -> Self {
+        for outcome in ["hit", "miss", "relayed"] {
+            gets.with_label_values(&[outcome]);
+        }
         Self { cache, fills: Arc::new(Semaphore::new(FILLS_MAX)), gets }
     }
 

@@ -113,7 +113,7 @@ pub(super) async fn release(
     };
     let (ready, next) = cluster.scan_local(query).await?;
     if !ready.is_empty() {
-        let attempts = id_list::encode(ready.into_iter());
+        let attempts = id_list::encode(ready);
         cluster.commit_tier_step(leadership, Step::Release(log::Attempts { attempts })).await?;
     }
     *cursor = next.unwrap_or(AttemptId::MIN);

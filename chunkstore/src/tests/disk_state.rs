@@ -166,7 +166,7 @@ async fn record_is_not_reported_absent_while_a_disk_is_unrecovered() {
     }
     drop(store);
     lab.disks().iter().for_each(SimulatedDisk::end_process);
-    let first = lab.disk().calls() + 4;
+    let first = lab.disk().calls() + 5;
     lab.disk().set_faults(Faults { calls_failing: vec![(first..u64::MAX, libc::EMFILE)], ..Faults::default() });
     let (store, _) = lab.open().await;
     assert!(reason(&store).is_some());

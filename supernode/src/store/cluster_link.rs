@@ -21,11 +21,12 @@ pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<ClusterLink>> {
     if counter::LINKS.get(tables)? == 0 {
         return Ok(Vec::new());
     }
-    let names: Vec<(String, String)> = row::all(
+    let mut names: Vec<(String, String)> = row::all(
         tables,
         "SELECT min(a.name, b.name), max(a.name, b.name) FROM cluster_links
-         JOIN clusters a ON a.cluster = low JOIN clusters b ON b.cluster = high ORDER BY 1, 2",
+         JOIN clusters a ON a.cluster = low JOIN clusters b ON b.cluster = high",
         [],
     )?;
+    names.sort();
     Ok(names.into_iter().map(|(first, second)| ClusterLink { first, second }).collect())
 }

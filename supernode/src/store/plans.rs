@@ -15,8 +15,9 @@ use crate::core::fingerprint;
 
 /// Tables that may be scanned: those with one row per cluster, store, key or counter, and the ancestors of a directory.
 /// The inverted index `documents` is listed because its query plans say `SCAN` for every lookup.
-const SMALL: [&str; 10] = [
+const SMALL: [&str; 11] = [
     "clusters",
+    "cluster_links",
     "tiers",
     "kv_stores",
     "backlog_totals",

@@ -571,7 +571,7 @@ async fn accounts(installation: &Installation, to_names: &mut NamesClient<Channe
         "write grant",
     ];
     let mut owner = Caller::client(installation, "the owner", owned);
-    let mut other = Caller::client(installation, "another user", &["user", "login", "cache ticket"]);
+    let mut other = Caller::client(installation, "another user", &["user", "login"]);
     let mut revoked = Caller::client(installation, "a user who was disabled", &[]);
     for (caller, name) in [(&mut owner, "owner"), (&mut other, "other"), (&mut revoked, "revoked")] {
         add_user(to_names, &admin, caller, name).await;

@@ -29,5 +29,6 @@ pub(crate) fn check_sharing(admin: &Actor, ann: &Actor) {
     assert_eq!(admin.column("path", "audit --action grant.add")[earlier..], ["/admin/kept"]);
     let used = admin.rows("whoami")[0]["used_bytes"].take();
     let buckets = admin.rows("bucket list");
-    assert_eq!(buckets.iter().find(|bucket| bucket["name"] == "admin").unwrap()["bucket_used_bytes"], used);
+    let owned = buckets.iter().filter(|bucket| bucket["owner"] == "admin");
+    assert_eq!(owned.map(|bucket| bucket["bucket_used_bytes"].as_u64().unwrap()).sum::<u64>(), used);
 }

@@ -11,7 +11,8 @@ use wire::command::Command as C;
 use super::log::{Log, abandon, attempt};
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::{
-    chunk, counter, disk, drop_order, key, manifest, names_group, node, replica, replica_range, schema, upload, version,
+    chunk, counter, disk, drop_order, key, manifest, names_group, node, replica, replica_range, schema, tiering,
+    upload, version,
 };
 use crate::replica_sum::ReplicaSum;
 
@@ -42,6 +43,10 @@ fn full() -> Log {
     log.mark(4, 10);
     log.now += 1_000;
     log.doom(&[3]);
+    let tier = "INSERT INTO tiers VALUES (1, x'', x'', 0, 0);
+                INSERT INTO tier_objects VALUES (1, 1, 1, 0, 100, 1, 5);
+                INSERT INTO tier_chunks VALUES (zeroblob(16), 10, 1, 5, 1, 1, 48, 0, 0, 0)";
+    log.connection.execute_batch(tier).unwrap();
     log
 }
 
@@ -68,6 +73,9 @@ fn read_everything(connection: &Connection) -> rusqlite::Result<()> {
         return Err(missing());
     }
     key::all(connection)?;
+    tiering::summary::Summary::read(connection)?;
+    tiering::objects::find(connection, 1)?.ok_or_else(missing)?;
+    tiering::chunks::in_object(connection, 1)?.first().ok_or_else(missing)?;
     names_group::find(connection)?;
     for id in ids(connection, "SELECT upload_id FROM uploads") {
         upload::find(connection, UploadId::new(id))?.ok_or_else(missing)?;

@@ -22,11 +22,13 @@ use crate::store::replication::reconcile::StoredFile;
 use crate::store::replication::{backlog, policy};
 use crate::store::{
     access_key, audit, backup, bucket, cluster, content, grant, key, kv_store, lost, moves, progress, recovery,
-    restrictions, revocation, session, share, subtree_totals, trash, user, version,
+    restrictions, revocation, session, share, subtree_totals, tiers, trash, user, version,
 };
 
 /// Columns that identify rows. Changing their value makes a query find a different row or none, rather than fail.
-const NAMES_OF_ROWS: [&str; 20] = [
+const NAMES_OF_ROWS: [&str; 22] = [
+    "low",
+    "high",
     "store_id",
     "number",
     "group_id",
@@ -115,6 +117,9 @@ fn full() -> TestGroup {
         .tables
         .execute_batch("INSERT INTO backups VALUES (1, x''); INSERT INTO cluster_timelines VALUES (1, 1)")
         .unwrap();
+    let tier = "INSERT INTO tiers VALUES (1, 'cold', x'', zeroblob(32), 0, 0);
+                INSERT INTO bucket_tiers SELECT min(bucket_id), 1, 0, 0 FROM buckets";
+    bench.tables.execute_batch(tier).unwrap();
     bench.tables.execute_batch("UPDATE users SET quota_bytes = 1000000; UPDATE uploads SET if_version = 1").unwrap();
     bench.tables.execute_batch("UPDATE bucket_details SET quota_bytes = 1000000").unwrap();
     bench.tables.execute_batch("UPDATE bucket_restrictions SET max_file_bytes = 1000").unwrap();
@@ -152,6 +157,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
         for owned in bucket::of_owner(tables, one.id)? {
             bucket::details(tables, owned.id)?;
             policy::of(tables, owned.id)?;
+            tiers::policy(tables, owned.id)?;
         }
         access_key::of_user(tables, one.id)?;
         grant::held_below(tables, one.id, "/", Rights::ALL, 10)?;
@@ -169,6 +175,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
     read_gateway_tables(tables)?;
     key::all(tables)?;
     kv_store::all(tables)?;
+    tiers::all(tables)?;
     backup::all(tables)?;
     recovery::cluster_timeline(tables, ClusterNumber::new(1))?;
     Overview::read(tables)?;
