@@ -76,7 +76,9 @@ fn reads_that_wait_for_a_hung_server_do_not_block_reads_of_replicas() {
     let target = tiered.installation.scratch().join("waiting");
     let waiting = tiered.installation.command().args(["download", FILE]).arg(&target).spawn().unwrap();
     until("a read to wait for S3", || tiered.total("dbfs_read_cache_gets_total") > 0);
-    assert!(tiered.download("/local/file").unwrap() == tiered.files["/local/file"]);
+    let local = target.with_file_name("local");
+    tiered.run_to_end(&format!("download /local/file {}", local.display())).ok();
+    assert!(std::fs::read(local).unwrap() == tiered.files["/local/file"]);
     tiered.proxy.set(Fault::None);
     tiered.installation.supervise(waiting, "the download").0.ok();
     assert!(std::fs::read(target).unwrap() == tiered.files[FILE]);
