@@ -115,12 +115,19 @@ impl ReadBudget {
         }
     }
 
-    /// The slots for the gets that wait for `remote`.
-    pub(super) const fn misses(&self, remote: Remote) -> &FairQueue<UserId> {
-        match remote {
+    /// Takes one of the slots for gets that wait for `remote`.
+    pub(super) async fn admit_miss(
+        &self,
+        remote: Remote,
+        principal: UserId,
+        clock: &Clock,
+        wait_max: Duration,
+    ) -> Option<CapacityGuard<UserId>> {
+        let slots = match remote {
             Remote::Cluster => &self.cluster_misses,
             Remote::Tier => &self.tier_misses,
-        }
+        };
+        clock.timeout(wait_max, slots.take(principal, 1)).await?
     }
 
     /// The number of gets waiting for a slot, and its limit.

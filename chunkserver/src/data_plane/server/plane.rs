@@ -1,6 +1,7 @@
 //! The shared state of the data plane, and the admission of its requests.
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use common::disk::buffer::BufferSize;
 use common::error::Kind;
@@ -321,10 +322,7 @@ impl DataPlane {
         principal: UserId,
         motion: &RequestProgress,
     ) -> Result<CapacityGuard<UserId>, Failure> {
-        let wait_max = self.0.settings.admission_wait_max.get();
-        let _queued = motion.queue();
-        let turn = self.0.gets.admit(principal, &self.0.clock, wait_max).await;
-        turn.ok_or_else(|| self.reads_busy())
+        self.wait_to_read(motion, |wait_max| self.0.gets.admit(principal, &self.0.clock, wait_max)).await
     }
 
     /// Admits a get that waits for `remote`. The get must then also pass [`Self::admit_get`].
@@ -334,10 +332,7 @@ impl DataPlane {
         principal: UserId,
         motion: &RequestProgress,
     ) -> Result<CapacityGuard<UserId>, Failure> {
-        let wait_max = self.0.settings.admission_wait_max.get();
-        let _queued = motion.queue();
-        let turn = self.0.clock.timeout(wait_max, self.0.gets.misses(remote).take(principal, 1)).await;
-        turn.flatten().ok_or_else(|| self.reads_busy())
+        self.wait_to_read(motion, |wait_max| self.0.gets.admit_miss(remote, principal, &self.0.clock, wait_max)).await
     }
 
     /// Reserves memory for the next `bytes` of a get. Waits for the principal's turn.
@@ -347,14 +342,18 @@ impl DataPlane {
         bytes: u64,
         motion: &RequestProgress,
     ) -> Result<CapacityGuard<UserId>, Failure> {
-        let wait_max = self.0.settings.admission_wait_max.get();
-        let _queued = motion.queue();
-        let memory = self.0.gets.reserve(principal, bytes, &self.0.clock, wait_max).await;
-        memory.ok_or_else(|| self.reads_busy())
+        self.wait_to_read(motion, |wait_max| self.0.gets.reserve(principal, bytes, &self.0.clock, wait_max)).await
     }
 
-    fn reads_busy(&self) -> Failure {
-        self.busy(ErrorCode::ReadsBusy, "too many concurrent reads on this node")
+    /// Calls `acquire` with the maximum wait, and marks the request as queued until it returns.
+    async fn wait_to_read<F: Future<Output = Option<CapacityGuard<UserId>>>>(
+        &self,
+        motion: &RequestProgress,
+        acquire: impl FnOnce(Duration) -> F,
+    ) -> Result<CapacityGuard<UserId>, Failure> {
+        let _queued = motion.queue();
+        let guard = acquire(self.0.settings.admission_wait_max.get()).await;
+        guard.ok_or_else(|| self.busy(ErrorCode::ReadsBusy, "too many concurrent reads on this node"))
     }
 
     /// The peers whose puts are not complete.
