@@ -16,12 +16,15 @@ pub const MARGIN_BYTES: u64 = 1 << 20;
 /// # Errors
 /// There is too little space. An unreadable directory passes, because opening it reports a better error.
 pub fn check(directory: &Path) -> io::Result<()> {
+    if key_file::exists(directory) {
+        return Ok(());
+    }
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     // The ballast only reserves space, and is not converted.
     let lengths =
         entries.filter(|entry| entry.file_name() != "ballast").filter_map(|it| Some(it.metadata().ok()?.len()));
     let needed = ByteCount::new(lengths.max().map_or(0, |largest| largest + MARGIN_BYTES));
-    if key_file::exists(directory) || !space_at(directory).is_ok_and(|space| space.available < needed) {
+    if !space_at(directory).is_ok_and(|space| space.available < needed) {
         return Ok(());
     }
     let advice = "start without a master key, and free that much first";
