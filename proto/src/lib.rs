@@ -92,6 +92,8 @@ pub mod gateway {
 
 pub mod kv;
 
+pub mod objects;
+
 pub mod overlay;
 
 /// Administrator -> supernode -> cluster: S3 tiers.

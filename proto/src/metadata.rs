@@ -8,6 +8,10 @@ pub const MODIFIED_NANOS: &str = "dbfs.modified-nanos";
 /// `true` if the source's owner may execute it; absent otherwise.
 pub const EXECUTABLE: &str = "dbfs.executable";
 
+/// The number of parts of a version whose digest is [`crate::objects::digest_of_parts`]. The supernodes add this key to
+/// entries, and ignore it in uploads.
+pub const PARTS: &str = "dbfs.parts";
+
 /// The value of [`EXECUTABLE`].
 pub const TRUE: &str = "true";
 

@@ -91,6 +91,10 @@ common::settings! {
         pub dedupe_window: Span = Span::seconds(24 * 3600),
         /// How long a deleted or replaced version can be restored (P6).
         pub trash_keep: Span = Span::seconds(7 * 24 * 3600),
+        /// How long an unfinished multipart upload is kept after its last part (P8).
+        pub multipart_keep: Span = Span::seconds(7 * 24 * 3600),
+        /// How often the history limits and lifecycle rules of buckets are applied.
+        pub lifecycle_period: Span = Span::seconds(600),
         /// An open upload is aborted when no client has asked about it for this long.
         pub session_idle_max: Span = Span::seconds(24 * 3600),
         /// How often the leader replaces the key that signs tickets.
@@ -223,6 +227,8 @@ impl Config {
             ("timings.shared_ticket_lifetime", timings.shared_ticket_lifetime),
             ("timings.dedupe_window", timings.dedupe_window),
             ("timings.session_idle_max", timings.session_idle_max),
+            ("timings.multipart_keep", timings.multipart_keep),
+            ("timings.lifecycle_period", timings.lifecycle_period),
             ("timings.tidy_period", timings.tidy_period),
             ("placement.cluster_silence_max", self.placement.cluster_silence_max),
             ("limits.request_time_max", self.limits.request_time_max),

@@ -23,6 +23,7 @@ use crate::cluster_reports::ClusterReports;
 use crate::config::Config;
 use crate::copy_progress::CopyProgress;
 use crate::core::placement::Policy;
+use crate::encryption_status::EncryptionStatus;
 use crate::gateway_registry::GatewayRegistry;
 use crate::group_conflicts::GroupConflicts;
 use crate::keyring::Keyring;
@@ -52,6 +53,7 @@ pub(crate) struct Context {
     pub(crate) cluster_orders: ClusterOrders,
     pub(crate) copies: CopyProgress,
     pub(crate) conflicts: GroupConflicts,
+    pub(crate) encryption: EncryptionStatus,
     pub(crate) gateways: GatewayRegistry,
     /// Upload sessions that have no row yet.
     pub(crate) sessions: OpenSessions,
@@ -84,6 +86,8 @@ pub(crate) struct Context {
     pub(crate) tiers: Mutex<Vec<proto::tier::v1::TierStatus>>,
     /// Wakes the trash expiry loop when an item is expired early.
     pub(crate) trash_due: Arc<tokio::sync::Notify>,
+    /// Wakes the loop that applies history limits and lifecycle rules.
+    pub(crate) expiry_due: Arc<tokio::sync::Notify>,
 }
 
 impl std::fmt::Debug for Context {

@@ -55,6 +55,7 @@ impl GatewayRegistry {
         let status = |(at, heartbeat): &(Instant, HeartbeatRequest)| GatewayStatus {
             name: heartbeat.name.clone(),
             url: heartbeat.url.trim_end_matches('/').to_owned(),
+            s3_url: heartbeat.s3_url.as_ref().map(|url| url.trim_end_matches('/').to_owned()),
             live: now.since(*at) < SILENT_AFTER,
             heartbeat_age_millis: u64::try_from(now.since(*at).as_millis()).unwrap_or(u64::MAX),
             load: heartbeat.load,
@@ -83,14 +84,17 @@ impl GatewayRegistry {
     }
 }
 
-/// Validates the name and the URL, because terminals print both and the console links to the URL.
-fn validate(HeartbeatRequest { name, url, .. }: &HeartbeatRequest) -> Result<(), RpcError> {
+/// Validates the name and the URLs, because terminals print them and the console links to them.
+fn validate(HeartbeatRequest { name, url, s3_url, .. }: &HeartbeatRequest) -> Result<(), RpcError> {
     let invalid = |message: String| Err(RpcError::new(Kind::Invalid, ErrorCode::Malformed, message));
     if !(1..=NAME_BYTES_MAX).contains(&name.len()) || name.contains(char::is_control) {
         return invalid(format!("a gateway's name must have 1 to {NAME_BYTES_MAX} bytes and no control characters"));
     }
-    let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")).unwrap_or_default();
-    if rest.is_empty() || url.len() > URL_BYTES_MAX || !rest.bytes().all(|byte| byte.is_ascii_graphic()) {
+    let is_valid = |url: &String| {
+        let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")).unwrap_or_default();
+        !rest.is_empty() && url.len() <= URL_BYTES_MAX && rest.bytes().all(|byte| byte.is_ascii_graphic())
+    };
+    if !is_valid(url) || !s3_url.iter().all(is_valid) {
         return invalid(format!("a gateway's URL must be an HTTP or HTTPS URL of at most {URL_BYTES_MAX} bytes"));
     }
     Ok(())
@@ -148,9 +152,10 @@ mod tests {
     fn bad_name_or_url_is_refused() {
         let (registry, long) = (GatewayRegistry::default(), format!("http://{}", "a".repeat(URL_BYTES_MAX)));
         let names = ["", "a\nb", &long].map(|name| HeartbeatRequest { name: name.to_owned(), ..heartbeat("a") });
-        let urls = ["", "http://", "javascript:0", "http://a b", &long]
-            .map(|url| HeartbeatRequest { url: url.to_owned(), ..heartbeat("a") });
-        for bad in names.into_iter().chain(urls) {
+        let urls = ["", "http://", "javascript:0", "http://a b", &long];
+        let web = urls.map(|url| HeartbeatRequest { url: url.to_owned(), ..heartbeat("a") });
+        let s3 = urls.map(|url| HeartbeatRequest { s3_url: Some(url.to_owned()), ..heartbeat("a") });
+        for bad in names.into_iter().chain(web).chain(s3) {
             assert_eq!(registry.record(EPOCH, at(0), bad).unwrap_err().kind, Kind::Invalid);
         }
         assert!(registry.list(EPOCH, at(0)).is_empty());

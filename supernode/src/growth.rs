@@ -5,6 +5,8 @@ use consensus::SpaceUse;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
+use proto::objects::v1::Change as ObjectChange;
+use proto::objects::v1::change::Action;
 
 /// Classifies `command`. The match is exhaustive: a new command does not compile until it is classified.
 pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
@@ -28,7 +30,9 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         Command::Publish(_) | Command::BeginMoves(_) => SpaceUse::Concludes,
         Command::AppendAudit(_) | Command::PlanCopies(_) | Command::LeaseCopies(_) => SpaceUse::Concludes,
         Command::ChangeAccess(command) => command.change.as_ref().map_or(SpaceUse::Adds, of_access_change),
+        Command::ChangeObjects(command) => of_object_changes(&command.changes),
         Command::AbortUpload(_)
+        | Command::ExpireObjects(_)
         | Command::AbandonedUploads(_)
         | Command::ExpireSessions(_)
         | Command::CloseUploads(_)
@@ -56,6 +60,17 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         | Command::ForgetTier(_)
         | Command::RegisterCluster(_)
         | Command::RotateSigningKey(_) => SpaceUse::Frees,
+    }
+}
+
+fn of_object_changes(changes: &[ObjectChange]) -> SpaceUse {
+    let all = |test: fn(&Action) -> bool| changes.iter().filter_map(|change| change.action.as_ref()).all(test);
+    if all(|it| matches!(it, Action::Delete(_) | Action::AbortMultipart(_) | Action::DeleteBucket(_))) {
+        SpaceUse::Frees
+    } else if all(|it| matches!(it, Action::SetDigests(_) | Action::CompleteMultipart(_))) {
+        SpaceUse::Concludes
+    } else {
+        SpaceUse::Adds
     }
 }
 

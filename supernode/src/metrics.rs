@@ -32,6 +32,8 @@ server::metrics! {
         audit_dropped: IntCounter = "dbfs_audit_records_dropped_total",
         /// Versions that this process released from the trash as leader.
         versions_released: IntCounter = "dbfs_versions_released_total",
+        /// Versions and delete markers that this process removed as leader, by history limits or lifecycle rules.
+        versions_expired: IntCounter = "dbfs_versions_expired_total",
         /// Scheduled backups that failed.
         backup_failures: IntCounter = "dbfs_backup_failures_total",
         /// Key-value stores that a scheduled backup could not copy.

@@ -16,6 +16,7 @@ use proto::control::GroupClient;
 use proto::gateway::v1::gateways_server::GatewaysServer;
 use proto::kv::v1::stores_server::StoresServer;
 use proto::names::v1::names_server::NamesServer;
+use proto::objects::v1::objects_server::ObjectsServer;
 use proto::registry::v1::registry_server::RegistryServer;
 use proto::replication::v1::replication_server::ReplicationServer;
 use proto::server::v1::server_server::ServerServer;
@@ -31,7 +32,8 @@ use service::process::{Error, Process, bind, member_record};
 
 use crate::active_users::ActiveUsers;
 use crate::api::{
-    AccessService, AuditService, NamesService, RegistryService, ReplicationService, TiersService, TrashService,
+    AccessService, AuditService, NamesService, ObjectsService, RegistryService, ReplicationService, TiersService,
+    TrashService,
 };
 use crate::api::{BackupsService, GatewaysService, StoresService};
 use crate::audit_queue::AuditQueue;
@@ -42,6 +44,7 @@ use crate::cluster_reports::ClusterReports;
 use crate::config::Config;
 use crate::context::Context;
 use crate::copy_progress::CopyProgress;
+use crate::encryption_status::EncryptionStatus;
 use crate::gateway_registry::GatewayRegistry;
 use crate::group_conflicts::GroupConflicts;
 use crate::keyring::Keyring;
@@ -148,6 +151,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         reports: ClusterReports::new(clock.clone()),
         cluster_orders: ClusterOrders::default(),
         conflicts: GroupConflicts::new(clock.clone()),
+        encryption: EncryptionStatus::default(),
         gateways: GatewayRegistry::default(),
         sessions: OpenSessions::default(),
         search_index: Arc::new(SearchIndex::new(&config.data_dir, group.cipher().clone())),
@@ -179,6 +183,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         waits: Admission::new(limits.upload_waits_max, 0, wait_max, clock.clone()),
         scans: Admission::halved(SCANS_MAX, limits.requests_in_flight_max, SCAN_WAIT_MAX, clock.clone()),
         trash_due: Arc::default(),
+        expiry_due: Arc::default(),
         copies: CopyProgress::default(),
         clock: clock.clone(),
         random: seams.random.clone(),
@@ -222,6 +227,7 @@ fn routes(context: &Arc<Context>) -> Routes {
         .with(access)
         .with(replication)
         .with(stores)
+        .with(ObjectsServer::new(ObjectsService(Arc::clone(context))))
         .with(TiersServer::new(TiersService(Arc::clone(context))).max_decoding_message_size(CLIENT_REQUEST_BYTES_MAX))
         .with(GatewaysServer::new(GatewaysService(Arc::clone(context))))
         .with(ServerServer::new(inspect))

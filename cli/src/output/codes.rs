@@ -55,6 +55,8 @@ codes! {
         "use lower-case letters, digits, '-', '_' and '.', beginning with a letter or digit";
     BucketNotFound, NotFound, "No bucket has this name, or you may not change it.",
         "`dbfs bucket list` shows the buckets and their owners";
+    BucketState, Conflict, "The bucket's settings do not allow this change. Object lock needs versioning, and neither can be turned off once object lock is on.",
+        "`dbfs bucket list` shows the settings";
     Busy, Unavailable, "A server is overloaded and rejected the request. The command has already waited \
         and retried.", "run the command later, or with fewer files at once (-j)";
     Certificate, Denied, "A process presented no certificate, or a certificate for a different cluster.",
@@ -172,7 +174,7 @@ codes! {
         and the log of the server";
     Interrupted, Interrupted, "Ctrl-C or a signal interrupted the command. Completed files are kept. A large upload or a \
         download resumes when you run the same command again.", "";
-    IntoItself, Usage, "A directory cannot be moved into itself.", "";
+    IntoItself, Usage, "A file or directory cannot be moved or copied into itself.", "";
     Invalid, Usage, "The request is invalid and can never succeed. The message states why.", "";
     IsADirectory, Conflict, "The path is a directory, but the command needs a file.", "name a file in it, or \
         end the destination with / to put something into it";
@@ -207,6 +209,8 @@ codes! {
         "see the chunkserver's log";
     LocalFile, Other, "A local file cannot be read or written. The message names the file and the reason.",
         "";
+    Locked, Conflict, "The version is protected by object lock: its retention has not ended, or it has a legal hold.",
+        "wait for the retention to end, or change the lock through the S3 API";
     Login, Denied, "The user name or the password is wrong, the access key is wrong, expired or revoked, or the \
         user is disabled. Logins are delayed after several failures.",
         "check the name and the password, or the access key";
@@ -224,6 +228,8 @@ codes! {
     Metadata, Usage, "The metadata has too many or too long keys or values, or misuses a reserved key (prefix dbfs.).", "use fewer or shorter --meta values";
     Method, Usage, "The route does not support this HTTP method.",
         "/openapi.json lists the methods of each route";
+    MultipartNotFound, NotFound, "The multipart upload does not exist. It may have been completed or aborted, or it has expired.",
+        "start a new multipart upload";
     NamesGroup, Unavailable, "A cluster belongs to another names group than this supernode. The supernode probably lost its data and founded a second group.",
         "stop the supernode, empty its data_dir, and start it with the other supernodes in `join`, or restore its data";
     NodesNeeded, Conflict, "The other nodes of the cluster are too few, or too full, to take over this node's data.",
@@ -246,7 +252,7 @@ codes! {
     NotANode, Denied, "A process claims to be a node, but the cluster has no such node. Its data directory \
         belongs to another installation.", "start the process with its own data directory, or with an empty \
         one";
-    NotEmpty, Conflict, "The directory is not empty, or the bucket still has files or trash.",
+    NotEmpty, Conflict, "The directory is not empty, or the bucket still has files, history or trash.",
         "use -r to delete a directory with all its content";
     NotEnoughClusters, Unavailable, "A bucket with synchronous replication has too few available clusters, so the \
         upload stored nothing. A drain that would leave too few clusters fails with this code and exit status 6.",
@@ -288,8 +294,8 @@ codes! {
     OldConnection, Unavailable, "A connection was closed because of its age. The client opens a new one.", "";
     OrderReplaced, Conflict, "Another administrator sent the cluster a conflicting command at the same time.",
         "`dbfs heal status` shows the current state";
-    OtherBucket, Usage, "Files move only within their bucket, because each bucket has its own owner and \
-        quota.", "download the file, upload it to the other bucket, and delete the original";
+    OtherBucket, Usage, "Renames, restores and server-side copies work only within one bucket, because each bucket \
+        has its own owner and quota.", "use `dbfs mv` or `dbfs cp`, which stream the data between buckets";
     OutcomePending, Unavailable, "The file is stored, but its cluster does not know yet whether the \
         supernodes published it.", "run the same command again: it checks the outcome";
     OutcomeUnknown, Unavailable, "The client could not learn whether an upload was published, or whether a write to a \
@@ -301,8 +307,12 @@ codes! {
         Nothing was stored.", "delete files, then upload the file again";
     PageToken, Usage, "The page token does not belong to this listing.", "start the listing again";
     Panic, Other, "A server or this command panicked. This is always a bug.", "report it with the message and the log of the server";
+    Part, Usage, "A part that the request names was not uploaded, was replaced, or is out of order.",
+        "list the parts, and complete the upload again";
     Partial, Partial, "Some items succeeded and others failed. The command lists both, with the reason for \
         each failure.", "";
+    PartTooSmall, Usage, "Every part of a multipart upload except the last must have at least 5 MiB.",
+        "use larger parts";
     Password, Denied, "The user name or the password is wrong, the user is disabled, or a new password is too \
         short.", "check the name and the password, or choose a longer password";
     Path, Usage, "The remote path is invalid. It begins with / and a bucket. Each component has 1 to 255 \
@@ -325,7 +335,7 @@ codes! {
         file instead";
     PutShape, Usage, "The blocks of a chunk are inconsistent. The sender runs an incompatible version.", "";
     Quota, Full, "The quota of the bucket or of its owner is exhausted. Deleted files count until they leave the \
-        trash.",
+        version history and the trash.",
         "delete files and run `dbfs trash empty /BUCKET`, or ask an administrator for a larger quota";
     Range, Usage, "The requested byte range is outside the file.",
         "check the size of the file with a HEAD request";
@@ -361,6 +371,8 @@ codes! {
     ShareNotFound, NotFound, "The share link is unknown or revoked, or its creator can no longer access the path.",
         "`dbfs share list` shows your links";
     ShuttingDown, Unavailable, "The node is shutting down. The client tries another node or copy.", "";
+    Signature, Denied, "The signature of an S3 request does not match the request.",
+        "check the secret access key and the client's clock";
     SizeMismatch, Integrity, "The size of the file does not match its chunks. Nothing was stored.", "upload \
         the file again";
     Source, Unavailable, "The local source failed during the upload. Nothing was stored.", "";
@@ -434,6 +446,8 @@ codes! {
         "delete each bucket with `dbfs bucket delete NAME`, or transfer it with `dbfs bucket set NAME --owner \
         USER`";
     Version, Conflict, "The file has changed: its current version is not the one that you specified.", "check it with `dbfs stat` before you run the command again";
+    Versioned, Conflict, "The bucket keeps version history, so the files of a directory must be deleted one by one.",
+        "upgrade the client, which does this automatically";
     VersionUnknown, NotFound, "The cluster does not have this version: the file was replaced or deleted in \
         the meantime.", "run the command again";
     WritesBusy, Unavailable, "The node has too much write data in flight. The client retries.", "";

@@ -13,6 +13,9 @@ pub struct HeartbeatRequest {
     pub stopping: bool,
     #[prost(message, optional, tag = "4")]
     pub load: ::core::option::Option<GatewayLoad>,
+    /// The S3 endpoint, in the format of `url`. Absent if the gateway does not serve S3.
+    #[prost(string, optional, tag = "5")]
+    pub s3_url: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeartbeatReply {}
@@ -52,6 +55,9 @@ pub struct GatewayStatus {
     /// Only for administrators.
     #[prost(message, optional, tag = "5")]
     pub load: ::core::option::Option<GatewayLoad>,
+    /// Absent if the gateway does not serve S3.
+    #[prost(string, optional, tag = "6")]
+    pub s3_url: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Generated client implementations.
 pub mod gateways_client {

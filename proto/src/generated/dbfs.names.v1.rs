@@ -390,7 +390,7 @@ pub struct Entry {
     pub version: u64,
     #[prost(uint64, tag = "4")]
     pub size: u64,
-    /// BLAKE3 of the content, 32 bytes.
+    /// BLAKE3 of the content, 32 bytes. If the metadata has the key `dbfs.parts`, it is a digest of the parts' digests.
     #[prost(bytes = "bytes", tag = "5")]
     pub digest: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "6")]
@@ -425,6 +425,10 @@ pub struct ResolveRequest {
     /// read the whole bucket needs it to follow a rename.
     #[prost(bytes = "bytes", tag = "5")]
     pub earlier_ticket: ::prost::bytes::Bytes,
+    /// For a version that consists of several parts: resolves the part that contains this offset. If absent, such a
+    /// version is refused with E_CLIENT_VERSION.
+    #[prost(uint64, optional, tag = "6")]
+    pub part_offset: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ResolveReply {
@@ -440,6 +444,23 @@ pub struct ResolveReply {
     /// The whole content of an inline file. If set, the reply has no clusters and no ticket.
     #[prost(bytes = "bytes", optional, tag = "5")]
     pub content: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Set if the version consists of several parts. The clusters, the ticket and the content are then those of this part.
+    #[prost(message, optional, tag = "6")]
+    pub part: ::core::option::Option<ResolvedPart>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResolvedPart {
+    /// The id under which the part's manifest is requested.
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    /// Its position in the file.
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
+    #[prost(uint64, tag = "3")]
+    pub size: u64,
+    /// BLAKE3 of the part, 32 bytes.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub digest: ::prost::bytes::Bytes,
 }
 /// Outcomes of the lookups since the last report.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -857,6 +878,9 @@ pub struct NodeStatus {
     /// For a draining node: why its machine cannot be switched off yet. Empty for other nodes.
     #[prost(string, tag = "7")]
     pub needed_because: ::prost::alloc::string::String,
+    /// The node's last heartbeat said that it has a master key.
+    #[prost(bool, tag = "8")]
+    pub encrypted: bool,
 }
 /// One disk of a node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -13,7 +13,7 @@ pub struct Command {
     pub source: ::core::option::Option<super::super::audit::v1::Source>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 67, 68"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 67, 68, 71, 72"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -107,6 +107,11 @@ pub mod command {
         ChangeTiers(super::ChangeTiers),
         #[prost(message, tag = "68")]
         ForgetTier(super::ForgetTier),
+        /// Since feature level 11.
+        #[prost(message, tag = "71")]
+        ChangeObjects(super::ChangeObjects),
+        #[prost(message, tag = "72")]
+        ExpireObjects(super::ExpireObjects),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -118,7 +123,10 @@ pub struct Reply {
     /// The refusal was recorded as a denial in the audit log. Not part of a stored reply.
     #[prost(bool, tag = "2")]
     pub denied: bool,
-    #[prost(oneof = "reply::Body", tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20")]
+    #[prost(
+        oneof = "reply::Body",
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21"
+    )]
     pub body: ::core::option::Option<reply::Body>,
 }
 /// Nested message and enum types in `Reply`.
@@ -147,6 +155,8 @@ pub mod reply {
         Moves(super::Moves),
         #[prost(message, tag = "20")]
         AccessChanged(super::AccessChanged),
+        #[prost(message, tag = "21")]
+        ObjectsChanged(super::super::super::objects::v1::ChangeObjectsReply),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -194,11 +204,18 @@ pub struct Metadata {
     #[prost(string, tag = "2")]
     pub value: ::prost::alloc::string::String,
 }
-/// The metadata of a version, in key order.
+/// The metadata of a version, directory or upload.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MetadataList {
+    /// In key order.
     #[prost(message, repeated, tag = "1")]
     pub entries: ::prost::alloc::vec::Vec<Metadata>,
+    /// Only for versions and multipart uploads. Since feature level 11.
+    #[prost(message, optional, tag = "2")]
+    pub attributes: ::core::option::Option<super::super::objects::v1::Attributes>,
+    /// Only for open uploads. Since feature level 11.
+    #[prost(message, optional, tag = "3")]
+    pub write: ::core::option::Option<super::super::objects::v1::Write>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateUser {
@@ -327,6 +344,9 @@ pub struct OpenUpload {
     /// Kept for the audit record of the publication. Since feature level 5.
     #[prost(message, optional, tag = "13")]
     pub source: ::core::option::Option<super::super::audit::v1::Source>,
+    /// Set if the upload writes an S3 object or a part. Since feature level 11.
+    #[prost(message, optional, tag = "14")]
+    pub write: ::core::option::Option<super::super::objects::v1::Write>,
 }
 /// A session that exists only in the leader's memory. The enclosing command uses this data to create its row.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -606,6 +626,12 @@ pub struct Delete {
     /// 0: the trash item expires immediately.
     #[prost(uint64, tag = "5")]
     pub trash_keep_millis: u64,
+    /// The time of a delete marker. Since feature level 11.
+    #[prost(uint64, tag = "6")]
+    pub wall_millis: u64,
+    /// Bypasses the version history. Since feature level 11.
+    #[prost(bool, tag = "7")]
+    pub permanent: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExpireTrash {
@@ -1090,4 +1116,44 @@ pub struct ForgetStores {
     pub cluster_id: ::prost::bytes::Bytes,
     #[prost(uint64, repeated, tag = "2")]
     pub store_ids: ::prost::alloc::vec::Vec<u64>,
+}
+/// Applies the changes of one request. Each has its own outcome and audit record.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangeObjects {
+    #[prost(message, optional, tag = "1")]
+    pub caller: ::core::option::Option<Caller>,
+    #[prost(message, repeated, tag = "2")]
+    pub changes: ::prost::alloc::vec::Vec<super::super::objects::v1::Change>,
+    #[prost(uint64, tag = "3")]
+    pub wall_millis: u64,
+    #[prost(uint64, tag = "4")]
+    pub trash_keep_millis: u64,
+    #[prost(message, optional, tag = "5")]
+    pub source: ::core::option::Option<super::super::audit::v1::Source>,
+}
+/// Applies a bucket's history limits and lifecycle rules. Has no effect if its settings have changed since `revision`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExpireObjects {
+    #[prost(uint64, tag = "1")]
+    pub bucket_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub versions: ::prost::alloc::vec::Vec<ExpiredVersion>,
+    #[prost(uint64, repeated, tag = "4")]
+    pub multipart_ids: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, tag = "5")]
+    pub wall_millis: u64,
+    #[prost(uint64, tag = "6")]
+    pub trash_keep_millis: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExpiredVersion {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    /// Whether it was the latest version of its key. It is skipped if that has changed.
+    #[prost(bool, tag = "3")]
+    pub latest: bool,
 }

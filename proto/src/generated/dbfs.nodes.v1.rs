@@ -71,6 +71,9 @@ pub struct HeartbeatRequest {
     /// The numbers of tier objects that the node has failed to read since its last heartbeat, at most 64.
     #[prost(uint64, repeated, tag = "12")]
     pub unreadable_objects: ::prost::alloc::vec::Vec<u64>,
+    /// The node has a master key.
+    #[prost(bool, tag = "13")]
+    pub encrypted: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DataPlaneKey {

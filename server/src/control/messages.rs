@@ -29,12 +29,14 @@ use tonic::codegen::http::{Request, Response};
 
 use super::peer::Peer;
 
-/// The maximum size of a client request, except for [`SEAL`] and [`KV_EXECUTE`].
+/// The maximum size of a client request, except for [`SEAL`], [`KV_EXECUTE`] and [`CHANGE_OBJECTS`].
 pub const CLIENT_REQUEST_BYTES_MAX: usize = 64 << 10;
 /// The request that lists all chunks of a file. It has the same size limit as requests from members.
 const SEAL: &str = "/dbfs.files.v1.Files/Seal";
 /// The request that carries the values of a key-value store.
 const KV_EXECUTE: &str = "/dbfs.kv.v1.Kv/Execute";
+/// The request that lists the parts of a multipart upload.
+const CHANGE_OBJECTS: &str = "/dbfs.objects.v1.Objects/ChangeObjects";
 /// The limit on a request's decoded size, as a multiple of the limit on its encoded size.
 const DECODED_MAX: usize = 4;
 /// Memory overhead of a request, excluding its message.
@@ -90,6 +92,7 @@ async fn exchange(route: &Route, peer: &Peer, request: Request<Body>) -> Result<
     let bytes_max = match path.as_str() {
         SEAL => CONTROL_MESSAGE_BYTES_MAX,
         KV_EXECUTE => proto::kv::MESSAGE_BYTES_MAX,
+        CHANGE_OBJECTS => proto::objects::REQUEST_BYTES_MAX,
         _ if route.for_members => CONTROL_MESSAGE_BYTES_MAX,
         _ => CLIENT_REQUEST_BYTES_MAX,
     };

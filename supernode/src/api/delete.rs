@@ -16,6 +16,7 @@ use super::show;
 use crate::core::permission::Caller;
 use crate::store::apply::ApplyError;
 use crate::store::read::totals::{Total, below};
+use crate::store::schema;
 
 pub(super) async fn handle(call: Call, request: wire::DeleteRequest) -> Result<wire::DeleteReply, RpcError> {
     let context = &call.context;
@@ -48,7 +49,10 @@ pub(super) async fn commit(
         Err(error) => return Err(error),
     };
     let keep = context.config.timings.trash_keep.as_millis();
+    let has_history = context.group.level() >= schema::ELEVENTH;
     let command = Command::Delete(log::Delete {
+        wall_millis: if has_history { context.clock.wall().as_millis() } else { 0 },
+        permanent: has_history && request.permanent,
         caller: Some(session.claim()),
         path: show::path(&request.path)?.as_str().to_owned(),
         recursive: request.recursive,

@@ -56,6 +56,7 @@ pub(super) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
     if replication.iter().flat_map(|it| &it.clusters).any(|cluster| cluster.id == id && cluster.draining) {
         (status.accepts_files, status.refuses_because) = (false, "it is draining".to_owned());
     }
+    context.encryption.record_cluster(id, &status.nodes);
     context.reports.record_report(ours, epoch, level, status, registered)?;
     let replicates = replication.is_some_and(|it| it.is_active());
     if replicates {

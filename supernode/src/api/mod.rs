@@ -19,6 +19,8 @@ use proto::kv::v1 as kv;
 use proto::kv::v1::stores_server::Stores;
 use proto::names::v1 as wire;
 use proto::names::v1::names_server::Names;
+use proto::objects::v1 as object;
+use proto::objects::v1::objects_server::Objects;
 use proto::registry::v1 as registry;
 use proto::registry::v1::registry_server::Registry;
 use proto::replication::v1 as copies;
@@ -41,6 +43,7 @@ mod trail;
 mod weight;
 
 mod access;
+mod objects;
 mod stores;
 
 mod hello;
@@ -118,6 +121,10 @@ pub(crate) struct ReplicationService(pub(crate) Arc<Context>);
 /// Requests from administrators about backups and rebuilt groups.
 #[derive(Clone, Debug)]
 pub(crate) struct BackupsService(pub(crate) Arc<Context>);
+
+/// Requests about files by S3 key, versions, copies and multipart uploads.
+#[derive(Clone, Debug)]
+pub(crate) struct ObjectsService(pub(crate) Arc<Context>);
 
 /// Requests from administrators about S3 tiers.
 #[derive(Clone, Debug)]
@@ -259,6 +266,25 @@ calls! {
             = "LoadUploadProgress" access::progress::load in clients;
         read_audit(sharing::ReadAuditRequest) -> sharing::ReadAuditReply
             = "ReadAudit" access::audit_log::read in clients;
+    }
+}
+
+calls! {
+    Objects for ObjectsService {
+        authenticate(object::AuthenticateRequest) -> object::AuthenticateReply
+            = "Authenticate" objects::for_gateways::authenticate in lookups;
+        get_cors_rules(object::GetCorsRulesRequest) -> object::CorsRules
+            = "GetCorsRules" objects::for_gateways::cors_rules in lookups;
+        get_bucket_settings(object::GetBucketSettingsRequest) -> object::GetBucketSettingsReply
+            = "GetBucketSettings" objects::get::bucket_settings in lookups;
+        get_object(object::GetObjectRequest) -> object::GetObjectReply = "GetObject" objects::get::object in lookups;
+        list_objects(object::ListObjectsRequest) -> object::ListObjectsReply
+            = "ListObjects" objects::list::objects in clients;
+        list_multipart_uploads(object::ListMultipartUploadsRequest) -> object::ListMultipartUploadsReply
+            = "ListMultipartUploads" objects::list::multipart_uploads in clients;
+        list_parts(object::ListPartsRequest) -> object::ListPartsReply = "ListParts" objects::list::parts in clients;
+        change_objects(object::ChangeObjectsRequest) -> object::ChangeObjectsReply
+            = "ChangeObjects" objects::change::handle in changes * weight::change_objects;
     }
 }
 

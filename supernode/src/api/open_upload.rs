@@ -15,24 +15,26 @@ use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
+use proto::objects::WRITE_KEY;
+use proto::objects::v1::Write;
 use proto::rights::Rights;
 use proto::ticket::{self, Purpose};
 
 use super::serve::Call;
 use super::session::LoginSession;
-use super::show;
+use super::{objects, show};
 use crate::context::Context;
-use crate::core::fingerprint;
 use crate::core::key_id::scope_idempotency_key;
 use crate::core::metadata::Metadata;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
+use crate::core::{attributes, fingerprint};
 use crate::names_group::unexpected;
 use crate::open_sessions::OpenSession;
 use crate::store::access;
 use crate::store::apply::{ApplyContext, ApplyError, precheck_upload};
 use crate::store::read::uploads;
-use crate::store::session;
+use crate::store::{schema, session};
 
 /// The longest path hint in a ticket, in bytes.
 const PATH_HINT_BYTES_MAX: usize = 256;
@@ -160,7 +162,7 @@ pub(super) fn upload_of(
     context: &Context,
     session: LoginSession,
     path: &RemotePath,
-    request: wire::OpenUploadRequest,
+    mut request: wire::OpenUploadRequest,
 ) -> Result<log::OpenUpload, RpcError> {
     let key = key_of(session, &request)?;
     let limits = &context.config.limits;
@@ -170,9 +172,10 @@ pub(super) fn upload_of(
         if_version: condition.if_version,
         if_present: condition.if_present,
     });
+    let write = request.metadata.remove(WRITE_KEY).map(|text| write_of(context, &text)).transpose()?;
     let metadata = Metadata::new(request.metadata)?.into_log();
-    Ok(log::OpenUpload {
-        command_digest: fingerprint::of_upload(path.as_str(), condition, &metadata),
+    let upload = log::OpenUpload {
+        command_digest: Vec::new().into(),
         caller: Some(session.claim()),
         idempotency_key: key.bytes().to_vec().into(),
         key_born_millis: request.key_born_millis,
@@ -184,7 +187,17 @@ pub(super) fn upload_of(
         open_per_user_max: limits.uploads_open_per_user_max.into(),
         failed_per_user_max: Some(limits.uploads_failed_per_user_max.into()),
         source: None,
-    })
+        write,
+    };
+    Ok(log::OpenUpload { command_digest: fingerprint::of_upload(&upload), ..upload })
+}
+
+fn write_of(context: &Context, text: &str) -> Result<Write, RpcError> {
+    context.require_level(schema::ELEVENTH, objects::FEATURES)?;
+    let malformed = || Refusal::invalid(ErrorCode::Metadata, format!("the value of {WRITE_KEY} is malformed"));
+    let write = Write::from_metadata(text).ok_or_else(malformed)?;
+    write.attributes.iter().try_for_each(attributes::check_size)?;
+    Ok(write)
 }
 
 /// Builds the reply for a session, including a ticket and the addresses of its cluster.

@@ -27,8 +27,8 @@ pub(super) async fn list_affected(
     let (context, directory) = (&call.context, show::number(request.directory_id)?);
     let read_page = move |tables: &Connection| {
         let files = recovery::files_after(tables, directory, &request.name)?;
-        let places: Result<Vec<_>, _> = files.iter().map(|file| recovery::places(tables, file.2)).collect();
-        Ok((files, places?.concat()))
+        let places: Result<Vec<_>, _> = files.iter().map(|file| recovery::places_of_content(tables, file.2)).collect();
+        Ok((files, places?.concat().concat()))
     };
     let (files, places) = call.scan(read_page).await?;
     let next =
@@ -43,8 +43,8 @@ pub(super) async fn list_affected(
     let find_paths = move |tables: &Connection| {
         let mut paths = Vec::new();
         for (directory, name, version) in files {
-            let places = recovery::places(tables, version)?;
-            if !places.is_empty() && places.iter().all(|place| lost.contains(place)) {
+            let blobs = recovery::places_of_content(tables, version)?;
+            if blobs.iter().any(|places| !places.is_empty() && places.iter().all(|place| lost.contains(place))) {
                 paths.extend(recovery::path_of(tables, directory, &name)?);
             }
         }

@@ -13,6 +13,7 @@ use super::serve::Call;
 use super::session::LoginSession;
 use super::show;
 use crate::core::permission::Caller;
+use crate::names_group::unexpected;
 use crate::store::apply::ApplyError;
 use crate::store::read::resolve::{Holder, Resolved, resolve, resolve_moved};
 
@@ -37,16 +38,20 @@ impl Lookup {
         let is_proven = request.may_have_moved
             && verify().is_ok_and(|ticket| {
                 let Some(Purpose::Read(read)) = &ticket.purpose else { return false };
-                ticket.principal().user == session.user_id()
-                    && Some(read.version) == request.version
-                    && read.path_digest == path_digest(&request.path)
+                let is_of_file =
+                    Some(read.version) == request.version && read.path_digest == path_digest(&request.path, None);
+                let is_of_part =
+                    request.version.is_some() && read.path_digest == path_digest(&request.path, request.version);
+                ticket.principal().user == session.user_id() && (is_of_file || is_of_part)
             });
         Self { request, is_proven }
     }
 }
 
-fn path_digest(path: &str) -> Vec<u8> {
-    blake3::hash(path.as_bytes()).as_bytes().to_vec()
+/// The ticket of a part names the part's id, so its digest also covers `whole`, the version that the part belongs to.
+fn path_digest(path: &str, whole: Option<u64>) -> Vec<u8> {
+    let suffix = whole.map(|version| format!("\0{version}")).unwrap_or_default();
+    blake3::Hasher::new().update(path.as_bytes()).update(suffix.as_bytes()).finalize().as_bytes().to_vec()
 }
 
 pub(super) fn find(
@@ -56,10 +61,15 @@ pub(super) fn find(
 ) -> Result<Resolved, ApplyError> {
     let wanted = request.version.map(show::number).transpose()?.map(VersionId::new);
     let path = show::path(&request.path)?;
-    match wanted {
-        Some(version) if request.may_have_moved => resolve_moved(tables, caller, &path, version, *is_proven),
-        wanted => resolve(tables, caller, &path, wanted),
-    }
+    let mut found = match wanted {
+        Some(id) if request.may_have_moved => {
+            resolve_moved(tables, caller, &path, id, *is_proven, request.part_offset)?
+        }
+        wanted => resolve(tables, caller, &path, wanted, request.part_offset)?,
+    };
+    // One download is recorded once, not for each of its parts.
+    found.audited &= !(*is_proven && found.part.is_some());
+    Ok(found)
 }
 
 pub(super) fn reply(
@@ -73,12 +83,23 @@ pub(super) fn reply(
         let detail = format!("version={}", found.version);
         call.trail.record(Record { path: found.entry.path.clone(), detail, ..Record::default() });
     }
+    let part = found.part.map(|part| wire::ResolvedPart {
+        version: part.blob.get(),
+        offset: part.offset,
+        size: part.size_bytes,
+        digest: part.digest.bytes().to_vec().into(),
+    });
     let sources = match found.holder {
         Holder::Clusters(sources) => sources,
         // Every client can read an empty file, because the entry alone describes it.
         Holder::Names(content) if takes_content || content.is_empty() => {
             let entry = Some(show::entry(found.entry));
-            return Ok(wire::ResolveReply { entry, content: Some(content.into()), ..wire::ResolveReply::default() });
+            return Ok(wire::ResolveReply {
+                entry,
+                content: Some(content.into()),
+                part,
+                ..wire::ResolveReply::default()
+            });
         }
         Holder::Names(_) => {
             let message = "this file is stored inline on the supernodes, which this client version does not support";
@@ -88,12 +109,16 @@ pub(super) fn reply(
         }
     };
     let lifetime = context.ticket_lifetime(context.config.timings.read_ticket_lifetime, found.delegated);
-    let file = found.entry.file.as_ref();
+    let (version, size, digest) = match (found.part, &found.entry.file) {
+        (Some(part), _) => (part.blob, part.size_bytes, part.digest),
+        (None, Some(file)) => (found.version, file.size_bytes, file.digest),
+        (None, None) => return Err(unexpected()),
+    };
     let purpose = Purpose::Read(ticket::v1::Read {
-        digest: file.map(|file| file.digest.bytes().to_vec().into()).unwrap_or_default(),
-        size: file.map_or(0, |file| file.size_bytes),
-        path_digest: path_digest(&found.entry.path).into(),
-        ..show::read_ticket(found.version.get(), &sources)
+        digest: digest.bytes().to_vec().into(),
+        size,
+        path_digest: path_digest(&found.entry.path, found.part.map(|_| found.version.get())).into(),
+        ..show::read_ticket(version.get(), &sources)
     });
     let ticket = context.keyring.sign(context.now(), lifetime.get(), session.principal, purpose)?;
     Ok(wire::ResolveReply {
@@ -102,5 +127,6 @@ pub(super) fn reply(
         ticket: ticket.into(),
         ticket_expires_in_millis: lifetime.as_millis(),
         content: None,
+        part,
     })
 }

@@ -104,10 +104,13 @@ impl Trail {
 /// Returns the audit action name for an RPC, spelled as in `store/apply/audit_record.rs`.
 fn action(call: &str) -> String {
     let action = match call {
-        "LoginWithKey" => "login",
-        "Resolve" | "BatchResolve" => "download",
+        "LoginWithKey" | "Authenticate" => "login",
+        "Resolve" | "BatchResolve" | "GetObject" => "download",
         "OpenUpload" | "PutFiles" | "GetUpload" | "AbortUpload" => "upload",
         "BatchStat" => "stat",
+        "ListObjects" | "ListMultipartUploads" | "ListParts" => "list",
+        "GetBucketSettings" | "GetCorsRules" => "bucket.list",
+        "ChangeObjects" => "object.change",
         "BatchDelete" => "delete",
         "MakeDirectory" => "mkdir",
         "Rename" => "move",

@@ -26,6 +26,10 @@ pub(super) fn put_files(request: &wire::PutFilesRequest) -> u64 {
     of_batch(request.files.len(), CHANGES_PER_PERMIT)
 }
 
+pub(super) fn change_objects(request: &proto::objects::v1::ChangeObjectsRequest) -> u64 {
+    of_batch(request.changes.len(), CHANGES_PER_PERMIT)
+}
+
 /// Normal clients rarely abort uploads. A loop that opens and aborts uploads stores nothing, so no quota stops it. The
 /// high weight limits it to a small share of the commits.
 pub(super) const fn abort_upload(_: &wire::AbortUploadRequest) -> u64 {

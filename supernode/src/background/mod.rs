@@ -15,6 +15,8 @@ mod audit_log;
 mod backup;
 mod census;
 mod cluster_watch;
+mod lifecycle;
+mod peer_encryption;
 mod persist_sessions;
 mod plan_copies;
 mod search_index;
@@ -32,6 +34,7 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
 
     loops.start(every(second, "signing_keys"), signing_keys::refresh);
     loops.start(every(second, "search_index"), search_index::update);
+    loops.start(every(second * 2, "peer_encryption"), peer_encryption::inspect);
     loops.start_own(cluster_watch::run);
     loops.start(every(second * 10, "census"), |it| leading(it, census::count));
 
@@ -45,6 +48,8 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     loops.start(every(second, "watch_tiers"), |it| leading(it, watch_tiers::watch));
     loops.start(every(tidy, "backup"), |it| leading(it, backup::write_if_due));
     loops.start(every(tidy, "backup_status"), |it| leading(it, backup::measure));
+    let lifecycle = every(context.config.timings.lifecycle_period.get(), "lifecycle").or_on_notify(&context.expiry_due);
+    loops.start(lifecycle, |it| leading(it, lifecycle::expire));
     let trash_expiry = every(tidy, "trash_expiry").or_on_notify(&context.trash_due);
     loops.start(trash_expiry, |it| leading(it, trash_expiry::expire));
     loops

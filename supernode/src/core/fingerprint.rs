@@ -52,6 +52,11 @@ pub(crate) fn of_request(body: &Command) -> Bytes {
             // The trash retention comes from the configuration. The caller only chooses whether it is zero (permanent
             // deletion).
             command.trash_keep_millis = command.trash_keep_millis.min(1);
+            (command.wall_millis, command.permanent) = (0, false);
+        }
+        Command::ChangeObjects(command) => {
+            forget_token(&mut command.caller);
+            (command.wall_millis, command.trash_keep_millis, command.source) = (0, 0, None);
         }
         Command::RestoreTrash(command) => {
             forget_token(&mut command.caller);
@@ -75,11 +80,12 @@ pub(crate) fn of_request(body: &Command) -> Bytes {
 
 /// The digest of a request to open an upload. It excludes the expected size, which is only a hint and may change when
 /// the upload is resumed.
-pub(crate) fn of_upload(path: &str, condition: Option<log::Condition>, metadata: &[log::Metadata]) -> Bytes {
+pub(crate) fn of_upload(upload: &log::OpenUpload) -> Bytes {
     digest(&log::OpenUpload {
-        path: path.to_owned(),
-        condition,
-        metadata: metadata.to_vec(),
+        path: upload.path.clone(),
+        condition: upload.condition,
+        metadata: upload.metadata.clone(),
+        write: upload.write.clone(),
         ..log::OpenUpload::default()
     })
 }
@@ -129,6 +135,14 @@ mod tests {
     #[test]
     fn an_upload_is_its_path_condition_and_metadata() {
         let absent = Some(log::Condition { if_absent: true, ..log::Condition::default() });
+        let of_upload = |path: &str, condition, metadata: &[log::Metadata]| {
+            of_upload(&log::OpenUpload {
+                path: path.into(),
+                condition,
+                metadata: metadata.to_vec(),
+                ..Default::default()
+            })
+        };
         let first = of_upload("/a", absent, &[]);
         assert_eq!(first, of_upload("/a", absent, &[]));
         assert_ne!(first, of_upload("/b", absent, &[]));

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
+use proto::objects::v1::Pair;
 
 use super::refusal::Refusal;
 
@@ -29,7 +30,9 @@ impl Metadata {
     /// Errors: `Invalid`: too many entries, too many bytes, an empty key or one with control characters, or an invalid
     /// value for a key that is reserved for the system.
     pub(crate) fn new(entries: impl IntoIterator<Item = (String, String)>) -> Result<Self, Refusal> {
-        let all: BTreeMap<String, String> = entries.into_iter().collect();
+        let mut all: BTreeMap<String, String> = entries.into_iter().collect();
+        // A client that keeps a file's metadata sends this key back.
+        all.remove(proto::metadata::PARTS);
         let refuse = |message: String| Err(Refusal::invalid(ErrorCode::Metadata, message));
         if all.len() > METADATA_ENTRIES_MAX {
             return refuse(format!("{} metadata entries exceed the limit of {METADATA_ENTRIES_MAX}", all.len()));
@@ -52,6 +55,10 @@ impl Metadata {
             return refuse(format!("{bytes} bytes of metadata exceed the limit of {METADATA_BYTES_MAX}"));
         }
         Ok(Self(all))
+    }
+
+    pub(crate) fn of_pairs(pairs: Vec<Pair>) -> Result<Self, Refusal> {
+        Self::new(pairs.into_iter().map(|pair| (pair.name, pair.value)))
     }
 
     /// The entries in order of key, as commands carry them.

@@ -18,6 +18,11 @@ pub(crate) mod quota;
 pub(crate) mod replication;
 pub(crate) mod store_placement;
 
+pub(crate) mod attributes;
+pub(crate) mod expiry;
+pub(crate) mod key_pager;
+pub(crate) mod signature;
+
 pub(crate) mod metadata;
 pub(crate) mod page;
 pub(crate) mod user_name;

@@ -102,6 +102,10 @@ impl Refusal {
         Self::new(Kind::NotFound, ErrorCode::UploadNotFound, format!("there is no upload {id}"))
     }
 
+    pub(crate) fn no_multipart(id: u64) -> Self {
+        Self::new(Kind::NotFound, ErrorCode::MultipartNotFound, format!("there is no multipart upload {id}"))
+    }
+
     /// The trash item does not exist, belongs to another user, or has expired (P9).
     pub(crate) fn no_trash(id: u64) -> Self {
         Self::new(Kind::NotFound, ErrorCode::NotFound, format!("there is no item {id} in the trash"))

@@ -5,6 +5,7 @@ use rusqlite::Connection;
 use service::row::{self, sql};
 
 use super::schema::has_sharing;
+use super::user::{self, Change};
 
 service::row! {
     #[derive(Clone, Debug)]
@@ -75,4 +76,16 @@ service::row! {
 pub(crate) fn details(connection: &Connection, bucket: BucketId) -> rusqlite::Result<Option<Details>> {
     let query = "SELECT * FROM bucket_details WHERE bucket_id = ?1";
     has_sharing(connection)?.then(|| row::one(connection, query, [sql(bucket)])).transpose()
+}
+
+/// Adds to the totals of a bucket and its owner. The triggers of `bucket_details` count only versions and directories
+/// that are inserted or deleted; this function is for all other changes.
+pub(crate) fn charge(connection: &Connection, bucket: BucketId, used: i64, entries: i64) -> rusqlite::Result<()> {
+    if (used, entries) == (0, 0) {
+        return Ok(());
+    }
+    let statement =
+        "UPDATE bucket_details SET used_bytes = used_bytes + ?2, entries = entries + ?3 WHERE bucket_id = ?1";
+    row::execute(connection, statement, (sql(bucket), used, entries))?;
+    user::change(connection, owner(connection, bucket)?, Change { used, entries, ..Change::default() })
 }

@@ -1,7 +1,7 @@
 //! Stores the content of small files inline in the names group, as HopsFS and Lustre do. A small file takes less space
 //! than the metadata that it would need in a cluster.
 //!
-//! Invariant: a version has a row here if and only if its cluster is [`ClusterNumber::NONE`]. `counter::INLINE_BYTES`
+//! Invariant: a version has a row here if and only if it has neither a cluster nor extents. `counter::INLINE_BYTES`
 //! is the total length of all content.
 
 use common::ids::VersionId;

@@ -53,3 +53,7 @@ pub(crate) const TIER_POLICY: Counter = Counter("tier_policy");
 pub(crate) const TIER_VERIFY: Counter = Counter("tier_verify");
 /// The cluster time at which a tier was last added or replaced.
 pub(crate) const TIER_ADDED: Counter = Counter("tier_added_millis");
+/// 1 once the tables of feature level 11 exist.
+pub(crate) const OBJECTS: Counter = Counter("objects");
+/// Sequence numbers of the rows of the version history.
+pub(crate) const HISTORY: Counter = Counter("history");

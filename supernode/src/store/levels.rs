@@ -6,12 +6,15 @@ use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::change_replication::Change as ReplicationChange;
 use proto::names_log::v1::command::Body as Command;
 
-use super::schema::{EIGHTH, FIFTH, FOURTH, NINTH, SECOND, SEVENTH, SIXTH, TENTH, THIRD};
+use super::schema::{EIGHTH, ELEVENTH, FIFTH, FOURTH, NINTH, SECOND, SEVENTH, SIXTH, TENTH, THIRD};
 
 /// The lowest level at which `command` may be proposed. The match has no wildcard, so that every new command must be
 /// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
 pub(super) fn level_of(command: &Command) -> FeatureLevel {
     match command {
+        Command::ChangeObjects(_) | Command::ExpireObjects(_) => ELEVENTH,
+        Command::Delete(command) if command.wall_millis != 0 || command.permanent => ELEVENTH,
+        _ if uploads(command).any(|upload| upload.write.is_some()) => ELEVENTH,
         Command::ChangeTiers(_) | Command::ForgetTier(_) => TENTH,
         Command::ChangeReplication(log::ChangeReplication { change: Some(ReplicationChange::Link(_)), .. }) => NINTH,
         Command::ForgetStores(_)
@@ -23,14 +26,7 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
         Command::ChangeAccess(command) if command.change.as_ref().is_some_and(needs_gateway_tables) => SEVENTH,
         Command::ChangeReplication(_) | Command::PlanCopies(_) | Command::LeaseCopies(_) => SIXTH,
         Command::ChangeAccess(_) | Command::AppendAudit(_) | Command::TrimAudit(_) => FIFTH,
-        Command::OpenUpload(upload) | Command::PutFile(log::PutFile { upload: Some(upload), .. })
-            if upload.source.is_some() =>
-        {
-            FIFTH
-        }
-        Command::Publish(command) if command.items.iter().flat_map(|item| &item.opening).any(has_source) => FIFTH,
-        Command::AbortUpload(command) if command.opening.iter().any(has_source) => FIFTH,
-        Command::RecordUploads(command) if command.openings.iter().any(has_source) => FIFTH,
+        _ if uploads(command).any(|upload| upload.source.is_some()) => FIFTH,
         Command::RestoreTrash(command) if !command.part.is_empty() => FOURTH,
         Command::EmptyTrash(command) if command.parts => FOURTH,
         Command::Recovery(_) => super::schema::SIXTH,
@@ -65,8 +61,17 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
     }
 }
 
-fn has_source(opening: &log::Opening) -> bool {
-    opening.upload.as_ref().is_some_and(|upload| upload.source.is_some())
+/// The requests to open an upload that `command` carries.
+fn uploads(command: &Command) -> impl Iterator<Item = &log::OpenUpload> {
+    let (upload, openings): (_, Vec<&log::Opening>) = match command {
+        Command::OpenUpload(upload) => (Some(upload), Vec::new()),
+        Command::PutFile(command) => (command.upload.as_ref(), Vec::new()),
+        Command::Publish(command) => (None, command.items.iter().flat_map(|item| &item.opening).collect()),
+        Command::AbortUpload(command) => (None, command.opening.iter().collect()),
+        Command::RecordUploads(command) => (None, command.openings.iter().collect()),
+        _ => (None, Vec::new()),
+    };
+    upload.into_iter().chain(openings.into_iter().filter_map(|opening| opening.upload.as_ref()))
 }
 
 fn needs_gateway_tables(change: &Change) -> bool {

@@ -9,6 +9,7 @@ use service::row::{self, sql};
 
 use super::cluster::{self, ClusterNumber};
 use super::counter::{AUDIT, BUCKET, LOCATIONS_IN_DOUBT, REVOCATION, SIGNING_KEY, TRASH, UPLOAD, UPLOADS_CLOSED, USER};
+use super::objects::extents;
 use super::replication::{location, scan};
 use super::session::{self, End};
 use super::{counter, lost, moves, schema, version};
@@ -95,6 +96,15 @@ pub(crate) fn places(tables: &Connection, version: VersionId) -> rusqlite::Resul
         return Ok(Vec::new());
     };
     Ok(location::of(tables, version, row.cluster)?.into_iter().map(|place| (place.cluster, place.stored_as)).collect())
+}
+
+/// The [`places`] of each blob that holds content of `version`.
+pub(crate) fn places_of_content(
+    tables: &Connection,
+    version: VersionId,
+) -> rusqlite::Result<Vec<Vec<(ClusterNumber, VersionId)>>> {
+    let extents = if schema::has_objects(tables)? { extents::all(tables, version)? } else { Vec::new() };
+    extents.iter().map(|extent| extent.blob).chain([version]).map(|blob| places(tables, blob)).collect()
 }
 
 /// Whether a file, the trash or an open upload needs the data that `cluster` stores under `id`.

@@ -294,8 +294,11 @@ pub(crate) const NINTH: FeatureLevel = FeatureLevel::new(9);
 /// From this feature level on, there are S3 tiers.
 pub(crate) const TENTH: FeatureLevel = FeatureLevel::new(10);
 
+/// From this feature level on, there are S3 keys, version history, server-side copies and multipart uploads.
+pub(crate) const ELEVENTH: FeatureLevel = FeatureLevel::new(11);
+
 /// The highest feature level that this build knows.
-pub(crate) const LATEST: FeatureLevel = TENTH;
+pub(crate) const LATEST: FeatureLevel = ELEVENTH;
 
 /// Whether the tables of [`FIFTH`] exist. Unlike `consensus::level_of_tables`, this also works inside a command.
 pub(crate) fn has_sharing(connection: &Connection) -> rusqlite::Result<bool> {
@@ -317,6 +320,11 @@ pub(crate) fn has_stores(connection: &Connection) -> rusqlite::Result<bool> {
     Ok(super::counter::STORES.get(connection)? > 0)
 }
 
+/// Whether the tables of [`ELEVENTH`] exist.
+pub(crate) fn has_objects(connection: &Connection) -> rusqlite::Result<bool> {
+    Ok(super::counter::OBJECTS.get(connection)? > 0)
+}
+
 /// Migrates the tables from the previous level to `to`.
 pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Result<()> {
     match to {
@@ -330,6 +338,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
         EIGHTH => connection.execute_batch(include_str!("schema_stores.sql")),
         NINTH => connection.execute_batch(include_str!("schema_links.sql")),
         TENTH => connection.execute_batch(include_str!("schema_tiers.sql")),
+        ELEVENTH => connection.execute_batch(include_str!("schema_objects.sql")),
         _ => Ok(()),
     }
 }

@@ -170,6 +170,10 @@ pub(crate) fn touch(connection: &Connection, id: UploadId, login: u64, now: Clus
     row::execute(connection, statement, (sql(id), sql(now), sql(login)))
 }
 
+pub(crate) fn set_metadata(connection: &Connection, id: UploadId, new: log::MetadataList) -> rusqlite::Result<()> {
+    row::execute(connection, "UPDATE uploads SET metadata = ?2 WHERE upload_id = ?1", (sql(id), sql(Encoded(new))))
+}
+
 /// How a session ends.
 #[derive(Clone, Debug)]
 pub(crate) enum End {

@@ -27,7 +27,7 @@ service::row! {
         pub(crate) directory: DirectoryId = directory_id,
         /// Its name in that directory.
         pub(crate) name: String,
-        /// Its full path. Empty for a directory that was trashed with its parent and cannot be restored separately.
+        /// Its full path. Empty if it cannot be restored, such as a directory that was trashed with its parent.
         pub(crate) path: String,
         pub(crate) trashed: ClusterTime = trashed_millis,
     }
@@ -93,6 +93,13 @@ pub(crate) fn put_version(
 ) -> rusqlite::Result<()> {
     let trash_id = insert(connection, (KIND_VERSION, id.get()), origin, retention)?;
     version::transition(connection, id, VersionEvent::Trash, trash_id)
+}
+
+/// Makes a version that is in the trashed state, but has no item, due for release. It cannot be restored.
+pub(crate) fn release_soon(connection: &Connection, bucket: BucketId, id: VersionId) -> rusqlite::Result<()> {
+    let origin = Origin { bucket, directory: DirectoryId::new(0), name: "", path: "" };
+    let retention = TrashRetention { now: ClusterTime::default(), keep: Duration::ZERO };
+    version::set_trash_id(connection, id, insert(connection, (KIND_VERSION, id.get()), &origin, retention)?)
 }
 
 /// Moves a directory with everything in it to the trash, as one row.

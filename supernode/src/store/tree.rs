@@ -166,6 +166,10 @@ pub(crate) fn set_metadata(
     row::execute(connection, statement, (sql(directory), sql(Encoded(metadata))))
 }
 
+pub(crate) fn has_metadata(connection: &Connection, directory: DirectoryId) -> rusqlite::Result<bool> {
+    row::one(connection, "SELECT length(metadata) > 0 FROM directories WHERE directory_id = ?1", [sql(directory)])
+}
+
 /// The bucket of a directory, and the directory's entry weight.
 pub(crate) fn bucket_and_weight(connection: &Connection, directory: DirectoryId) -> rusqlite::Result<(BucketId, u64)> {
     let query = "SELECT bucket_id, length(metadata) FROM directories WHERE directory_id = ?1";

@@ -1,18 +1,17 @@
-//! Rows of versions that are published or in the trash. A released version has no row here, and appears only in the
-//! outbox.
+//! Rows of versions that are published, in the history or in the trash. A released version has no row here, and appears
+//! only in the outbox.
 
 use common::ids::{BucketId, Digest, UserId, VersionId};
 use common::lifecycle::{Version as State, VersionEvent};
 use prost::Message;
 use proto::names_log::v1 as log;
+use proto::objects::v1::Attributes;
 use rusqlite::Connection;
 use service::row::{self, Encoded, amount, sql, unreadable};
 
+use super::bucket;
 use super::cluster::ClusterNumber;
-use super::replication::{backlog, location};
-use super::schema::has_replication;
 use super::user::Change;
-use super::{bucket, content, moves, user};
 use crate::core::metadata::entry_weight;
 
 service::row! {
@@ -22,7 +21,7 @@ service::row! {
         pub(crate) state: State,
         pub(crate) bucket: BucketId = bucket_id,
         pub(crate) user: UserId = user_id,
-        /// [`ClusterNumber::NONE`] if the content is stored inline.
+        /// [`ClusterNumber::NONE`] if the content is stored inline, or consists of extents.
         pub(crate) cluster: ClusterNumber,
         pub(crate) size_bytes: u64,
         /// BLAKE3 of its content.
@@ -40,6 +39,20 @@ pub(crate) fn by_id(connection: &Connection, id: VersionId) -> rusqlite::Result<
 }
 
 impl Version {
+    pub(crate) fn attributes(&self) -> Attributes {
+        self.metadata.0.attributes.clone().unwrap_or_default()
+    }
+
+    /// False for a null version.
+    pub(crate) fn is_versioned(&self) -> bool {
+        self.metadata.0.attributes.as_ref().is_some_and(|attributes| attributes.versioned)
+    }
+
+    /// 0 if the version has its own content.
+    pub(crate) fn extent_count(&self) -> u32 {
+        self.metadata.0.attributes.as_ref().map_or(0, |attributes| attributes.extents)
+    }
+
     /// The version's contribution to the totals of the bucket's owner.
     pub(crate) fn totals(&self) -> rusqlite::Result<Change> {
         let entries = amount(entry_weight(self.metadata.0.encoded_len() as u64))?;
@@ -49,7 +62,7 @@ impl Version {
 
 /// Returns a version that another row refers to, and that must therefore exist.
 /// Errors: the version has no row, which means that the state is damaged.
-fn referenced(connection: &Connection, id: VersionId) -> rusqlite::Result<Version> {
+pub(crate) fn referenced(connection: &Connection, id: VersionId) -> rusqlite::Result<Version> {
     by_id(connection, id)?
         .ok_or_else(|| unreadable(format!("a file or the trash refers to version {id}, which has no row")))
 }
@@ -69,29 +82,20 @@ pub(crate) fn transition(
     )
 }
 
-pub(crate) fn set_cluster(connection: &Connection, id: VersionId, cluster: ClusterNumber) -> rusqlite::Result<()> {
-    row::execute(connection, "UPDATE versions SET cluster = ?2 WHERE version_id = ?1", (sql(id), sql(cluster)))
+pub(crate) fn set_trash_id(connection: &Connection, id: VersionId, trash_id: u64) -> rusqlite::Result<()> {
+    row::execute(connection, "UPDATE versions SET trash_id = ?2 WHERE version_id = ?1", (sql(id), sql(trash_id)))
 }
 
-/// Releases a version from the trash and deletes its row. Inline content is deleted too; for other content, a release
-/// stays in each cluster's outbox until the cluster has recorded it. This cannot be undone (P6: the intent was
-/// committed earlier, and the version has waited in the trash). Returns the version's size in bytes.
-pub(crate) fn release(connection: &Connection, id: VersionId) -> rusqlite::Result<u64> {
-    let version = referenced(connection, id)?;
-    version.state.next(VersionEvent::Release).map_err(unreadable)?;
-    row::execute(connection, "DELETE FROM versions WHERE version_id = ?1", [sql(id)])?;
-    if version.cluster == ClusterNumber::NONE {
-        content::remove(connection, id)?;
-    }
-    for found in location::of(connection, id, version.cluster)? {
-        location::release(connection, found)?;
-    }
-    if has_replication(connection)? {
-        backlog::remove(connection, id)?;
-    }
-    moves::remove(connection, id)?;
-    let Change { used, entries, .. } = version.totals()?;
-    let owner = bucket::owner(connection, version.bucket)?;
-    user::change(connection, owner, Change { used: -used, entries: -entries, ..Change::default() })?;
-    Ok(version.size_bytes)
+pub(crate) fn set_metadata(connection: &Connection, row: &Version, new: log::MetadataList) -> rusqlite::Result<()> {
+    let weight = amount(entry_weight(new.encoded_len() as u64))?;
+    bucket::charge(connection, row.bucket, 0, weight - row.totals()?.entries)?;
+    row::execute(
+        connection,
+        "UPDATE versions SET metadata = ?2 WHERE version_id = ?1",
+        (sql(row.id), sql(Encoded(new))),
+    )
+}
+
+pub(crate) fn set_cluster(connection: &Connection, id: VersionId, cluster: ClusterNumber) -> rusqlite::Result<()> {
+    row::execute(connection, "UPDATE versions SET cluster = ?2 WHERE version_id = ?1", (sql(id), sql(cluster)))
 }

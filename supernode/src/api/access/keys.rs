@@ -58,24 +58,29 @@ pub(in crate::api) async fn revoke(call: Call, request: wire::RevokeKeyRequest) 
 /// Unlike password logins, this has no limit on failed attempts, because a secret of 256 random bits cannot be guessed.
 pub(in crate::api) async fn login(call: Call, request: wire::LoginWithKeyRequest) -> Result<LoginReply, RpcError> {
     require_level(&call).await?;
-    let (context, id) = (&call.context, AccessKeyId::parse(&request.access_key_id));
+    let context = &call.context;
     let secret = Zeroizing::new(hex::decode(Zeroizing::new(request.secret_access_key)).unwrap_or_default());
-    let query = move |tables: &Connection| match id.map(|id| access_key::by_id(tables, id)).transpose()?.flatten() {
-        Some(key) => Ok(user::by_id(tables, key.user)?.map(|user| (user, key))),
-        None => Ok(None),
-    };
-    let found = context.read(query).await?;
-    call.trail.identify(found.as_ref().map_or("", |(user, _)| &user.name), id);
+    let found = find_key(&call, &request.access_key_id).await?;
     // Digests compare in constant time.
-    let valid = found.filter(|(user, key)| {
-        blake3::hash(&secret) == blake3::hash(key.secret.0.as_slice()) && user.enabled && key.is_valid_at(context.now())
-    });
+    let valid = found.filter(|(_, key)| blake3::hash(&secret) == blake3::hash(key.secret.0.as_slice()));
     context.metrics.logins.with_label_values(&[if valid.is_some() { "ok" } else { "wrong" }]).inc();
     let Some((user, key)) = valid else {
         let error = RpcError::new(Kind::Denied, ErrorCode::Login, "the access key is wrong, revoked or expired");
         return Err(error.hint("check the key's id and secret, or create a new key with `dbfs key create`"));
     };
     session::issue(context, &user, Some(&key)).inspect(|_| call.trail.record(Record::default()))
+}
+
+/// Finds the access key `id` and its user, if both are valid. Attributes the call to them for the audit log.
+pub(in crate::api) async fn find_key(call: &Call, id: &str) -> Result<Option<(User, AccessKey)>, RpcError> {
+    let id = AccessKeyId::parse(id);
+    let query = move |tables: &Connection| match id.map(|id| access_key::by_id(tables, id)).transpose()?.flatten() {
+        Some(key) => Ok(user::by_id(tables, key.user)?.map(|user| (user, key))),
+        None => Ok(None),
+    };
+    let found = call.context.read(query).await?;
+    call.trail.identify(found.as_ref().map_or("", |(user, _)| &user.name), id);
+    Ok(found.filter(|(user, key)| user.enabled && key.is_valid_at(call.context.now())))
 }
 
 pub(super) fn to_wire(key: &AccessKey, user: &User, now: ClusterTime) -> wire::AccessKey {

@@ -60,8 +60,8 @@ pub(super) fn describe(
             let item = trash::by_id(at.tables, it.trash_id)?.filter(|_| it.part.is_empty());
             (it.caller, event("trash.restore", item.as_ref().map_or(&it.part, |item| &item.path), &it.to, ""))
         }
-        // Each item has its own record: see `publication`.
-        Command::Publish(_) => return Ok(None),
+        // Each item has its own record: see `publication` and `objects/audit.rs`.
+        Command::Publish(_) | Command::ChangeObjects(_) | Command::ExpireObjects(_) => return Ok(None),
         Command::PutFile(_)
         | Command::SaveProgress(_)
         | Command::AbortUpload(_)
@@ -85,10 +85,17 @@ pub(super) fn describe(
         | Command::AppendAudit(_)
         | Command::TrimAudit(_) => return Ok(None),
     };
-    let attribute = |caller: log::Caller| {
-        Ok(Record { source, user: user_name(at, caller.user_id)?, access_key_id: key_id(caller.login_id), ..record })
-    };
-    caller.map(attribute).transpose()
+    caller.map(|caller| attribute(at, caller, source, record)).transpose()
+}
+
+/// Adds the caller and the request to `record`.
+pub(super) fn attribute(
+    at: ApplyContext<'_>,
+    caller: log::Caller,
+    source: Option<Source>,
+    record: Record,
+) -> rusqlite::Result<Record> {
+    Ok(Record { source, user: user_name(at, caller.user_id)?, access_key_id: key_id(caller.login_id), ..record })
 }
 
 /// Stores the result of [`describe`], if the command has changed something or was denied.
@@ -131,7 +138,7 @@ pub(super) fn publication(
     store(at, record, outcome.as_ref().err())
 }
 
-fn store(at: ApplyContext<'_>, record: Record, error: Option<&ApplyError>) -> rusqlite::Result<()> {
+pub(super) fn store(at: ApplyContext<'_>, record: Record, error: Option<&ApplyError>) -> rusqlite::Result<()> {
     match error {
         None => audit::append(at.tables, record),
         Some(error) if error.is_denial() => audit::append(at.tables, Record { denied: true, ..record }),
@@ -250,7 +257,7 @@ fn of_tiers(command: &log::ChangeTiers) -> Record {
     }
 }
 
-fn event(action: &str, path: &str, target: &str, detail: &str) -> Record {
+pub(super) fn event(action: &str, path: &str, target: &str, detail: &str) -> Record {
     Record {
         action: action.into(),
         path: path.into(),
@@ -272,7 +279,7 @@ fn quota(bytes: Option<u64>) -> String {
     limit("quota", bytes)
 }
 
-fn limit(name: &str, value: Option<u64>) -> String {
+pub(super) fn limit(name: &str, value: Option<u64>) -> String {
     value.map_or_else(|| format!("{name}=none"), |value| format!("{name}={value}"))
 }
 

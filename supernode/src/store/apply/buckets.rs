@@ -19,8 +19,9 @@ use super::fields::check_more_entries;
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
 use crate::store::bucket::{self, Bucket, Details};
+use crate::store::objects::{history, multipart};
 use crate::store::restrictions::{self, Restrictions};
-use crate::store::schema::ROOT;
+use crate::store::schema::{ROOT, has_objects};
 use crate::store::subtree_totals::SubtreeTotals;
 use crate::store::user::{self, Change, User};
 use crate::store::{counter, grant, kv_store, trash, tree};
@@ -113,7 +114,11 @@ pub(super) fn delete(at: ApplyContext<'_>, caller: Caller, name: &str) -> Result
             .into());
     }
     if has_entries(at.tables, &bucket, details)? {
-        let place = if tree::is_empty(at.tables, bucket.directory)? { "the trash of bucket" } else { "bucket" };
+        let place = match tree::is_empty(at.tables, bucket.directory)? {
+            true if has_history(at.tables, bucket.id)? => "the version history of bucket",
+            true => "the trash of bucket",
+            false => "bucket",
+        };
         let refusal = Refusal::new(Kind::Conflict, ErrorCode::NotEmpty, format!("{place} '{name}' is not empty"));
         return Err(refusal.hint("`dbfs bucket delete --force` deletes its content and its trash permanently").into());
     }
@@ -138,11 +143,18 @@ pub(crate) fn is_releasing(
     let (bucket, details) = find(tables, caller, name)?;
     Ok(has_entries(tables, &bucket, details)?
         && tree::is_empty(tables, bucket.directory)?
+        && !has_history(tables, bucket.id)?
         && !trash::has_restorable(tables, bucket.id, now)?)
 }
 
+/// Whether the bucket has earlier versions, delete markers or unfinished multipart uploads.
+fn has_history(tables: &Connection, bucket: BucketId) -> rusqlite::Result<bool> {
+    Ok(has_objects(tables)?
+        && (history::first_key(tables, bucket, "")?.is_some() || multipart::next(tables, bucket, "", 0)?.is_some()))
+}
+
 /// Whether the bucket or its trash has a file or directory.
-fn has_entries(tables: &Connection, bucket: &Bucket, details: Details) -> rusqlite::Result<bool> {
+pub(super) fn has_entries(tables: &Connection, bucket: &Bucket, details: Details) -> rusqlite::Result<bool> {
     // A bucket's entry count includes the metadata of its root directory, but not the root directory itself. An empty
     // bucket's count is therefore the root's weight minus 1, and any entry raises it to at least that weight.
     Ok(details.entries >= tree::bucket_and_weight(tables, bucket.directory)?.1)

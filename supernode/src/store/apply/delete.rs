@@ -1,22 +1,25 @@
 //! Moves a file, or a directory with everything in it, to the trash. In both cases one row is added to the trash. A
 //! permanent deletion does the same with a retention of zero; `expire_trash` then releases the versions in bounded
 //! steps.
-
-use std::time::Duration;
+//!
+//! In a bucket with versioning, a file goes to the history instead, unless the deletion is permanent.
 
 use common::error::Kind;
-use common::ids::VersionId;
+use common::ids::{UserId, VersionId};
 use common::path::RemotePath;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::rights::Rights;
 
+use super::editor::Editor;
 use super::{ApplyContext, ApplyError, authorized_path};
 use crate::core::publication::{Condition, check_condition};
 use crate::core::refusal::Refusal;
 use crate::store::access::Permit;
+use crate::store::objects::slot::Slot;
 use crate::store::schema::FIFTH;
-use crate::store::trash::{self, Origin, TrashRetention};
+use crate::store::subtree_totals;
+use crate::store::trash::{self, Origin};
 use crate::store::tree::{self, PathLookup};
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::Delete) -> Result<log::Done, ApplyError> {
@@ -24,17 +27,25 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Delete) -> Result<log::
     if command.if_version.is_some() && !sees_entry {
         return Err(Refusal::needs_rights(path.as_str(), Rights::READ).into());
     }
-    let retention = TrashRetention { now: at.now, keep: Duration::from_millis(command.trash_keep_millis) };
+    let user = UserId::new(command.caller.unwrap_or_default().user_id);
+    let editor = Editor::new(at, bucket.clone(), user, command.wall_millis, command.trash_keep_millis)?;
+    let is_permanent = command.permanent;
     let name = path.name().unwrap_or_default();
     let origin = |directory| Origin { bucket: bucket.id, directory, name, path: path.as_str() };
     match tree::lookup(at.tables, &bucket, &path)? {
         PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => return Err(Refusal::no_path(&path).into()),
-        PathLookup::File { directory, version } => {
+        found @ PathLookup::File { version, .. } => {
             let if_version = command.if_version.map(VersionId::new);
             let condition = Condition { if_version, ..Condition::default() };
             check_condition(path.as_str(), condition, Some(version))?;
-            tree::unlink(at.tables, directory, name)?;
-            trash::put_version(at.tables, version, &origin(directory), retention)?;
+            let slot = Slot::of_path(at.tables, &path, found)?.ok_or_else(|| Refusal::no_path(&path))?;
+            editor.check_movable(&slot, version)?;
+            if is_permanent {
+                editor.discard_current(&slot, version)?;
+                editor.end_history(&slot)?;
+            } else {
+                editor.delete(&slot)?;
+            }
         }
         PathLookup::Directory(id) if id == bucket.directory && at.level >= FIFTH => {
             let refusal = Refusal::invalid(ErrorCode::Bucket, format!("{path} is a bucket"));
@@ -54,12 +65,18 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Delete) -> Result<log::
                 .into());
         }
         PathLookup::Directory(id) => {
+            let needs_each_file =
+                if is_permanent { editor.settings.object_lock.is_some() } else { editor.keeps_history() };
+            if needs_each_file && subtree_totals::of(at.tables, id)?.files > 0 {
+                let message = format!("the bucket keeps versions, so the files in {path} must be deleted one by one");
+                return Err(Refusal::new(Kind::Conflict, ErrorCode::Versioned, message).into());
+            }
             let parent = path.parent().unwrap_or_else(RemotePath::root);
             let parent = match tree::lookup(at.tables, &bucket, &parent)? {
                 PathLookup::Directory(parent) => parent,
                 PathLookup::File { .. } | PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => bucket.directory,
             };
-            trash::put_directory(at.tables, id, &origin(parent), retention)?;
+            trash::put_directory(at.tables, id, &origin(parent), editor.trash)?;
         }
     }
     Ok(log::Done {})

@@ -12,7 +12,7 @@ use service::row::{self, sql};
 
 use super::{ApplyContext, ApplyError};
 use crate::store::trash::{self, Content, Item, Origin, TrashRetention};
-use crate::store::{tree, version};
+use crate::store::{release, tree, version};
 
 /// Maximum number of rows that one command changes.
 const ROWS_PER_COMMAND_MAX: u32 = 1000;
@@ -43,7 +43,7 @@ struct Work {
 
 impl Work {
     fn release(&mut self, at: ApplyContext<'_>, id: VersionId) -> rusqlite::Result<()> {
-        self.bytes = self.bytes.saturating_add(version::release(at.tables, id)?);
+        self.bytes = self.bytes.saturating_add(release::release(at.tables, id)?);
         self.released += 1;
         self.left = self.left.saturating_sub(1);
         Ok(())

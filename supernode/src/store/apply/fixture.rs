@@ -174,6 +174,7 @@ impl TestGroup {
             command_digest: path.as_bytes().to_vec().into(),
             failed_per_user_max: Some(10_000),
             source: None,
+            write: None,
         }
     }
 
@@ -309,6 +310,7 @@ impl TestGroup {
             recursive,
             if_version: None,
             trash_keep_millis: KEEP_MILLIS,
+            ..log::Delete::default()
         };
         self.code(Command::Delete(command))
     }
@@ -334,12 +336,13 @@ impl TestGroup {
 
     /// Checks that every stored total equals the sum of its rows.
     pub(crate) fn check_accounts(&self) {
+        self.create_object_views();
         let wrong: i64 = self
             .tables
             .query_row(
                 "SELECT (SELECT count(*) FROM users u WHERE
                    used_bytes != (SELECT coalesce(sum(size_bytes), 0) FROM versions v JOIN buckets b USING (bucket_id)
-                                  WHERE b.owner = u.user_id)
+                                  WHERE b.owner = u.user_id AND version_id NOT IN retained)
                 OR reserved_bytes != (SELECT coalesce(sum(reserved_bytes), 0) FROM uploads
                                       WHERE state = 1 AND charged_to = u.user_id)
                 OR uploads_open != (SELECT count(*) FROM uploads p WHERE state = 1 AND p.user_id = u.user_id)
@@ -348,12 +351,14 @@ impl TestGroup {
                                JOIN buckets b USING (bucket_id) WHERE b.owner = u.user_id)
                    + (SELECT coalesce(sum((parent_id != 0) + length(metadata) / 1024), 0) FROM directories d
                       JOIN buckets b USING (bucket_id) WHERE b.owner = u.user_id)
+                   + (SELECT count(*) FROM other_entries JOIN buckets b USING (bucket_id) WHERE b.owner = u.user_id)
                 OR (used_bytes, entries) != (SELECT coalesce(sum(x.used_bytes), 0), coalesce(sum(x.entries), 0)
                         FROM bucket_details x JOIN buckets b USING (bucket_id) WHERE b.owner = u.user_id)
                     OR replies_bytes != (SELECT coalesce(sum(200 + length(reply)), 0) FROM requests r
                                      WHERE r.user_id = u.user_id))
                 + (SELECT count(*) FROM versions v LEFT JOIN contents c USING (version_id)
-                   WHERE (v.cluster = 0) != (c.version_id IS NOT NULL) OR v.size_bytes != coalesce(length(c.content), v.size_bytes))
+                   WHERE (v.cluster = 0 AND version_id NOT IN composed) != (c.version_id IS NOT NULL)
+                      OR v.size_bytes != coalesce(length(c.content), v.size_bytes))
                 + (SELECT count(*) FROM contents WHERE version_id NOT IN (SELECT version_id FROM versions))
                 + (SELECT count(*) FROM moves m LEFT JOIN versions v USING (version_id)
                    WHERE v.cluster IS NULL OR m.finished != (v.cluster != 0))
@@ -367,14 +372,38 @@ impl TestGroup {
             .unwrap();
         assert_eq!(wrong, 0, "the accounts are off");
         self.check_directories();
-        let named: i64 =
-            self.tables.query_row("SELECT count(*) FROM versions WHERE trash_id = 0", [], |row| row.get(0)).unwrap();
+        let named = self.count("versions WHERE trash_id = 0 AND version_id NOT IN unnamed");
         let below: i64 = self
             .tables
             .query_row("SELECT sum(files_below) FROM directories WHERE parent_id IN (0, 1)", [], |row| row.get(0))
             .unwrap();
         assert_eq!(below, named, "files below buckets and below directories in the trash");
         self.check_rows();
+    }
+
+    /// Creates views of the tables of feature level 11, which are empty below that level.
+    fn create_object_views(&self) {
+        let has_tables = crate::store::schema::has_objects(&self.tables).unwrap();
+        for (view, column, query) in [
+            ("retained", "id", "SELECT version_id FROM retained_versions"),
+            ("composed", "id", "SELECT version_id FROM extents"),
+            ("blobs", "id", "SELECT blob_id FROM extents"),
+            (
+                "unnamed",
+                "id",
+                "SELECT version_id FROM retained_versions UNION ALL SELECT version_id FROM history WHERE NOT marker
+                 UNION ALL SELECT blob_id FROM extents JOIN multiparts ON multipart_id = version_id",
+            ),
+            (
+                "other_entries",
+                "bucket_id",
+                "SELECT bucket_id FROM history WHERE marker UNION ALL SELECT bucket_id FROM multiparts",
+            ),
+        ] {
+            let query = if has_tables { query } else { "SELECT 0 WHERE false" };
+            let statement = format!("DROP VIEW IF EXISTS {view}; CREATE TEMP VIEW {view} ({column}) AS {query}");
+            self.tables.execute_batch(&statement).unwrap();
+        }
     }
 
     /// Checks the stored totals of every directory by counting the rows below it.
@@ -427,8 +456,11 @@ impl TestGroup {
             .tables
             .query_row(
                 "SELECT (SELECT count(*) FROM files LEFT JOIN versions USING (version_id) WHERE size_bytes IS NULL)
-                      + (SELECT count(*) FROM versions v WHERE trash_id = 0
+                      + (SELECT count(*) FROM versions v WHERE trash_id = 0 AND version_id NOT IN unnamed
                          AND NOT EXISTS (SELECT 1 FROM files f WHERE f.version_id = v.version_id))
+                      + (SELECT count(*) FROM unnamed WHERE id NOT IN (SELECT version_id FROM versions WHERE trash_id = 0))
+                      + (SELECT count(*) FROM blobs WHERE id NOT IN (SELECT version_id FROM versions))
+                      + (SELECT count(*) FROM retained WHERE id NOT IN blobs)
                       + (SELECT count(*) FROM files f JOIN directories d
                          ON d.parent_id = f.directory_id AND d.name = f.name)",
                 [],

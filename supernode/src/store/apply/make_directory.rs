@@ -15,7 +15,7 @@ use crate::store::tree::{self, PathLookup};
 pub(super) fn apply(at: ApplyContext<'_>, command: log::MakeDirectory) -> Result<log::Done, ApplyError> {
     let (path, Permit { bucket, .. }) = authorized_path(at, command.caller, &command.path, Rights::WRITE)?;
     kv_store::require_file_bucket(at.tables, &bucket)?;
-    let metadata = log::MetadataList { entries: command.metadata };
+    let metadata = log::MetadataList { entries: command.metadata, ..log::MetadataList::default() };
     let weight = entry_weight(metadata.encoded_len() as u64);
     let directory = match tree::lookup(at.tables, &bucket, &path)? {
         PathLookup::Directory(id) => {

@@ -25,6 +25,7 @@
 //! | Publish | `publish` `finish_move` | session.published, session.refused, version.published, version.trashed |
 //! | Forget | `forget` | deletes rows that no accepted key can ask for |
 //! | MakeDirectory, Rename, Delete | `make_directory` `rename` `delete` | version.trashed |
+//! | ChangeObjects, ExpireObjects | `objects/` | version.published, version.trashed |
 //! | ExpireTrash | `expire_trash` | version.released |
 //! | RestoreTrash, EmptyTrash | `restore_trash` `empty_trash` | version.restored |
 //! | ReleasesRecorded, RegisterCluster, RotateSigningKey | the same | |
@@ -41,6 +42,8 @@ use crate::core::refusal::Refusal;
 use crate::store::audit;
 
 mod context;
+mod destination;
+mod editor;
 mod fields;
 
 mod abandoned_uploads;
@@ -66,6 +69,7 @@ mod lease_copies;
 mod logout;
 mod make_directory;
 mod numbers;
+mod objects;
 mod open_upload;
 mod opening;
 mod plan_copies;
@@ -170,6 +174,8 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::MakeDirectory(command) => Reply::Done(make_directory::apply(at, command)?),
         Command::Rename(command) => Reply::Done(rename::apply(at, &command)?),
         Command::Delete(command) => Reply::Done(delete::apply(at, &command)?),
+        Command::ChangeObjects(command) => Reply::ObjectsChanged(objects::apply(at, &command)?),
+        Command::ExpireObjects(command) => Reply::Worked(objects::expire(at, &command)?),
         Command::ExpireTrash(command) => Reply::Worked(expire_trash::apply(at, &command)?),
         Command::RestoreTrash(command) => Reply::Restored(restore_trash::apply(at, &command)?),
         Command::EmptyTrash(command) => Reply::Worked(empty_trash::apply(at, &command)?),

@@ -59,6 +59,8 @@ impl Largest {
             open_per_user_max: _,
             failed_per_user_max: _,
             source: _,
+            // The id of a multipart upload is clamped where it is looked up.
+            write: _,
         } = upload;
         // An oversized `size_hint` is refused by a separate check, with a different error.
         let size = size_hint.filter(|size| *size <= NUMBER_MAX).unwrap_or(0);
@@ -135,6 +137,9 @@ impl Largest {
             Command::ChangeTiers(log::ChangeTiers { caller, change: _, tier_id, secret: _ }) => {
                 self.see(*caller, &[*tier_id])
             }
+            // The ids in the changes are only compared, or clamped where they are looked up.
+            Command::ChangeObjects(command) => self.see(command.caller, &[command.wall_millis]),
+            Command::ExpireObjects(command) => self.see(None, &[command.bucket_id, command.wall_millis]),
             Command::ForgetTier(log::ForgetTier { tier_id, policy_revision: _ }) => self.see(None, &[*tier_id]),
             Command::ForgetStores(log::ForgetStores { cluster_id: _, store_ids }) => self.see(None, store_ids),
             // `change_replication.rs` checks the limit, and `location.rs` checks the ids of damaged files.
@@ -249,9 +254,15 @@ impl Largest {
             Command::Rename(log::Rename { caller, from: _, to: _, replace: _, trash_keep_millis: _, wall_millis }) => {
                 self.see(*caller, &[*wall_millis])
             }
-            Command::Delete(log::Delete { caller, path: _, recursive: _, if_version, trash_keep_millis: _ }) => {
-                self.see(*caller, &[if_version.unwrap_or(0)])
-            }
+            Command::Delete(log::Delete {
+                caller,
+                path: _,
+                recursive: _,
+                if_version,
+                trash_keep_millis: _,
+                wall_millis,
+                permanent: _,
+            }) => self.see(*caller, &[if_version.unwrap_or(0), *wall_millis]),
             Command::RestoreTrash(log::RestoreTrash { caller, trash_id, to: _, wall_millis, part: _ }) => {
                 self.see(*caller, &[*trash_id, *wall_millis])
             }

@@ -14,11 +14,12 @@ use proto::rights::Rights;
 use proto::ticket::Principal;
 use service::row::Encoded;
 
-use super::{ApplyContext, ApplyError, check_more_entries, cluster_id, key, path, requests};
+use super::destination::NewVersion;
+use super::{ApplyContext, ApplyError, cluster_id, key, path, requests};
 use crate::core::dedupe;
 use crate::core::limits::VERSION_BYTES_MAX;
 use crate::core::permission::Caller;
-use crate::core::publication::{Condition, Publication, check_blind_condition, check_publication};
+use crate::core::publication::Condition;
 use crate::core::quota::Quota;
 use crate::core::refusal::Refusal;
 use crate::core::replication::ClusterPolicy;
@@ -30,8 +31,7 @@ use crate::store::replication::policy;
 use crate::store::restrictions;
 use crate::store::schema::FIFTH;
 use crate::store::session::{self, UploadSession, UploadTerms};
-use crate::store::user::User;
-use crate::store::{tree, user};
+use crate::store::user::{self, User};
 
 pub(super) fn apply(at: ApplyContext<'_>, command: log::OpenUpload) -> Result<log::UploadState, ApplyError> {
     let (user, caller) = user::caller(at.tables, command.caller)?;
@@ -100,7 +100,11 @@ pub(super) fn new_session(
         if_absent: condition.if_absent,
         if_version: condition.if_version,
         if_present: condition.if_present,
-        metadata: Encoded(log::MetadataList { entries: upload.metadata.clone() }),
+        metadata: Encoded(log::MetadataList {
+            entries: upload.metadata.clone(),
+            attributes: None,
+            write: upload.write.clone(),
+        }),
         opened: at.now,
         touched: at.now,
         ended: ClusterTime::default(),
@@ -183,13 +187,9 @@ fn check_opening(
     } else {
         user::by_id(at.tables, bucket.owner)?.ok_or_else(|| Refusal::no_path(&path))?
     };
-    let target = tree::lookup(at.tables, bucket, &path)?;
-    if !permit.sees_entry {
-        check_blind_condition(path.as_str(), condition, &target.target())?;
-    }
     let quota = permit.quota(at.tables, &owner, 0)?;
-    check_publication(&Publication { path: path.as_str(), target: target.target(), condition, size_bytes, quota })?;
-    check_more_entries(at, owner.entries, target.missing())?;
+    NewVersion { caller, permit: &permit, path: &path, condition, size_bytes, quota, entries: owner.entries }
+        .of_upload(at, command.write.as_ref())?;
     let policy = policy::of(at.tables, bucket.id)?;
     if !policy::is_attainable(at.tables, policy)? {
         return Err(Refusal::not_enough_clusters(policy.clusters, "too few clusters accept files").into());

@@ -4,23 +4,22 @@
 //! every later request gets the same answer. The uploads of a batch are independent: one that is refused or cannot be
 //! decided does not block the others.
 
-use std::time::Duration;
-
 use common::error::Kind;
-use common::ids::{ClusterGeneration, Digest, UploadId, VersionId};
+use common::ids::{ClusterGeneration, Digest, UploadId};
 use common::lifecycle::{Session as State, Version as VersionState};
-use common::path::RemotePath;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
+use proto::objects::v1::Attributes;
 use proto::rights::Rights;
-use service::row::{NUMBER_MAX, TableRow};
+use service::row::{Encoded, NUMBER_MAX};
 
 use super::audit_record;
+use super::destination::{Destination, NewVersion};
+use super::editor::Editor;
 use super::opening::{self, Found};
 use super::replicate::{self, Progress};
-use super::{ApplyContext, ApplyError, check_more_entries, cluster, finish_move, path};
+use super::{ApplyContext, ApplyError, cluster, finish_move, path};
 use crate::core::limits::VERSION_BYTES_MAX;
-use crate::core::publication::{Publication, check_blind_condition, check_publication};
 use crate::core::refusal::Refusal;
 use crate::store::access;
 use crate::store::access_key;
@@ -34,8 +33,6 @@ use crate::store::replication::held::HeldUpload;
 use crate::store::restrictions;
 use crate::store::schema::{FIFTH, SIXTH};
 use crate::store::session::{self, End, UploadSession};
-use crate::store::trash::{self, Origin, TrashRetention};
-use crate::store::tree::{self, PathLookup};
 use crate::store::user::{self, User};
 use crate::store::version::{self, Version};
 
@@ -55,9 +52,8 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Publish) -> Result<log:
             session::set_recorded(at.tables, UploadId::new(*id))?;
         }
     }
-    let retention = TrashRetention { now: at.now, keep: Duration::from_millis(command.trash_keep_millis) };
     let outcomes: Result<Vec<_>, ApplyError> =
-        command.items.iter().map(|item| publish_item(at, &cluster, item, last, retention)).collect();
+        command.items.iter().map(|item| publish_item(at, &cluster, item, last, command.trash_keep_millis)).collect();
     Ok(log::PublishOutcomes { outcomes: outcomes? })
 }
 
@@ -86,7 +82,7 @@ fn publish_item(
     cluster: &Cluster,
     item: &log::PublishItem,
     last: u64,
-    retention: TrashRetention,
+    trash_keep_millis: u64,
 ) -> Result<log::PublishOutcome, ApplyError> {
     let id = UploadId::new(item.upload_id);
     if item.upload_id > last {
@@ -130,7 +126,7 @@ fn publish_item(
         State::Aborted => {
             Ok(refused(item.upload_id, ErrorCode::UploadAborted, "the upload was aborted before it was published"))
         }
-        State::Open => decide(at, &session, has_row, cluster, item, retention),
+        State::Open => decide(at, &session, has_row, cluster, item, trash_keep_millis),
     }
 }
 
@@ -140,13 +136,13 @@ fn decide(
     has_row: bool,
     cluster: &Cluster,
     item: &log::PublishItem,
-    retention: TrashRetention,
+    trash_keep_millis: u64,
 ) -> Result<log::PublishOutcome, ApplyError> {
     let end = |end: &End| match has_row {
         true => session::end(at.tables, session, end, at.now),
         false => session::insert_ended(at.tables, session, end, at.now),
     };
-    let outcome = match publish_open(at, session, cluster, item, retention) {
+    let outcome = match publish_open(at, session, cluster, item, trash_keep_millis) {
         Ok(Progress::Held) => return keep_open(at, session, has_row, item),
         outcome => outcome.map(drop),
     };
@@ -183,11 +179,10 @@ fn keep_open(
 }
 
 /// The changes that an accepted publication will write.
-pub(super) struct Plan {
-    pub(super) bucket: Bucket,
-    path: RemotePath,
-    target: PathLookup,
-    replaced: Option<VersionId>,
+pub(super) struct Plan<'a> {
+    pub(super) editor: Editor<'a>,
+    destination: Destination,
+    metadata: Encoded<log::MetadataList>,
     digest: Digest,
 }
 
@@ -197,7 +192,7 @@ fn publish_open(
     session: &UploadSession,
     cluster: &Cluster,
     item: &log::PublishItem,
-    retention: TrashRetention,
+    trash_keep_millis: u64,
 ) -> Result<Progress, ApplyError> {
     if session.generation != cluster.generation {
         return Err(Refusal::stale_generation(&cluster.name, cluster.generation, session.generation).into());
@@ -206,17 +201,22 @@ fn publish_open(
         let is_copy = replicate::finish_copy(at, session, item)?;
         return if is_copy { Ok(Progress::Published) } else { finish_move::apply(at, session, item) };
     }
-    let (id, plan) = (session.id.version(), plan(at, session, item)?);
-    let upload = HeldUpload { id, bucket: plan.bucket.id, size_bytes: item.size, digest: plan.digest };
+    let (id, plan) = (session.id.version(), plan(at, session, item, trash_keep_millis)?);
+    let upload = HeldUpload { id, bucket: plan.editor.bucket.id, size_bytes: item.size, digest: plan.digest };
     if replicate::hold(at, session, upload)? {
         return Ok(Progress::Held);
     }
-    publish_version(at, session, item, &plan, retention)?;
+    publish_version(session, item, plan)?;
     replicate::published(at, session.id, id)
 }
 
 /// Decides whether `session` may publish the version that `item` describes. Writes nothing.
-pub(super) fn plan(at: ApplyContext<'_>, session: &UploadSession, item: &log::PublishItem) -> Result<Plan, ApplyError> {
+pub(super) fn plan<'a>(
+    at: ApplyContext<'a>,
+    session: &UploadSession,
+    item: &log::PublishItem,
+    trash_keep_millis: u64,
+) -> Result<Plan<'a>, ApplyError> {
     if item.modified_wall_millis > NUMBER_MAX {
         return Err(Refusal::number(item.modified_wall_millis).into());
     }
@@ -238,20 +238,29 @@ pub(super) fn plan(at: ApplyContext<'_>, session: &UploadSession, item: &log::Pu
     let permit = access::authorize(at.tables, caller, &path, Rights::WRITE)?;
     restrictions::of(at.tables, permit.bucket.id)?.check(&path, item.size)?;
     let owner = owner(at, &permit.bucket, uploader)?;
-    let target = tree::lookup(at.tables, &permit.bucket, &path)?;
-    if !permit.sees_entry {
-        check_blind_condition(path.as_str(), session.condition(), &target.target())?;
-    }
     let reserved = if at.level >= FIFTH { session.reserved_at(owner.id) } else { session.reserved_bytes };
-    let replaced = check_publication(&Publication {
-        path: path.as_str(),
-        target: target.target(),
-        condition: session.condition(),
+    let (condition, quota) = (session.condition(), permit.quota(at.tables, &owner, reserved)?);
+    let log::MetadataList { entries, write, .. } = session.metadata.0.clone();
+    let new = NewVersion {
+        caller,
+        permit: &permit,
+        path: &path,
+        condition,
         size_bytes: item.size,
-        quota: permit.quota(at.tables, &owner, reserved)?,
-    })?;
-    check_more_entries(at, owner.entries, target.missing())?;
-    Ok(Plan { bucket: permit.bucket, path, target, replaced, digest })
+        quota,
+        entries: owner.entries,
+    };
+    let destination = new.of_upload(at, write.as_ref())?;
+    let editor = Editor::new(at, permit.bucket, session.user, item.modified_wall_millis, trash_keep_millis)?;
+    let asked = write.and_then(|write| write.attributes);
+    let metadata = match destination {
+        Destination::File(_) => editor.describe(entries, asked)?,
+        Destination::Part(..) => {
+            let attributes = Attributes { digests: asked.and_then(|asked| asked.digests), ..Attributes::default() };
+            Encoded(log::MetadataList { attributes: Some(attributes), ..log::MetadataList::default() })
+        }
+    };
+    Ok(Plan { editor, destination, metadata, digest })
 }
 
 fn owner(at: ApplyContext<'_>, bucket: &Bucket, uploader: User) -> Result<User, ApplyError> {
@@ -264,43 +273,30 @@ fn owner(at: ApplyContext<'_>, bucket: &Bucket, uploader: User) -> Result<User, 
     })
 }
 
-/// Makes the path point at the version of `session`, and moves the path's previous version to the trash.
+/// Stores the version of `session`, as the current version of its path or as a part of a multipart upload.
 pub(super) fn publish_version(
-    at: ApplyContext<'_>,
     session: &UploadSession,
     item: &log::PublishItem,
-    plan: &Plan,
-    retention: TrashRetention,
-) -> Result<(), ApplyError> {
-    let name = plan.path.name().unwrap_or_default();
-    let directory = match &plan.target {
-        PathLookup::File { directory, .. } | PathLookup::Directory(directory) => *directory,
-        PathLookup::Nothing { above, missing } => {
-            let parents = missing.split_last().map_or(&[][..], |(_, parents)| parents);
-            tree::make(at.tables, plan.bucket.id, *above, parents, item.modified_wall_millis)?
-        }
-        PathLookup::BelowFile(file) => return Err(Refusal::not_a_directory(file).into()),
-    };
+    plan: Plan<'_>,
+) -> rusqlite::Result<()> {
+    let Plan { editor, destination, metadata, digest } = plan;
     let row = Version {
         id: session.id.version(),
         state: VersionState::Published,
-        bucket: plan.bucket.id,
+        bucket: editor.bucket.id,
         user: session.user,
         cluster: session.cluster,
         size_bytes: item.size,
-        digest: plan.digest,
+        digest,
         modified_wall_millis: item.modified_wall_millis,
-        metadata: session.metadata.clone(),
+        metadata,
         trash_id: 0,
     };
-    row.insert(at.tables)?;
-    if let Some(replaced) = plan.replaced {
-        tree::unlink(at.tables, directory, name)?;
-        let origin = Origin { bucket: plan.bucket.id, directory, name, path: plan.path.as_str() };
-        trash::put_version(at.tables, replaced, &origin, retention)?;
+    editor.insert(&row)?;
+    match destination {
+        Destination::File(slot) => editor.replace(&slot, row.id),
+        Destination::Part(upload, number) => upload.add_part(editor.at.tables, number, row.id, editor.at.now),
     }
-    tree::link(at.tables, directory, name, row.id)?;
-    Ok(user::change(at.tables, plan.bucket.owner, row.totals()?)?)
 }
 
 /// The session was lost with the leader that held it in memory, or the client opened the upload twice.

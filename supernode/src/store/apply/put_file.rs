@@ -3,8 +3,6 @@
 //! Invariant (P4): a key maps to one session, as in `open_upload.rs`. A refused file stores nothing under its key, so
 //! that the client can reuse the key for an ordinary upload.
 
-use std::time::Duration;
-
 use common::ids::{ClusterGeneration, UploadId};
 use common::lifecycle::Session as State;
 use proto::error::ErrorCode;
@@ -14,9 +12,9 @@ use super::open_upload::{admit_key, new_session, next_id, repeat};
 use super::publish::{plan, publish_version};
 use super::{ApplyContext, ApplyError, key};
 use crate::core::refusal::Refusal;
+use crate::store::bucket::Bucket;
 use crate::store::cluster::ClusterNumber;
 use crate::store::session::{self, End, UploadSession, UploadTerms};
-use crate::store::trash::TrashRetention;
 use crate::store::{content, counter, user};
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::PutFile) -> Result<log::UploadState, ApplyError> {
@@ -37,14 +35,14 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::PutFile) -> Result<log:
         modified_wall_millis: command.modified_wall_millis,
         opening: None,
     };
-    let plan = plan(at, &session, &item)?;
-    check_inline(at, command, plan.bucket.copies)?;
-    let session = UploadSession { id: next_id(at)?, charged_to: plan.bucket.owner, ..session };
-    let retention = TrashRetention { now: at.now, keep: Duration::from_millis(command.trash_keep_millis) };
-    publish_version(at, &session, &item, &plan, retention)?;
+    let plan = plan(at, &session, &item, command.trash_keep_millis)?;
+    let Bucket { copies, owner, .. } = plan.editor.bucket;
+    check_inline(at, command, copies)?;
+    let session = UploadSession { id: next_id(at)?, charged_to: owner, ..session };
+    publish_version(&session, &item, plan)?;
     content::insert(at.tables, session.id.version(), &command.content)?;
     session::insert_ended(at.tables, &session, &End::Published { recorded: true }, at.now)?;
-    let terms = UploadTerms { copies: plan.bucket.copies, ..UploadTerms::default() };
+    let terms = UploadTerms { copies, ..UploadTerms::default() };
     Ok(log::UploadState { state: u32::from(State::Published.code()), ..session.reply(None, terms, true) })
 }
 

@@ -10,6 +10,8 @@ mod directories;
 mod kv_stores;
 mod model;
 mod moves;
+mod objects;
+mod objects_model;
 mod openings;
 mod progress;
 mod replication;

@@ -2,7 +2,9 @@
 
 use common::ids::{Digest, DirectoryId, VersionId};
 use common::path::RemotePath;
+use proto::metadata::PARTS;
 use proto::names_log::v1 as log;
+use proto::objects::v1::Attributes;
 use proto::rights::Rights;
 use rusqlite::{Connection, OptionalExtension, Row};
 use service::row::{self, Encoded, FromRow, next, sql};
@@ -11,6 +13,7 @@ use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
 use crate::store::access;
 use crate::store::apply::ApplyError;
+use crate::store::objects::extents;
 use crate::store::schema::{ROOT, has_replication};
 use crate::store::tree::{self, PathLookup};
 
@@ -45,6 +48,13 @@ pub(crate) struct File {
     pub(crate) cluster: Option<String>,
     /// Further clusters that hold it. [`add_clusters`] fills this field.
     pub(crate) other_clusters: Vec<String>,
+    pub(crate) attributes: Option<Box<Attributes>>,
+}
+
+impl File {
+    fn extent_count(&self) -> u32 {
+        self.attributes.as_ref().map_or(0, |attributes| attributes.extents)
+    }
 }
 
 /// The columns that [`Entry::read_file`] reads, from `versions v`, `users u` and `clusters c`.
@@ -83,21 +93,21 @@ const ENTRY_BYTES: usize = 128;
 impl Entry {
     /// Reads [`FILE_COLUMNS`], from column `at` on, as the entry of the file at `path`.
     pub(super) fn read_file(path: String, row: &Row<'_>, mut at: usize) -> rusqlite::Result<Self> {
-        let file = File {
+        let mut file = File {
             version: next(row, &mut at)?,
             size_bytes: next(row, &mut at)?,
             digest: next(row, &mut at)?,
             cluster: next(row, &mut at)?,
             other_clusters: Vec::new(),
+            attributes: None,
         };
-        Ok(Self {
-            kind: Kind::File,
-            path,
-            owner: next(row, &mut at)?,
-            modified_wall_millis: next(row, &mut at)?,
-            metadata: next::<Encoded<log::MetadataList>>(row, &mut at)?.0.entries,
-            file: Some(file),
-        })
+        let (owner, modified_wall_millis) = (next(row, &mut at)?, next(row, &mut at)?);
+        let log::MetadataList { entries: mut metadata, attributes, .. } = next::<Encoded<_>>(row, &mut at)?.0;
+        file.attributes = attributes.map(Box::new);
+        if file.extent_count() > 1 {
+            metadata.push(log::Metadata { key: PARTS.to_owned(), value: file.extent_count().to_string() });
+        }
+        Ok(Self { kind: Kind::File, path, owner, modified_wall_millis, metadata, file: Some(file) })
     }
 
     /// Approximate size of the entry on the wire, in bytes.
@@ -129,16 +139,23 @@ pub(crate) fn of_version(connection: &Connection, path: String, version: Version
     Ok(entry)
 }
 
-/// Completes the entries of files that are stored in several clusters.
+/// Completes the entries of files that are stored in several clusters, or consist of extents. The latter get the
+/// clusters of their first extent.
 pub(crate) fn add_clusters(connection: &Connection, entries: &mut [Entry]) -> rusqlite::Result<()> {
-    let mut files =
-        entries.iter_mut().filter_map(|entry| entry.file.as_mut()).filter(|file| file.cluster.is_some()).peekable();
+    let files = entries.iter_mut().filter_map(|entry| entry.file.as_mut());
+    let mut files = files.filter(|file| file.cluster.is_some() || file.extent_count() > 0).peekable();
     if files.peek().is_none() || !has_replication(connection)? {
         return Ok(());
     }
     let query = "SELECT name FROM locations CROSS JOIN clusters USING (cluster) WHERE version_id = ?1 AND name != ?2";
     for file in files {
-        file.other_clusters = row::all(connection, query, (sql(file.version), &file.cluster))?;
+        let mut blob = file.version;
+        if file.extent_count() > 0 {
+            blob = extents::at(connection, file.version, 0)?.blob;
+            let query = "SELECT name FROM versions CROSS JOIN clusters USING (cluster) WHERE version_id = ?1";
+            file.cluster = row::first(connection, query, [sql(blob)])?;
+        }
+        file.other_clusters = row::all(connection, query, (sql(blob), &file.cluster))?;
     }
     Ok(())
 }

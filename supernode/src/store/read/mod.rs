@@ -5,6 +5,7 @@
 pub(crate) mod entry;
 pub(crate) mod grants;
 pub(crate) mod list;
+pub(crate) mod objects;
 pub(crate) mod ranges;
 pub(crate) mod replication;
 pub(crate) mod resolve;

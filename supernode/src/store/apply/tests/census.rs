@@ -115,6 +115,7 @@ fn take(bench: &mut TestGroup, opened: &mut Opened, step: &Step) {
                 recursive: true,
                 if_version: None,
                 trash_keep_millis: if *permanent { 0 } else { KEEP_MILLIS },
+                ..log::Delete::default()
             };
             bench.code(Command::Delete(command));
         }

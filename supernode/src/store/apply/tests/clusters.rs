@@ -88,6 +88,7 @@ fn retired_cluster_leaves_no_pending_work() {
         recursive: false,
         if_version: None,
         trash_keep_millis: 0,
+        ..log::Delete::default()
     };
     bench.run(Command::Delete(gone)).unwrap();
     bench.expire(10);
@@ -124,6 +125,7 @@ fn retired_cluster_leaves_no_pending_work() {
         recursive: false,
         if_version: None,
         trash_keep_millis: 0,
+        ..log::Delete::default()
     };
     bench.run(Command::Delete(all)).unwrap();
     bench.expire(10);

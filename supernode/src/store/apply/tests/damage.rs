@@ -77,6 +77,7 @@ fn full() -> TestGroup {
         recursive: false,
         if_version: None,
         trash_keep_millis: 0,
+        ..log::Delete::default()
     };
     bench.run(Command::Delete(permanently)).unwrap();
     bench.expire(10);
@@ -297,6 +298,7 @@ fn numbers_too_large_for_the_tables_do_not_stop_the_member() {
             recursive: false,
             if_version: Some(largest),
             trash_keep_millis: 0,
+            ..log::Delete::default()
         }),
         Command::RestoreTrash(log::RestoreTrash {
             part: String::new(),
@@ -333,6 +335,7 @@ fn numbers_too_large_for_the_tables_do_not_stop_the_member() {
         recursive: false,
         if_version: None,
         trash_keep_millis: largest,
+        ..log::Delete::default()
     };
     assert_eq!(bench.code(Command::Delete(for_ever)), "ok");
     bench.check_accounts();

@@ -120,6 +120,7 @@ fn delete_checks_the_version_and_kind_of_its_target() {
             recursive: true,
             if_version: version,
             trash_keep_millis: 0,
+            ..log::Delete::default()
         })
     };
     let of_old = command(&bench, "/ada/x", Some(old.get()));

@@ -34,7 +34,7 @@ fn finish(bench: &mut TestGroup, begun: &log::Move, content: &[u8]) -> String {
 
 /// Returns the version at `path` and, if its content has moved to a cluster, the version id used there.
 fn find(bench: &TestGroup, path: &str) -> (VersionId, Option<u64>) {
-    let found = resolve(&bench.tables, bench.as_caller("ada"), &path.parse().unwrap(), None).unwrap();
+    let found = resolve(&bench.tables, bench.as_caller("ada"), &path.parse().unwrap(), None, None).unwrap();
     match found.holder {
         Holder::Clusters(sources) => (found.version, Some(sources[0].stored_as.get())),
         Holder::Names(_) => (found.version, None),

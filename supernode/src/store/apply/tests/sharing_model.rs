@@ -187,7 +187,11 @@ impl Run {
         let (model, tables, caller) = (&self.model, &self.group.tables, self.group.as_caller(&actor.login));
         let (path, case) = (at.parse().unwrap(), format!("{} at {at}", actor.login));
         let reads = model.may(actor, at, Rights::READ) && model.entries.contains_key(at);
-        assert_eq!(resolve::resolve(tables, caller, &path, None).is_ok(), reads && model.is_file(at), "read: {case}");
+        assert_eq!(
+            resolve::resolve(tables, caller, &path, None, None).is_ok(),
+            reads && model.is_file(at),
+            "read: {case}"
+        );
         let is_shown = at == "/" || model.shows(actor, at);
         assert_eq!(entry::stat(tables, caller, &path).is_ok(), reads || is_shown, "stat: {case}");
 

@@ -11,7 +11,7 @@ use crate::store::read::resolve::{Holder, resolve};
 use crate::store::{content, counter, session, version};
 
 fn read(bench: &TestGroup, path: &str) -> Option<Vec<u8>> {
-    let found = resolve(&bench.tables, bench.as_caller("ada"), &path.parse().unwrap(), None).ok()?;
+    let found = resolve(&bench.tables, bench.as_caller("ada"), &path.parse().unwrap(), None, None).ok()?;
     match found.holder {
         Holder::Names(content) => Some(content),
         Holder::Clusters(_) => None,

@@ -1,0 +1,141 @@
+//! Files addressed by S3 key: the messages of `objects.proto`, and the rules that clients and supernodes share.
+//!
+//! Most keys are also paths. A key such as `a//b` or `dir/` is not. Its leading valid components name directories, and
+//! the remainder becomes one file with an [`alias`] as its name. Aliases are replicated state, so changing them needs a
+//! new feature level.
+
+use std::fmt::Write as _;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use common::ids::Digest;
+use common::path::{self, COMPONENT_BYTES_MAX, RemotePath};
+use prost::Message;
+
+generated!(pub, "objects");
+
+/// The longest key, in bytes.
+pub const KEY_BYTES_MAX: usize = 1024;
+/// The highest part number.
+pub const PARTS_MAX: u32 = 10_000;
+/// The minimum size of every part except the last.
+pub const PART_BYTES_MIN: u64 = 5 << 20;
+/// The most results in one page of a listing.
+pub const PAGE_ITEMS_MAX: u32 = 1000;
+/// The version number that selects a key's null version.
+pub const NULL_VERSION: u64 = 0;
+/// The size limit of a request. It has room for the ids of [`PARTS_MAX`] parts.
+pub const REQUEST_BYTES_MAX: usize = 512 << 10;
+
+/// The metadata key under which an upload carries a [`v1::Write`]. It is not stored.
+pub const WRITE_KEY: &str = "dbfs.write";
+
+const ALIAS_STEM_BYTES_MAX: usize = 200;
+const ALIAS_EXTENSION_BYTES_MAX: usize = 16;
+
+/// Splits `key` into the names of its directories and the remainder, which is the key of the file within the last one.
+pub fn split_key(key: &str) -> (Vec<&str>, &str) {
+    let (mut directories, mut rest) = (Vec::new(), key);
+    while let Some((name, below)) = rest.split_once('/').filter(|(name, _)| is_name(name)) {
+        directories.push(name);
+        rest = below;
+    }
+    (directories, rest)
+}
+
+/// Whether `text` is a valid path component.
+pub fn is_name(text: &str) -> bool {
+    !matches!(text, "" | "." | "..")
+        && text.len() <= COMPONENT_BYTES_MAX
+        && !text.chars().any(|character| character == '/' || character.is_control())
+}
+
+/// A file name for the remainder `rest` of a key, which keeps its extension. Each `attempt` gives a different name.
+pub fn alias(rest: &str, attempt: u32) -> String {
+    let is_extension = |text: &str| {
+        (1..=ALIAS_EXTENSION_BYTES_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_alphanumeric())
+    };
+    let dot = rest.rfind('.').filter(|dot| rest.get(dot + 1..).is_some_and(is_extension));
+    let (stem, extension) = rest.split_at(dot.unwrap_or(rest.len()));
+    let mut name = String::new();
+    for character in stem.chars() {
+        if name.len() >= ALIAS_STEM_BYTES_MAX {
+            break;
+        }
+        if character == '/' || character == '%' || character.is_control() {
+            let _ = write!(name, "%{:02X}", u32::from(character));
+        } else {
+            name.push(character);
+        }
+    }
+    let hash = blake3::Hasher::new().update(&attempt.to_be_bytes()).update(rest.as_bytes()).finalize();
+    format!("{name}~{:.8}{extension}", hash.to_hex())
+}
+
+/// The path at which permissions for `key` are checked. The file is stored there too, unless the name is taken.
+///
+/// # Errors
+/// The bucket's name is not a path component, or the path is too long.
+pub fn path_of_key(bucket: &str, key: &str) -> Result<RemotePath, path::Error> {
+    if !is_name(bucket) {
+        return Err(path::Error::EmptyComponent(bucket.to_owned()));
+    }
+    let rest = split_key(key).1;
+    if is_name(rest) {
+        return format!("/{bucket}/{key}").parse();
+    }
+    format!("/{bucket}/{}{}", key.strip_suffix(rest).unwrap_or_default(), alias(rest, 0)).parse()
+}
+
+impl v1::Write {
+    /// The metadata entry that carries this message.
+    pub fn to_metadata(&self) -> (String, String) {
+        (WRITE_KEY.to_owned(), BASE64_STANDARD.encode(self.encode_to_vec()))
+    }
+
+    /// Parses the value of the entry [`WRITE_KEY`].
+    pub fn from_metadata(value: &str) -> Option<Self> {
+        Self::decode(BASE64_STANDARD.decode(value).ok()?.as_slice()).ok()
+    }
+}
+
+impl v1::Pair {
+    /// A pair of `name` and `value`.
+    pub fn new(name: impl Into<String>, value: impl Into<String>) -> Self {
+        Self { name: name.into(), value: value.into() }
+    }
+}
+
+/// The digest of a version that consists of several parts, given the size and the digest of each. The BLAKE3 digest of
+/// the whole content cannot be computed from those of the parts.
+pub fn digest_of_parts(parts: impl IntoIterator<Item = (u64, Digest)>) -> Digest {
+    let mut hasher = blake3::Hasher::new_derive_key("dbfs digest of parts 1");
+    for (size, digest) in parts.into_iter().filter(|(size, _)| *size > 0) {
+        hasher.update(&size.to_be_bytes()).update(digest.bytes());
+    }
+    Digest::new(*hasher.finalize().as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_key_has_a_path_inside_its_bucket() {
+        let (long, controls) = ("é".repeat(500), "\n".repeat(KEY_BYTES_MAX));
+        for key in ["a", "a/b", "a//b", "dir/", "/", "/a", ".", "..", "../../x", "a/./b", "a\0b", &long, &controls] {
+            let path = path_of_key("b", key).unwrap();
+            assert_eq!(path.components().count(), split_key(key).0.len() + 2, "{key:?}");
+            assert_eq!(path.bucket(), Some("b"));
+        }
+        assert!(path_of_key("a/b", "c").is_err() && path_of_key("", "c").is_err());
+    }
+
+    #[test]
+    fn regular_keys_are_paths_and_aliases_keep_the_extension() {
+        assert_eq!(path_of_key("b", "x/y z.txt").unwrap().as_str(), "/b/x/y z.txt");
+        let path = path_of_key("b", "x//y.txt").unwrap().to_string();
+        assert!(path.starts_with("/b/x/%2Fy~") && path.ends_with(".txt"), "{path}");
+        assert_ne!(alias("a", 0), alias("a", 1));
+    }
+}

@@ -1,0 +1,40 @@
+//! The calls of `objects.proto`.
+
+pub(super) mod change;
+pub(super) mod for_gateways;
+pub(super) mod get;
+pub(super) mod list;
+
+use proto::error::{ErrorCode, RpcError};
+use proto::objects::v1 as wire;
+
+use super::serve::Call;
+use super::session::LoginSession;
+use super::show;
+use crate::core::refusal::Refusal;
+use crate::store::read::objects::Object;
+use crate::store::schema;
+
+pub(super) const FEATURES: &str = "the S3 API, versions and server-side copies";
+
+/// Verifies the caller's token, and checks that the group has reached feature level 11.
+async fn authenticate(call: &Call) -> Result<LoginSession, RpcError> {
+    let session = LoginSession::of(call).await?;
+    require_level(call).await.map(|()| session)
+}
+
+async fn require_level(call: &Call) -> Result<(), RpcError> {
+    let context = &call.context;
+    // This member may not have applied the latest level yet.
+    if context.group.level() >= schema::ELEVENTH || context.read(|tables| Ok(schema::has_objects(tables)?)).await? {
+        return Ok(());
+    }
+    let refusal = Refusal::invalid(ErrorCode::FeatureLevel, format!("{FEATURES} need feature level 11"));
+    Err(refusal.hint("upgrade all supernodes").into())
+}
+
+fn to_wire(object: Object) -> wire::Object {
+    let (delete_marker, Object { key, version, entry, attributes, latest, .. }) = (object.is_marker(), object);
+    let entry = proto::names::v1::Entry { version: version.get(), ..show::entry(entry) };
+    wire::Object { key, entry: Some(entry), attributes: Some(attributes), delete_marker, latest }
+}

@@ -1,0 +1,85 @@
+//! Finds the place of a new version, and checks that the version may be stored there.
+
+use common::path::RemotePath;
+use proto::error::ErrorCode;
+use proto::objects::v1::Write;
+use proto::objects::{KEY_BYTES_MAX, PARTS_MAX};
+use proto::rights::Rights;
+
+use super::{ApplyContext, ApplyError, check_more_entries, path};
+use crate::core::permission::Caller;
+use crate::core::publication::{Condition, Publication, Target, check_blind_condition, check_publication};
+use crate::core::quota::Quota;
+use crate::core::refusal::Refusal;
+use crate::store::access::Permit;
+use crate::store::objects::access as key_access;
+use crate::store::objects::multipart::{self, Multipart};
+use crate::store::objects::slot::Slot;
+use crate::store::tree;
+
+pub(super) enum Destination {
+    File(Slot),
+    /// A part of a multipart upload, with its number.
+    Part(Box<Multipart>, u32),
+}
+
+/// A request to store a version at a path where the caller may write.
+pub(super) struct NewVersion<'a> {
+    pub(super) caller: Caller,
+    pub(super) permit: &'a Permit,
+    pub(super) path: &'a RemotePath,
+    pub(super) condition: Condition,
+    /// The bytes that the version adds to the usage.
+    pub(super) size_bytes: u64,
+    pub(super) quota: Quota,
+    /// The number of entries that the bucket's owner has.
+    pub(super) entries: u64,
+}
+
+impl NewVersion<'_> {
+    /// The destination of an upload.
+    pub(super) fn of_upload(&self, at: ApplyContext<'_>, write: Option<&Write>) -> Result<Destination, ApplyError> {
+        let Some(write) = write else {
+            return self.at_path(at).map(Destination::File);
+        };
+        if key_access::key_path(&self.permit.bucket.name, &write.key)? != *self.path {
+            return Err(Refusal::invalid(ErrorCode::Path, "the upload's path is not the path of its key").into());
+        }
+        let Some(id) = write.multipart_id else {
+            return self.at_key(at, &write.key).map(Destination::File);
+        };
+        if !(1..=PARTS_MAX).contains(&write.part_number) {
+            return Err(Refusal::invalid(ErrorCode::Part, format!("part numbers are 1 to {PARTS_MAX}")).into());
+        }
+        let upload = multipart::find(at.tables, self.permit.bucket.id, &write.key, id)?;
+        self.check(at, Target::Nothing, 1)?;
+        Ok(Destination::Part(Box::new(upload), write.part_number))
+    }
+
+    pub(super) fn at_path(&self, at: ApplyContext<'_>) -> Result<Slot, ApplyError> {
+        let found = tree::lookup(at.tables, &self.permit.bucket, self.path)?;
+        self.check(at, found.target(), found.missing())?;
+        Ok(Slot::of_path(at.tables, self.path, found)?.ok_or_else(|| Refusal::is_a_directory(self.path.as_str()))?)
+    }
+
+    pub(super) fn at_key(&self, at: ApplyContext<'_>, key: &str) -> Result<Slot, ApplyError> {
+        if key.len() > KEY_BYTES_MAX {
+            return Err(Refusal::invalid(ErrorCode::Path, format!("a key has at most {KEY_BYTES_MAX} bytes")).into());
+        }
+        let slot = Slot::of_key(at.tables, &self.permit.bucket, key)?;
+        if let Some(blocker) = slot.blocker_path() {
+            key_access::authorize(at.tables, self.caller, &path(blocker)?, Rights::WRITE)?;
+        }
+        self.check(at, slot.target(), slot.parents.len() + 1)?;
+        Ok(slot)
+    }
+
+    fn check(&self, at: ApplyContext<'_>, target: Target, new_entries: usize) -> Result<(), ApplyError> {
+        let Self { condition, size_bytes, quota, .. } = *self;
+        if !self.permit.sees_entry {
+            check_blind_condition(self.path.as_str(), condition, &target)?;
+        }
+        check_publication(&Publication { path: self.path.as_str(), target, condition, size_bytes, quota })?;
+        check_more_entries(at, self.entries, new_entries)
+    }
+}

@@ -1,0 +1,212 @@
+//! Replaces and deletes files according to their bucket's versioning. Every command that makes a version current, or
+//! ends its being current, does so here.
+//!
+//! Invariants: with versioning enabled, a replaced or deleted version goes to the history. A version leaves the history
+//! only for the trash (P6). A locked version stays at its key, as the current version or in the history.
+
+use std::time::Duration;
+
+use common::ids::{DirectoryId, UserId, VersionId};
+use common::path::{PATH_BYTES_MAX, RemotePath};
+use proto::names_log::v1 as log;
+use proto::objects::NULL_VERSION;
+use proto::objects::v1::{Attributes, BucketSettings, VersioningState};
+use proto::rights::Rights;
+use service::row::{Encoded, TableRow, unreadable};
+
+use super::{ApplyContext, ApplyError, open_upload};
+use crate::core::attributes::{self, Moment};
+use crate::core::permission::Caller;
+use crate::core::refusal::Refusal;
+use crate::store::bucket::Bucket;
+use crate::store::objects::history::{self, Record, Selected};
+use crate::store::objects::settings;
+use crate::store::objects::slot::{self, Slot};
+use crate::store::trash::{self, Origin, TrashRetention};
+use crate::store::version::{self, Version};
+use crate::store::{access, tree, user};
+
+pub(super) struct Editor<'a> {
+    pub(super) at: ApplyContext<'a>,
+    pub(super) bucket: Bucket,
+    pub(super) settings: BucketSettings,
+    pub(super) user: UserId,
+    pub(super) wall_millis: u64,
+    pub(super) trash: TrashRetention,
+}
+
+impl<'a> Editor<'a> {
+    pub(super) fn new(
+        at: ApplyContext<'a>,
+        bucket: Bucket,
+        user: UserId,
+        wall_millis: u64,
+        trash_keep_millis: u64,
+    ) -> rusqlite::Result<Self> {
+        let trash = TrashRetention { now: at.now, keep: Duration::from_millis(trash_keep_millis) };
+        Ok(Self { at, settings: settings::of(at.tables, bucket.id)?, bucket, user, wall_millis, trash })
+    }
+
+    pub(super) const fn moment(&self) -> Moment {
+        Moment { now: self.at.now, wall_millis: self.wall_millis }
+    }
+
+    pub(super) fn keeps_history(&self) -> bool {
+        self.settings.versioning() != VersioningState::Off
+    }
+
+    /// The metadata column of a new version. Without attributes, it is the same as below feature level 11.
+    pub(super) fn describe(
+        &self,
+        entries: Vec<log::Metadata>,
+        asked: Option<Attributes>,
+    ) -> Result<Encoded<log::MetadataList>, Refusal> {
+        let attributes = attributes::of_new_version(asked.unwrap_or_default(), &self.settings, self.moment())?;
+        let attributes = Some(attributes).filter(|attributes| *attributes != Attributes::default());
+        Ok(Encoded(log::MetadataList { entries, attributes, write: None }))
+    }
+
+    /// Checks that the version may be deleted or moved.
+    pub(super) fn check_unlocked(&self, slot: &Slot, row: &Version, bypass: bool) -> Result<(), Refusal> {
+        let check = |lock| attributes::check_unlocked(&slot.path(), lock, self.at.now, bypass);
+        row.metadata.0.attributes.as_ref().map_or(Ok(()), check)
+    }
+
+    /// Checks that the current version `id` may leave its path. Commands that work by path cannot bypass a lock.
+    pub(super) fn check_movable(&self, slot: &Slot, id: VersionId) -> Result<(), ApplyError> {
+        if self.settings.object_lock.is_some() {
+            self.check_unlocked(slot, &version::referenced(self.at.tables, id)?, false)?;
+        }
+        Ok(())
+    }
+
+    /// Inserts the row of a new version, and charges it to the bucket's owner.
+    pub(super) fn insert(&self, row: &Version) -> rusqlite::Result<()> {
+        row.insert(self.at.tables)?;
+        user::change(self.at.tables, self.bucket.owner, row.totals()?)
+    }
+
+    /// Creates the missing parents of `slot` and removes its current version. Returns its directory.
+    pub(super) fn vacate(&self, slot: &Slot) -> rusqlite::Result<DirectoryId> {
+        let directory = slot.make_parents(self.at.tables, &self.bucket, self.wall_millis)?;
+        self.retire(slot)?;
+        Ok(directory)
+    }
+
+    /// Makes `id` the current version of `slot`.
+    pub(super) fn replace(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<()> {
+        slot.link(self.at.tables, self.vacate(slot)?, id)
+    }
+
+    /// Deletes the current version of `slot`, if there is one. Returns the delete marker, if the bucket gets one.
+    pub(super) fn delete(&self, slot: &Slot) -> rusqlite::Result<Option<VersionId>> {
+        self.retire(slot)?;
+        self.keeps_history().then(|| self.add_marker(slot)).transpose()
+    }
+
+    /// Records that the file of `slot` is gone, after its version was moved away or deleted permanently.
+    pub(super) fn end_history(&self, slot: &Slot) -> rusqlite::Result<()> {
+        if self.keeps_history() && history::newest(self.at.tables, self.bucket.id, &slot.key)?.is_some() {
+            self.add_marker(slot)?;
+        }
+        Ok(())
+    }
+
+    /// Moves one version to the trash, or drops a delete marker. If it was the latest, the next one takes its place.
+    pub(super) fn remove(&self, slot: &Slot, selected: &Selected) -> rusqlite::Result<()> {
+        let tables = self.at.tables;
+        let was_latest = match selected {
+            Selected::Current(row) => self.discard_current(slot, row.id).map(|()| true)?,
+            Selected::Earlier(record, _) | Selected::Marker(record) => {
+                let newest = history::newest(tables, self.bucket.id, &slot.key)?;
+                self.discard_earlier(slot, record)?;
+                record.marker && slot.current.is_none() && newest.is_some_and(|it| it.version == record.version)
+            }
+        };
+        if was_latest && let Some(next) = history::newest(tables, self.bucket.id, &slot.key)?.filter(|it| !it.marker) {
+            history::remove(tables, &next)?;
+            slot.link(tables, slot.make_parents(tables, &self.bucket, self.wall_millis)?, next.version)?;
+        }
+        Ok(())
+    }
+
+    /// Moves the current version to the trash, bypassing the history.
+    pub(super) fn discard_current(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<()> {
+        tree::unlink(self.at.tables, slot.above, &slot.name)?;
+        self.put_in_trash(slot, id)
+    }
+
+    /// Removes the directories above a deleted file that are now empty, because S3 has no directories. Keeps those that
+    /// have metadata, and those that `caller` may not delete.
+    pub(super) fn prune(&self, slot: &Slot, caller: Option<Caller>) -> rusqlite::Result<()> {
+        let (tables, mut directory) = (self.at.tables, slot.above);
+        let mut path: RemotePath = slot.directory_path.parse().map_err(unreadable)?;
+        while slot.current.is_some()
+            && directory != self.bucket.directory
+            && tree::is_empty(tables, directory)?
+            && !tree::has_metadata(tables, directory)?
+            && caller.map_or(Ok(Rights::ALL), |caller| access::rights(tables, caller, &path))?.contains(Rights::DELETE)
+        {
+            let parent = tree::parent_of(tables, directory)?;
+            tree::remove(tables, directory)?;
+            slot::restore_name(tables, parent, path.name().unwrap_or_default())?;
+            (directory, path) = (parent, path.parent().unwrap_or_else(RemotePath::root));
+        }
+        Ok(())
+    }
+
+    /// Moves the current version to the history or the trash, to make room for a newer version or a delete marker.
+    fn retire(&self, slot: &Slot) -> rusqlite::Result<()> {
+        let tables = self.at.tables;
+        // While versioning is suspended, each new version or marker replaces the key's null version.
+        let is_suspended = self.settings.versioning() == VersioningState::Suspended;
+        if is_suspended && let Some(null) = history::find(tables, self.bucket.id, &slot.key, NULL_VERSION)? {
+            self.discard_earlier(slot, &null)?;
+        }
+        let Some(id) = slot.current else { return Ok(()) };
+        if !self.keeps_history() {
+            return self.discard_current(slot, id);
+        }
+        let versioned = version::referenced(tables, id)?.is_versioned();
+        if is_suspended && !versioned {
+            return self.discard_current(slot, id);
+        }
+        tree::unlink(tables, slot.above, &slot.name)?;
+        history::push(tables, Record { versioned, marker: false, ..self.record(slot, id) })
+    }
+
+    fn add_marker(&self, slot: &Slot) -> rusqlite::Result<VersionId> {
+        let id = open_upload::next_id(self.at)?.version();
+        history::push(self.at.tables, self.record(slot, id)).map(|()| id)
+    }
+
+    /// The row of a delete marker.
+    fn record(&self, slot: &Slot, version: VersionId) -> Record {
+        Record {
+            bucket: self.bucket.id,
+            key: slot.key.clone(),
+            sequence: 0,
+            version,
+            marker: true,
+            versioned: self.settings.versioning() == VersioningState::Enabled,
+            user: self.user,
+            wall_millis: self.wall_millis,
+            since: self.at.now,
+        }
+    }
+
+    fn discard_earlier(&self, slot: &Slot, record: &Record) -> rusqlite::Result<()> {
+        history::remove(self.at.tables, record)?;
+        if record.marker { Ok(()) } else { self.put_in_trash(slot, record.version) }
+    }
+
+    fn put_in_trash(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<()> {
+        // A directory that no longer exists is recorded as none.
+        let directory = if slot.parents.is_empty() { slot.above } else { DirectoryId::new(0) };
+        // The trash needs a valid path, and an alias can make a long path too long.
+        let path = Some(slot.path()).filter(|path| path.len() <= PATH_BYTES_MAX);
+        let path = path.unwrap_or_else(|| format!("/{}/{}", self.bucket.name, slot.name));
+        let origin = Origin { bucket: self.bucket.id, directory, name: &slot.name, path: &path };
+        trash::put_version(self.at.tables, id, &origin, self.trash)
+    }
+}

@@ -1,0 +1,44 @@
+//! Deletes the current version of a key, or one given version.
+
+use proto::objects::v1::{Outcome, VersioningState};
+use proto::rights::Rights;
+
+use super::request::{Authorized, Request};
+use crate::core::publication::{Condition, check_condition};
+use crate::core::refusal::Refusal;
+use crate::store::apply::{ApplyError, check_entries};
+use crate::store::objects::history::{self, Selected};
+use crate::store::objects::slot::Slot;
+
+pub(super) fn apply(request: Request<'_>) -> Result<Outcome, ApplyError> {
+    let (Request { at, change, .. }, condition) = (request, request.condition());
+    let Authorized { path, permit, editor } = request.authorize(Rights::DELETE)?;
+    if condition != Condition::default() && !permit.sees_entry {
+        return Err(Refusal::needs_rights(path.as_str(), Rights::READ).into());
+    }
+    let slot = Slot::of_key(at.tables, &editor.bucket, &change.key)?;
+    let (version, versioned, delete_marker) = if change.version.is_some() {
+        let Some(selected) = history::select(at.tables, editor.bucket.id, &slot, change.version)? else {
+            return Ok(Outcome::default());
+        };
+        let removed = match &selected {
+            Selected::Current(row) | Selected::Earlier(_, row) => {
+                editor.check_unlocked(&slot, row, request.bypasses(&path)?)?;
+                (row.id.get(), row.is_versioned(), false)
+            }
+            Selected::Marker(record) => (record.version.get(), record.versioned, true),
+        };
+        editor.remove(&slot, &selected)?;
+        removed
+    } else {
+        check_condition(path.as_str(), condition, slot.current)?;
+        // Deleting a file must work at the entry limit. A marker for a key without a file need not.
+        check_entries(at, editor.bucket.owner, usize::from(editor.keeps_history() && slot.current.is_none()))?;
+        match editor.delete(&slot)? {
+            Some(marker) => (marker.get(), editor.settings.versioning() == VersioningState::Enabled, true),
+            None => (slot.current.filter(|_| permit.sees_entry).map_or(0, |id| id.get()), false, false),
+        }
+    };
+    editor.prune(&slot, Some(request.caller))?;
+    Ok(Outcome { version, versioned, delete_marker, ..Outcome::default() })
+}

@@ -1,0 +1,91 @@
+//! The context of one change, and the checks that several changes share.
+
+use common::ids::VersionId;
+use common::path::RemotePath;
+use proto::names_log::v1 as log;
+use proto::objects::v1::{Change, Outcome};
+use proto::rights::Rights;
+
+use crate::core::permission::Caller;
+use crate::core::publication::Condition;
+use crate::core::refusal::Refusal;
+use crate::store::access::{self, Permit};
+use crate::store::apply::destination::NewVersion;
+use crate::store::apply::editor::Editor;
+use crate::store::apply::{ApplyContext, ApplyError};
+use crate::store::objects::access as key_access;
+use crate::store::version::Version;
+use crate::store::{restrictions, user};
+
+/// One change, with its context.
+#[derive(Clone, Copy)]
+pub(super) struct Request<'a> {
+    pub(super) at: ApplyContext<'a>,
+    pub(super) caller: Caller,
+    pub(super) command: &'a log::ChangeObjects,
+    pub(super) change: &'a Change,
+}
+
+/// A path at which the caller has the rights that a change needs.
+pub(super) struct Authorized<'a> {
+    pub(super) path: RemotePath,
+    pub(super) permit: Permit,
+    pub(super) editor: Editor<'a>,
+}
+
+impl<'a> Request<'a> {
+    /// Checks that the caller has the rights `needs` at the change's key.
+    pub(super) fn authorize(self, needs: Rights) -> Result<Authorized<'a>, ApplyError> {
+        let path = key_access::key_path(&self.change.bucket, &self.change.key)?;
+        let permit = key_access::authorize(self.at.tables, self.caller, &path, needs)?;
+        self.authorized(path, permit)
+    }
+
+    pub(super) fn authorized(self, path: RemotePath, permit: Permit) -> Result<Authorized<'a>, ApplyError> {
+        let log::ChangeObjects { wall_millis, trash_keep_millis, .. } = *self.command;
+        let editor = Editor::new(self.at, permit.bucket.clone(), self.caller.id, wall_millis, trash_keep_millis)?;
+        Ok(Authorized { path, permit, editor })
+    }
+
+    /// Whether the change overrides a retention in governance mode.
+    pub(super) fn bypasses(self, path: &RemotePath) -> rusqlite::Result<bool> {
+        Ok(self.change.bypass_governance && access::rights(self.at.tables, self.caller, path)?.contains(Rights::MANAGE))
+    }
+
+    pub(super) fn condition(self) -> Condition {
+        let asked = self.change.condition.unwrap_or_default();
+        let if_version = asked.if_version.map(VersionId::new);
+        Condition { if_absent: asked.if_absent, if_version, if_present: asked.if_present }
+    }
+
+    /// Checks the bucket's restrictions for a file of `size_bytes`, of which `new_bytes` are not charged yet.
+    pub(super) fn new_version<'b>(
+        self,
+        Authorized { path, permit, .. }: &'b Authorized<'_>,
+        size_bytes: u64,
+        new_bytes: u64,
+    ) -> Result<NewVersion<'b>, ApplyError> {
+        let tables = self.at.tables;
+        restrictions::of(tables, permit.bucket.id)?.check(path, size_bytes)?;
+        let owner = user::by_id(tables, permit.bucket.owner)?.ok_or_else(|| Refusal::no_path(path))?;
+        Ok(NewVersion {
+            caller: self.caller,
+            permit,
+            path,
+            condition: self.condition(),
+            size_bytes: new_bytes,
+            quota: permit.quota(tables, &owner, 0)?,
+            entries: owner.entries,
+        })
+    }
+}
+
+pub(super) fn outcome_of(row: &Version) -> Outcome {
+    Outcome {
+        version: row.id.get(),
+        versioned: row.is_versioned(),
+        size: row.size_bytes,
+        modified_wall_millis: row.modified_wall_millis,
+        ..Outcome::default()
+    }
+}

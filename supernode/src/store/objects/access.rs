@@ -1,0 +1,76 @@
+//! Permission checks by bucket and key.
+//!
+//! Invariant (P9): a missing right gives the same refusal whether or not the key exists. Only a caller who may create
+//! buckets, and can therefore already find out which names are taken, learns that a bucket does not exist.
+
+use common::error::Kind;
+use common::path::RemotePath;
+use proto::error::ErrorCode;
+use proto::objects::path_of_key;
+use proto::rights::Rights;
+use rusqlite::Connection;
+
+use crate::core::permission::Caller;
+use crate::core::refusal::Refusal;
+use crate::store::access::{self, Permit};
+use crate::store::apply::ApplyError;
+use crate::store::bucket;
+use crate::store::subtree_totals::PATH_DEPTH_MAX;
+
+/// The path at which permissions for `key` are checked.
+pub(crate) fn key_path(bucket: &str, key: &str) -> Result<RemotePath, Refusal> {
+    let path = path_of_key(bucket, key).map_err(|error| Refusal::invalid(ErrorCode::Path, error))?;
+    if key.is_empty() || path.components().count() > PATH_DEPTH_MAX {
+        let message = format!("a key must not be empty, and can have at most {} directories", PATH_DEPTH_MAX - 2);
+        return Err(Refusal::invalid(ErrorCode::Path, message));
+    }
+    Ok(path)
+}
+
+pub(crate) fn bucket_path(bucket: &str) -> Result<RemotePath, Refusal> {
+    let path = RemotePath::root().join(bucket).ok().filter(|path| path.name() == Some(bucket));
+    path.ok_or_else(|| Refusal::invalid(ErrorCode::BucketName, format!("{bucket:?} is not a bucket name")))
+}
+
+/// Checks that `caller` has all of the rights `needs` at `path`.
+pub(crate) fn authorize(
+    tables: &Connection,
+    caller: Caller,
+    path: &RemotePath,
+    needs: Rights,
+) -> Result<Permit, ApplyError> {
+    match access::authorize(tables, caller, path, needs) {
+        Err(ApplyError::Refused(_)) => Err(refusal(tables, caller, path)?.into()),
+        outcome => outcome,
+    }
+}
+
+/// Checks that `caller` has one of the rights `wanted` somewhere in `bucket`.
+pub(crate) fn enter_bucket(
+    tables: &Connection,
+    caller: Caller,
+    bucket: &str,
+    wanted: Rights,
+) -> Result<Permit, ApplyError> {
+    let path = bucket_path(bucket)?;
+    if !access::has_any_below(tables, caller, &path, wanted)? {
+        return Err(refusal(tables, caller, &path)?.into());
+    }
+    authorize(tables, caller, &path, Rights::NONE)
+}
+
+/// Whether the caller has logged in with a password, or with a key that may manage everything of its user.
+pub(crate) fn may_create_buckets(tables: &Connection, caller: Caller) -> rusqlite::Result<bool> {
+    let (scope, rights) = access::key_scope(tables, caller)?;
+    Ok(scope.is_root() && rights.contains(Rights::MANAGE))
+}
+
+pub(crate) fn denied(path: &RemotePath) -> Refusal {
+    Refusal::new(Kind::Denied, ErrorCode::Denied, format!("access to {path} is denied")).denial(path.as_str())
+}
+
+fn refusal(tables: &Connection, caller: Caller, path: &RemotePath) -> rusqlite::Result<Refusal> {
+    let name = path.bucket().unwrap_or_default();
+    let is_missing = bucket::by_name(tables, name)?.is_none() && may_create_buckets(tables, caller)?;
+    Ok(if is_missing { Refusal::no_bucket(name) } else { denied(path) })
+}

@@ -1,0 +1,44 @@
+//! The end of a version.
+
+use common::ids::VersionId;
+use common::lifecycle::VersionEvent;
+use rusqlite::Connection;
+use service::row::{self, sql, unreadable};
+
+use super::cluster::ClusterNumber;
+use super::objects::extents;
+use super::replication::{backlog, location};
+use super::schema::{has_objects, has_replication};
+use super::user::{self, Change};
+use super::version::referenced;
+use super::{bucket, content, moves};
+
+/// Releases a version from the trash and deletes its row. Inline content is deleted too; for other content, a release
+/// stays in each cluster's outbox until the cluster has recorded it. This cannot be undone (P6: the intent was
+/// committed earlier, and the version has waited in the trash). Returns the version's size in bytes.
+///
+/// A version whose content other versions share is retained instead.
+pub(crate) fn release(connection: &Connection, id: VersionId) -> rusqlite::Result<u64> {
+    let version = referenced(connection, id)?;
+    version.state.next(VersionEvent::Release).map_err(unreadable)?;
+    if has_objects(connection)? && extents::is_shared(connection, id)? {
+        return extents::retain(connection, &version).map(|()| version.size_bytes);
+    }
+    row::execute(connection, "DELETE FROM versions WHERE version_id = ?1", [sql(id)])?;
+    if version.extent_count() > 0 {
+        extents::release(connection, id)?;
+    } else if version.cluster == ClusterNumber::NONE {
+        content::remove(connection, id)?;
+    }
+    for found in location::of(connection, id, version.cluster)? {
+        location::release(connection, found)?;
+    }
+    if has_replication(connection)? {
+        backlog::remove(connection, id)?;
+    }
+    moves::remove(connection, id)?;
+    let Change { used, entries, .. } = version.totals()?;
+    let owner = bucket::owner(connection, version.bucket)?;
+    user::change(connection, owner, Change { used: -used, entries: -entries, ..Change::default() })?;
+    Ok(version.size_bytes)
+}
