@@ -205,7 +205,7 @@ impl Client {
         sink: Sink,
         options: DownloadOptions,
     ) -> BoxFuture<'a, Result<DownloadReport, Error>> {
-        Box::pin(download::run(&self.0, path, sink, options))
+        Box::pin(download::run(&self.0, path, None, sink, options))
     }
 
     /// Waits up to 1 s for background work: reports of unreadable copies (so that clusters can repair them), writes to

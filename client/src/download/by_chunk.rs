@@ -30,7 +30,7 @@ pub(super) struct Fetched {
     pub(super) missing: Vec<MissingRange>,
 }
 
-/// Fetches `selection` of the version. If `part` is given, writes the bytes to it starting at offset 0. With `reuse`,
+/// Fetches `selection` of the version. If `part` is given, writes the bytes to it. With `reuse`,
 /// keeps chunks that the part file already holds. With `skip_damaged`, skips unreadable ranges.
 pub(super) async fn fetch_all(
     fetcher: &Fetcher,
@@ -42,7 +42,8 @@ pub(super) async fn fetch_all(
     let pieces = pieces(Arc::clone(&fetcher.version), selection, selection.chunk_bytes);
     let fetch = |piece| {
         let (fetcher, part) = (fetcher.clone(), part.clone());
-        ChunkDownload { fetcher, piece: Arc::new(piece), part, base: selection.extent.start, reuse, skip_damaged }.run()
+        let (base, output_offset) = (selection.extent.start, selection.output_offset);
+        ChunkDownload { fetcher, piece: Arc::new(piece), part, base, output_offset, reuse, skip_damaged }.run()
     };
     let mut fetched = Fetched::default();
     let done = |chunk: ChunkResult| {
@@ -73,7 +74,9 @@ struct ChunkDownload {
     fetcher: Fetcher,
     piece: Arc<Piece>,
     part: Option<Arc<Part>>,
+    /// The byte `base` of the version goes to `output_offset` in the part file.
     base: u64,
+    output_offset: u64,
     reuse: bool,
     skip_damaged: bool,
 }
@@ -164,7 +167,7 @@ impl ChunkDownload {
     async fn leave_out(&self, gap: Extent) -> Result<MissingRange, Error> {
         let (start, end) = (self.piece.chunk.offset + gap.start, self.piece.chunk.offset + gap.end);
         if let Some(part) = self.part.clone() {
-            let at = start - self.base;
+            let at = self.position_of(start);
             // The part file may still hold data of an earlier version there.
             blocking(move || part.write_zeros(at, end - start)).await?;
         }
@@ -188,8 +191,12 @@ impl ChunkDownload {
             return Ok(None);
         };
         let buffers = self.fetcher.version.router.buffers.clone();
-        let piece = Arc::clone(&self.piece);
-        blocking(move || Ok(part.holds(&piece.chunk, &buffers))).await
+        let (piece, at) = (Arc::clone(&self.piece), self.position_of(self.piece.chunk.offset));
+        blocking(move || Ok(part.holds(&piece.chunk, at, &buffers))).await
+    }
+
+    const fn position_of(&self, offset: u64) -> u64 {
+        offset - self.base + self.output_offset
     }
 
     /// Hashes and writes the received frames. Returns the hasher and the number of bytes.
@@ -201,7 +208,7 @@ impl ChunkDownload {
         while let Some(frame) = frames.recv().await {
             let unallocated = (length == 0).then(|| self.piece.wanted.length());
             length += frame.bytes.len() as u64;
-            let (part, at) = (self.part.clone(), chunk.offset + frame.offset - self.base);
+            let (part, at) = (self.part.clone(), self.position_of(chunk.offset + frame.offset));
             let in_place = part.is_none() && frame.bytes.len() <= IN_PLACE_BYTES_MAX;
             let work = move || {
                 if wants_hash {

@@ -27,7 +27,7 @@ const PIECE_BYTES: u64 = 4 << 20;
 pub(super) async fn write_all(
     fetcher: &Fetcher,
     selection: &Selection,
-    mut output: Output,
+    output: &mut Output,
     window: Option<ByteCount>,
 ) -> Result<ChunkDigests, Error> {
     let cannot_write = |error| Error::local("write", "the output", error);

@@ -47,16 +47,29 @@ pub(crate) async fn locate(
     path: &RemotePath,
     version: Option<VersionId>,
 ) -> Result<Location, Error> {
-    let (version, home) = (manifest::find(router, path, version).await?, router.home_cluster()?);
-    let sources = match &home {
-        _ if version.content.is_some() || version.size == 0 => Vec::new(),
-        Some(home) if !version.holders.stores(home.id) => match routed(&version, home).await {
-            Err(error) if error.error_code() == ErrorCode::NoRoute => vec![direct(&version, None).await?],
-            sources => sources?,
-        },
-        home => vec![direct(&version, home.as_deref()).await?],
-    };
-    Ok(Location { path: path.clone(), version: version.version, home: home.map(|home| home.name.clone()), sources })
+    let (first, home) = (manifest::find(router, path, version).await?, router.home_cluster()?);
+    let (version, mut sources) = (first.entry.version().unwrap_or(first.version), Vec::new());
+    let mut next = Some(first);
+    while let Some(part) = next {
+        match &home {
+            _ if part.content.is_some() || part.size == 0 => {}
+            Some(home) if !part.holders.stores(home.id) => match routed(&part, home).await {
+                Err(error) if error.error_code() == ErrorCode::NoRoute => add(&mut sources, direct(&part, None).await?),
+                found => found?.into_iter().for_each(|source| add(&mut sources, source)),
+            },
+            home => add(&mut sources, direct(&part, home.as_deref()).await?),
+        }
+        next = Box::pin(part.next_part()).await?;
+    }
+    sources.sort_by_key(|source| source.hops);
+    Ok(Location { path: path.clone(), version, home: home.map(|home| home.name.clone()), sources })
+}
+
+fn add(sources: &mut Vec<Source>, new: Source) {
+    match sources.iter_mut().find(|known| known.cluster == new.cluster && known.cached == new.cached) {
+        Some(known) => known.chunks += new.chunks,
+        None => sources.push(new),
+    }
 }
 
 async fn direct(version: &Version, home: Option<&Cluster>) -> Result<Source, Error> {
@@ -70,21 +83,13 @@ async fn routed(version: &Version, home: &Arc<Cluster>) -> Result<Vec<Source>, E
     loop {
         let (page, found) = version.route(home, next, PAGE_CHUNKS_MAX, true).await?;
         for found in found {
-            match sources.iter_mut().find(|known| known.cluster == found.cluster && known.cached == found.cached) {
-                Some(known) => known.chunks += 1,
-                None => {
-                    sources.push(Source {
-                        cluster: found.cluster,
-                        hops: Some(found.hops),
-                        cached: found.cached,
-                        chunks: 1,
-                    });
-                }
-            }
+            add(
+                &mut sources,
+                Source { cluster: found.cluster, hops: Some(found.hops), cached: found.cached, chunks: 1 },
+            );
         }
         next += page.chunks.len() as u32;
         if next >= page.chunk_count {
-            sources.sort_by_key(|source| source.hops);
             return Ok(sources);
         }
     }

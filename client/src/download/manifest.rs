@@ -22,6 +22,7 @@ use proto::overlay::v1 as overlay;
 use serde::Serialize;
 
 use super::holders::Holders;
+use super::options::DownloadOptions;
 use crate::error::Error;
 use crate::names::{Entry, EntryKind, NodeState};
 use crate::routing::{CallSpec, Cluster, Router, rpc};
@@ -36,11 +37,13 @@ const FAILED_CLUSTER_WAIT: Duration = Duration::from_secs(1);
 /// The timeout of a request for a route. The search may wait for clusters that do not answer.
 const ROUTE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A resolved version.
+/// A resolved version, or one part of it. `entry` describes the whole version, and the other fields the part.
 pub(super) struct Version {
     pub(super) router: Arc<Router>,
     pub(super) entry: Entry,
     pub(super) path: RemotePath,
+    /// The position in the file, if the version has several parts.
+    pub(super) part: Option<u64>,
     pub(super) version: VersionId,
     pub(super) size: u64,
     pub(super) digest: Digest,
@@ -125,50 +128,27 @@ impl From<files::ReplicaState> for ReplicaState {
     }
 }
 
-/// Resolves `version` of the file at `path`, or the current version.
+/// Resolves `version` of the file at `path`, or the current version. If it has several parts, returns the first.
 pub(super) async fn find(
     router: &Arc<Router>,
     path: &RemotePath,
     version: Option<VersionId>,
 ) -> Result<Version, Error> {
-    let reply = router.resolve(resolve_request(path, version)).await?;
-    let entry: Entry =
-        reply.entry.clone().ok_or_else(|| Error::protocol("a resolved path without an entry"))?.try_into()?;
-    let EntryKind::File { version: found, size, digest, .. } = &entry.kind else {
-        return Err(Error::NotAFile(path.clone()));
-    };
-    let (found, size, digest) = (*found, size.get(), *digest);
-    if version.is_some_and(|wanted| wanted != found) {
+    let found = Version::of(router, path, &router.resolve(resolve_request(path, version, 0)).await?)?;
+    if version.is_some_and(|wanted| Some(wanted) != found.entry.version()) {
         return Err(Error::protocol("a different version than requested"));
     }
-    if size == 0 && digest != digest::empty() {
-        return Err(Error::WrongDigest { path: path.clone() });
-    }
-    let holders = clusters_of(router, &reply)?;
-    let content = reply.content.clone();
-    if holders.is_empty() && content.is_none() && size > 0 {
-        return Err(Error::protocol("a file that no cluster holds"));
-    }
-    let is_good = |content: &Bytes| content.len() as u64 == size && blake3::hash(content).as_bytes() == digest.bytes();
-    if content.as_ref().is_some_and(|content| !is_good(content)) {
-        return Err(Error::WrongDigest { path: path.clone() });
-    }
-    Ok(Version {
-        path: path.clone(),
-        version: found,
-        size,
-        digest,
-        content,
-        holders: Holders::new(holders, router.home_cluster()?, &router.settings.seams.clock),
-        ticket: TicketCache::new(ticket_of(router, &reply)),
-        router: Arc::clone(router),
-        entry,
-    })
+    Ok(found)
 }
 
-fn resolve_request(path: &RemotePath, version: Option<VersionId>) -> names::ResolveRequest {
-    let version = version.map(VersionId::get);
-    names::ResolveRequest { path: path.to_string(), version, takes_content: true, ..names::ResolveRequest::default() }
+fn resolve_request(path: &RemotePath, version: Option<VersionId>, part_offset: u64) -> names::ResolveRequest {
+    names::ResolveRequest {
+        path: path.to_string(),
+        version: version.map(VersionId::get),
+        takes_content: true,
+        part_offset: Some(part_offset),
+        ..names::ResolveRequest::default()
+    }
 }
 
 fn clusters_of(router: &Router, reply: &names::ResolveReply) -> Result<Vec<Arc<Cluster>>, Error> {
@@ -180,6 +160,80 @@ fn ticket_of(router: &Router, reply: &names::ResolveReply) -> Ticket {
 }
 
 impl Version {
+    pub(super) fn of(router: &Arc<Router>, path: &RemotePath, reply: &names::ResolveReply) -> Result<Self, Error> {
+        let entry: Entry =
+            reply.entry.clone().ok_or_else(|| Error::protocol("a resolved path without an entry"))?.try_into()?;
+        let (version, size, digest) = match (&reply.part, &entry.kind) {
+            (Some(part), _) => {
+                let digest = Digest::try_from(part.digest.as_ref());
+                (
+                    VersionId::new(part.version),
+                    part.size,
+                    digest.map_err(|_| Error::protocol("a part without a digest"))?,
+                )
+            }
+            (None, EntryKind::File { version, size, digest, .. }) => (*version, size.get(), *digest),
+            (None, _) => return Err(Error::NotAFile(path.clone())),
+        };
+        if size == 0 && digest != digest::empty() {
+            return Err(Error::WrongDigest { path: path.clone() });
+        }
+        let (holders, content) = (clusters_of(router, reply)?, reply.content.clone());
+        if holders.is_empty() && content.is_none() && size > 0 {
+            return Err(Error::protocol("a file that no cluster holds"));
+        }
+        let is_good = |bytes: &Bytes| bytes.len() as u64 == size && blake3::hash(bytes).as_bytes() == digest.bytes();
+        if content.as_ref().is_some_and(|content| !is_good(content)) {
+            return Err(Error::WrongDigest { path: path.clone() });
+        }
+        Ok(Self {
+            path: path.clone(),
+            part: reply.part.as_ref().map(|part| part.offset),
+            version,
+            size,
+            digest,
+            content,
+            holders: Holders::new(holders, router.home_cluster()?, &router.settings.seams.clock),
+            ticket: TicketCache::new(ticket_of(router, reply)),
+            router: Arc::clone(router),
+            entry,
+        })
+    }
+
+    /// The position of the content in the file.
+    pub(super) fn offset(&self) -> u64 {
+        self.part.unwrap_or(0)
+    }
+
+    pub(super) fn contains(&self, offset: u64) -> bool {
+        offset.checked_sub(self.offset()).is_some_and(|within| within < self.size)
+    }
+
+    /// Resolves the part of the same version that contains `offset`.
+    pub(super) async fn part_at(&self, offset: u64) -> Result<Self, Error> {
+        let part = Self::of(&self.router, &self.path, &self.resolve_at(offset).await?)?;
+        if part.entry.version() != self.entry.version() || !part.contains(offset) {
+            return Err(Error::protocol("a different part than requested"));
+        }
+        Ok(part)
+    }
+
+    /// Resolves the part after this one, if there is one.
+    pub(super) async fn next_part(&self) -> Result<Option<Self>, Error> {
+        match self.offset() + self.size {
+            end if end < self.entry.size().get() => self.part_at(end).await.map(Some),
+            _ => Ok(None),
+        }
+    }
+
+    /// Reads through the home cluster, unless damage is to be skipped: only a cluster that stores a chunk can confirm
+    /// that the chunk is damaged.
+    pub(super) fn prefer_home(&mut self, options: &DownloadOptions) {
+        if !options.skip_damaged {
+            self.holders.read_through_home();
+        }
+    }
+
     /// Returns at most `limit` chunks from index `first`, from the first cluster that answers.
     pub(super) async fn page(&self, first: u32, limit: u32) -> Result<Page, Error> {
         self.page_within(first, limit, None).await
@@ -283,13 +337,17 @@ impl Version {
         async { self.ticket.replace(self.request_ticket().await).is_ok() }.boxed()
     }
 
-    async fn request_ticket(&self) -> Result<Ticket, Error> {
+    async fn resolve_at(&self, offset: u64) -> Result<names::ResolveReply, Error> {
         let request = names::ResolveRequest {
             may_have_moved: true,
             earlier_ticket: self.ticket.latest(),
-            ..resolve_request(&self.path, Some(self.version))
+            ..resolve_request(&self.path, self.entry.version(), offset)
         };
-        let reply = self.router.resolve(request).await?;
+        self.router.resolve(request).await
+    }
+
+    async fn request_ticket(&self) -> Result<Ticket, Error> {
+        let reply = self.resolve_at(self.offset()).await?;
         self.holders.replace(clusters_of(&self.router, &reply)?);
         Ok(ticket_of(&self.router, &reply))
     }

@@ -243,13 +243,13 @@ impl Part {
         sparse::clear(&self.file, offset, length).map_err(|error| Error::local("write", &self.path, error))
     }
 
-    /// Checks whether an earlier download left `chunk` in the part file, by comparing digests. If so, returns the
-    /// hasher over the chunk. A hole may be valid content, so it is hashed as zeros without being read.
-    pub(super) fn holds(&self, chunk: &Chunk, buffers: &Buffers) -> Option<ChunkHasher> {
+    /// Checks whether an earlier download left `chunk` at `at` in the part file, by comparing digests. If so, returns
+    /// the hasher over the chunk. A hole may be valid content, so it is hashed as zeros without being read.
+    pub(super) fn holds(&self, chunk: &Chunk, at: u64, buffers: &Buffers) -> Option<ChunkHasher> {
         if !self.is_resumed {
             return None;
         }
-        let is_hole = sparse::is_hole(&self.file, chunk.offset, chunk.length);
+        let is_hole = sparse::is_hole(&self.file, at, chunk.length);
         let mut hasher = ChunkHasher::new(chunk.offset);
         let mut done = 0;
         while done < chunk.length {
@@ -259,9 +259,9 @@ impl Part {
             if is_hole {
                 space.fill(0);
             } else {
-                self.file.read_exact_at(space, chunk.offset + done).ok()?;
+                self.file.read_exact_at(space, at + done).ok()?;
                 // Free the blocks of these zeros, because the earlier download may have preallocated them.
-                for run in sparse::runs(chunk.offset + done, space).filter(|run| run.is_zero) {
+                for run in sparse::runs(at + done, space).filter(|run| run.is_zero) {
                     sparse::punch(&self.file, run.offset, run.bytes.len() as u64);
                 }
             }
@@ -274,7 +274,7 @@ impl Part {
         // Clears the range even though it was reported as a hole. The range may still have preallocated blocks, and
         // some file systems have wrongly reported data as a hole.
         if is_hole {
-            self.write_zeros(chunk.offset, chunk.length).ok()?;
+            self.write_zeros(at, chunk.length).ok()?;
         }
         Some(hasher)
     }

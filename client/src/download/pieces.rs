@@ -15,6 +15,8 @@ pub(super) struct Selection {
     pub(super) chunk_bytes: u64,
     /// Chunks from index 0 on.
     pub(super) first_chunks: Vec<Arc<Chunk>>,
+    /// The position in the output at which `extent` begins.
+    pub(super) output_offset: u64,
 }
 
 /// A range of one chunk.

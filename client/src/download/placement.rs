@@ -7,7 +7,7 @@ use common::path::RemotePath;
 use common::units::ByteCount;
 use serde::Serialize;
 
-use super::manifest::{self, ChunkCopy, PAGE_CHUNKS_MAX, Page, ReplicaState};
+use super::manifest::{self, ChunkCopy, PAGE_CHUNKS_MAX, Page, ReplicaState, Version};
 use crate::error::Error;
 use crate::json;
 use crate::names::{Entry, NodeState};
@@ -67,37 +67,44 @@ pub struct PlacedCopy {
     pub node_state: NodeState,
 }
 
-/// Reads the whole manifest of a file, from the first of its clusters that answers.
+/// Reads the whole manifest of a file, from the first of its clusters that answers. If the file has several parts, its
+/// chunks are numbered through, and the cluster and the chunk size are those of the first part.
 pub(crate) async fn placement(
     router: &Arc<Router>,
     path: &RemotePath,
     version: Option<VersionId>,
 ) -> Result<Placement, Error> {
-    let version = manifest::find(router, path, version).await?;
-    if version.content.is_some() {
-        let chunk_size = ByteCount::new(0);
-        return Ok(Placement { entry: version.entry, cluster_id: None, cluster: None, chunk_size, chunks: Vec::new() });
-    }
-    let first = version.page(0, PAGE_CHUNKS_MAX).await?;
-    let mut placement = Placement {
-        entry: version.entry.clone(),
-        cluster_id: Some(first.cluster.id),
-        cluster: Some(first.cluster.name.clone()),
-        chunk_size: ByteCount::new(first.chunk_bytes),
-        chunks: Vec::new(),
-    };
-    let (count, cluster) = (first.chunk_count, Arc::clone(&first.cluster));
-    placement.extend(first);
-    while let Some(next) = u32::try_from(placement.chunks.len()).ok().filter(|next| *next < count) {
-        placement.extend(version.page_from(Arc::clone(&cluster), next, PAGE_CHUNKS_MAX, None).await?);
+    let first = manifest::find(router, path, version).await?;
+    let (entry, chunk_size) = (first.entry.clone(), ByteCount::new(0));
+    let mut placement = Placement { entry, cluster_id: None, cluster: None, chunk_size, chunks: Vec::new() };
+    let mut next = Some(first);
+    while let Some(part) = next {
+        if part.content.is_none() {
+            placement.add_chunks(&part).await?;
+        }
+        next = Box::pin(part.next_part()).await?;
     }
     Ok(placement)
 }
 
 impl Placement {
-    fn extend(&mut self, page: Page) {
+    async fn add_chunks(&mut self, version: &Version) -> Result<(), Error> {
+        let (first, base) = (version.page(0, PAGE_CHUNKS_MAX).await?, self.chunks.len() as u32);
+        let (count, cluster) = (first.chunk_count, Arc::clone(&first.cluster));
+        if self.cluster.is_none() {
+            (self.cluster_id, self.cluster) = (Some(cluster.id), Some(cluster.name.clone()));
+            self.chunk_size = ByteCount::new(first.chunk_bytes);
+        }
+        self.extend(first, base);
+        while let Some(next) = Some(self.chunks.len() as u32 - base).filter(|next| *next < count) {
+            self.extend(version.page_from(Arc::clone(&cluster), next, PAGE_CHUNKS_MAX, None).await?, base);
+        }
+        Ok(())
+    }
+
+    fn extend(&mut self, page: Page, base: u32) {
         self.chunks.extend(page.chunks.into_iter().map(|chunk| PlacedChunk {
-            index: chunk.index,
+            index: base + chunk.index,
             size: ByteCount::new(chunk.length),
             digest: chunk.digest,
             attempt: chunk.attempt,

@@ -20,6 +20,7 @@ use proto::kv::v1::kv_client::KvClient;
 use proto::kv::v1::stores_client::StoresClient;
 use proto::names::v1 as names;
 use proto::names::v1::names_client::NamesClient;
+use proto::objects::v1::objects_client::ObjectsClient;
 use proto::overlay::v1::overlay_client::OverlayClient;
 use proto::replication::v1::replication_client::ReplicationClient;
 use proto::tier::v1::tiers_client::TiersClient;
@@ -55,6 +56,11 @@ macro_rules! rpc {
     (gateways.$call:ident) => {
         |attempt: $crate::routing::Attempt, request| async move {
             attempt.gateways().$call(request).await.map_err($crate::routing::explain_unimplemented)
+        }
+    };
+    (objects.$call:ident) => {
+        |attempt: $crate::routing::Attempt, request| async move {
+            attempt.objects().$call(request).await.map_err($crate::routing::explain_unimplemented)
         }
     };
     (overlay.$call:ident) => {
@@ -127,6 +133,10 @@ impl Attempt {
 
     pub(crate) fn access(&self) -> AccessClient<Channel> {
         AccessClient::new(self.member.channel.clone()).max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX)
+    }
+
+    pub(crate) fn objects(&self) -> ObjectsClient<Channel> {
+        ObjectsClient::new(self.member.channel.clone()).max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX)
     }
 
     pub(crate) fn tiers(&self) -> TiersClient<Channel> {

@@ -247,6 +247,7 @@ impl Names for Supernode {
                 return Ok(ResolveReply { entry: Some(entry), content: Some(content), ..ResolveReply::default() });
             }
             Ok(ResolveReply {
+                part: None,
                 clusters: state.holders.clone().unwrap_or_else(|| vec![state.location()]),
                 ticket: format!("read {}", entry.version).into_bytes().into(),
                 ticket_expires_in_millis: state.ticket_life.as_millis() as u64,

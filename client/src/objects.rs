@@ -1,0 +1,144 @@
+//! The calls of `objects.proto`, on which the S3 gateway is built.
+//!
+//! They take and return protocol messages, to which later releases add fields. Build each message with
+//! `..Default::default()`.
+
+use common::path::RemotePath;
+use futures::future::BoxFuture;
+use prost::Message;
+use proto::ITEMS_PER_REQUEST_MAX;
+use proto::error::RpcError;
+use proto::names::v1::ResolveReply;
+use proto::objects::v1 as wire;
+
+use crate::client::Client;
+use crate::download::{self, ByteRange, DownloadOptions, Sink};
+use crate::error::Error;
+use crate::routing::{CallSpec, rpc};
+
+/// Changes are combined into requests of up to this size.
+const BATCH_BYTES_MAX: usize = 32 << 10;
+
+/// Operations on files by S3 key. See `objects.proto` for their meaning and errors.
+#[derive(Clone, Copy, Debug)]
+pub struct Objects<'a>(&'a Client);
+
+type Reply<'a, T> = BoxFuture<'a, Result<T, Error>>;
+
+impl Client {
+    /// Operations on files by S3 key.
+    pub const fn objects(&self) -> Objects<'_> {
+        Objects(self)
+    }
+}
+
+impl<'a> Objects<'a> {
+    /// Verifies a signature. Only a gateway may call this.
+    pub fn authenticate(self, request: wire::AuthenticateRequest) -> Reply<'a, wire::AuthenticateReply> {
+        Box::pin(self.0.read("verify signature", request, rpc!(objects.authenticate)))
+    }
+
+    /// Returns the CORS rules of `bucket`. Only a gateway may call this.
+    pub fn cors_rules(self, bucket: &str) -> Reply<'a, wire::CorsRules> {
+        let request = wire::GetCorsRulesRequest { bucket: bucket.to_owned() };
+        Box::pin(self.0.read("get CORS rules", request, rpc!(objects.get_cors_rules)))
+    }
+
+    /// Returns the settings of a bucket.
+    pub fn bucket_settings(self, request: wire::GetBucketSettingsRequest) -> Reply<'a, wire::GetBucketSettingsReply> {
+        let (router, of_leader) = (&self.0.0, request.with_encryption);
+        let spec = CallSpec { of_leader, ..CallSpec::any("get bucket settings", router.supernodes()) };
+        Box::pin(router.ask(spec, request, rpc!(objects.get_bucket_settings)))
+    }
+
+    /// Returns one version of a key.
+    pub fn get(self, request: wire::GetObjectRequest) -> Reply<'a, wire::GetObjectReply> {
+        Box::pin(self.0.read("get object", request, rpc!(objects.get_object)))
+    }
+
+    /// Reads the version that [`Objects::get`] has resolved as `content`, as [`Client::download`] does.
+    pub fn read(self, content: ResolveReply, range: Option<ByteRange>, sink: Sink) -> Reply<'a, ()> {
+        Box::pin(async move {
+            let path = content.entry.as_ref().and_then(|entry| entry.path.parse::<RemotePath>().ok());
+            let path = path.ok_or_else(|| Error::protocol("an object without a path"))?;
+            let options = DownloadOptions { range, ..DownloadOptions::default() };
+            download::run(&self.0.0, &path, Some(content), sink, options).await.map(drop)
+        })
+    }
+
+    /// Returns one page of keys or versions.
+    pub fn list(self, request: wire::ListObjectsRequest) -> Reply<'a, wire::ListObjectsReply> {
+        Box::pin(self.0.read("list objects", request, rpc!(objects.list_objects)))
+    }
+
+    /// Returns one page of unfinished multipart uploads.
+    pub fn list_multipart_uploads(
+        self,
+        request: wire::ListMultipartUploadsRequest,
+    ) -> Reply<'a, wire::ListMultipartUploadsReply> {
+        Box::pin(self.0.read("list multipart uploads", request, rpc!(objects.list_multipart_uploads)))
+    }
+
+    /// Returns one page of parts.
+    pub fn list_parts(self, request: wire::ListPartsRequest) -> Reply<'a, wire::ListPartsReply> {
+        Box::pin(self.0.read("list parts", request, rpc!(objects.list_parts)))
+    }
+
+    /// Applies one change.
+    pub fn change(self, change: wire::Change) -> Reply<'a, wire::Outcome> {
+        Box::pin(async move {
+            let outcome = self.change_all(vec![change]).await?.pop();
+            outcome.unwrap_or_else(|| Err(Error::protocol("a change without an outcome")))
+        })
+    }
+
+    /// Applies `changes` in order, in as few requests as possible, and returns the result of each. If the call as a
+    /// whole fails, some changes may have been applied.
+    pub fn change_all(self, changes: Vec<wire::Change>) -> Reply<'a, Vec<Result<wire::Outcome, Error>>> {
+        const CALL: &str = "change objects";
+        Box::pin(async move {
+            let mut results = Vec::with_capacity(changes.len());
+            for request in requests(changes) {
+                let count = request.changes.len();
+                let reply = self.0.change(CALL, request, rpc!(objects.change_objects)).await?;
+                if reply.outcomes.len() != count {
+                    return Err(Error::protocol("a batch reply with the wrong number of results"));
+                }
+                results.extend(reply.outcomes.into_iter().map(|mut outcome| match outcome.refusal.take() {
+                    Some(refusal) => Err(Error::Call { call: CALL, source: Box::new(RpcError::from(refusal)) }),
+                    None => Ok(outcome),
+                }));
+            }
+            Ok(results)
+        })
+    }
+
+    /// Deletes a bucket that has no files and no history, together with its trash and unfinished multipart uploads.
+    pub fn delete_bucket(self, bucket: &str) -> Reply<'a, ()> {
+        let action = Some(wire::change::Action::DeleteBucket(wire::Unit {}));
+        let change = wire::Change { bucket: bucket.to_owned(), action, ..wire::Change::default() };
+        Box::pin(async move {
+            while self.change(change.clone()).await?.more {}
+            Ok(())
+        })
+    }
+}
+
+/// Packs `changes` into requests that stay within the servers' limits.
+fn requests(changes: Vec<wire::Change>) -> Vec<wire::ChangeObjectsRequest> {
+    let (mut requests, mut bytes) = (Vec::<wire::ChangeObjectsRequest>::new(), 0);
+    for change in changes {
+        let length = change.encoded_len();
+        match requests.last_mut() {
+            Some(last) if last.changes.len() < ITEMS_PER_REQUEST_MAX && bytes + length <= BATCH_BYTES_MAX => {
+                last.changes.push(change);
+                bytes += length;
+            }
+            _ => {
+                requests.push(wire::ChangeObjectsRequest { changes: vec![change] });
+                bytes = length;
+            }
+        }
+    }
+    requests
+}
