@@ -25,7 +25,7 @@ pub(crate) const COOKIE: &str = "dbfs_session";
 /// approves no CORS preflight.
 pub(crate) const CSRF_HEADER: &str = "x-dbfs-csrf";
 /// How long an access key's token is reused. Without reuse, every request would add a login to the audit log.
-const KEY_TOKEN_AGE_MAX: Duration = Duration::from_secs(300);
+pub(crate) const KEY_TOKEN_AGE_MAX: Duration = Duration::from_secs(300);
 const CREDENTIAL_BYTES_MAX: usize = 1024;
 
 /// A client that acts as the request's user.
@@ -72,6 +72,11 @@ impl Caller {
     pub(crate) async fn for_link(exchange: Exchange, token: &str) -> Result<Self, Problem> {
         let caller = Self::identify(exchange, token).await?;
         Self { account: UserId::new(!caller.user.id.get()), ..caller }.admit()
+    }
+
+    /// For a token that the supernodes have issued to this gateway for `user`.
+    pub(crate) fn of_login(exchange: Exchange, token: &str, user: User) -> Result<Self, Problem> {
+        Self { client: exchange.client(Some(token.to_owned())), account: user.id, user, exchange }.admit()
     }
 
     async fn with_token(exchange: Exchange, token: &str) -> Result<Self, Problem> {

@@ -98,7 +98,7 @@ impl AsRef<[u8]> for ChargedBody {
 }
 
 /// Charges a large buffered response, such as a listing, to its connection until the client has read it (P10).
-async fn charge_memory(exchange: &Exchange, response: Response) -> Result<Response, Problem> {
+pub(crate) async fn charge_memory(exchange: &Exchange, response: Response) -> Result<Response, Problem> {
     let Some(length) = response.body().size_hint().exact().filter(|length| *length > 64 << 10) else {
         return Ok(response);
     };

@@ -1,13 +1,14 @@
-//! The web gateway: a REST API and a console in front of the client library.
+//! The web gateway: a REST API, a console and the S3 API in front of the client library.
 //!
 //! **Owns**: HTTP, credentials in headers and cookies, the browser's security policies, and the memory of transfers.
 //!
 //! **Never knows**: permissions or any durable state. Every request runs with its caller's token, and the supernodes
 //! decide. Any gateway can therefore serve any request.
 //!
-//! Read `routes.rs` first, then `transfer/`.
+//! Read `routes.rs` first, then `transfer/`, then `s3/`.
 
 mod config;
+mod error;
 mod run;
 
 mod heartbeat;
@@ -28,9 +29,11 @@ mod state;
 
 mod api;
 mod console;
+mod s3;
 mod session;
 mod transfer;
 
-pub use config::{Config, Limits, Tls};
+pub use config::{Config, Limits, S3, Tls};
 pub use routes::openapi_document;
-pub use run::{Error, run};
+pub use error::Error;
+pub use run::run;

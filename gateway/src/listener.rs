@@ -12,14 +12,17 @@ use common::tls::Reloadable;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use server::metrics::register_connections;
+use server::seams::Seams;
 use server::slots::{ConnectionCounts, ConnectionLimits, ConnectionSlot, ConnectionSlots};
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 
+use crate::error::Error;
 use crate::exchange::Exchange;
-use crate::routes;
 use crate::state::Gateway;
 use crate::transfer::tus;
+use crate::{routes, s3};
 
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
 /// The size of a connection's read buffer, which also limits the size of a request's line and headers.
@@ -30,12 +33,48 @@ const LINGER_MAX: Duration = Duration::from_secs(20);
 /// How long running requests may continue after the shutdown signal.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 
-pub(crate) async fn serve(
-    gateway: &Gateway,
-    mut socket: Box<dyn Listen>,
-    tls: Option<Reloadable>,
+/// The protocol of a port.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    Web,
+    S3,
+}
+
+impl Protocol {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Web => "web",
+            Self::S3 => "s3",
+        }
+    }
+}
+
+/// A bound port.
+pub(crate) struct Port {
+    protocol: Protocol,
+    socket: Box<dyn Listen>,
     counts: ConnectionCounts,
-) {
+}
+
+impl Port {
+    pub(crate) async fn bind(protocol: Protocol, address: &str, seams: &Seams) -> Result<Self, Error> {
+        let counts = ConnectionCounts::default();
+        register_connections(&seams.metrics, protocol.name(), &counts)?;
+        let bound = seams.network.bind(address).await;
+        let socket = bound.map_err(|source| Error::Listen { address: address.to_owned(), source })?;
+        Ok(Self { protocol, socket, counts })
+    }
+
+    pub(crate) fn address(&self) -> String {
+        self.socket.address()
+    }
+
+    pub(crate) fn number(&self) -> String {
+        self.address().rsplit(':').next().unwrap_or_default().to_owned()
+    }
+}
+
+pub(crate) async fn serve(gateway: &Gateway, Port { protocol, mut socket, counts }: Port, tls: Option<Reloadable>) {
     let limits = ConnectionLimits {
         unauthenticated_max: 512,
         principals_max: gateway.config.limits.connections_max as usize,
@@ -43,8 +82,12 @@ pub(crate) async fn serve(
         members_max: 1,
         held_bytes_max: 64 << 20,
     };
-    let slots = ConnectionSlots::new("web", limits, counts, gateway.seams.clock.clone());
-    let (router, tasks) = (routes::router(gateway), TaskTracker::new());
+    let slots = ConnectionSlots::new(protocol.name(), limits, counts, gateway.seams.clock.clone());
+    let router = match protocol {
+        Protocol::Web => routes::router(gateway),
+        Protocol::S3 => s3::Service::router(gateway),
+    };
+    let tasks = TaskTracker::new();
     while let Some((mut stream, slot)) = slots.accept(socket.as_mut(), &gateway.seams.shutdown).await {
         let (gateway, router, tls, slot) = (Arc::clone(gateway), router.clone(), tls.clone(), Arc::new(slot));
         let weak = Arc::downgrade(&slot);
@@ -55,7 +98,7 @@ pub(crate) async fn serve(
             if let Some(tls) = tls {
                 stream = slot.handshake(HANDSHAKE_TIME_MAX, slot.accept_tls(tls.current(), stream)).await?;
             }
-            slot.end().guard(serve_connection(&gateway, router, stream, &slot)).await
+            slot.end().guard(serve_connection(&gateway, protocol, router, stream, &slot)).await
         });
     }
     drop(socket);
@@ -64,9 +107,17 @@ pub(crate) async fn serve(
     slots.close();
 }
 
-async fn serve_connection(gateway: &Gateway, router: Router, mut stream: Connection, slot: &Arc<ConnectionSlot>) {
+async fn serve_connection(
+    gateway: &Gateway,
+    protocol: Protocol,
+    router: Router,
+    mut stream: Connection,
+    slot: &Arc<ConnectionSlot>,
+) {
     let service = hyper::service::service_fn(|mut request: hyper::Request<Incoming>| {
-        tus::override_method(&mut request);
+        if protocol == Protocol::Web {
+            tus::override_method(&mut request);
+        }
         let exchange = Exchange::new(gateway, slot, request.headers());
         request.extensions_mut().insert(exchange);
         router.clone().oneshot(request)
@@ -76,7 +127,8 @@ async fn serve_connection(gateway: &Gateway, router: Router, mut stream: Connect
             .timer(TokioTimer::new())
             .header_read_timeout(gateway.config.limits.stall_timeout.get())
             .max_buf_size(BUFFER_BYTES_MAX)
-            .title_case_headers(true)
+            // S3 clients take the keys of metadata from header names as they are.
+            .title_case_headers(protocol == Protocol::Web)
             .serve_connection(TokioIo::new(&mut stream), service),
     );
     let seams = &gateway.seams;

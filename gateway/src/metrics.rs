@@ -13,6 +13,8 @@ server::metrics! {
     pub(crate) struct Metrics {
         /// HTTP requests answered, by route and status code.
         requests: IntCounterVec = "dbfs_gateway_requests_total" ["route", "status"],
+        /// S3 requests answered, by operation and status code.
+        s3_requests: IntCounterVec = "dbfs_gateway_s3_requests_total" ["operation", "status"],
         /// HTTP requests in progress, including downloads.
         requests_active: IntGauge = "dbfs_gateway_requests_active",
         /// Bytes of request bodies.

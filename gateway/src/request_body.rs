@@ -38,19 +38,15 @@ impl FromRequest<Gateway> for RequestBody {
         }
         let (exchange, body) = (Exchange::of(request.extensions()), request.into_body());
         let length = body.size_hint().exact();
-        Ok(Self {
-            length,
-            body,
-            exchange,
-            unread: Bytes::new(),
-            received: 0,
-            bytes_max: u64::MAX,
-            waited: Duration::ZERO,
-        })
+        Ok(Self::new(exchange, body, length))
     }
 }
 
 impl RequestBody {
+    pub(crate) fn new(exchange: Exchange, body: Body, length: Option<u64>) -> Self {
+        Self { length, body, exchange, unread: Bytes::new(), received: 0, bytes_max: u64::MAX, waited: Duration::ZERO }
+    }
+
     /// Fails at once if the announced length exceeds `bytes_max`. Otherwise reading fails at the limit.
     pub(crate) fn limit(&mut self, bytes_max: u64) -> Result<(), Problem> {
         self.bytes_max = self.bytes_max.min(bytes_max);

@@ -3,46 +3,23 @@
 use std::sync::Arc;
 
 use client::gateway::GatewayLink;
-use common::error::Kind;
 use common::tls::{ALPN_CONTROL, Identity, Reloadable};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use parking_lot::{Mutex, RwLock};
 use quick_cache::sync::Cache;
 use server::certificate::PublicCertificate;
-use server::metrics::{CertificateState, MetricTable, register_certificate, register_connections};
+use server::metrics::{CertificateState, MetricTable, register_certificate};
 use server::seams::Seams;
-use server::slots::ConnectionCounts;
 
 use crate::config::Config;
+use crate::error::{Cause, Error};
+use crate::listener::{Port, Protocol};
 use crate::memory::Budget;
 use crate::metrics::Metrics;
 use crate::state::{Gateway, Shared};
 use crate::{heartbeat, listener};
 
 const KEY_TOKENS_MAX: usize = 4096;
-
-type Cause = Box<dyn std::error::Error + Send + Sync>;
-
-/// Why a gateway could not start.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    #[error(transparent)]
-    Config(#[from] server::config::Invalid),
-    #[error("cannot use the identity in identity_dir")]
-    Identity(#[source] Cause),
-    #[error("cannot use the certificate for HTTPS")]
-    Certificate(#[source] Cause),
-    #[error("cannot listen on {address}")]
-    Listen { address: String, source: std::io::Error },
-    #[error("cannot register metrics")]
-    Metrics(#[from] prometheus::Error),
-}
-
-impl Error {
-    pub fn kind(&self) -> Kind {
-        if matches!(self, Error::Listen { .. }) { Kind::Retry } else { Kind::Invalid }
-    }
-}
 
 /// Runs a gateway until `seams.shutdown` triggers.
 pub fn run(config: Config, seams: Seams) -> BoxFuture<'static, Result<(), Error>> {
@@ -56,19 +33,21 @@ async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
     let load = || PublicCertificate::load(&config.identity_dir, &config.tls.certificate_file, &config.tls.key_file);
     let certificate = config.tls.enabled.then(load).transpose();
     let certificate = certificate.map_err(|error| Error::Certificate(error.into()))?;
-    let (metrics, counts) = (Metrics::create(&[])?, ConnectionCounts::default());
+    let metrics = Metrics::create(&[])?;
     let expiry = Arc::new(Mutex::new(CertificateState { expires: identity.expires(), failures: 0 }));
     metrics.register(&seams.metrics)?;
-    register_connections(&seams.metrics, "web", &counts)?;
     register_certificate(&seams.metrics, Arc::clone(&expiry))?;
 
-    let bound = seams.network.bind(&config.listen).await;
-    let socket = bound.map_err(|source| Error::Listen { address: config.listen.clone(), source })?;
-    let (address, machine) = (socket.address(), sysinfo::System::host_name().unwrap_or_default());
-    let port = address.rsplit(':').next().unwrap_or_default();
+    let web = Port::bind(Protocol::Web, &config.listen, &seams).await?;
+    let s3 = match config.s3.listen.as_str() {
+        "" => None,
+        address => Some(Port::bind(Protocol::S3, address, &seams).await?),
+    };
+    let (address, port, machine) = (web.address(), web.number(), sysinfo::System::host_name().unwrap_or_default());
     let name = if config.name.is_empty() { format!("{machine}:{port}") } else { config.name.clone() };
     let gateway = Arc::new(Shared {
-        url: config.url(&machine, port),
+        url: config.url(&machine, &port),
+        s3_url: s3.as_ref().map(|port| config.s3_url(&machine, &port.number())),
         proxies: config.proxies()?,
         link: RwLock::new(link),
         memory: Budget::new(config.limits.memory_bytes_max.get(), seams.clock.clone(), &metrics),
@@ -78,7 +57,7 @@ async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
         config,
         seams,
     });
-    tracing::info!(name, address, url = gateway.url, "gateway started");
+    tracing::info!(name, address, url = gateway.url, s3_url = gateway.s3_url, "gateway started");
     let tls = certificate.as_ref().map(PublicCertificate::config);
     let reloading = async {
         if let Some(certificate) = certificate {
@@ -87,7 +66,8 @@ async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
     };
     let shutdown = &gateway.seams.shutdown;
     tokio::join!(
-        listener::serve(&gateway, socket, tls, counts),
+        listener::serve(&gateway, web, tls.clone()),
+        OptionFuture::from(s3.map(|port| listener::serve(&gateway, port, tls.clone()))),
         Box::pin(heartbeat::run(&gateway, name)),
         shutdown.guard(reloading),
         shutdown.guard(follow_identity(&gateway, &identity, &expiry)),

@@ -21,6 +21,8 @@ pub(crate) struct Shared {
     pub(crate) seams: Seams,
     /// The URL that users open, without a trailing slash.
     pub(crate) url: String,
+    /// The S3 endpoint, if the gateway serves S3.
+    pub(crate) s3_url: Option<String>,
     pub(crate) proxies: Vec<IpNet>,
     /// Replaced when the gateway's certificate or the CA changes.
     pub(crate) link: RwLock<GatewayLink>,

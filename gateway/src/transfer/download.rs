@@ -42,7 +42,7 @@ pub(super) async fn respond(
     Err(Problem::busy("the file is being replaced too often"))
 }
 
-async fn respond_with_version(
+pub(super) async fn respond_with_version(
     caller: &Caller,
     entry: &Entry,
     request: &Parts,
@@ -78,15 +78,19 @@ async fn respond_with_version(
         Body::empty()
     } else {
         let (window, reader, entry) = (window_bytes(caller), caller.clone(), entry.clone());
-        let needed = if length <= SMALL_BYTES_MAX { length } else { length.min(window) + BUFFERED_BYTES_MAX };
         let produce = |pipe| async move { read(&reader, &entry, range, window, pipe).await };
-        response_body::stream(&caller.exchange, caller.reserve(needed).await?, produce).await?
+        response_body::stream(&caller.exchange, caller.reserve(memory_bytes(length, window)).await?, produce).await?
     };
     Ok((status, headers, described, position, body).into_response())
 }
 
+/// The memory that a download of `length` bytes needs.
+pub(crate) fn memory_bytes(length: u64, window: u64) -> u64 {
+    if length <= SMALL_BYTES_MAX { length } else { length.min(window) + BUFFERED_BYTES_MAX }
+}
+
 /// The number of bytes that a new download may read ahead. It depends on how much memory is free now.
-pub(super) fn window_bytes(caller: &Caller) -> u64 {
+pub(crate) fn window_bytes(caller: &Caller) -> u64 {
     if caller.exchange.gateway.memory.is_plentiful() { 12 << 20 } else { 1 << 20 }
 }
 

@@ -20,12 +20,12 @@ fn parse(text: &str) -> Option<Mime> {
 }
 
 /// Builds the file metadata that records the uploader's declared content type.
-pub(super) fn metadata(declared: Option<&str>) -> BTreeMap<String, String> {
+pub(crate) fn metadata(declared: Option<&str>) -> BTreeMap<String, String> {
     declared.and_then(parse).map(|parsed| (METADATA_KEY.to_owned(), parsed.to_string())).into_iter().collect()
 }
 
 /// The declared type, or else the type that the extension implies.
-pub(super) fn of(entry: &Entry) -> Mime {
+pub(crate) fn of(entry: &Entry) -> Mime {
     entry.metadata.get(METADATA_KEY).and_then(|text| parse(text)).unwrap_or_else(|| {
         let guessed = mime_guess::from_path(entry.path.as_str()).first_or_octet_stream();
         if guessed == mime::TEXT_PLAIN { mime::TEXT_PLAIN_UTF_8 } else { guessed }

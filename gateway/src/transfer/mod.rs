@@ -8,10 +8,10 @@ pub(crate) mod tus;
 mod zip;
 
 mod conditions;
-mod download;
-mod media_type;
-mod response_body;
-mod upload;
+pub(crate) mod download;
+pub(crate) mod media_type;
+pub(crate) mod response_body;
+pub(crate) mod upload;
 
 use utoipa_axum::router::OpenApiRouter;
 

@@ -24,7 +24,7 @@ const PIECE_BYTES_MAX: usize = 128 << 10;
 pub(super) const BUFFERED_BYTES_MAX: u64 = 8 * PIECE_BYTES_MAX as u64;
 
 /// A writer that sends its bytes to a channel.
-pub(super) struct Pipe(PollSender<Bytes>);
+pub(crate) struct Pipe(PollSender<Bytes>);
 
 pub(super) fn pipe() -> (Pipe, mpsc::Receiver<Bytes>) {
     let (sender, receiver) = mpsc::channel(1);
@@ -32,7 +32,7 @@ pub(super) fn pipe() -> (Pipe, mpsc::Receiver<Bytes>) {
 }
 
 /// Runs `produce` in a task, which ends when the body is dropped.
-pub(super) async fn stream<F>(
+pub(crate) async fn stream<F>(
     exchange: &Exchange,
     memory: Reservation,
     produce: impl FnOnce(Pipe) -> F,

@@ -76,7 +76,7 @@ pub(super) async fn put(
         return Ok(caller.upload(Source::bytes(body.read_all(length).await?), path, options).await?);
     }
     let mut upload = caller.open_chunked_upload(path, options(caller, body.length, condition, metadata)?).await?;
-    let mut guard = AbortGuard(Some((caller.clone(), upload.id())));
+    let guard = AbortGuard::new(caller, upload.id());
     if body.length.is_none() {
         // Enforce the bucket's size limit here. If the size is unknown, the supernodes can refuse the file only after
         // the whole upload.
@@ -86,11 +86,11 @@ pub(super) async fn put(
     }
     append(caller, &mut upload, body).await?;
     let receipt = upload.finish().await?;
-    guard.0 = None;
+    guard.disarm();
     Ok(receipt)
 }
 
-pub(super) fn options(
+pub(crate) fn options(
     caller: &Caller,
     size: Option<u64>,
     condition: Condition,
@@ -107,7 +107,17 @@ pub(super) fn options(
 }
 
 /// Aborts an upload whose request has failed or was cancelled.
-struct AbortGuard(Option<(Caller, UploadId)>);
+pub(crate) struct AbortGuard(Option<(Caller, UploadId)>);
+
+impl AbortGuard {
+    pub(crate) fn new(caller: &Caller, upload: UploadId) -> Self {
+        Self(Some((caller.clone(), upload)))
+    }
+
+    pub(crate) fn disarm(mut self) {
+        self.0 = None;
+    }
+}
 
 impl Drop for AbortGuard {
     fn drop(&mut self) {
@@ -120,7 +130,7 @@ impl Drop for AbortGuard {
 
 /// Stores `body` at the upload's offset. If the body is truncated or stalls, a resumable upload keeps the received
 /// bytes.
-pub(super) async fn append(caller: &Caller, upload: &mut ChunkedUpload, mut body: RequestBody) -> Result<(), Problem> {
+pub(crate) async fn append(caller: &Caller, upload: &mut ChunkedUpload, mut body: RequestBody) -> Result<(), Problem> {
     body.limit(upload.size_max() - upload.offset())?;
     let (writer, keeps_prefix) = (upload.writer(body.length), upload.is_resumable());
     let mut splitter = Splitter { writer, body, keeps_prefix, interruption: None };

@@ -1,0 +1,185 @@
+//! S3's checksums: computing them, combining those of parts, and their headers and XML fields.
+
+use aws_lc_rs::digest;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use crc_fast::CrcAlgorithm;
+use proto::objects::v1::{Checksum, ChecksumAlgorithm as Algorithm};
+use s3s::{S3ErrorCode as Code, dto};
+
+use crate::s3::call::Call;
+use crate::s3::error::{Error, Result};
+
+pub(in crate::s3) const HEADER_PREFIX: &str = "x-amz-checksum-";
+
+/// Sets the field for `$checksum`, an `Option<&Checksum>`, in one of the many `s3s` types that have the five fields.
+macro_rules! with_checksum {
+    ($target:expr, $checksum:expr, $parts:expr) => {{
+        use proto::objects::v1::ChecksumAlgorithm as Algorithm;
+        let mut target = $target;
+        if let Some(checksum) = $checksum {
+            let text = Some($crate::s3::body::checksum::text(checksum, $parts));
+            match checksum.algorithm() {
+                Algorithm::Crc32 => target.checksum_crc32 = text,
+                Algorithm::Crc32c => target.checksum_crc32c = text,
+                Algorithm::Crc64nvme => target.checksum_crc64nvme = text,
+                Algorithm::Sha1 => target.checksum_sha1 = text,
+                Algorithm::Sha256 => target.checksum_sha256 = text,
+                Algorithm::Unspecified => {}
+            }
+        }
+        target
+    }};
+}
+pub(in crate::s3) use with_checksum;
+
+pub(in crate::s3) struct Hasher(Algorithm, State);
+
+enum State {
+    Crc(Box<crc_fast::Digest>),
+    Sha(digest::Context),
+}
+
+/// The CRC of `algorithm`, with its length in bytes.
+const fn crc(algorithm: Algorithm) -> Option<(CrcAlgorithm, usize)> {
+    match algorithm {
+        Algorithm::Crc32 => Some((CrcAlgorithm::Crc32IsoHdlc, 4)),
+        Algorithm::Crc32c => Some((CrcAlgorithm::Crc32Iscsi, 4)),
+        Algorithm::Crc64nvme => Some((CrcAlgorithm::Crc64Nvme, 8)),
+        Algorithm::Sha1 | Algorithm::Sha256 | Algorithm::Unspecified => None,
+    }
+}
+
+fn of_crc(algorithm: Algorithm, value: u64) -> Checksum {
+    let skipped = 8 - crc(algorithm).map_or(0, |(_, length)| length);
+    let value: Vec<u8> = value.to_be_bytes().into_iter().skip(skipped).collect();
+    Checksum { algorithm: algorithm.into(), value: value.into(), composite: false }
+}
+
+impl Hasher {
+    pub(in crate::s3) fn new(algorithm: Algorithm) -> Self {
+        let state = match crc(algorithm) {
+            Some((crc, _)) => State::Crc(Box::new(crc_fast::Digest::new(crc))),
+            None if algorithm == Algorithm::Sha1 => State::Sha(digest::Context::new(&digest::SHA1_FOR_LEGACY_USE_ONLY)),
+            None => State::Sha(digest::Context::new(&digest::SHA256)),
+        };
+        Self(algorithm, state)
+    }
+
+    pub(in crate::s3) fn update(&mut self, bytes: &[u8]) {
+        match &mut self.1 {
+            State::Crc(state) => state.update(bytes),
+            State::Sha(state) => state.update(bytes),
+        }
+    }
+
+    pub(in crate::s3) fn finish(self) -> Checksum {
+        match self.1 {
+            State::Crc(state) => of_crc(self.0, state.finalize()),
+            State::Sha(state) => {
+                Checksum { algorithm: self.0.into(), value: state.finish().as_ref().to_vec().into(), composite: false }
+            }
+        }
+    }
+}
+
+/// Whether the checksum of a whole object can be computed from the checksums of its parts.
+pub(in crate::s3) const fn is_combinable(algorithm: Algorithm) -> bool {
+    crc(algorithm).is_some()
+}
+
+/// The checksum of an object from the size and the checksum of each part. `kind` has no value.
+pub(in crate::s3) fn of_parts<'a>(kind: &Checksum, parts: impl Iterator<Item = (u64, &'a [u8])>) -> Checksum {
+    let Some((crc, _)) = crc(kind.algorithm()).filter(|_| !kind.composite) else {
+        let mut hasher = Hasher::new(kind.algorithm());
+        parts.for_each(|(_, value)| hasher.update(value));
+        return Checksum { composite: true, ..hasher.finish() };
+    };
+    let number = |value: &[u8]| value.iter().fold(0, |number, byte| number << 8 | u64::from(*byte));
+    let parts = parts.filter(|(size, _)| *size > 0);
+    of_crc(
+        kind.algorithm(),
+        parts.fold(0, |all, (size, value)| crc_fast::checksum_combine(crc, all, number(value), size)),
+    )
+}
+
+pub(in crate::s3) fn name(algorithm: Algorithm) -> &'static str {
+    algorithm.as_str_name().trim_start_matches("CHECKSUM_ALGORITHM_")
+}
+
+pub(in crate::s3) fn header_name(algorithm: Algorithm) -> String {
+    format!("{HEADER_PREFIX}{}", name(algorithm).to_ascii_lowercase())
+}
+
+pub(in crate::s3) fn parse_algorithm(name: &str) -> Result<Algorithm> {
+    let known = Algorithm::from_str_name(&format!("CHECKSUM_ALGORITHM_{}", name.to_ascii_uppercase()));
+    known
+        .filter(|it| *it != Algorithm::Unspecified)
+        .ok_or_else(|| Error::unsupported(format_args!("the checksum {name}")))
+}
+
+/// The checksum of an object with this number of `parts`, as S3 shows it.
+pub(in crate::s3) fn text(checksum: &Checksum, parts: u32) -> String {
+    let value = BASE64_STANDARD.encode(&checksum.value);
+    if checksum.composite { format!("{value}-{parts}") } else { value }
+}
+
+pub(in crate::s3) fn kind(checksum: &Checksum) -> dto::ChecksumType {
+    let kind = if checksum.composite { dto::ChecksumType::COMPOSITE } else { dto::ChecksumType::FULL_OBJECT };
+    dto::ChecksumType::from_static(kind)
+}
+
+pub(in crate::s3) fn algorithm(checksum: &Checksum) -> dto::ChecksumAlgorithm {
+    dto::ChecksumAlgorithm::from_static(name(checksum.algorithm()))
+}
+
+/// The checksum that the request's headers give.
+pub(in crate::s3) fn in_headers(call: &Call) -> Result<Option<Checksum>> {
+    let names = call.headers.keys().filter_map(|name| name.as_str().strip_prefix(HEADER_PREFIX));
+    let mut names = names.filter(|name| !["algorithm", "mode", "type"].contains(name));
+    let Some(algorithm) = names.next().map(parse_algorithm).transpose()? else { return Ok(None) };
+    if names.next().is_some() {
+        return Err(Error::request("a request can have only one checksum header"));
+    }
+    let text = call.header(&header_name(algorithm)).unwrap_or_default();
+    // A composite checksum may be followed by its number of parts.
+    let value = BASE64_STANDARD.decode(text.split('-').next().unwrap_or_default()).map_err(|_| mismatch())?;
+    Ok(Some(Checksum { algorithm: algorithm.into(), value: value.into(), composite: false }))
+}
+
+/// The algorithm of the checksum that the request asks the server to compute.
+pub(in crate::s3) fn requested_algorithm(call: &Call) -> Result<Option<Algorithm>> {
+    let name = call.header("x-amz-checksum-algorithm").or(call.header("x-amz-sdk-checksum-algorithm"));
+    name.map(parse_algorithm).transpose()
+}
+
+pub(in crate::s3) fn mismatch() -> Error {
+    Error::new(Code::BadDigest, "the content does not match its checksum")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn checksum(algorithm: Algorithm, bytes: &[u8]) -> Checksum {
+        let mut hasher = Hasher::new(algorithm);
+        hasher.update(bytes);
+        hasher.finish()
+    }
+
+    #[test]
+    fn crcs_of_parts_combine_to_the_standard_check_values() {
+        let parts: [&[u8]; 3] = [b"1234", b"56789", b""];
+        for (algorithm, check) in [
+            (Algorithm::Crc32, "cbf43926"),
+            (Algorithm::Crc32c, "e3069283"),
+            (Algorithm::Crc64nvme, "ae8b14860a799888"),
+        ] {
+            let (whole, values) =
+                (checksum(algorithm, b"123456789"), parts.map(|part| checksum(algorithm, part).value));
+            assert_eq!(hex::encode(&whole.value), check);
+            let sizes = parts.iter().map(|part| part.len() as u64);
+            assert_eq!(of_parts(&whole, sizes.zip(values.iter().map(AsRef::as_ref))), whole);
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! An authenticated request, and the calls to the supernodes that many operations need.
+
+use axum::http::HeaderMap;
+use proto::objects::v1::change::Action;
+use proto::objects::v1::{BucketRules, Change, GetBucketSettingsReply, GetBucketSettingsRequest, Outcome};
+use proto::objects::{NULL_VERSION, PARTS_MAX};
+use s3s::S3ErrorCode as Code;
+
+use super::address::Address;
+use super::error::{Error, Result};
+use crate::auth::Caller;
+
+pub(super) struct Call {
+    pub(super) caller: Caller,
+    pub(super) address: Address,
+    /// For a form upload, its fields.
+    pub(super) headers: HeaderMap,
+}
+
+impl Call {
+    /// Returns an empty text for a value that is not UTF-8.
+    pub(super) fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name).map(|value| str::from_utf8(value.as_bytes()).unwrap_or_default())
+    }
+
+    pub(super) fn bucket(&self) -> String {
+        self.address.bucket.clone()
+    }
+
+    pub(super) fn key(&self) -> String {
+        self.address.key.clone()
+    }
+
+    /// The version that the request names.
+    pub(super) fn version(&self) -> Result<Option<u64>> {
+        self.address.parameter("versionId").map(parse_version).transpose()
+    }
+
+    /// The multipart upload that the request names.
+    pub(super) fn upload_id(&self) -> Result<u64> {
+        let id = self.address.parameter("uploadId").and_then(|text| text.parse().ok());
+        id.ok_or_else(|| Error::new(Code::NoSuchUpload, "there is no multipart upload with this id"))
+    }
+
+    pub(super) async fn settings(&self) -> Result<GetBucketSettingsReply> {
+        let request = GetBucketSettingsRequest { bucket: self.bucket(), ..GetBucketSettingsRequest::default() };
+        Ok(self.caller.objects().bucket_settings(request).await?)
+    }
+
+    pub(super) async fn rules(&self) -> Result<BucketRules> {
+        let request = GetBucketSettingsRequest { bucket: self.bucket(), with_rules: true, with_encryption: false };
+        Ok(self.caller.objects().bucket_settings(request).await?.rules.unwrap_or_default())
+    }
+
+    /// Fails unless all servers encrypt their data.
+    pub(super) async fn require_encryption(&self) -> Result<()> {
+        let request = GetBucketSettingsRequest { bucket: self.bucket(), with_rules: false, with_encryption: true };
+        match self.caller.objects().bucket_settings(request).await?.encrypted {
+            true => Ok(()),
+            false => Err(Error::unsupported("server-side encryption until all servers have a master key")),
+        }
+    }
+
+    /// A change of the request's bucket, key and version.
+    pub(super) fn change_of(&self, action: Action) -> Result<Change> {
+        Ok(Change {
+            bucket: self.bucket(),
+            key: self.key(),
+            version: self.version()?,
+            bypass_governance: self.is_true("x-amz-bypass-governance-retention"),
+            condition: None,
+            action: Some(action),
+        })
+    }
+
+    pub(super) async fn change(&self, action: Action) -> Result<Outcome> {
+        Ok(self.caller.objects().change(self.change_of(action)?).await?)
+    }
+
+    pub(super) fn is_true(&self, header: &str) -> bool {
+        self.header(header).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+}
+
+pub(super) fn parse_version(text: &str) -> Result<u64> {
+    match text {
+        "null" => Ok(NULL_VERSION),
+        _ => text.parse().ok().filter(|id| *id != NULL_VERSION).ok_or_else(|| Error::argument("invalid version id")),
+    }
+}
+
+pub(super) fn version_id(id: u64, versioned: bool) -> String {
+    if versioned { id.to_string() } else { "null".to_owned() }
+}
+
+pub(super) fn parse_part_number(text: &str) -> Result<u32> {
+    let number = text.parse().ok().filter(|number| (1..=PARTS_MAX).contains(number));
+    number.ok_or_else(|| Error::argument(format!("a part number is an integer from 1 to {PARTS_MAX}")))
+}

@@ -1,0 +1,120 @@
+//! Cross-origin requests: a bucket's rules, preflight requests, and the headers of other responses.
+
+use axum::http::HeaderMap;
+use axum::http::request::Parts;
+use axum::response::{IntoResponse, Response};
+use proto::objects::v1::change::Action;
+use proto::objects::v1::{CorsRule, CorsRules};
+use s3s::{S3ErrorCode as Code, dto};
+
+use super::call::Call;
+use super::error::{Error, Result};
+use super::object::set_header;
+use crate::exchange::Exchange;
+
+const RULES_MAX: usize = 100;
+const METHODS: [&str; 5] = ["GET", "PUT", "HEAD", "POST", "DELETE"];
+const REQUEST_METHOD: &str = "access-control-request-method";
+
+pub(super) async fn preflight(exchange: &Exchange, request: &Parts, bucket: &str) -> Result<Response> {
+    if !request.headers.contains_key("origin") || !request.headers.contains_key(REQUEST_METHOD) {
+        return Err(Error::request("a preflight request needs Origin and Access-Control-Request-Method"));
+    }
+    // A missing bucket gets the same answer (P9).
+    let headers = granted(exchange, request, bucket).await?.ok_or_else(|| Error::denied("no CORS rule allows this"))?;
+    Ok(headers.into_response())
+}
+
+/// Adds the CORS headers to the response of any other request.
+pub(super) async fn add_headers(exchange: &Exchange, request: &Parts, bucket: &str, response: &mut HeaderMap) {
+    // If the rules cannot be read, the browser withholds the response, which is safe.
+    response.extend(granted(exchange, request, bucket).await.ok().flatten().unwrap_or_default());
+}
+
+/// The response headers of the first rule that allows the request.
+async fn granted(exchange: &Exchange, request: &Parts, bucket: &str) -> Result<Option<HeaderMap>> {
+    let header = |name| request.headers.get(name).and_then(|value| value.to_str().ok());
+    let Some(origin) = header("origin").filter(|_| !bucket.is_empty()) else { return Ok(None) };
+    let method = header(REQUEST_METHOD).unwrap_or(request.method.as_str());
+    let asked = header("access-control-request-headers").unwrap_or_default();
+    let allows = |rule: &&CorsRule| {
+        let mut names = asked.split(',').map(str::trim).filter(|name| !name.is_empty());
+        is_among(origin, &rule.origins)
+            && rule.methods.iter().any(|allowed| allowed == method)
+            && names.all(|name| is_among(name, &rule.headers))
+    };
+    let client = exchange.gateway.link.read().client(None, exchange.address);
+    let rules = client.objects().cors_rules(bucket).await?.rules;
+    let Some(rule) = rules.iter().find(allows) else { return Ok(None) };
+    let is_public = rule.origins.iter().any(|allowed| allowed == "*");
+    let mut headers = HeaderMap::new();
+    for (name, value) in [
+        ("access-control-allow-origin", if is_public { "*" } else { origin }),
+        ("access-control-allow-credentials", if is_public { "" } else { "true" }),
+        ("access-control-allow-methods", &rule.methods.join(", ")),
+        ("access-control-allow-headers", asked),
+        ("access-control-expose-headers", &rule.exposed_headers.join(", ")),
+        ("access-control-max-age", &rule.max_age_seconds.map(|age| age.to_string()).unwrap_or_default()),
+        ("vary", "Origin, Access-Control-Request-Headers, Access-Control-Request-Method"),
+    ] {
+        if !value.is_empty() {
+            set_header(&mut headers, name, value);
+        }
+    }
+    Ok(Some(headers))
+}
+
+/// Whether `text` matches one of `patterns`, each of which may contain one `*`. Letter case is ignored.
+fn is_among(text: &str, patterns: &[String]) -> bool {
+    let text = text.to_ascii_lowercase();
+    patterns.iter().map(|pattern| pattern.to_ascii_lowercase()).any(|pattern| match pattern.split_once('*') {
+        Some((start, end)) => text.strip_prefix(start).is_some_and(|rest| rest.ends_with(end)),
+        None => pattern == text,
+    })
+}
+
+pub(super) async fn get(call: &Call, _: dto::GetBucketCorsInput) -> Result<dto::GetBucketCorsOutput> {
+    let rules = call.rules().await?.cors.into_iter().map(|rule| dto::CORSRule {
+        id: rule.id,
+        allowed_origins: rule.origins,
+        allowed_methods: rule.methods,
+        allowed_headers: Some(rule.headers),
+        expose_headers: Some(rule.exposed_headers),
+        max_age_seconds: rule.max_age_seconds.map(u32::cast_signed),
+    });
+    match rules.collect::<Vec<_>>() {
+        rules if rules.is_empty() => Err(Error::new(Code::NoSuchCORSConfiguration, "the bucket has no CORS rules")),
+        rules => Ok(dto::GetBucketCorsOutput { cors_rules: Some(rules) }),
+    }
+}
+
+pub(super) async fn put(call: &Call, input: dto::PutBucketCorsInput) -> Result<dto::PutBucketCorsOutput> {
+    let asked = input.cors_configuration.cors_rules;
+    if !(1..=RULES_MAX).contains(&asked.len()) {
+        return Err(Error::xml(format!("a CORS configuration has 1 to {RULES_MAX} rules")));
+    }
+    let rules = asked.into_iter().map(from_xml).collect::<Result<_>>()?;
+    call.change(Action::SetCors(CorsRules { rules })).await.map(|_| Default::default())
+}
+
+pub(super) async fn delete(call: &Call, _: dto::DeleteBucketCorsInput) -> Result<dto::DeleteBucketCorsOutput> {
+    call.change(Action::SetCors(CorsRules::default())).await.map(|_| Default::default())
+}
+
+fn from_xml(rule: dto::CORSRule) -> Result<CorsRule> {
+    let rule = CorsRule {
+        id: rule.id,
+        origins: rule.allowed_origins,
+        methods: rule.allowed_methods,
+        headers: rule.allowed_headers.unwrap_or_default(),
+        exposed_headers: rule.expose_headers.unwrap_or_default(),
+        max_age_seconds: rule.max_age_seconds.map(|seconds| seconds.max(0).cast_unsigned()),
+    };
+    if let Some(method) = rule.methods.iter().find(|method| !METHODS.contains(&method.as_str())) {
+        return Err(Error::request(format!("CORS does not support the method {method}")));
+    }
+    if rule.origins.iter().chain(&rule.headers).any(|pattern| pattern.matches('*').count() > 1) {
+        return Err(Error::request("an origin or header pattern can have only one wildcard"));
+    }
+    Ok(rule)
+}

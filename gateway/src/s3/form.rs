@@ -1,0 +1,183 @@
+//! PostObject: an upload from an HTML form. The fields are read first, and the file streams once they are verified.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use futures::{StreamExt, TryStreamExt, stream};
+use multer::{Field, Multipart};
+use s3s::xml::{self, Deserialize};
+use s3s::{S3ErrorCode as Code, dto};
+
+use super::address::{Address, check_key, encode, encode_path};
+use super::auth::{Logins, Signature};
+use super::body::{Expected, Payload, Pieces};
+use super::call::Call;
+use super::error::{Error, Result};
+use super::object::{self, Stored, description, set_header, tags};
+use super::operations::Operation;
+use super::{form_policy, guard};
+use crate::exchange::Exchange;
+use crate::problem::Problem;
+
+/// The size limit of all fields before the file.
+const FIELDS_BYTES_MAX: usize = 32 << 10;
+/// How much of the body is read before the file is found. It includes the first pieces of the file.
+const HEAD_BYTES_MAX: usize = 192 << 10;
+
+pub(super) async fn upload(
+    exchange: &Exchange,
+    logins: &Logins,
+    request: &Parts,
+    mut address: Address,
+    body: Body,
+) -> Result<Response> {
+    let held =
+        exchange.slot.hold(HEAD_BYTES_MAX as u64).ok_or_else(|| Problem::busy("the gateway has too many forms"))?;
+    let content_type = request.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    let (boundary, in_file) = (multer::parse_boundary(content_type.unwrap_or_default()), Arc::default());
+    let mut form = Multipart::new(paced(body, Arc::clone(&in_file)), boundary.map_err(malformed)?);
+    let head = exchange.wait_for_peer(&mut Duration::default(), read_fields(&mut form)).await;
+    let (mut fields, file) = head.ok_or_else(|| Error::new(Code::RequestTimeout, "the form arrived too slowly"))??;
+    in_file.store(true, Ordering::Relaxed);
+
+    let key = fields.get("key").filter(|key| !key.is_empty()).ok_or_else(|| Error::argument("the form has no key"))?;
+    let name = file.file_name().and_then(|path| path.rsplit(['/', '\\']).next()).unwrap_or_default();
+    address.key = key.replace("${filename}", name);
+    check_key(&address.key)?;
+    fields.extend([("key".to_owned(), address.key.clone()), ("bucket".to_owned(), address.bucket.clone())]);
+    let signature = Signature::of_form(|name| fields.get(name).map(String::as_str))?;
+    let (caller, _) = logins.authenticate(exchange, &signature).await?;
+    drop(held);
+    let sizes = form_policy::check(&fields, exchange.gateway.seams.clock.wall().as_millis())?;
+
+    let call = Call { caller, address, headers: headers_of(&fields)? };
+    guard::check(&call, Operation::PostObject).await?;
+    let (expected, (description, settings)) = (Expected::of(&call, true)?, description::of_request(&call).await?);
+    let payload = Payload::plain(None, sized(file, sizes));
+    respond(&call, &fields, &object::store_object(&call, description, settings.versioning(), payload, expected).await?)
+}
+
+/// `multer` buffers all pieces that are ready. Yielding between them keeps that buffer small (P10).
+fn paced(body: Body, in_file: Arc<AtomicBool>) -> stream::BoxStream<'static, std::io::Result<bytes::Bytes>> {
+    let mut received = 0;
+    let pieces = body.into_data_stream().map_err(std::io::Error::other).and_then(move |piece| {
+        received += piece.len();
+        let is_allowed = received <= HEAD_BYTES_MAX || in_file.load(Ordering::Relaxed);
+        async move {
+            tokio::task::yield_now().await;
+            if is_allowed { Ok(piece) } else { Err(std::io::Error::other("the fields are too long")) }
+        }
+    });
+    pieces.boxed()
+}
+
+/// Returns the fields before the file, with their names in lower case, and the file.
+async fn read_fields(form: &mut Multipart<'static>) -> Result<(BTreeMap<String, String>, Field<'static>)> {
+    let (mut fields, mut bytes) = (BTreeMap::new(), 0);
+    while let Some(field) = form.next_field().await.map_err(malformed)? {
+        let name = field.name().unwrap_or_default().to_ascii_lowercase();
+        if name == "file" {
+            return Ok((fields, field));
+        }
+        let value = field.text().await.map_err(malformed)?;
+        bytes += name.len() + value.len();
+        if bytes > FIELDS_BYTES_MAX {
+            let message = format!("the fields before the file exceed {FIELDS_BYTES_MAX} bytes");
+            return Err(Error::new(Code::MaxPostPreDataLengthExceededError, message));
+        }
+        if fields.insert(name, value).is_some() {
+            return Err(Error::argument("the form has a field twice"));
+        }
+    }
+    Err(Error::argument("the form has no field named file"))
+}
+
+/// Converts the fields into the headers of an equivalent PutObject.
+fn headers_of(fields: &BTreeMap<String, String>) -> Result<HeaderMap> {
+    let mut headers = HeaderMap::new();
+    for (name, value) in fields {
+        let is_valid = match name.as_str() {
+            "acl" => set_header(&mut headers, "x-amz-acl", value),
+            "tagging" => {
+                let tagging =
+                    dto::Tagging::deserialize(&mut xml::Deserializer::new(value.as_bytes())).map_err(Error::xml)?;
+                let tags = tags::from_xml(tagging.tag_set);
+                let pairs: Vec<_> =
+                    tags.iter().map(|tag| format!("{}={}", encode(&tag.name), encode(&tag.value))).collect();
+                set_header(&mut headers, "x-amz-tagging", pairs.join("&"))
+            }
+            _ if name.starts_with("x-amz-")
+                || name == "content-md5"
+                || description::STORED_HEADERS.contains(&name.as_str()) =>
+            {
+                set_header(&mut headers, name, value)
+            }
+            _ => true,
+        };
+        if !is_valid {
+            return Err(Error::argument(format!("the field {name} is not a valid header")));
+        }
+    }
+    Ok(headers)
+}
+
+/// The content of `file`, which fails unless its size is among `sizes`.
+fn sized(file: Field<'static>, sizes: RangeInclusive<u64>) -> Pieces {
+    let (least, most) = sizes.into_inner();
+    let pieces = stream::try_unfold((file, 0), move |(mut file, size)| async move {
+        match file.chunk().await.map_err(malformed)? {
+            Some(piece) if size + piece.len() as u64 > most => {
+                Err(Error::new(Code::EntityTooLarge, format!("the policy allows at most {most} bytes")))
+            }
+            Some(piece) => {
+                let size = size + piece.len() as u64;
+                Ok(Some((piece, (file, size))))
+            }
+            None if size < least => Err(Error::new(Code::EntityTooSmall, format!("the policy requires {least} bytes"))),
+            None => Ok(None),
+        }
+    });
+    pieces.boxed()
+}
+
+fn respond(call: &Call, fields: &BTreeMap<String, String>, stored: &Stored) -> Result<Response> {
+    let (Address { bucket, key, .. }, mut headers) = (&call.address, stored.headers());
+    let etag = format!("\"{}\"", stored.etag());
+    if let Some(url) = fields.get("success_action_redirect").or(fields.get("redirect")) {
+        let separator = if url.contains('?') { '&' } else { '?' };
+        let target = format!("{url}{separator}bucket={}&key={}&etag={}", encode(bucket), encode(key), encode(&etag));
+        if !url.is_empty() && set_header(&mut headers, "location", target) {
+            return Ok((StatusCode::SEE_OTHER, headers).into_response());
+        }
+    }
+    let endpoint = call.caller.exchange.gateway.s3_url.as_deref().unwrap_or_default();
+    let location = format!("{endpoint}/{bucket}/{}", encode_path(key));
+    set_header(&mut headers, "location", &location);
+    match fields.get("success_action_status").map(String::as_str) {
+        Some("200") => Ok(headers.into_response()),
+        Some("201") => {
+            let document = PostResponse([("Location", &location), ("Bucket", bucket), ("Key", key), ("ETag", &etag)]);
+            Ok((StatusCode::CREATED, object::xml_response(headers, &document)?).into_response())
+        }
+        _ => Ok((StatusCode::NO_CONTENT, headers).into_response()),
+    }
+}
+
+struct PostResponse<'a>([(&'static str, &'a String); 4]);
+
+impl xml::Serialize for PostResponse<'_> {
+    fn serialize<W: std::io::Write>(&self, serializer: &mut xml::Serializer<W>) -> xml::SerResult {
+        serializer.element("PostResponse", |it| self.0.iter().try_for_each(|(name, text)| it.content(name, *text)))
+    }
+}
+
+fn malformed(error: multer::Error) -> Error {
+    Error::new(Code::MalformedPOSTRequest, format!("the form is malformed: {error}"))
+}

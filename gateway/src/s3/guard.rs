@@ -1,0 +1,69 @@
+//! Refuses headers that ask for something that DBFS would not do. A security setting is never accepted silently.
+
+use s3s::S3ErrorCode as Code;
+
+use super::call::Call;
+use super::error::{Error, Result};
+use super::operations::Operation;
+
+const CUSTOMER_KEY: &str = "x-amz-server-side-encryption-customer-";
+pub(super) const ENCRYPTION: &str = "x-amz-server-side-encryption";
+
+/// Prefixes of header names, each with the feature that it belongs to.
+const UNSUPPORTED: [(&str, &str); 8] = [
+    ("x-amz-grant-", "ACL grants; use `dbfs grant`"),
+    (CUSTOMER_KEY, "customer-provided encryption keys"),
+    ("x-amz-copy-source-server-side-encryption-", "customer-provided encryption keys"),
+    ("x-amz-server-side-encryption-aws-", "KMS keys"),
+    ("x-amz-server-side-encryption-context", "KMS keys"),
+    ("x-amz-mfa", "multi-factor authentication"),
+    ("x-amz-website-", "websites"),
+    ("x-amz-write-offset-bytes", "appending to an object"),
+];
+
+/// Headers of which only some values are supported.
+const VALUES: [(&str, &[&str]); 4] = [
+    ("x-amz-acl", &["private", "bucket-owner-full-control"]),
+    ("x-amz-object-ownership", &["BucketOwnerEnforced"]),
+    ("x-amz-storage-class", &["STANDARD"]),
+    (ENCRYPTION, &["AES256"]),
+];
+
+pub(super) async fn check(call: &Call, operation: Operation) -> Result<()> {
+    check_encryption_syntax(call, operation)?;
+    for name in call.headers.keys().map(|name| name.as_str()).filter(|name| name.starts_with("x-amz-")) {
+        if let Some((_, feature)) = UNSUPPORTED.iter().find(|(prefix, _)| name.starts_with(prefix)) {
+            return Err(Error::unsupported(feature));
+        }
+    }
+    for (name, supported) in VALUES {
+        let mut values = call.headers.get_all(name).iter().filter(|value| !value.is_empty());
+        if let Some(value) = values.find(|value| !supported.iter().any(|one| value == one)) {
+            return Err(Error::unsupported(format_args!("{name}: {}", String::from_utf8_lossy(value.as_bytes()))));
+        }
+    }
+    if call.headers.contains_key("x-amz-security-token") {
+        return Err(Error::new(Code::InvalidToken, "DBFS has no temporary credentials; remove the session token"));
+    }
+    if call.headers.contains_key("x-amz-source-expected-bucket-owner") {
+        return Err(Error::unsupported("x-amz-source-expected-bucket-owner"));
+    }
+    match call.header("x-amz-expected-bucket-owner") {
+        Some(expected) if expected != call.settings().await?.owner => {
+            Err(Error::denied("the bucket has another owner"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Reports the combinations of encryption headers that are invalid in S3 itself.
+fn check_encryption_syntax(call: &Call, operation: Operation) -> Result<()> {
+    let of_customer = ["algorithm", "key", "key-md5"].map(|name| call.header(&format!("{CUSTOMER_KEY}{name}")));
+    let of_server = call.headers.contains_key(ENCRYPTION);
+    let is_consistent = match of_customer {
+        [None, None, None] => !of_server || !matches!(operation, Operation::GetObject | Operation::HeadObject),
+        [Some(_), Some(key), Some(md5)] => !of_server && super::body::is_md5_of(md5, key),
+        _ => false,
+    };
+    if is_consistent { Ok(()) } else { Err(Error::argument("the encryption headers are incomplete or inconsistent")) }
+}

@@ -1,0 +1,140 @@
+//! CopyObject. Within a bucket the copy shares the source's content. Between buckets the bytes pass through here.
+
+use std::ops::Range;
+
+use axum::http::HeaderMap;
+use axum::response::{IntoResponse, Response};
+use futures::{StreamExt, TryStreamExt};
+use proto::objects::v1::change::Action;
+use proto::objects::v1::{Change, CopyObject, Description, GetObjectRequest, Pair};
+use s3s::{S3ErrorCode as Code, dto, xml};
+use tokio::sync::Semaphore;
+
+use super::{Found, Stored, conditions, description, get, set_header, store_object, timestamp};
+use crate::s3::address::{decode, parse_query};
+use crate::s3::body::checksum::{self, with_checksum};
+use crate::s3::body::{Expected, Payload};
+use crate::s3::call::{Call, parse_version};
+use crate::s3::error::{Error, Result};
+
+const WINDOW_BYTES: u64 = 4 << 20;
+
+/// The version that the header `x-amz-copy-source` names.
+pub(in crate::s3) struct CopySource {
+    request: GetObjectRequest,
+    pub(in crate::s3) found: Found,
+}
+
+impl CopySource {
+    /// Finds the source, and checks the conditions on it.
+    pub(in crate::s3) async fn find(call: &Call) -> Result<Self> {
+        let text = call.header("x-amz-copy-source").unwrap_or_default();
+        let (path, query) = text.split_once('?').unwrap_or((text, ""));
+        let path = decode(path)?;
+        let names = path.strip_prefix('/').unwrap_or(&path).split_once('/').filter(|(_, key)| !key.is_empty());
+        let (bucket, key) = names.ok_or_else(|| Error::argument("x-amz-copy-source must be BUCKET/KEY"))?;
+        let version = parse_query(query)?.into_iter().find(|(name, _)| name == "versionId");
+        let version = version.map(|(_, id)| parse_version(&id)).transpose()?;
+        let request = GetObjectRequest { bucket: bucket.to_owned(), key: key.to_owned(), version, read_offset: None };
+        let found = Found::get(call, request.clone()).await;
+        let found = found.map_err(|error| error.recode(Code::MethodNotAllowed, Code::InvalidRequest))?;
+        if !conditions::is_wanted(call, "x-amz-copy-source-", &found)? {
+            return Err(Error::precondition());
+        }
+        Ok(Self { request, found })
+    }
+
+    /// Starts to read `range` of the source.
+    pub(in crate::s3) async fn read(&self, call: &Call, range: Range<u64>) -> Result<Payload> {
+        let (version, read_offset) = (Some(self.found.entry.version), Some(range.start));
+        let found = Found::get(call, GetObjectRequest { version, read_offset, ..self.request.clone() }).await;
+        let content = found.map_err(replaced)?.content.unwrap_or_default();
+        let length = range.end - range.start;
+        let pieces = get::read(call, content, range, WINDOW_BYTES).await?.into_data_stream();
+        Ok(Payload::plain(Some(length), pieces.map_err(Error::internal).boxed()))
+    }
+
+    /// The response headers for a copy that was `stored`.
+    pub(in crate::s3) fn headers(&self, stored: &Stored) -> HeaderMap {
+        let mut headers =
+            Stored { digests: Default::default(), version_id: stored.version_id.clone(), ..*stored }.headers();
+        headers.remove("etag");
+        if let Some(id) = self.found.version_id() {
+            set_header(&mut headers, "x-amz-copy-source-version-id", id);
+        }
+        headers
+    }
+}
+
+/// The source was replaced or deleted after it was found. A retry sees its new state.
+fn replaced(error: Error) -> Error {
+    error.recode(Code::NoSuchVersion, Code::SlowDown)
+}
+
+pub(in crate::s3) async fn copy(call: &Call, streams: &Semaphore) -> Result<Response> {
+    let (mut description, settings) = description::of_request(call).await?;
+    let source = CopySource::find(call).await?;
+    inherit(call, &source, &mut description)?;
+    let Found { entry, attributes, .. } = &source.found;
+    let kept_algorithm = source.found.checksum().map(|it| it.algorithm());
+    let algorithm = checksum::requested_algorithm(call)?.or(kept_algorithm);
+    let (stored, etag, parts, modified) = if source.request.bucket == call.address.bucket && algorithm == kept_algorithm
+    {
+        let encrypted = description.attributes.as_ref().is_some_and(|it| it.encrypted);
+        let copy = CopyObject {
+            source_key: source.request.key.clone(),
+            source_version: entry.version,
+            description: Some(description),
+        };
+        let condition = conditions::of_write(call).await?;
+        let change = Change { condition: Some(condition.into()), ..call.change_of(Action::CopyObject(copy))? };
+        let outcome = call.caller.objects().change(change).await?;
+        let version_id = outcome.versioned.then(|| outcome.version.to_string());
+        let stored = Stored { digests: attributes.digests.clone().unwrap_or_default(), version_id, encrypted };
+        (stored, source.found.etag(), attributes.parts, outcome.modified_wall_millis)
+    } else {
+        let _permit = streams.acquire().await.map_err(Error::internal)?;
+        let payload = source.read(call, 0..entry.size).await?;
+        let stored = store_object(call, description, settings.versioning(), payload, Expected::computing(algorithm));
+        let stored = stored.await?;
+        let etag = stored.etag();
+        (stored, etag, 0, call.caller.exchange.gateway.seams.clock.wall().as_millis())
+    };
+    let result = dto::CopyObjectResult {
+        e_tag: Some(dto::ETag::Strong(etag)),
+        last_modified: Some(timestamp(modified)),
+        checksum_type: stored.digests.checksum.as_ref().map(checksum::kind),
+        ..dto::CopyObjectResult::default()
+    };
+    xml_response(source.headers(&stored), &with_checksum!(result, &stored.digests.checksum, parts))
+}
+
+/// Takes the metadata and the tags from the source, unless the request replaces them.
+fn inherit(call: &Call, source: &CopySource, description: &mut Description) -> Result<()> {
+    let replaces = |header| match call.header(header) {
+        None | Some("COPY") => Ok(false),
+        Some("REPLACE") => Ok(true),
+        Some(_) => Err(Error::argument(format!("{header} must be COPY or REPLACE"))),
+    };
+    let (CopySource { request, found }, attributes) = (source, description.attributes.get_or_insert_default());
+    if !replaces("x-amz-metadata-directive")? {
+        let is_itself = request.bucket == call.address.bucket && request.key == call.address.key;
+        let changes = ["x-amz-storage-class", "x-amz-checksum-algorithm", crate::s3::guard::ENCRYPTION];
+        if is_itself && request.version.is_none() && !changes.iter().any(|name| call.headers.contains_key(*name)) {
+            return Err(Error::request("a copy of an object to itself must change its metadata"));
+        }
+        description.metadata = found.entry.metadata.iter().map(|(name, value)| Pair::new(name, value)).collect();
+        attributes.headers.clone_from(&found.attributes.headers);
+    }
+    if !replaces("x-amz-tagging-directive")? {
+        attributes.tags.clone_from(&found.attributes.tags);
+    }
+    Ok(())
+}
+
+pub(in crate::s3) fn xml_response(headers: HeaderMap, document: &impl xml::Serialize) -> Result<Response> {
+    let mut body = Vec::new();
+    let mut serializer = xml::Serializer::new(&mut body);
+    serializer.decl().and_then(|()| document.serialize(&mut serializer)).map_err(Error::internal)?;
+    Ok((headers, [("content-type", "application/xml")], body).into_response())
+}

@@ -1,0 +1,126 @@
+//! DeleteObject and DeleteObjects.
+
+use proto::names::v1::Condition;
+use proto::objects::v1::change::Action;
+use proto::objects::v1::{Change, GetObjectRequest, Outcome, Unit};
+use s3s::{S3ErrorCode as Code, dto};
+
+use super::{Found, conditions, millis_of};
+use crate::s3::call::{Call, parse_version, version_id};
+use crate::s3::error::{Error, Result};
+
+const KEYS_MAX: usize = 1000;
+
+/// The state that an object must have to be deleted.
+#[derive(Default, PartialEq)]
+struct Required {
+    etag: Option<String>,
+    size: Option<i64>,
+    modified_seconds: Option<u64>,
+}
+
+pub(in crate::s3) async fn one(call: &Call, _: dto::DeleteObjectInput) -> Result<dto::DeleteObjectOutput> {
+    const TIME: &str = "x-amz-if-match-last-modified-time";
+    let invalid = || Error::argument("a condition of the request is invalid");
+    let required = Required {
+        etag: call.header("if-match").map(str::to_owned),
+        size: call.header("x-amz-if-match-size").map(|size| size.parse().map_err(|_| invalid())).transpose()?,
+        modified_seconds: call
+            .header(TIME)
+            .map(|_| conditions::seconds_in(call, TIME).ok_or_else(invalid))
+            .transpose()?,
+    };
+    let change = with_condition(call, call.change_of(Action::Delete(Unit {}))?, &required).await?;
+    let by_version = change.version.is_some();
+    let outcome = tolerate_missing(call.caller.objects().change(change).await)?;
+    let version_id = (outcome.delete_marker || by_version && outcome.version != 0)
+        .then(|| version_id(outcome.version, outcome.versioned));
+    Ok(dto::DeleteObjectOutput {
+        delete_marker: outcome.delete_marker.then_some(true),
+        version_id,
+        ..Default::default()
+    })
+}
+
+pub(in crate::s3) async fn many(call: &Call, input: dto::DeleteObjectsInput) -> Result<dto::DeleteObjectsOutput> {
+    let objects = input.delete.objects;
+    if !(1..=KEYS_MAX).contains(&objects.len()) {
+        return Err(Error::xml(format!("a request deletes 1 to {KEYS_MAX} keys")));
+    }
+    call.settings().await?;
+    let (mut changes, mut prepared) = (Vec::new(), Vec::new());
+    for object in &objects {
+        prepared.push(prepare(call, object).await.map(|change| changes.push(change)));
+    }
+    let mut outcomes = call.caller.objects().change_all(changes).await?.into_iter();
+    let (mut deleted, mut errors) = (Vec::new(), Vec::new());
+    for (object, prepared) in objects.into_iter().zip(prepared) {
+        let (key, asked_id) = (Some(object.key), object.version_id);
+        match prepared
+            .and_then(|()| outcomes.next().map_or_else(|| Err(Error::internal("no outcome")), tolerate_missing))
+        {
+            Ok(_) if input.delete.quiet == Some(true) => {}
+            Ok(outcome) => deleted.push(dto::DeletedObject {
+                delete_marker: outcome.delete_marker.then_some(true),
+                delete_marker_version_id: outcome.delete_marker.then(|| version_id(outcome.version, outcome.versioned)),
+                key,
+                version_id: asked_id,
+            }),
+            Err(Error { code, message, .. }) => {
+                let (code, message) = (Some(code.as_str().to_owned()), Some(message));
+                errors.push(dto::Error { code, key, message, version_id: asked_id });
+            }
+        }
+    }
+    Ok(dto::DeleteObjectsOutput { deleted: Some(deleted), errors: Some(errors), ..Default::default() })
+}
+
+async fn prepare(call: &Call, object: &dto::ObjectIdentifier) -> Result<Change> {
+    if object.key.len() > common::path::PATH_BYTES_MAX {
+        return Err(Error::new(Code::KeyTooLongError, "the key is too long"));
+    }
+    let version = object.version_id.as_deref().filter(|id| !id.is_empty()).map(parse_version).transpose()?;
+    let change = Change { key: object.key.clone(), version, ..call.change_of(Action::Delete(Unit {}))? };
+    let required = Required {
+        etag: object.e_tag.as_ref().map(|etag| etag.value().to_owned()),
+        size: object.size,
+        modified_seconds: object.last_modified_time.as_ref().map(|time| millis_of(time) / 1000),
+    };
+    with_condition(call, change, &required).await
+}
+
+/// Checks `required`, and makes the change apply only to the state that was checked.
+async fn with_condition(call: &Call, mut change: Change, required: &Required) -> Result<Change> {
+    if *required == Required::default() {
+        return Ok(change);
+    }
+    let request =
+        GetObjectRequest { bucket: call.bucket(), key: change.key.clone(), version: change.version, read_offset: None };
+    let found = match Found::get(call, request).await {
+        Err(error) if matches!(error.code, Code::NoSuchKey | Code::NoSuchVersion | Code::MethodNotAllowed) => {
+            change.condition = Some(Condition { if_absent: true, ..Condition::default() });
+            return Ok(change);
+        }
+        found => found?,
+    };
+    let holds = required.etag.as_ref().is_none_or(|list| conditions::matches(list, &found.etag()))
+        && required.size.is_none_or(|size| u64::try_from(size) == Ok(found.entry.size))
+        && required.modified_seconds.is_none_or(|seconds| seconds == found.entry.modified_wall_millis / 1000);
+    if !holds {
+        return Err(Error::precondition());
+    }
+    match change.version {
+        // The null version may be replaced meanwhile, so name it by its id.
+        Some(_) => change.version = Some(found.entry.version),
+        None => change.condition = Some(Condition { if_version: Some(found.entry.version), ..Condition::default() }),
+    }
+    Ok(change)
+}
+
+/// An object that another request has just deleted counts as deleted.
+fn tolerate_missing(outcome: std::result::Result<Outcome, client::Error>) -> Result<Outcome> {
+    match outcome.map_err(Error::from) {
+        Err(error) if error.code == Code::NoSuchKey => Ok(Outcome::default()),
+        outcome => outcome,
+    }
+}

@@ -1,0 +1,95 @@
+//! The metadata, headers, tags and lock of an object, from the headers of a write and into those of a read.
+
+use axum::http::HeaderMap;
+use proto::objects::v1::{Attributes, BucketSettings, Description, Pair};
+use s3s::dto::TimestampFormat;
+
+use super::{Found, format_time, lock, set_header, tags};
+use crate::s3::call::Call;
+use crate::s3::error::{Error, Result};
+use crate::s3::guard::ENCRYPTION;
+use crate::transfer::media_type;
+
+const METADATA_PREFIX: &str = "x-amz-meta-";
+const CONTENT_TYPE: &str = "content-type";
+/// The standard headers that are stored with an object.
+pub(in crate::s3) const STORED_HEADERS: [&str; 6] =
+    ["cache-control", "content-disposition", "content-encoding", "content-language", CONTENT_TYPE, "expires"];
+
+/// Describes the version that the request writes. Also returns the settings of its bucket.
+pub(in crate::s3) async fn of_request(call: &Call) -> Result<(Description, BucketSettings)> {
+    let settings = call.settings().await?.settings.unwrap_or_default();
+    let encrypted = settings.requires_encryption || call.header(ENCRYPTION).is_some_and(|value| !value.is_empty());
+    if encrypted {
+        call.require_encryption().await?;
+    }
+    let (retention, legal_hold) = lock::in_headers(call, &settings)?;
+    let mut metadata = media_type::metadata(call.header(CONTENT_TYPE));
+    for name in call.headers.keys() {
+        if let Some(key) = name.as_str().strip_prefix(METADATA_PREFIX) {
+            if key.starts_with(proto::metadata::PREFIX) {
+                return Err(Error::argument(format!("the metadata key {key} is reserved")));
+            }
+            metadata.insert(key.to_owned(), text_of(&call.headers, name.as_str()));
+        }
+    }
+    let headers = STORED_HEADERS.into_iter().filter_map(|name| {
+        let value = text_of(&call.headers, name);
+        let value = if name == "content-encoding" { without_chunking(&value) } else { value };
+        (!value.is_empty()).then(|| Pair::new(name, value))
+    });
+    let tags = tags::in_header(call.header("x-amz-tagging").unwrap_or_default())?;
+    let attributes =
+        Attributes { headers: headers.collect(), tags, retention, legal_hold, encrypted, ..Default::default() };
+    let metadata = metadata.into_iter().map(|(name, value)| Pair::new(name, value)).collect();
+    Ok((Description { metadata, attributes: Some(attributes) }, settings))
+}
+
+/// Joins repeated headers. Values that are not UTF-8 are read as Latin-1, as HTTP once specified.
+fn text_of(headers: &HeaderMap, name: &str) -> String {
+    let bytes = headers.get_all(name).iter().map(|value| value.as_bytes()).collect::<Vec<_>>().join(&b',');
+    String::from_utf8(bytes).unwrap_or_else(|error| error.as_bytes().iter().copied().map(char::from).collect())
+}
+
+/// `aws-chunked` describes the request, not the object.
+fn without_chunking(encodings: &str) -> String {
+    let others = encodings.split(',').filter(|encoding| !encoding.trim().eq_ignore_ascii_case("aws-chunked"));
+    others.collect::<Vec<_>>().join(",").trim().to_owned()
+}
+
+/// Adds the headers that describe `found`.
+pub(in crate::s3) fn add_headers(found: &Found, headers: &mut HeaderMap) {
+    let Found { entry, attributes, .. } = found;
+    let is_from_s3 = attributes.digests.is_some();
+    let guessed = client::names::Entry::try_from(entry.clone()).ok().filter(|_| !is_from_s3);
+    set_header(
+        headers,
+        CONTENT_TYPE,
+        guessed.map_or("binary/octet-stream".into(), |it| media_type::of(&it).to_string()),
+    );
+    for Pair { name, value } in attributes.headers.iter().filter(|pair| STORED_HEADERS.contains(&pair.name.as_str())) {
+        set_header(headers, name, value);
+    }
+    let declared = media_type::metadata(headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()));
+    let of_user = |(key, value): &(&String, &String)| {
+        !key.starts_with(proto::metadata::PREFIX) && declared.get(*key) != Some(*value)
+    };
+    let shown = entry.metadata.iter().filter(of_user);
+    let missing = shown.filter(|(key, value)| !set_header(headers, &format!("{METADATA_PREFIX}{key}"), value)).count();
+    for (name, count) in [("x-amz-missing-meta", missing), ("x-amz-tagging-count", attributes.tags.len())] {
+        if count > 0 {
+            set_header(headers, name, count.to_string());
+        }
+    }
+    if let Some(retention) = attributes.retention {
+        let until = format_time(retention.until_wall_millis, TimestampFormat::DateTime);
+        set_header(headers, lock::MODE, lock::mode_name(retention.compliance));
+        set_header(headers, lock::UNTIL, until);
+    }
+    if attributes.legal_hold {
+        set_header(headers, lock::LEGAL_HOLD, "ON");
+    }
+    if attributes.encrypted {
+        set_header(headers, ENCRYPTION, "AES256");
+    }
+}

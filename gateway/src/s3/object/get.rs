@@ -1,0 +1,115 @@
+//! GetObject and HeadObject.
+
+use std::ops::Range;
+
+use axum::body::Body;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use client::download::{ByteRange, Sink};
+use common::units::ByteCount;
+use proto::names::v1::ResolveReply;
+use proto::objects::v1::{Checksum, GetObjectRequest, ListPartsRequest};
+use s3s::S3ErrorCode as Code;
+use s3s::dto::{self, TimestampFormat};
+
+use super::{Found, conditions, description, format_time, set_header};
+use crate::s3::body::checksum;
+use crate::s3::call::{Call, parse_part_number};
+use crate::s3::error::{Error, Result};
+use crate::transfer::{download, response_body};
+
+pub(in crate::s3) async fn get(call: &Call, with_body: bool) -> Result<Response> {
+    // HTTP says to ignore a Range header that is invalid.
+    let asked = call.header("range").and_then(|text| dto::Range::parse(text).ok());
+    let first = if let Some(dto::Range::Int { first, .. }) = asked { first } else { 0 };
+    let (bucket, key, version) = (call.bucket(), call.key(), call.version()?);
+    let found = Found::get(call, GetObjectRequest { bucket, key, version, read_offset: with_body.then_some(first) });
+    let mut found = found.await?;
+    let mut headers = headers_of(call, &found)?;
+    if !conditions::is_wanted(call, "", &found)? {
+        return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
+    }
+    let size = found.entry.size;
+    // If-Range asks for the whole object if it has changed.
+    let asked = asked.filter(|_| call.header("if-range").is_none_or(|tag| conditions::matches(tag, &found.etag())));
+    let (range, checksum) = match (call.address.parameter("partNumber"), asked) {
+        (Some(_), Some(_)) => return Err(Error::request("a request cannot have both a range and a part number")),
+        (Some(number), None) => part(call, &found, number, &mut headers).await?,
+        (None, Some(asked)) => {
+            let outside = |_| Error::new(Code::InvalidRange, format!("the range is outside the object's {size} bytes"));
+            (Some(asked.check(size).map_err(outside)?).filter(|range| !range.is_empty()), None)
+        }
+        (None, None) => (None, found.checksum().cloned()),
+    };
+    if let Some(it) = checksum.filter(|_| call.header("x-amz-checksum-mode") == Some("ENABLED")) {
+        set_header(&mut headers, &checksum::header_name(it.algorithm()), checksum::text(&it, found.attributes.parts));
+        set_header(&mut headers, "x-amz-checksum-type", checksum::kind(found.checksum().unwrap_or(&it)).as_str());
+    }
+    let status = if range.is_some() { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
+    if let Some(range) = range.as_ref().filter(|range| !range.is_empty()) {
+        set_header(&mut headers, "content-range", format!("bytes {}-{}/{size}", range.start, range.end - 1));
+    }
+    let range = range.unwrap_or(0..size);
+    headers.insert(header::CONTENT_LENGTH, (range.end - range.start).into());
+    let body = match found.content.take() {
+        Some(content) => read(call, content, range, download::window_bytes(&call.caller)).await?,
+        None => Body::empty(),
+    };
+    Ok((status, headers, body).into_response())
+}
+
+fn headers_of(call: &Call, found: &Found) -> Result<HeaderMap> {
+    let mut headers = HeaderMap::new();
+    description::add_headers(found, &mut headers);
+    set_header(&mut headers, "etag", format!("\"{}\"", found.etag()));
+    set_header(&mut headers, "last-modified", format_time(found.entry.modified_wall_millis, TimestampFormat::HttpDate));
+    set_header(&mut headers, "accept-ranges", "bytes");
+    if let Some(id) = found.version_id() {
+        set_header(&mut headers, "x-amz-version-id", id);
+    }
+    for name in description::STORED_HEADERS {
+        if call.address.parameter(&format!("response-{name}")).is_some_and(|it| !set_header(&mut headers, name, it)) {
+            return Err(Error::argument(format!("response-{name} is not a valid header value")));
+        }
+    }
+    // Browsers share cookies between the ports of a host, so a stored page must not run scripts beside the console.
+    let content_type = headers.get(header::CONTENT_TYPE).map(|value| value.as_bytes().to_ascii_lowercase());
+    if content_type.is_some_and(|text| text.windows(2).any(|pair| pair == b"ml")) {
+        set_header(&mut headers, "content-security-policy", "sandbox");
+    }
+    Ok(headers)
+}
+
+/// The range and the checksum of the part `number`. An object that was not uploaded in parts is its own first part.
+async fn part(
+    call: &Call,
+    found: &Found,
+    number: &str,
+    headers: &mut HeaderMap,
+) -> Result<(Option<Range<u64>>, Option<Checksum>)> {
+    let number = parse_part_number(number)?;
+    if found.attributes.parts == 0 && number == 1 {
+        return Ok((None, found.checksum().cloned()));
+    }
+    let (bucket, key, id) = (call.bucket(), call.key(), found.entry.version);
+    let request = ListPartsRequest { bucket, key, id, completed: true, after_number: number - 1, limit: 1 };
+    let part = call.caller.objects().list_parts(request).await?.parts.pop().filter(|part| part.number == number);
+    let part = part.ok_or_else(|| Error::new(Code::InvalidPart, format!("the object has no part {number}")))?;
+    set_header(headers, "x-amz-mp-parts-count", found.attributes.parts.to_string());
+    Ok((Some(part.offset..part.offset + part.size), part.digests.and_then(|digests| digests.checksum)))
+}
+
+/// Streams `range` of a resolved version, reading up to `window` bytes ahead.
+pub(super) async fn read(call: &Call, content: ResolveReply, range: Range<u64>, window: u64) -> Result<Body> {
+    if range.is_empty() {
+        return Ok(Body::empty());
+    }
+    let (caller, length) = (call.caller.clone(), range.end - range.start);
+    let is_whole = content.entry.as_ref().is_some_and(|entry| entry.size == length);
+    let range = (!is_whole).then_some(ByteRange::Between(range.start, range.end - 1));
+    let memory = caller.reserve(download::memory_bytes(length, window)).await?;
+    let produce = |pipe| async move {
+        Ok(caller.objects().read(content, range, Sink::writer_with_window(pipe, ByteCount::new(window))).await?)
+    };
+    Ok(response_body::stream(&call.caller.exchange, memory, produce).await?)
+}

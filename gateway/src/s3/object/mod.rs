@@ -1,0 +1,108 @@
+//! Operations on one object, and the conversion of its stored form into S3's terms.
+
+pub(super) mod attributes;
+pub(super) mod conditions;
+mod copy;
+pub(super) mod delete;
+pub(super) mod description;
+mod get;
+pub(super) mod lock;
+mod put;
+pub(super) mod tags;
+
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use proto::names::v1::{Entry, ResolveReply};
+use proto::objects::v1::{self as wire, Attributes, BucketSettings, Checksum, VersioningState};
+use s3s::{S3ErrorCode as Code, dto};
+use time::OffsetDateTime;
+
+pub(super) use copy::{CopySource, copy, xml_response};
+pub(super) use get::get;
+pub(super) use put::{Stored, put, store, store_object};
+
+use super::call::{Call, version_id};
+use super::error::{Error, Result};
+
+/// A version that is not a delete marker.
+pub(super) struct Found {
+    pub(super) entry: Entry,
+    pub(super) attributes: Attributes,
+    pub(super) settings: BucketSettings,
+    /// Set if the request asked for it.
+    pub(super) content: Option<ResolveReply>,
+}
+
+impl Call {
+    /// The version that the request names, or the current one.
+    pub(super) async fn object(&self) -> Result<Found> {
+        let (bucket, key) = (self.bucket(), self.key());
+        Found::get(self, wire::GetObjectRequest { bucket, key, version: self.version()?, read_offset: None }).await
+    }
+}
+
+impl Found {
+    pub(super) async fn get(call: &Call, request: wire::GetObjectRequest) -> Result<Self> {
+        let by_version = request.version.is_some();
+        let missing = if by_version { Code::NoSuchVersion } else { Code::NoSuchKey };
+        let reply = call.caller.objects().get(request).await;
+        let reply = reply.map_err(|error| Error::from(error).recode(Code::NoSuchKey, missing))?;
+        let object = reply.object.unwrap_or_default();
+        let (entry, attributes) = (object.entry.unwrap_or_default(), object.attributes.unwrap_or_default());
+        if object.delete_marker {
+            let code = if by_version { Code::MethodNotAllowed } else { Code::NoSuchKey };
+            let mut error = Error::new(code, "the version is a delete marker");
+            error.delete_marker = Some(version_id(entry.version, attributes.versioned));
+            return Err(error);
+        }
+        Ok(Self { entry, attributes, settings: reply.settings.unwrap_or_default(), content: reply.content })
+    }
+
+    pub(super) fn etag(&self) -> String {
+        etag(&self.entry, &self.attributes)
+    }
+
+    pub(super) fn checksum(&self) -> Option<&Checksum> {
+        self.attributes.digests.as_ref()?.checksum.as_ref()
+    }
+
+    /// `None` in a bucket that has never had versioning.
+    pub(super) fn version_id(&self) -> Option<String> {
+        let has_versions = self.settings.versioning() != VersioningState::Off;
+        has_versions.then(|| version_id(self.entry.version, self.attributes.versioned))
+    }
+}
+
+/// The ETag without quotes. A file without an MD5 gets the form of a multipart ETag, so that clients do not compare it
+/// with the MD5 of the content.
+pub(super) fn etag(entry: &Entry, attributes: &Attributes) -> String {
+    match attributes.digests.as_ref().map(|digests| &digests.md5).filter(|md5| !md5.is_empty()) {
+        Some(md5) if attributes.parts == 0 => hex::encode(md5),
+        Some(md5) => format!("{}-{}", hex::encode(md5), attributes.parts),
+        None => format!("{:.32}-1", hex::encode(&entry.digest)),
+    }
+}
+
+pub(super) fn timestamp(wall_millis: u64) -> dto::Timestamp {
+    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(wall_millis) * 1_000_000);
+    time.unwrap_or(OffsetDateTime::UNIX_EPOCH).into()
+}
+
+/// Times before 1970 become 0.
+pub(super) fn millis_of(time: &dto::Timestamp) -> u64 {
+    u64::try_from(OffsetDateTime::from(time.clone()).unix_timestamp_nanos() / 1_000_000).unwrap_or(0)
+}
+
+pub(super) fn format_time(wall_millis: u64, format: dto::TimestampFormat) -> Vec<u8> {
+    let mut text = Vec::new();
+    timestamp(wall_millis).format(format, &mut text).map(|()| text).unwrap_or_default()
+}
+
+pub(super) fn owner(name: &str) -> dto::Owner {
+    dto::Owner { display_name: Some(name.to_owned()), id: Some(name.to_owned()) }
+}
+
+/// Sets a header. Returns false if HTTP cannot carry the name or the value.
+pub(super) fn set_header(headers: &mut HeaderMap, name: &str, value: impl AsRef<[u8]>) -> bool {
+    let header = HeaderName::try_from(name).ok().zip(HeaderValue::from_bytes(value.as_ref()).ok());
+    header.map(|(name, value)| headers.insert(name, value)).is_some()
+}

@@ -1,0 +1,195 @@
+//! The supported operations. A request that matches none of them exactly is refused, so that an unknown subresource can
+//! never be mistaken for a plain PUT or DELETE.
+
+use axum::http::request::Parts;
+use axum::http::{Method, header};
+
+use super::address::Address;
+use super::error::{Error, Result};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Level {
+    Service,
+    Bucket,
+    Object,
+}
+
+/// Parameters that select an operation even though they have a value.
+const SELECTORS: [&str; 2] = ["list-type", "uploadId"];
+/// Parameters that never select an operation, even if they are empty.
+const ARGUMENTS: [&str; 22] = [
+    "AWSAccessKeyId",
+    "Expires",
+    "Signature",
+    "bucket-region",
+    "continuation-token",
+    "delimiter",
+    "encoding-type",
+    "fetch-owner",
+    "key-marker",
+    "marker",
+    "max-buckets",
+    "max-keys",
+    "max-parts",
+    "max-uploads",
+    "part-number-marker",
+    "partNumber",
+    "prefix",
+    "start-after",
+    "upload-id-marker",
+    "version-id-marker",
+    "versionId",
+    "x-id",
+];
+
+macro_rules! operations {
+    ($($name:ident = $method:ident $level:ident $selector:literal, $note:literal;)+) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(super) enum Operation {
+            $($name,)+
+        }
+
+        impl Operation {
+            pub(super) const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$name => stringify!($name),)+
+                }
+            }
+        }
+
+        /// Each operation with its method, level and selecting parameter, and a note for the reference page.
+        const TABLE: &[(Operation, Method, Level, &str, &str)] =
+            &[$((Operation::$name, Method::$method, Level::$level, $selector, $note),)+];
+    };
+}
+
+operations! {
+    ListBuckets = GET Service "", "Shows the buckets in which the key may list something.";
+    CreateBucket = PUT Bucket "", "Needs a key for `/` with `manage`. Any location constraint is accepted.";
+    DeleteBucket = DELETE Bucket "", "Also empties the bucket's trash and aborts its multipart uploads.";
+    HeadBucket = HEAD Bucket "", "";
+    GetBucketLocation = GET Bucket "location", "Returns `gateway.s3.region`.";
+    ListObjects = GET Bucket "", "";
+    ListObjectsV2 = GET Bucket "list-type", "";
+    ListObjectVersions = GET Bucket "versions", "";
+    ListMultipartUploads = GET Bucket "uploads", "";
+    GetBucketVersioning = GET Bucket "versioning", "";
+    PutBucketVersioning = PUT Bucket "versioning", "No MFA delete.";
+    GetObjectLockConfiguration = GET Bucket "object-lock", "";
+    PutObjectLockConfiguration = PUT Bucket "object-lock", "";
+    GetBucketLifecycleConfiguration = GET Bucket "lifecycle", "";
+    PutBucketLifecycleConfiguration = PUT Bucket "lifecycle", "Expiry only, no transitions.";
+    DeleteBucketLifecycle = DELETE Bucket "lifecycle", "";
+    GetBucketCors = GET Bucket "cors", "";
+    PutBucketCors = PUT Bucket "cors", "";
+    DeleteBucketCors = DELETE Bucket "cors", "";
+    GetBucketTagging = GET Bucket "tagging", "";
+    PutBucketTagging = PUT Bucket "tagging", "";
+    DeleteBucketTagging = DELETE Bucket "tagging", "";
+    GetBucketEncryption = GET Bucket "encryption", "";
+    PutBucketEncryption = PUT Bucket "encryption", "Only `AES256`, and only if all servers encrypt at rest.";
+    DeleteBucketEncryption = DELETE Bucket "encryption", "";
+    GetBucketAcl = GET Bucket "acl", "Shows only the owner, not the grants of DBFS.";
+    PutBucketAcl = PUT Bucket "acl", "Only `private`. The grants of DBFS stay in force.";
+    PostObject = POST Bucket "", "Form upload with a signed policy, up to 5 GiB.";
+    DeleteObjects = POST Bucket "delete", "Up to 1,000 keys.";
+    PutObject = PUT Object "", "Up to 5 GiB.";
+    CopyObject = PUT Object "", "Moves no bytes within a bucket. Between buckets, up to 5 GiB.";
+    GetObject = GET Object "", "One range or one part per request.";
+    HeadObject = HEAD Object "", "";
+    DeleteObject = DELETE Object "", "";
+    GetObjectAttributes = GET Object "attributes", "";
+    GetObjectTagging = GET Object "tagging", "";
+    PutObjectTagging = PUT Object "tagging", "";
+    DeleteObjectTagging = DELETE Object "tagging", "";
+    GetObjectRetention = GET Object "retention", "";
+    PutObjectRetention = PUT Object "retention", "Bypassing governance mode needs `manage`.";
+    GetObjectLegalHold = GET Object "legal-hold", "";
+    PutObjectLegalHold = PUT Object "legal-hold", "Releasing a hold needs `manage`.";
+    GetObjectAcl = GET Object "acl", "As GetBucketAcl.";
+    PutObjectAcl = PUT Object "acl", "As PutBucketAcl.";
+    CreateMultipartUpload = POST Object "uploads", "";
+    UploadPart = PUT Object "uploadId", "5 MiB to 5 GiB; the last part may be smaller.";
+    UploadPartCopy = PUT Object "uploadId", "The bytes pass through the gateway.";
+    ListParts = GET Object "uploadId", "";
+    CompleteMultipartUpload = POST Object "uploadId", "Moves no bytes.";
+    AbortMultipartUpload = DELETE Object "uploadId", "";
+}
+
+impl Operation {
+    pub(super) fn of(request: &Parts, address: &Address) -> Result<Self> {
+        let level = match (address.bucket.is_empty(), address.key.is_empty()) {
+            (true, _) => Level::Service,
+            (false, true) => Level::Bucket,
+            (false, false) => Level::Object,
+        };
+        let mut selectors = address.query.iter().filter(|(name, value)| selects(&request.method, name, value));
+        let selector = selectors.next().map_or("", |(name, _)| name);
+        let row = TABLE.iter().find(|row| (&row.1, row.2, row.3) == (&request.method, level, selector));
+        let is_form = || {
+            let content_type = request.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+            content_type.is_some_and(|text| multer::parse_boundary(text).is_ok())
+        };
+        let copies = request.headers.contains_key("x-amz-copy-source");
+        let has_part = address.parameter("partNumber").is_some();
+        match row.filter(|_| selectors.next().is_none()).map(|row| row.0) {
+            Some(Self::PostObject) if !is_form() => {
+                Err(Error::request("a POST to a bucket must be multipart/form-data"))
+            }
+            Some(Self::PutObject) if has_part => Err(Error::argument("partNumber needs an uploadId")),
+            Some(Self::PutObject) if copies => Ok(Self::CopyObject),
+            Some(Self::UploadPart) if copies => Ok(Self::UploadPartCopy),
+            Some(operation) => Ok(operation),
+            None => Err(Error::unsupported(format_args!("the operation {} ?{selector}", request.method))),
+        }
+    }
+}
+
+/// Reads ignore unknown parameters that have a value, such as cache busters. Writes ignore none.
+fn selects(method: &Method, name: &str, value: &str) -> bool {
+    let name_in_lower_case = name.to_ascii_lowercase();
+    let is_argument = ARGUMENTS.contains(&name)
+        || ["x-amz-", "response-", "content-"].iter().any(|prefix| name_in_lower_case.starts_with(prefix));
+    !is_argument && (SELECTORS.contains(&name) || value.is_empty() || !method.is_safe())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fmt::Write;
+
+    use super::*;
+
+    fn operation(method: &str, uri: &str) -> Option<Operation> {
+        let (request, ()) = axum::http::Request::builder().method(method).uri(uri).body(()).unwrap().into_parts();
+        Operation::of(&request, &Address::of(&request, &[]).unwrap()).ok()
+    }
+
+    #[test]
+    fn unknown_subresource_is_never_a_plain_write_or_delete() {
+        for (method, uri) in [
+            ("PUT", "/b/k?renameObject"),
+            ("PUT", "/b/k?append=true"),
+            ("PUT", "/b/k?partNumber=1"),
+            ("PUT", "/b?policy="),
+            ("DELETE", "/b?acl"),
+            ("DELETE", "/b/k?retention"),
+            ("DELETE", "/b?cors&policy"),
+            ("GET", "/b?policy"),
+        ] {
+            assert_eq!(operation(method, uri), None, "{method} {uri}");
+        }
+        assert_eq!(operation("GET", "/b?list-type=2&delimiter=&nocache=1"), Some(Operation::ListObjectsV2));
+        assert_eq!(operation("PUT", "/b/k?x-id=UploadPart&uploadId=1&partNumber=2"), Some(Operation::UploadPart));
+    }
+
+    #[test]
+    fn the_page_says_which_operations_are_supported() {
+        let mut page = String::from(
+            "# S3 operations\n\nThis page is generated from `gateway/src/s3/operations.rs`. The [S3 API](../s3.md) \
+             supports these operations, and CORS\npreflight requests. All others return `NotImplemented`.\n\n\
+             | Operation | Notes |\n|---|---|\n",
+        );
+        TABLE.iter().for_each(|row| writeln!(page, "| {} | {} |", row.0.name(), row.4).unwrap());
+        dbfs_tests::check_page("s3.md", &page);
+    }
+}

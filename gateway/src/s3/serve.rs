@@ -1,0 +1,135 @@
+//! Handles one S3 request from its first check to its response.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::body::{Body, HttpBody};
+use axum::extract::Request;
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
+use s3s::S3ErrorCode as Code;
+use tokio::sync::Semaphore;
+
+use super::address::Address;
+use super::auth::{Logins, Signed};
+use super::body::Payload;
+use super::call::Call;
+use super::error::{Error, Result};
+use super::operations::Operation;
+use super::xml_service::XmlService;
+use super::{cors, form, guard, multipart, object};
+use crate::exchange::Exchange;
+use crate::state::Gateway;
+
+/// A copy through the gateway waits for upload memory while it holds download memory. Allowing one copy for this much
+/// of the budget keeps copies from blocking each other.
+const BUDGET_BYTES_PER_COPY: u64 = 16 << 20;
+
+pub(crate) struct Service {
+    /// The base domains of virtual hosts.
+    domains: Vec<String>,
+    logins: Logins,
+    copies: Semaphore,
+    xml: XmlService,
+}
+
+impl Service {
+    pub(crate) fn router(gateway: &Gateway) -> axum::Router {
+        let url = gateway.s3_url.as_ref().and_then(|url| url.parse::<Uri>().ok()).unwrap_or_default();
+        let domains = gateway.config.s3.domains.iter().map(String::as_str).chain(url.host()).chain(["localhost"]);
+        let service = Arc::new(Self {
+            domains: domains.map(str::to_ascii_lowercase).collect(),
+            logins: Logins::default(),
+            copies: Semaphore::new((gateway.memory.share_bytes() / BUDGET_BYTES_PER_COPY).max(1) as usize),
+            xml: XmlService::new(),
+        });
+        axum::Router::new().fallback_service(tower::service_fn(move |request| {
+            let service = Arc::clone(&service);
+            Box::pin(async move { Ok::<_, Infallible>(service.respond(request).await) })
+        }))
+    }
+
+    async fn respond(&self, request: Request) -> Response {
+        let (request, body) = request.into_parts();
+        let exchange = Exchange::of(&request.extensions);
+        let is_empty = body.is_end_stream();
+        let address = Address::of(&request, &self.domains);
+        let operation = address.as_ref().map_err(Error::clone).and_then(|address| Operation::of(&request, address));
+        let address = address.unwrap_or_default();
+        let (name, outcome) = if request.method == Method::OPTIONS {
+            ("Preflight", cors::preflight(&exchange, &request, &address.bucket).await)
+        } else {
+            let name = operation.as_ref().map_or("unknown", |operation| operation.name());
+            let outcome = async { self.run(&exchange, &request, address.clone(), operation?, body).await };
+            (name, Box::pin(outcome).await)
+        };
+        let mut response = outcome.unwrap_or_else(|error| failure(&exchange, name, error));
+        if request.method != Method::OPTIONS {
+            cors::add_headers(&exchange, &request, &address.bucket, response.headers_mut()).await;
+        }
+        let (id, status) = (exchange.id(), response.status());
+        // botocore misreads the next response on a connection on which it has waited for `100 Continue` in vain.
+        if request.headers.contains_key(header::EXPECT) && (is_empty || !status.is_success()) {
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        tracing::debug!(id, operation = name, status = status.as_u16(), from = %exchange.address, "request answered");
+        exchange.gateway.metrics.s3_requests.with_label_values(&[name, status.as_str()]).inc();
+        ([("x-amz-request-id", id.as_str()), ("x-content-type-options", "nosniff")], response).into_response()
+    }
+
+    async fn run(
+        &self,
+        exchange: &Exchange,
+        request: &Parts,
+        address: Address,
+        operation: Operation,
+        body: Body,
+    ) -> Result<Response> {
+        if operation == Operation::PostObject {
+            return Box::pin(form::upload(exchange, &self.logins, request, address, body)).await;
+        }
+        let signed = Signed::parse(request, &address, exchange.gateway.seams.clock.wall())?;
+        let (caller, signing_key) = self.logins.authenticate(exchange, &signed.signature).await?;
+        let (payload, headers) = (Payload::new(&signed, signing_key, body)?, signed.headers);
+        let call = Arc::new(Call { caller, address, headers });
+        let outcome = async {
+            guard::check(&call, operation).await?;
+            match operation {
+                Operation::PutObject => object::put(&call, payload).await,
+                Operation::GetObject => object::get(&call, true).await,
+                Operation::HeadObject => object::get(&call, false).await,
+                Operation::CopyObject => object::copy(&call, &self.copies).await,
+                Operation::UploadPart => multipart::upload_part(&call, payload).await,
+                Operation::UploadPartCopy => multipart::copy_part(&call, &self.copies).await,
+                _ => self.xml.call(&call, operation, request.method.clone(), payload).await,
+            }
+        };
+        match Box::pin(outcome).await {
+            // A cached token also ends when its user's password changes, which does not end the access key.
+            Err(error) if error.code == Code::InvalidAccessKeyId => {
+                self.logins.forget(&signed.signature);
+                self.logins.authenticate(exchange, &signed.signature).await?;
+                Err(Error::new(Code::ServiceUnavailable, "the gateway has renewed its login; repeat the request"))
+            }
+            outcome => outcome,
+        }
+    }
+}
+
+fn failure(exchange: &Exchange, operation: &str, mut error: Error) -> Response {
+    let id = exchange.id();
+    if matches!(error.code, Code::InternalError | Code::ServiceUnavailable) {
+        tracing::warn!(id, operation, detail = error.message, "request failed");
+    }
+    let marker =
+        error.delete_marker.take().map(|id| [("x-amz-delete-marker", "true".to_owned()), ("x-amz-version-id", id)]);
+    let Ok(response) = error.into_s3s(id).to_http_response() else {
+        return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+    };
+    let mut response = (marker, response.map(Body::new)).into_response();
+    if response.status() == StatusCode::SERVICE_UNAVAILABLE {
+        response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("2"));
+    }
+    response
+}
