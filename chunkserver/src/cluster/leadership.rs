@@ -91,6 +91,7 @@ pub(crate) struct NodeReport {
     /// again.
     pub(crate) fresh_latencies: BTreeSet<DiskId>,
     pub(crate) kv: Option<proto::nodes::v1::KvReport>,
+    pub(crate) is_encrypted: bool,
 }
 
 impl NodeReport {
@@ -135,6 +136,7 @@ impl NodeReport {
             returned: BTreeSet::new(),
             fresh_latencies: BTreeSet::new(),
             kv: None,
+            is_encrypted: false,
         }
     }
 }

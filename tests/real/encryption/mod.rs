@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use dbfs_tests::{Installation, Ran, Shape, is_ready, until};
+use proto::objects::v1::GetBucketSettingsRequest;
 
+use crate::clients::connect;
 use crate::full_disk::SmallDisk;
 use crate::kv::setup::create_store;
 use crate::restart::move_to_own_ports;
@@ -74,6 +76,15 @@ fn run_server(installation: &Installation, name: &str, environment: &[(&str, &st
     Ran::from(child.wait_with_output().unwrap())
 }
 
+/// The supernodes' answer to a gateway that was asked for server-side encryption.
+fn all_servers_encrypt(installation: &Installation) -> bool {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let client = runtime.block_on(connect(installation));
+    let request = GetBucketSettingsRequest { bucket: "admin".to_owned(), with_encryption: true, ..Default::default() };
+    let ask = || runtime.block_on(client.objects().bucket_settings(request.clone())).ok();
+    until("the bucket's settings", ask).encrypted
+}
+
 #[test]
 fn servers_convert_one_at_a_time_and_then_store_no_markers() {
     let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &[("DBFS__SUPERNODE__BACKUP__DIRECTORY", "")]);
@@ -101,9 +112,11 @@ fn servers_convert_one_at_a_time_and_then_store_no_markers() {
         installation.wait_until_whole();
         if name == "alpha-1" {
             assert!(installation.run(["status"]).ok().out.contains("not encrypted (2 servers)"));
+            assert!(!all_servers_encrypt(&installation));
             plant(&installation, "mixed");
         }
     }
+    until("all servers to report their keys", || all_servers_encrypt(&installation).then_some(()));
     plant(&installation, "new");
     ["old", "mixed", "new"].iter().for_each(|round| assert_readable(&installation, round));
     until("a scheduled backup", || installation.status()?["backup"]["age_millis"].as_u64());

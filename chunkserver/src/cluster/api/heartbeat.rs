@@ -127,6 +127,7 @@ fn read(cluster: &Cluster, request: &wire::HeartbeatRequest) -> NodeReport {
         NodeReport::new(cluster.clock.now(), incarnation, request.load.unwrap_or_default(), disks.collect());
     let fresh = request.disks.iter().filter(|disk| disk.latency_is_fresh);
     report.kv.clone_from(&request.kv);
+    report.is_encrypted = request.encrypted;
     report.fresh_latencies = fresh.filter_map(|disk| DiskId::try_from(disk.disk_id.as_ref()).ok()).collect();
     report
 }

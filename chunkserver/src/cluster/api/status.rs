@@ -267,6 +267,7 @@ fn nodes(
             disks: said.map(|said| disks(topology, row.node, said)).unwrap_or_default(),
             copies: topology.wanted_replicas(node),
             needed_because,
+            encrypted: said.is_some_and(|said| said.is_encrypted),
         }
     });
     shown.collect()
