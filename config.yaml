@@ -76,6 +76,10 @@ supernode:
     dedupe_window: 1d
     # How long deleted and replaced versions can be restored from the trash (P6).
     trash_keep: 7d
+    # An S3 multipart upload is aborted after this time without a new part.
+    multipart_keep: 7d
+    # How often lifecycle rules and the retention of versions are applied. Changing a bucket's settings also starts a pass.
+    lifecycle_period: 10m
     # An open upload is aborted after this time without a request from its client.
     session_idle_max: 1d
     # How often the key that signs tickets is replaced.
@@ -378,6 +382,16 @@ gateway:
   # Addresses or networks (10.0.0.0/8) of the proxies whose X-Forwarded-For header is trusted. Login limits and the audit
   # log then use the client's address instead of the proxy's.
   trusted_proxies: []
+  # The S3 API, on its own port. It shares the settings in tls and limits.
+  s3:
+    # host:port to bind, such as 0.0.0.0:7090. Empty: the gateway does not serve S3.
+    listen: ""
+    # The endpoint that S3 clients use, such as https://s3.example.org. Empty: derived from listen.
+    public_url: ""
+    # Base domains for virtual-host addressing (BUCKET.DOMAIN), in addition to the host of the endpoint and localhost.
+    domains: []
+    # The region that buckets report. Signatures may name any region.
+    region: us-east-1
   # Encryption of HTTP. Connections to the other servers always use TLS.
   tls:
     # false: plain HTTP, which needs a loopback address or allow_plain_http.

@@ -30,8 +30,24 @@ common::settings! {
         pub allowed_hosts: Vec<String> = Vec::new(),
         /// Addresses or networks of the proxies whose X-Forwarded-For header is trusted.
         pub trusted_proxies: Vec<String> = Vec::new(),
+        pub s3: S3 = S3::default(),
         pub tls: Tls = Tls::default(),
         pub limits: Limits = Limits::default(),
+    }
+}
+
+common::settings! {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct S3 {
+        /// Address to bind: `host:port`. Empty: the gateway does not serve S3.
+        pub listen: String = String::new(),
+        /// The endpoint that S3 clients use. Empty: derived from `listen`.
+        pub public_url: String = String::new(),
+        /// Base domains for virtual-host addressing, in addition to the host of the endpoint and `localhost`.
+        pub domains: Vec<String> = Vec::new(),
+        /// The region that buckets report. Signatures may name any region.
+        pub region: String = "us-east-1".to_owned(),
     }
 }
 
@@ -76,8 +92,8 @@ impl Config {
             "public_url",
             "write a URL without a path, such as https://files.example.org",
         )?;
-        let is_name = |host: &String| host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
-        SECTION.require(self.allowed_hosts.iter().all(is_name), "allowed_hosts", "write host names without a port")?;
+        let are_names = self.allowed_hosts.iter().all(|host| is_name(host));
+        SECTION.require(are_names, "allowed_hosts", "write host names without a port")?;
         self.proxies()?;
         let Tls { enabled, allow_plain_http, certificate_file, key_file } = &self.tls;
         SECTION.require(
@@ -87,12 +103,40 @@ impl Config {
         )?;
         let is_pair = is_set(certificate_file) == is_set(key_file);
         SECTION.require(is_pair, "tls.key_file", "set both certificate_file and key_file, or neither")?;
+        self.validate_s3()?;
         let Limits { memory_bytes_max, connections_max, stall_timeout } = &self.limits;
         let is_usable = (32 << 20..=1 << 40).contains(&memory_bytes_max.get());
         SECTION.require(is_usable, "limits.memory_bytes_max", "must be between 32MiB and 1TiB")?;
         SECTION.require(*connections_max >= 8, "limits.connections_max", "must be at least 8")?;
         let is_usable = (1000..=3_600_000).contains(&stall_timeout.as_millis());
         SECTION.require(is_usable, "limits.stall_timeout", "must be between 1s and 1h")
+    }
+
+    fn validate_s3(&self) -> Result<(), Invalid> {
+        let S3 { listen, public_url, domains, region } = &self.s3;
+        SECTION.require(
+            public_url.is_empty() || is_origin(public_url),
+            "s3.public_url",
+            "write a URL without a path, such as https://s3.example.org",
+        )?;
+        SECTION.require(
+            domains.iter().all(|domain| is_name(domain) && !domain.split('.').any(str::is_empty)),
+            "s3.domains",
+            "write domain names without a wildcard or port, such as s3.example.org",
+        )?;
+        let is_region = (1..=64).contains(&region.len()) && is_name(region);
+        SECTION.require(is_region, "s3.region", "write a name of up to 64 characters, such as us-east-1")?;
+        if listen.is_empty() {
+            return Ok(());
+        }
+        SECTION.address("s3.listen", address::parse(listen))?;
+        let is_distinct = *listen != self.listen || listen.ends_with(":0");
+        SECTION.require(is_distinct, "s3.listen", "S3 needs its own port; choose another one than in listen")?;
+        SECTION.require(
+            self.tls.enabled || self.tls.allow_plain_http || address::is_loopback(listen),
+            "s3.listen",
+            "plain HTTP exposes file content; enable TLS, listen on a loopback address, or set tls.allow_plain_http",
+        )
     }
 
     pub(crate) fn proxies(&self) -> Result<Vec<IpNet>, Invalid> {
@@ -103,13 +147,25 @@ impl Config {
 
     /// The gateway's URL, without a trailing slash.
     pub(crate) fn url(&self, machine: &str, bound_port: &str) -> String {
-        if !self.public_url.is_empty() {
-            return self.public_url.trim_end_matches('/').to_ascii_lowercase();
+        self.origin(&self.public_url, &self.listen, machine, bound_port)
+    }
+
+    /// The S3 endpoint, without a trailing slash.
+    pub(crate) fn s3_url(&self, machine: &str, bound_port: &str) -> String {
+        self.origin(&self.s3.public_url, &self.s3.listen, machine, bound_port)
+    }
+
+    fn origin(&self, public_url: &str, listen: &str, machine: &str, bound_port: &str) -> String {
+        if !public_url.is_empty() {
+            return public_url.trim_end_matches('/').to_ascii_lowercase();
         }
-        let host =
-            self.listen.rsplit_once(':').map(|(host, _)| host).filter(|host| !["0.0.0.0", "[::]"].contains(host));
+        let host = listen.rsplit_once(':').map(|(host, _)| host).filter(|host| !["0.0.0.0", "[::]"].contains(host));
         format!("{}://{}:{bound_port}", if self.tls.enabled { "https" } else { "http" }, host.unwrap_or(machine))
     }
+}
+
+fn is_name(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
 }
 
 fn is_origin(url: &str) -> bool {
@@ -131,6 +187,38 @@ mod tests {
         config.tls.allow_plain_http = true;
         config.validate().unwrap();
         assert_eq!(config.url("web", "80"), "http://web:80");
+    }
+
+    fn with_s3(s3: S3) -> Config {
+        Config { identity_dir: "id".into(), supernodes: vec!["a:1".into()], s3, ..Config::default() }
+    }
+
+    #[test]
+    fn plain_s3_needs_loopback_or_an_explicit_setting() {
+        let mut config = with_s3(S3 { listen: "0.0.0.0:7090".into(), ..S3::default() });
+        config.validate().unwrap();
+        assert_eq!(config.s3_url("web", "7090"), "https://web:7090");
+        config.tls.enabled = false;
+        assert_eq!(config.validate().unwrap_err().key, "s3.listen");
+        config.tls.allow_plain_http = true;
+        config.s3.public_url = "https://S3.example/".into();
+        config.validate().unwrap();
+        assert_eq!(config.s3_url("web", "7090"), "https://s3.example");
+    }
+
+    #[test]
+    fn bad_s3_setting_is_refused_by_key() {
+        let refused_key = |s3| with_s3(s3).validate().unwrap_err().key;
+        for listen in ["7090", "127.0.0.1:7080"] {
+            assert_eq!(refused_key(S3 { listen: listen.into(), ..S3::default() }), "s3.listen");
+        }
+        for domain in ["", "*.a", ".a", "a:1"] {
+            assert_eq!(refused_key(S3 { domains: vec![domain.into()], ..S3::default() }), "s3.domains");
+        }
+        for region in ["", "a/b"] {
+            assert_eq!(refused_key(S3 { region: region.into(), ..S3::default() }), "s3.region");
+        }
+        assert_eq!(refused_key(S3 { public_url: "https://a/b".into(), ..S3::default() }), "s3.public_url");
     }
 
     #[test]

@@ -17,7 +17,7 @@ pub(crate) async fn run(gateway: &Gateway, name: String) {
     seams.readiness.set_quorum(move || registered.get() == 1);
     let link = || gateway.link.read().clone();
     let mut report = GatewayReport::default();
-    (report.name, report.url) = (name, gateway.url.clone());
+    (report.name, report.url, report.s3_url) = (name, gateway.url.clone(), gateway.s3_url.clone());
     let reporting = async {
         let (mut system, mut was_registered) = (System::new().ok(), None);
         loop {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use client::Client;
 use client::access::{AccessKey, CreatedKey, NewKey, Rights};
+use client::names::GatewayState;
 use common::path::RemotePath;
 use common::units::Span;
 use proto::error::ErrorCode;
@@ -19,6 +20,9 @@ use crate::output::failure::Failure;
 use crate::output::human;
 use crate::output::json::With;
 use crate::transfer::remote::Remote;
+
+/// How long `key create` waits for the S3 endpoint, which it needs only for a hint.
+const ENDPOINT_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Creates, lists and revokes access keys for programs.
 #[derive(Clone, Debug, clap::Args)]
@@ -140,7 +144,18 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     console.line(&format!("{SECRET_ACCESS_KEY}={}", credentials.secret()))?;
     console.flush()?;
     console.note(&format!("the key allows {}; its secret is not shown again", console.name(&scope)));
+    if args.kv.is_none()
+        && let Some(url) = s3_endpoint(context, &client).await
+    {
+        console.note(&format!("S3 clients use it as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY at {url}"));
+    }
     Ok(())
+}
+
+/// The S3 endpoint of the first live gateway that has one.
+async fn s3_endpoint(context: &Context, client: &Client) -> Option<String> {
+    let report = context.seams.clock.timeout(ENDPOINT_WAIT_MAX, Box::pin(client.report())).await?.ok()?;
+    report.gateways.into_iter().filter(|one| one.state == GatewayState::Live).find_map(|one| one.s3_url)
 }
 
 /// The checks of a dry run.

@@ -171,6 +171,7 @@ fn lines(console: &Console, report: &Report, expiring: &[String]) -> Vec<String>
 }
 
 fn gateway_lines(console: &Console, gateways: &[GatewayStatus], sees_load: bool) -> Vec<String> {
+    let shows_s3 = gateways.iter().any(|gateway| gateway.s3_url.is_some());
     let row = |gateway: &GatewayStatus| {
         let state = match gateway.state {
             GatewayState::Live => "live".to_owned(),
@@ -184,10 +185,14 @@ fn gateway_lines(console: &Console, gateways: &[GatewayStatus], sees_load: bool)
             row.push(format!("cpu {}%", gateway.cpu_permille / 10));
         }
         row.push(gateway.url.clone());
+        if shows_s3 {
+            row.push(gateway.s3_url.as_ref().map_or_else(|| "-".to_owned(), |url| format!("S3 {url}")));
+        }
         row
     };
     let load: &[&str] = if sees_load { &["ACTIVE", "RECEIVED", "SENT", "CPU"] } else { &[] };
-    let header = [["  GATEWAY", "STATE"].as_slice(), load, ["URL"].as_slice()].concat();
+    let urls: &[&str] = if shows_s3 { &["URL", "S3 ENDPOINT"] } else { &["URL"] };
+    let header = [["  GATEWAY", "STATE"].as_slice(), load, urls].concat();
     console.format_table(&header, &gateways.iter().map(row).collect::<Vec<_>>(), &[])
 }
 

@@ -28,6 +28,8 @@ pub struct GatewayReport {
     pub name: String,
     /// The HTTP or HTTPS URL at which users reach the gateway.
     pub url: String,
+    /// The S3 endpoint; `None` if the gateway does not serve S3.
+    pub s3_url: Option<String>,
     /// Removes the gateway from the registry.
     pub stopping: bool,
     /// CPU use, from 0 to 1000.
@@ -72,6 +74,7 @@ impl GatewayLink {
         let GatewayReport {
             name,
             url,
+            s3_url,
             stopping,
             cpu_permille,
             memory_permille,
@@ -80,7 +83,7 @@ impl GatewayLink {
             sent_bytes,
         } = report.clone();
         let load = wire::GatewayLoad { cpu_permille, memory_permille, requests_active, received_bytes, sent_bytes };
-        let request = wire::HeartbeatRequest { name, url, stopping, load: Some(load) };
+        let request = wire::HeartbeatRequest { name, url, s3_url, stopping, load: Some(load) };
         let spec = CallSpec {
             give_up_after: Some(HEARTBEAT_RETRY_MAX),
             ..CallSpec::leader("gateway heartbeat", self.0.supernodes())

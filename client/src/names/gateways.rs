@@ -18,6 +18,8 @@ pub struct GatewayStatus {
     pub name: String,
     /// Where users reach it, without a trailing slash.
     pub url: String,
+    /// Its S3 endpoint, without a trailing slash; `None` if it does not serve S3.
+    pub s3_url: Option<String>,
     /// Whether it sends heartbeats.
     pub state: GatewayState,
     /// The time since its last heartbeat.
@@ -52,6 +54,7 @@ impl From<wire::GatewayStatus> for GatewayStatus {
         Self {
             name: wire.name,
             url: wire.url,
+            s3_url: wire.s3_url,
             state: if wire.live { GatewayState::Live } else { GatewayState::Silent },
             heartbeat_age: Duration::from_millis(wire.heartbeat_age_millis),
             cpu_permille: load.cpu_permille,

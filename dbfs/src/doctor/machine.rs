@@ -123,7 +123,8 @@ fn check_gateway(config: &gateway::Config, metrics: &str) -> Vec<Finding> {
         }
     }
     let port = |key, address: &str| Port { key, address: address.to_owned() };
-    findings.extend(ports::check(&[port("listen", &config.listen), port("metrics.listen", metrics)], None));
+    let own = [port("listen", &config.listen), port("s3.listen", &config.s3.listen), port("metrics.listen", metrics)];
+    findings.extend(ports::check(&own, None));
     findings
 }
 

@@ -89,9 +89,10 @@ function nodeTile({ name, state, control, heartbeat_age_millis: age, load, disks
 }
 
 /** @param {Gateway} gateway @param {boolean} showLoad */
-function gatewayTile({ name, state, url, heartbeat_age_millis: age, ...load }, showLoad) {
+function gatewayTile({ name, state, url, s3_url, heartbeat_age_millis: age, ...load }, showLoad) {
   return tile(
     { name, state, address: url.replace(/^\w+:\/\//, ""), age },
+    s3_url && h("small", {}, `S3 at ${s3_url}`),
     showLoad && state === "live" && gauges({ CPU: load.cpu_permille, RAM: load.memory_permille }),
     showLoad && state === "live" && h("small", {}, count(load.requests_active, "active request")),
   );
