@@ -227,6 +227,11 @@
         - {title: Requests by status, unit: reqps, queries: {'{{status}}': 'sum by (status) (rate(dbfs_gateway_requests_total{@}[5m]))'}}
         - {title: Requests by route, unit: reqps, queries: {'{{route}}': 'sum by (route) (rate(dbfs_gateway_requests_total{@}[5m]))'}}
         - {title: Requests in progress, unit: short, queries: {'{{node}}': 'dbfs_gateway_requests_active{@}'}}
+    - row: S3
+      panels:
+        - {title: S3 requests by status, unit: reqps, queries: {'{{status}}': 'sum by (status) (rate(dbfs_gateway_s3_requests_total{@}[5m]))'}}
+        - {title: S3 requests by operation, unit: reqps, queries: {'{{operation}}': 'sum by (operation) (rate(dbfs_gateway_s3_requests_total{@}[5m]))'}}
+        - {title: Versions expired by rules, unit: ops, queries: {versions: 'sum(rate(dbfs_versions_expired_total{@}[5m]))'}}
     - row: Transfers
       panels:
         - {title: Throughput, unit: Bps, queries: {'{{node}} in': 'rate(dbfs_gateway_received_bytes_total{@}[5m])', '{{node}} out': 'rate(dbfs_gateway_sent_bytes_total{@}[5m])'}}

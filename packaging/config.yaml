@@ -28,4 +28,5 @@ gateway:
   identity_dir: /var/lib/dbfs/identity
   listen: 0.0.0.0:7080
   public_url: https://10.77.7.41:7080
+  s3: {listen: "0.0.0.0:7090", public_url: "https://10.77.7.41:7090"}
   supernodes: ["10.77.7.11:7001", "10.77.7.12:7001", "10.77.7.13:7001"]

@@ -70,14 +70,17 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - {name: DBFS__GATEWAY__NAME, value: $(POD)}
             - {name: DBFS__GATEWAY__PUBLIC_URL, value: "https://gateway.$(NAMESPACE).svc:7080"}
+            - {name: DBFS__GATEWAY__S3__PUBLIC_URL, value: "https://gateway.$(NAMESPACE).svc:7090"}
             - {name: DBFS__GATEWAY__ALLOWED_HOSTS, value: '["gateway.$(NAMESPACE).svc"]'}
             # These are not in config.yaml, so that overlays with their own copy of that file need no `gateway` section.
             - {name: DBFS__GATEWAY__IDENTITY_DIR, value: /run/dbfs/identity}
             - {name: DBFS__GATEWAY__LISTEN, value: "0.0.0.0:7080"}
+            - {name: DBFS__GATEWAY__S3__LISTEN, value: "0.0.0.0:7090"}
             - name: DBFS__GATEWAY__SUPERNODES
               value: '["supernode-0.supernodes:7001", "supernode-1.supernodes:7001", "supernode-2.supernodes:7001"]'
           ports:
             - {name: web, containerPort: 7080}
+            - {name: s3, containerPort: 7090}
             - {name: metrics, containerPort: 9100}
           # A pod counts as started once the supernodes have acknowledged its heartbeat.
           startupProbe:
@@ -108,7 +111,7 @@ spec:
         - name: run
           emptyDir: {medium: Memory, sizeLimit: 16Mi}
 ---
-# The entry point for HTTP clients: https://gateway.dbfs.svc:7080.
+# The entry point for HTTP clients: https://gateway.dbfs.svc:7080, and port 7090 for S3.
 apiVersion: v1
 kind: Service
 metadata:
@@ -120,6 +123,7 @@ spec:
   selector: *labels
   ports:
     - {name: https, port: 7080, targetPort: web, appProtocol: https}
+    - {name: s3, port: 7090, targetPort: s3, appProtocol: https}
 ---
 # A separate Service, so that exposing `gateway` does not expose the metrics.
 apiVersion: v1

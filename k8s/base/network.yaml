@@ -17,6 +17,7 @@ spec:
       ports: &ports
         - {port: 7001}
         - {port: 7080}
+        - {port: 7090}
         - {port: 7101}
         - {port: 7102}
         - {port: 7103}

@@ -3,6 +3,7 @@
 gateway:
   name: gateway
   listen: 127.0.0.1:7080
+  s3: {listen: "127.0.0.1:7090"}
   tls: {enabled: false}
   supernodes: ["127.0.0.1:7001"]
   identity_dir: /var/lib/dbfs/gateway/identity

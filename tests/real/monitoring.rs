@@ -207,6 +207,7 @@ fn use_everything(installation: &Installation, source: &str) {
     installation.run(["kv", "create", "cache", "--shards", "1", "--quota", "1MiB"]).ok();
     installation.run(["kv", "put", "cache", "greeting", "hello"]).ok();
     Web::new(&installation.gateway_url(0)).get("/").expect(200);
+    Web::new(&installation.s3_url(0)).get("/").expect(403);
 }
 
 /// Returns every expression of the rules and dashboards. An alert expression returns no data on a healthy installation,

@@ -168,6 +168,15 @@ impl Installation {
         gateways.nth(index).expect("the gateway exists").web.clone()
     }
 
+    /// Like [`Installation::gateway_url`], for the gateway's S3 endpoint.
+    ///
+    /// # Panics
+    /// There is no such gateway.
+    pub fn s3_url(&self, index: usize) -> String {
+        let mut gateways = self.processes.iter().filter(|process| process.role == Role::Gateway);
+        gateways.nth(index).expect("the gateway exists").s3.clone()
+    }
+
     /// Like [`Installation::start_with`], but with one supernode, for tests of the clusters. The clusters keep their
     /// full durability, so each needs three nodes. No file is stored inline.
     ///
@@ -442,6 +451,7 @@ impl Installation {
                 control: row["control"].as_str().unwrap_or_default().to_owned(),
                 data: row["data"].as_str().unwrap_or_default().to_owned(),
                 web: row["web"].as_str().unwrap_or_default().to_owned(),
+                s3: row["s3"].as_str().unwrap_or_default().to_owned(),
                 cluster: cluster.as_str().unwrap_or_default().to_owned(),
                 environment: Vec::new(),
                 pid: u32::try_from(pid).ok().filter(|pid| *pid != 0),

@@ -34,6 +34,8 @@ pub struct Process {
     pub data: String,
     /// The URL of a gateway; empty for the other roles.
     pub web: String,
+    /// The S3 endpoint of a gateway; empty for the other roles.
+    pub s3: String,
     /// Added to its environment whenever the test starts it.
     pub environment: Vec<(String, String)>,
     /// The network namespace in which the test starts this process, as a file path.

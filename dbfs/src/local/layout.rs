@@ -35,8 +35,8 @@ const CLUSTER_NAMES: [&str; 6] = ["alpha", "beta", "gamma", "delta", "epsilon", 
 const CLUSTERS_MAX: u32 = 8;
 /// The most nodes per cluster that one command creates.
 const NODES_MAX: u32 = 12;
-/// One port for HTTP and one for metrics.
-pub(crate) const GATEWAY_PORTS: u32 = 2;
+/// One port each for HTTP, metrics and S3.
+pub(crate) const GATEWAY_PORTS: u32 = 3;
 
 /// The guaranteed durability.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, clap::ValueEnum)]
@@ -88,6 +88,9 @@ pub(crate) struct Process {
     /// The URL of a gateway.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) web: String,
+    /// The S3 endpoint of a gateway. Empty if a release without S3 wrote the plan.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) s3: String,
     /// `host:port` at which a node serves the Redis protocol. Empty if a release without stores wrote the plan.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) resp: String,
@@ -97,6 +100,11 @@ impl Process {
     /// `host:port` of the main listener: HTTP for a gateway, and gRPC for the other roles.
     pub(crate) fn address(&self) -> &str {
         self.web.split_once("://").map_or(&self.control, |(_, address)| address)
+    }
+
+    /// `host:port` of the S3 listener; empty if there is none.
+    pub(crate) fn s3_address(&self) -> &str {
+        self.s3.split_once("://").map_or("", |(_, address)| address)
     }
 }
 
@@ -182,13 +190,13 @@ impl Plan {
     }
 
     /// The addresses of those `ports` that the plan does not use yet.
-    fn unused(&self, ports: impl Iterator<Item = u16>) -> impl Iterator<Item = String> {
+    pub(super) fn unused(&self, ports: impl Iterator<Item = u16>) -> impl Iterator<Item = String> {
         let used = self.addresses();
         ports.map(|port| format!("127.0.0.1:{port}")).filter(move |one| !used.contains(&one.as_str()))
     }
 
-    /// Gives each node one of the unused `ports` for the Redis protocol; `None` if there are too few. These ports are
-    /// assigned last, because scripts may rely on the offsets of the other ports from `--first-port`.
+    /// Gives each node one of the unused `ports` for the Redis protocol; `None` if there are too few. These ports follow
+    /// those of the gateways, because scripts may rely on the offsets of the other ports from `--first-port`.
     pub(crate) fn with_resp(&self, ports: impl Iterator<Item = u16>) -> Option<Self> {
         let (mut plan, mut free) = (self.clone(), self.unused(ports));
         for node in plan.clusters.iter_mut().flat_map(|cluster| &mut cluster.nodes) {
@@ -208,6 +216,29 @@ impl Plan {
         Some(Self { gateways: Some(gateways), ..self.clone() })
     }
 
+    /// Gives each gateway one of the unused `ports` for S3; `None` if there are too few. These ports are assigned last.
+    pub(crate) fn with_s3(&self, ports: impl Iterator<Item = u16>) -> Option<Self> {
+        let (mut plan, mut free) = (self.clone(), self.unused(ports));
+        for gateway in plan.gateways.iter_mut().flatten() {
+            gateway.s3 = format!("http://{}", free.next()?);
+        }
+        Some(plan)
+    }
+
+    /// Returns a copy in which the gateway `name` has the S3 endpoint `url`.
+    pub(super) fn with_s3_url(&self, name: &str, url: &str) -> Self {
+        let mut plan = self.clone();
+        for gateway in plan.gateways.iter_mut().flatten().filter(|gateway| gateway.name == name) {
+            url.clone_into(&mut gateway.s3);
+        }
+        plan
+    }
+
+    /// The S3 endpoints of the gateways.
+    pub(super) fn s3_urls(&self) -> Vec<&str> {
+        self.gateways().iter().map(|gateway| gateway.s3.as_str()).filter(|url| !url.is_empty()).collect()
+    }
+
     pub(crate) fn gateways(&self) -> &[Process] {
         self.gateways.as_deref().unwrap_or_default()
     }
@@ -218,8 +249,8 @@ impl Plan {
 
     /// Every address that a process binds.
     pub(crate) fn addresses(&self) -> Vec<&str> {
-        let all =
-            self.processes().into_iter().flat_map(|(one, ..)| [one.address(), &one.data, &one.metrics, &one.resp]);
+        let processes = self.processes().into_iter();
+        let all = processes.flat_map(|(one, ..)| [one.address(), &one.data, &one.metrics, &one.resp, one.s3_address()]);
         all.filter(|address| !address.is_empty()).collect()
     }
 
@@ -472,6 +503,9 @@ mod tests {
         let grown = plan.with_resp(20_000..).unwrap().with_gateways(1, 20_000..).unwrap();
         assert_eq!(grown.clusters[0].nodes[0].resp, "127.0.0.1:20028");
         assert_eq!(grown.gateways()[2].web, "http://127.0.0.1:20034");
+        let with_s3 = grown.with_s3(20_000..).unwrap();
+        assert_eq!(with_s3.s3_urls(), [20_036, 20_037, 20_038].map(|port| format!("http://127.0.0.1:{port}")));
+        assert_eq!(with_s3.with_gateways(1, 20_000..).unwrap().gateways()[3].web, "http://127.0.0.1:20039");
         assert!(old.predates_gateways() && !old.with_gateways(0, 0..0).unwrap().predates_gateways());
     }
 

@@ -17,6 +17,7 @@ pub(crate) mod process;
 mod ready;
 mod restarts;
 mod running_up;
+mod s3_ports;
 mod start_status;
 
 pub(crate) mod down;

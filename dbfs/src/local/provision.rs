@@ -187,6 +187,7 @@ fn gateway(home: &InstallationDir, plan: &Plan, process: &Process) -> Config {
     own.identity_dir = home.identity(&process.name);
     own.supernodes = plan.seeds();
     process.address().clone_into(&mut own.listen);
+    process.s3_address().clone_into(&mut own.s3.listen);
     // Browsers do not trust the installation's CA.
     own.tls.enabled = false;
     config
@@ -235,7 +236,7 @@ mod tests {
         let home = InstallationDir::new(directory.path().join("local"));
         let size = Size { supernodes: 3, clusters: 1, nodes: 3 };
         let plan = Plan::new(size, Durability::Full, 20_000..).unwrap().with_gateways(1, 20_000..).unwrap();
-        let plan = plan.with_resp(20_000..).unwrap();
+        let plan = plan.with_resp(20_000..).unwrap().with_s3(20_000..).unwrap();
         create_files(&home, &plan, &Random::seeded(1), |_| ()).unwrap();
         let password = std::fs::read_to_string(home.password_file()).unwrap();
         assert_eq!(password.trim().len(), 24);
@@ -250,6 +251,7 @@ mod tests {
             };
             assert!(!text.contains(other) && !text.contains("timings"), "{text}");
             assert_eq!(config.chunkserver.kv.listen, process.resp);
+            assert_eq!(config.gateway.s3.listen, process.s3_address());
             match kind {
                 Kind::Supernode => assert_eq!(config.supernode.join.len(), 2),
                 Kind::Chunkserver(_) => assert_eq!(config.chunkserver.validate(), Ok(())),

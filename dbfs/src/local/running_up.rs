@@ -85,12 +85,17 @@ pub(super) fn already_running(context: &Context, home: &InstallationDir, plan: &
     let directory = home.path().display().to_string();
     let urls: Vec<_> = plan.gateways().iter().map(|gateway| &gateway.web).collect();
     if context.console.is_json() {
-        let json = serde_json::json!({ "directory": directory, "already_running": true, "gateways": urls });
+        let json = serde_json::json!({
+            "directory": directory, "already_running": true, "gateways": urls, "s3_urls": plan.s3_urls(),
+        });
         return context.console.document(&json);
     }
     context.console.line(&format!("DBFS is already running in {directory}"))?;
     for url in urls {
         context.console.line(&format!("  web console    {url}"))?;
+    }
+    for url in plan.s3_urls() {
+        context.console.line(&format!("  S3 endpoint    {url}"))?;
     }
     context.console.line("  dbfs status    shows its state")?;
     context.console.line("  dbfs down      stops it")

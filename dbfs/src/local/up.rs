@@ -22,7 +22,7 @@ use super::layout::{Durability, GATEWAY_PORTS, InstallationDir, Plan, Process, S
 use super::ready::{self, ADMIN};
 use super::restarts::{RESTARTS_WINDOW, Restarts};
 use super::running_up::{already_running, start_missing};
-use super::{down, encrypt, gateways, ports, provision};
+use super::{down, encrypt, gateways, ports, provision, s3_ports};
 use crate::config::Config;
 use crate::salvage::pre_release;
 
@@ -104,7 +104,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         return start_missing(context, &home, existing.as_ref()).await;
     };
     let mut plan = match existing {
-        Some(plan) => gateways::extend(context, &home, plan, args.gateways)?,
+        Some(plan) => s3_ports::add_missing(context, &home, gateways::extend(context, &home, plan, args.gateways)?),
         None => {
             context.environment.profiles()?.check_writable()?;
             let durability = args.durability.unwrap_or_default();
@@ -212,6 +212,7 @@ pub(crate) fn create(
     let plan = Plan::new(size, durability, ports.iter().copied())
         .and_then(|plan| plan.with_gateways(gateways, ports.iter().copied()))
         .and_then(|plan| plan.with_resp(ports.iter().copied()))
+        .and_then(|plan| plan.with_s3(ports.iter().copied()))
         .ok_or_else(ports::exhausted)?;
     provision::create_files(home, &plan, &context.seams.random, tune)?;
     Ok(plan)
@@ -299,6 +300,7 @@ fn banner(context: &Context, home: &InstallationDir, plan: &Plan, up: &Up, detac
             "profile": up.profile, "user": ADMIN, "supernodes": plan.seeds(),
             "clusters": plan.clusters.iter().map(|cluster| &cluster.name).collect::<Vec<_>>(),
             "gateways": plan.gateways().iter().map(|gateway| &gateway.web).collect::<Vec<_>>(),
+            "s3_urls": plan.s3_urls(),
             "password_file": home.password_file().display().to_string(),
             "missing": up.missing.iter().map(|ended| &ended.name).collect::<Vec<_>>(),
         }))?;
@@ -336,6 +338,9 @@ fn banner(context: &Context, home: &InstallationDir, plan: &Plan, up: &Up, detac
     }
     for gateway in plan.gateways().iter().filter(|one| up.missing.iter().all(|ended| ended.name != one.name)) {
         console.line(&format!("  web         {} (log in as {ADMIN} with that password)", gateway.web))?;
+        if !gateway.s3.is_empty() {
+            console.line(&format!("  s3          {} (`dbfs key create` makes an access key)", gateway.s3))?;
+        }
     }
     let upload = format!("  dbfs upload FILE /{ADMIN}/");
     for line in ["", "Next:", &upload, "  dbfs list -l", "  dbfs status --watch", ""] {

@@ -58,6 +58,7 @@ fn check_gateway(service: &Value, file: &Path, supernodes: &[String]) {
     assert_eq!(own.supernodes, supernodes);
     let host = text(&service["networks"]["default"]["ipv4_address"]);
     assert_eq!(own.public_url, format!("https://{}", own.listen.replace("0.0.0.0", &host)));
+    assert_eq!(own.s3.public_url, format!("https://{}", own.s3.listen.replace("0.0.0.0", &host)));
 }
 
 #[test]

@@ -12,9 +12,10 @@ pub(super) fn check_process(pod: &Pod, pods: &[Pod], all: &[Value]) {
     assert!(matches!(command_of(&pod.spec["containers"][0]), Command::Gateway(_)));
     assert!(own.name == pod.name && own.tls.enabled);
     assert_eq!(own.listen, format!("0.0.0.0:{}", port_of(pod, "web")));
+    assert_eq!(own.s3.listen, format!("0.0.0.0:{}", port_of(pod, "s3")));
     let supernodes = pods.iter().filter(|other| other.set == "supernode");
     assert_eq!(own.supernodes, supernodes.map(|other| address_of(other, all)).collect::<Vec<_>>());
-    assert!(admits_web(named(all, "NetworkPolicy", "dbfs"), pod));
+    assert!(["web", "s3"].iter().all(|port| admits(named(all, "NetworkPolicy", "dbfs"), pod, port)));
 
     let (issuer, service) = (&pod.spec["initContainers"][0], format!("gateway.{}.svc", pod.namespace));
     assert!(matches!(command_of(issuer), Command::Cert(_)) && own.allowed_hosts.contains(&service));
@@ -29,12 +30,14 @@ pub(super) fn check_ingress(ingress: &Value, all: &[Value], pods: &[Pod]) {
     assert_eq!(ingress["spec"]["tls"][0]["hosts"][0], rule["host"]);
     let backend = &rule["http"]["paths"][0]["backend"]["service"];
     let service = &named(all, "Service", &text(&backend["name"]))["spec"];
-    assert_eq!(service["ports"][0]["name"], backend["port"]["name"]);
-    let pod = selected(&service["selector"], pods).next().unwrap();
-    assert_eq!(configuration(pod, all).gateway.public_url, format!("https://{}", text(&rule["host"])));
-    assert!(admits_web(named(all, "NetworkPolicy", "gateway"), pod));
+    let port = list(&service["ports"]).iter().find(|port| port["name"] == backend["port"]["name"]).unwrap();
+    let (port, pod) = (text(&port["targetPort"]), selected(&service["selector"], pods).next().unwrap());
+    let own = configuration(pod, all).gateway;
+    let url = if port == "s3" { own.s3.public_url } else { own.public_url };
+    assert_eq!(url, format!("https://{}", text(&rule["host"])));
+    assert!(admits(named(all, "NetworkPolicy", &text(&ingress["metadata"]["name"])), pod, &port));
 }
 
-fn admits_web(policy: &Value, pod: &Pod) -> bool {
-    list(&policy["spec"]["ingress"][0]["ports"]).iter().any(|one| one["port"] == *port_of(pod, "web"))
+fn admits(policy: &Value, pod: &Pod, port: &str) -> bool {
+    list(&policy["spec"]["ingress"][0]["ports"]).iter().any(|one| one["port"] == *port_of(pod, port))
 }
