@@ -33,15 +33,18 @@ pub mod profile;
 
 pub mod access;
 pub mod backup;
+pub mod copy;
 pub mod download;
 pub mod gateway;
 pub mod kv;
 pub mod names;
+pub mod objects;
 pub mod overlay;
 pub mod replication;
 mod routing;
 pub mod tier;
 pub mod upload;
+pub mod versions;
 
 pub use client::Client;
 #[allow(deprecated, reason = "kept for existing callers")]

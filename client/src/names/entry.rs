@@ -43,7 +43,7 @@ pub enum EntryKind {
         /// The length of the content.
         #[serde(serialize_with = "json::bytes")]
         size: ByteCount,
-        /// The BLAKE3 digest of the content.
+        /// The BLAKE3 digest of the content, unless the file [consists of several parts](Entry::has_parts).
         #[serde(serialize_with = "json::text")]
         digest: Digest,
         /// The names of the clusters that store it.
@@ -78,7 +78,14 @@ impl Entry {
         }
     }
 
-    /// The BLAKE3 digest of a file's content; `None` for any other entry.
+    /// Whether the file came from an S3 multipart upload with several parts. Its digest is then computed from the
+    /// digests of the parts, and differs from the BLAKE3 digest of its content.
+    pub fn has_parts(&self) -> bool {
+        self.metadata.contains_key(proto::metadata::PARTS)
+    }
+
+    /// The digest of a file, which is the BLAKE3 digest of its content unless it [has parts](Entry::has_parts); `None`
+    /// for any other entry.
     pub const fn digest(&self) -> Option<Digest> {
         match &self.kind {
             EntryKind::File { digest, .. } => Some(*digest),
@@ -176,7 +183,7 @@ pub struct SearchQuery {
 pub struct DeleteOptions {
     /// Deletes a directory with all its content.
     pub recursive: bool,
-    /// Bypasses the trash.
+    /// Bypasses the trash and the history. Earlier versions stay in the history.
     pub permanent: bool,
     /// Deletes the file only if this is its current version.
     pub if_version: Option<VersionId>,

@@ -6,6 +6,7 @@
 
 mod bucket;
 mod damage;
+mod delete;
 mod entry;
 mod gateways;
 mod installation;

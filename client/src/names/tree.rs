@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use common::ids::{NodeId, VersionId};
+use common::ids::NodeId;
 use common::path::RemotePath;
 use common::time::WallTime;
 use common::units::ByteCount;
 use proto::names::v1 as wire;
 
-use super::{DeleteOptions, Deleted, Entry, Installation, ListOptions, NodeOrder, Pages, SearchQuery};
+use super::{Entry, Installation, ListOptions, NodeOrder, Pages, SearchQuery};
 use crate::client::Client;
 use crate::error::Error;
 use crate::routing::{CallSpec, rpc};
@@ -76,21 +76,6 @@ impl Client {
         let metadata = metadata.into_iter().collect();
         let request = wire::MakeDirectoryRequest { path: path.to_string(), metadata };
         self.change("make directory", request, rpc!(names.make_directory)).await?.try_into()
-    }
-
-    /// Moves a file to the trash. With `recursive`, moves a directory and its content.
-    ///
-    /// # Errors
-    /// `NotFound`, `Denied`, `Conflict` if `if_version` is not current or a directory is not empty.
-    pub async fn delete(&self, path: &RemotePath, options: DeleteOptions) -> Result<Deleted, Error> {
-        let request = wire::DeleteRequest {
-            path: path.to_string(),
-            recursive: options.recursive,
-            permanent: options.permanent,
-            if_version: options.if_version.map(VersionId::get),
-        };
-        let reply = self.0.delete(request).await?;
-        Ok(Deleted { files: reply.files, size: ByteCount::new(reply.bytes) })
     }
 
     /// Moves a file or directory within one bucket. With `replace`, an existing file at `to` is replaced.

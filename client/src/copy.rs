@@ -1,0 +1,234 @@
+//! Copies files. Within a bucket, the supernodes create a version that shares the source's content, and no bytes move.
+//! Between buckets, the content streams through this process from a download into an upload.
+//!
+//! Invariant (P3): the upload sees the end of its input only after the download has verified the whole source, so a
+//! failed download never publishes a partial copy.
+
+use std::io;
+
+use bytes::Bytes;
+use common::ids::{Digest, VersionId};
+use common::path::RemotePath;
+use common::shutdown::Shutdown;
+use common::units::ByteCount;
+use futures::future::{BoxFuture, Either};
+use futures::{FutureExt, TryFutureExt};
+use proto::metadata::PARTS;
+use proto::names::v1 as names;
+use proto::objects::v1::{self as wire, change::Action};
+use serde::Serialize;
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio_util::io::StreamReader;
+
+use crate::client::Client;
+use crate::download::Sink;
+use crate::error::Error;
+use crate::json;
+use crate::names::Entry;
+use crate::progress::Progress;
+use crate::upload::{Condition, Source, UploadOptions, UploadReceipt};
+use crate::versions::bucket_of;
+
+/// The buffer between the download and the upload. A file up to this size is uploaded from memory, so that the
+/// supernodes can store it inline.
+const PIPE_BYTES: usize = 1 << 20;
+/// How far the download may run ahead of the upload.
+const DOWNLOAD_WINDOW: ByteCount = ByteCount::mib(16);
+
+/// The options of a copy. The default copies the current version, and creates or replaces the target.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct CopyOptions {
+    /// The version of the source; `None` for the current one.
+    pub version: Option<VersionId>,
+    /// The precondition on the target.
+    pub condition: Condition,
+    /// The counters that a copy between buckets updates.
+    pub progress: Progress,
+    /// Aborts a copy between buckets when it fires.
+    pub shutdown: Shutdown,
+}
+
+/// The version that a copy has created.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Copied {
+    /// The path of the copy.
+    #[serde(serialize_with = "json::text")]
+    pub path: RemotePath,
+    /// The new version.
+    pub version: VersionId,
+    /// The length of the content.
+    #[serde(serialize_with = "json::bytes")]
+    pub size: ByteCount,
+}
+
+impl Client {
+    /// Copies the file `from` with its metadata to `to`, and creates missing directories. The copy appears atomically,
+    /// and counts against quotas with its full size. Between buckets, memory use is that of an upload from a stream
+    /// plus 17 MiB, and S3 headers and tags are not copied.
+    ///
+    /// # Errors
+    /// `NotFound`, `Denied`, `Full`, `Conflict` if the condition is false. Between buckets, the errors of
+    /// [`Client::download`] and [`Client::upload`].
+    pub fn copy<'a>(
+        &'a self,
+        from: &'a RemotePath,
+        to: &'a RemotePath,
+        options: CopyOptions,
+    ) -> BoxFuture<'a, Result<Copied, Error>> {
+        Box::pin(async move {
+            if from.bucket() == to.bucket() {
+                return Ok(copied(to, &self.objects().change(change(from, to, &options)?).await?));
+            }
+            let UploadReceipt { path, version, size, .. } = self.stream_copy(from, to, options).await?;
+            Ok(Copied { path, version, size })
+        })
+    }
+
+    /// Like [`Client::copy`], for many pairs of a source and a target, in few requests. The two paths of a pair must
+    /// be in one bucket. Returns the result of each pair.
+    ///
+    /// # Errors
+    /// A whole request failed. Some files may have been copied.
+    pub async fn copy_within_bucket(
+        &self,
+        pairs: &[(RemotePath, RemotePath)],
+        options: &CopyOptions,
+    ) -> Result<Vec<Result<Copied, Error>>, Error> {
+        let changes = pairs.iter().map(|(from, to)| change(from, to, options)).collect::<Result<_, _>>()?;
+        let outcomes = self.objects().change_all(changes).await?;
+        Ok(pairs.iter().zip(outcomes).map(|((_, to), outcome)| Ok(copied(to, &outcome?))).collect())
+    }
+
+    /// Returns the entry of one version of the file at `path`. Needs the right `read`.
+    ///
+    /// # Errors
+    /// `NotFound`, `NotAFile`.
+    pub async fn stat_version(&self, path: &RemotePath, version: VersionId) -> Result<Entry, Error> {
+        Ok(self.resolve_source(path, Some(version)).await?.0)
+    }
+
+    /// Whether two files have the same content. If the digests alone cannot tell, because a file
+    /// [consists of several parts](Entry::has_parts), reads that file.
+    ///
+    /// # Errors
+    /// The errors of [`Client::download`].
+    pub fn have_same_content<'a>(&'a self, one: &'a Entry, other: &'a Entry) -> BoxFuture<'a, Result<bool, Error>> {
+        Box::pin(async move {
+            if !one.is_file() || !other.is_file() || one.size() != other.size() {
+                return Ok(false);
+            }
+            Ok(one.digest() == other.digest() || self.content_digest(one).await? == self.content_digest(other).await?)
+        })
+    }
+
+    /// The BLAKE3 digest of the content of `file`.
+    async fn content_digest(&self, file: &Entry) -> Result<Option<Digest>, Error> {
+        if !file.has_parts() {
+            return Ok(file.digest());
+        }
+        let (_, content) = self.resolve_source(&file.path, file.version()).await?;
+        let (writer, mut reader) = tokio::io::duplex(PIPE_BYTES);
+        let hashing = async {
+            let (mut hasher, mut buffer) = (blake3::Hasher::new(), vec![0; PIPE_BYTES]);
+            // Reading from a pipe in memory cannot fail.
+            while let Ok(count @ 1..) = reader.read(&mut buffer).await {
+                hasher.update(buffer.get(..count).unwrap_or_default());
+            }
+            Ok(Digest::new(*hasher.finalize().as_bytes()))
+        };
+        let download = self.objects().read(content, None, Sink::writer_with_window(writer, DOWNLOAD_WINDOW));
+        Ok(Some(tokio::try_join!(download, hashing)?.1))
+    }
+
+    async fn resolve_source(
+        &self,
+        path: &RemotePath,
+        version: Option<VersionId>,
+    ) -> Result<(Entry, names::ResolveReply), Error> {
+        let request = names::ResolveRequest {
+            path: path.to_string(),
+            version: version.map(VersionId::get),
+            takes_content: true,
+            part_offset: Some(0),
+            ..names::ResolveRequest::default()
+        };
+        let reply = Box::pin(self.0.resolve(request)).await?;
+        let entry = Entry::try_from(reply.entry.clone().ok_or_else(|| Error::protocol("a file without an entry"))?)?;
+        if entry.is_file() { Ok((entry, reply)) } else { Err(Error::NotAFile(path.clone())) }
+    }
+
+    async fn stream_copy(
+        &self,
+        from: &RemotePath,
+        to: &RemotePath,
+        options: CopyOptions,
+    ) -> Result<UploadReceipt, Error> {
+        let CopyOptions { version, condition, progress, shutdown } = options;
+        let resolved = shutdown.guard(self.resolve_source(from, version)).await;
+        let (source, content) = resolved.unwrap_or(Err(Error::Interrupted))?;
+        let mut metadata = source.metadata.clone();
+        metadata.remove(PARTS);
+        let options = UploadOptions { condition, metadata, progress, shutdown, ..UploadOptions::default() };
+        let (writer, mut reader) = tokio::io::duplex(PIPE_BYTES);
+        let download = self.objects().read(content, None, Sink::writer_with_window(writer, DOWNLOAD_WINDOW));
+        let receipt = if source.size().get() <= PIPE_BYTES as u64 {
+            options.shutdown.guard(download).await.unwrap_or(Err(Error::Interrupted))?;
+            let mut bytes = Vec::new();
+            reader.read_to_end(&mut bytes).await.map_err(|error| Error::local("read", "the source", error))?;
+            self.upload(Source::bytes(bytes), to, options).await?
+        } else {
+            self.upload_while(download, reader, to, options).await?
+        };
+        if receipt.size != source.size() || (!source.has_parts() && Some(receipt.digest) != source.digest()) {
+            return Err(Error::WrongDigest { path: to.clone() });
+        }
+        Ok(receipt)
+    }
+
+    /// Uploads the bytes that `download` writes to `pipe`.
+    async fn upload_while(
+        &self,
+        download: BoxFuture<'_, Result<(), Error>>,
+        pipe: impl AsyncRead + Send + 'static,
+        to: &RemotePath,
+        options: UploadOptions,
+    ) -> Result<UploadReceipt, Error> {
+        let (verified, verdict) = tokio::sync::oneshot::channel::<Bytes>();
+        let end = StreamReader::new(verdict.map_err(io::Error::other).into_stream());
+        let upload = Box::pin(self.upload(Source::stream(pipe.chain(end)), to, options));
+        match futures::future::select(upload, download).await {
+            Either::Left((uploaded, _)) => uploaded,
+            Either::Right((Ok(()), upload)) => {
+                // The receiver is gone if the upload has already failed.
+                let _ = verified.send(Bytes::new());
+                upload.await
+            }
+            Either::Right((Err(error), upload)) => {
+                drop(verified);
+                // The upload now fails to read its input, and aborts. If the download could not write, the upload had
+                // failed first and closed the pipe.
+                match (upload.await, &error) {
+                    (Err(cause), Error::Local { .. }) => Err(cause),
+                    _ => Err(error),
+                }
+            }
+        }
+    }
+}
+
+fn change(from: &RemotePath, to: &RemotePath, options: &CopyOptions) -> Result<wire::Change, Error> {
+    let from_version = options.version.map(VersionId::get);
+    let copy = wire::CopyFile { from: from.to_string(), from_version, to: to.to_string() };
+    Ok(wire::Change {
+        bucket: bucket_of(to)?,
+        condition: Some(options.condition.into()),
+        action: Some(Action::CopyFile(copy)),
+        ..wire::Change::default()
+    })
+}
+
+fn copied(to: &RemotePath, outcome: &wire::Outcome) -> Copied {
+    Copied { path: to.clone(), version: VersionId::new(outcome.version), size: ByteCount::new(outcome.size) }
+}

@@ -1,0 +1,98 @@
+//! Deletes files and directories.
+
+use common::error::Kind;
+use common::ids::VersionId;
+use common::path::RemotePath;
+use common::units::ByteCount;
+use futures::StreamExt;
+use proto::ITEMS_PER_REQUEST_MAX;
+use proto::error::ErrorCode;
+use proto::names::v1 as wire;
+
+use super::{DeleteOptions, Deleted, ListOptions};
+use crate::client::Client;
+use crate::error::Error;
+
+/// How often the files of a directory are deleted one by one. Further passes find the files that were added meanwhile.
+const PASSES_MAX: u32 = 3;
+
+impl Client {
+    /// Moves a file to the trash, or to the [history](crate::versions) if its bucket has one. With `recursive`, deletes
+    /// a directory and its content. In a bucket with history this is not atomic: the files are deleted one by one,
+    /// which also needs the right `list`.
+    ///
+    /// # Errors
+    /// `NotFound`, `Denied`, `Conflict` if `if_version` is not current, a directory is not empty or a file is locked.
+    pub async fn delete(&self, path: &RemotePath, options: DeleteOptions) -> Result<Deleted, Error> {
+        match self.delete_entry(path, options).await {
+            Err(error) if error.error_code() == ErrorCode::Versioned => {
+                Box::pin(self.delete_file_by_file(path, options)).await
+            }
+            result => result,
+        }
+    }
+
+    async fn delete_entry(&self, path: &RemotePath, options: DeleteOptions) -> Result<Deleted, Error> {
+        let request = wire::DeleteRequest {
+            path: path.to_string(),
+            recursive: options.recursive,
+            permanent: options.permanent,
+            if_version: options.if_version.map(VersionId::get),
+        };
+        let reply = self.0.delete(request).await?;
+        Ok(Deleted { files: reply.files, size: ByteCount::new(reply.bytes) })
+    }
+
+    async fn delete_file_by_file(&self, directory: &RemotePath, options: DeleteOptions) -> Result<Deleted, Error> {
+        let mut total = Deleted { files: 0, size: ByteCount::new(0) };
+        let mut is_listed = false;
+        for _ in 0..PASSES_MAX {
+            match self.delete_files_below(directory, options.permanent, &mut total).await {
+                Ok(()) => is_listed = true,
+                // The directory is gone, or the caller may not list it.
+                Err(error) if error.kind() == Kind::NotFound => {}
+                Err(error) => return Err(error),
+            }
+            match self.delete_entry(directory, options).await {
+                Err(error) if error.error_code() == ErrorCode::Versioned => {}
+                Err(error) if error.kind() != Kind::NotFound => return Err(error),
+                _ => return Ok(total),
+            }
+        }
+        let (code, message) = if is_listed {
+            (ErrorCode::NotEmpty, format!("files were added to {directory} while it was deleted"))
+        } else {
+            (ErrorCode::Denied, format!("deleting {directory} needs the right list, because its bucket keeps versions"))
+        };
+        Err(Error::Refused { code: code.to_string(), message })
+    }
+
+    /// Adds the deleted files to `total`. A locked file is reported after all other files are deleted.
+    async fn delete_files_below(
+        &self,
+        directory: &RemotePath,
+        permanent: bool,
+        total: &mut Deleted,
+    ) -> Result<(), Error> {
+        let options = DeleteOptions { permanent, ..DeleteOptions::default() };
+        let mut pages = self.list(directory, ListOptions { recursive: true, ..ListOptions::default() });
+        let mut locked = None;
+        while let Some(page) = pages.next_page().await? {
+            let deletions = page.into_iter().map(|file| async move { self.delete_entry(&file.path, options).await });
+            // Concurrent deletions share a request.
+            let mut results = futures::stream::iter(deletions).buffer_unordered(ITEMS_PER_REQUEST_MAX);
+            while let Some(result) = results.next().await {
+                match result {
+                    Ok(Deleted { files, size }) => {
+                        *total =
+                            Deleted { files: total.files + files, size: ByteCount::new(total.size.get() + size.get()) };
+                    }
+                    Err(error) if error.kind() == Kind::NotFound => {}
+                    Err(error) if error.error_code() == ErrorCode::Locked => locked = locked.or(Some(error)),
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        locked.map_or(Ok(()), Err)
+    }
+}

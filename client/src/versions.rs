@@ -1,0 +1,404 @@
+//! Version history: the earlier versions of files, and the bucket settings that keep them.
+//!
+//! In a bucket with versioning, a replaced or deleted file goes to the history instead of the trash, and a deletion
+//! adds a delete marker. The history stays at its path when a file is renamed. Until all supernodes run feature level
+//! 11, the calls fail with `E_FEATURE_LEVEL`.
+
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use common::ids::VersionId;
+use common::path::RemotePath;
+use common::time::WallTime;
+use common::units::ByteCount;
+use proto::error::ErrorCode;
+use proto::objects::PAGE_ITEMS_MAX;
+use proto::objects::v1::{self as wire, change::Action};
+use serde::Serialize;
+
+use crate::client::Client;
+use crate::copy::{Copied, CopyOptions};
+use crate::error::Error;
+use crate::json;
+use crate::names::Pages;
+
+/// A version of a file, or a delete marker.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct FileVersion {
+    /// The path of the file.
+    #[serde(serialize_with = "json::text")]
+    pub path: RemotePath,
+    /// The S3 key, which identifies the history. It is the path below the bucket, unless the file's name is an alias.
+    pub key: String,
+    /// The id of the version or of the delete marker.
+    pub version: VersionId,
+    /// The length of the content; 0 for a delete marker.
+    #[serde(serialize_with = "json::bytes")]
+    pub size: ByteCount,
+    /// When the version was written, or the file was deleted.
+    #[serde(rename = "modified_millis")]
+    pub modified: WallTime,
+    /// The owner's name.
+    pub owner: String,
+    /// Whether this is the current version, or the newest delete marker of a deleted file.
+    pub latest: bool,
+    /// Whether this records a deletion. A delete marker has no content.
+    pub delete_marker: bool,
+    /// The retention of object lock, which may have ended.
+    pub retention: Option<Retention>,
+    /// Whether a legal hold prevents the deletion of this version.
+    pub legal_hold: bool,
+}
+
+/// The period in which object lock prevents the deletion of a version.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Retention {
+    /// In compliance mode nobody can shorten the period. Otherwise a caller with the right `manage` can, through S3.
+    pub compliance: bool,
+    /// The end of the period.
+    #[serde(rename = "until_millis")]
+    pub until: WallTime,
+}
+
+impl FileVersion {
+    /// Whether object lock protects the version at the time `now`. The supernodes decide by their own clock.
+    pub fn is_locked(&self, now: WallTime) -> bool {
+        self.legal_hold || self.retention.is_some_and(|retention| now < retention.until)
+    }
+}
+
+/// Whether a bucket keeps version history.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Versioning {
+    /// Replaced and deleted files go to the trash. A bucket never returns to this state.
+    #[default]
+    Off,
+    /// Replaced and deleted files go to the history.
+    On,
+    /// The history is kept, but files written from now on are not added to it.
+    Suspended,
+}
+
+/// The history settings of a bucket. An earlier version moves to the trash once it exceeds either limit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct HistorySettings {
+    /// Whether the bucket keeps history.
+    pub versioning: Versioning,
+    /// How many earlier versions of each file are kept; `None` for all.
+    pub keep_versions: Option<u32>,
+    /// How long a version is kept after it was replaced or deleted; `None` for no limit.
+    #[serde(rename = "keep_versions_for_millis", serialize_with = "json::millis")]
+    pub keep_versions_for: Option<Duration>,
+    /// Whether versions can be locked.
+    pub object_lock: bool,
+}
+
+/// New history settings. Fields that are `None` stay unchanged.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct HistoryChange {
+    /// The new state. [`Versioning::Off`] suspends versioning if the bucket has ever had it.
+    pub versioning: Option<Versioning>,
+    /// The number of earlier versions to keep; `Some(None)` removes the limit.
+    pub keep_versions: Option<Option<u32>>,
+    /// How long to keep earlier versions; `Some(None)` removes the limit.
+    pub keep_versions_for: Option<Option<Duration>>,
+    /// Turns on object lock, and with it versioning. Neither can be turned off afterwards.
+    pub enable_object_lock: bool,
+}
+
+impl HistorySettings {
+    /// The settings after `change`.
+    ///
+    /// # Errors
+    /// `Conflict` if a bucket with object lock would not have versioning.
+    pub fn with_change(self, change: HistoryChange) -> Result<Self, Error> {
+        let object_lock = self.object_lock || change.enable_object_lock;
+        let versioning = match change.versioning {
+            Some(Versioning::Off | Versioning::Suspended) if object_lock => {
+                let message = "a bucket with object lock must keep versioning on".to_owned();
+                return Err(Error::Refused { code: ErrorCode::BucketState.to_string(), message });
+            }
+            Some(Versioning::Off) if self.versioning != Versioning::Off => Versioning::Suspended,
+            Some(versioning) => versioning,
+            None if object_lock => Versioning::On,
+            None => self.versioning,
+        };
+        Ok(Self {
+            versioning,
+            keep_versions: change.keep_versions.unwrap_or(self.keep_versions),
+            keep_versions_for: change.keep_versions_for.unwrap_or(self.keep_versions_for),
+            object_lock,
+        })
+    }
+
+    fn limits(self) -> wire::HistoryLimits {
+        let age_millis_max = self.keep_versions_for.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
+        wire::HistoryLimits { versions_max: self.keep_versions, age_millis_max }
+    }
+}
+
+/// The keys that a listing covers.
+#[derive(Clone, Copy)]
+enum Keys<'a> {
+    AtPath,
+    Prefix(&'a str),
+}
+
+impl Client {
+    /// Lists the versions and delete markers of the file at `path`, newest first, page by page. The list is empty if
+    /// the path has neither a file nor a history. A page has at most `page_entries_max` entries, or 1000.
+    pub fn versions(&self, path: &RemotePath, page_entries_max: Option<NonZeroU32>) -> Pages<FileVersion> {
+        let (client, path) = (self.clone(), path.clone());
+        Pages::new(move |token| {
+            let (client, path) = (client.clone(), path.clone());
+            async move {
+                let Some(key) = client.key_of_alias(&path).await? else {
+                    return client.version_page(&path, Keys::AtPath, &token, page_entries_max).await;
+                };
+                let (mut page, next) = client.version_page(&path, Keys::Prefix(&key), &token, page_entries_max).await?;
+                let is_last = page.last().is_none_or(|version| version.key != key);
+                page.retain(|version| version.key == key);
+                Ok((page, if is_last { String::new() } else { next }))
+            }
+        })
+    }
+
+    /// Like [`Client::versions`], for all files below a directory or bucket, in order of key. The directory need not
+    /// exist any more.
+    pub fn versions_below(&self, directory: &RemotePath, page_entries_max: Option<NonZeroU32>) -> Pages<FileVersion> {
+        let (client, directory) = (self.clone(), directory.clone());
+        Pages::new(move |token| {
+            let (client, directory, prefix) = (client.clone(), directory.clone(), key_prefix(&directory));
+            async move { client.version_page(&directory, Keys::Prefix(&prefix), &token, page_entries_max).await }
+        })
+    }
+
+    /// Returns one page of versions in the bucket of `path`, and the token of the next page.
+    async fn version_page(
+        &self,
+        path: &RemotePath,
+        keys: Keys<'_>,
+        token: &str,
+        entries_max: Option<NonZeroU32>,
+    ) -> Result<(Vec<FileVersion>, String), Error> {
+        let (after_key, after_version) = parse_page_token(token)
+            .ok_or_else(|| Error::Invalid("the page token does not belong to a listing of versions".to_owned()))?;
+        let limit = entries_max.map_or(PAGE_ITEMS_MAX, |limit| limit.get().min(PAGE_ITEMS_MAX));
+        let bucket = bucket_of(path)?;
+        let mut request =
+            wire::ListObjectsRequest { bucket, after_key, after_version, limit, versions: true, ..Default::default() };
+        match keys {
+            Keys::AtPath => request.path = path.to_string(),
+            Keys::Prefix(prefix) => prefix.clone_into(&mut request.prefix),
+        }
+        let reply = self.objects().list(request).await?;
+        let next = if reply.truncated { page_token(&reply.next_key, reply.next_version) } else { String::new() };
+        Ok((reply.objects.into_iter().map(FileVersion::try_from).collect::<Result<_, _>>()?, next))
+    }
+
+    /// Makes a copy of `version` the current version of the file at `path`, without moving its content. This also
+    /// undeletes a file. The history keeps all its entries.
+    ///
+    /// # Errors
+    /// `NotFound` if the file has no such version, `Denied`, `Full` if the copy exceeds a quota.
+    pub async fn restore_version(&self, path: &RemotePath, version: VersionId) -> Result<Copied, Error> {
+        self.copy(path, path, CopyOptions { version: Some(version), ..CopyOptions::default() }).await
+    }
+
+    /// Moves a version of the file at `path` to the trash, or removes a delete marker. If it was the latest, the next
+    /// older one takes its place.
+    ///
+    /// # Errors
+    /// `NotFound` if the file has no such version, `Denied`, `Conflict` (`E_LOCKED`) if object lock protects it.
+    pub async fn delete_version(&self, path: &RemotePath, version: VersionId) -> Result<(), Error> {
+        if path.components().count() < 2 {
+            return Err(Error::NotAFile(path.clone()));
+        }
+        // In a request, 0 would select the null version.
+        if version.get() != 0 {
+            let key = self.key_of_alias(path).await?;
+            let key = key.unwrap_or_else(|| path.components().skip(1).collect::<Vec<_>>().join("/"));
+            let change = deletion(bucket_of(path)?, key, version);
+            if self.objects().change(change).await?.version != 0 {
+                return Ok(());
+            }
+        }
+        Err(Error::Refused {
+            code: ErrorCode::NotFound.to_string(),
+            message: format!("{path} has no version {version}"),
+        })
+    }
+
+    /// Like [`Client::delete_version`], for listed versions, in order and with few requests. A version that no longer
+    /// exists is not an error.
+    ///
+    /// # Errors
+    /// The first refusal. The other versions are deleted nevertheless.
+    pub async fn delete_versions(&self, versions: &[FileVersion]) -> Result<(), Error> {
+        let change = |listed: &FileVersion| Ok(deletion(bucket_of(&listed.path)?, listed.key.clone(), listed.version));
+        let changes = versions.iter().map(change).collect::<Result<_, Error>>()?;
+        self.objects().change_all(changes).await?.into_iter().try_for_each(|outcome| outcome.map(drop))
+    }
+
+    /// Returns the history settings of `bucket`.
+    ///
+    /// # Errors
+    /// `NotFound`, `Denied` if the caller has no right in the bucket.
+    pub async fn history_settings(&self, bucket: &str) -> Result<HistorySettings, Error> {
+        let request = wire::GetBucketSettingsRequest { bucket: bucket.to_owned(), ..Default::default() };
+        Ok(self.objects().bucket_settings(request).await?.settings.unwrap_or_default().into())
+    }
+
+    /// Changes the history settings of `bucket`, and returns the new settings. New limits apply to the existing
+    /// history too, in the background.
+    ///
+    /// # Errors
+    /// `NotFound`, `Denied` without the right `manage` at the bucket, and the error of
+    /// [`HistorySettings::with_change`].
+    pub async fn set_history_settings(&self, bucket: &str, change: HistoryChange) -> Result<HistorySettings, Error> {
+        let old = self.history_settings(bucket).await?;
+        let new = old.with_change(change)?;
+        let state = match new.versioning {
+            Versioning::Off => None,
+            Versioning::On => Some(wire::VersioningState::Enabled),
+            Versioning::Suspended => Some(wire::VersioningState::Suspended),
+        };
+        let sets_versioning = change.versioning.is_some() || change.enable_object_lock;
+        let sets_limits = change.keep_versions.is_some() || change.keep_versions_for.is_some();
+        let actions = [
+            state.filter(|_| sets_versioning).map(|state| Action::SetVersioning(state.into())),
+            sets_limits.then(|| Action::SetHistoryLimits(new.limits())),
+            // Setting it again would remove the bucket's default retention.
+            (new.object_lock && !old.object_lock).then(|| Action::SetObjectLock(wire::ObjectLock::default())),
+        ];
+        let change = |action| wire::Change { bucket: bucket.to_owned(), action: Some(action), ..Default::default() };
+        let outcomes = self.objects().change_all(actions.into_iter().flatten().map(change).collect()).await?;
+        outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))?;
+        Ok(new)
+    }
+
+    /// The key of the existing or deleted file at `path`, if its name has the form of an alias.
+    async fn key_of_alias(&self, path: &RemotePath) -> Result<Option<String>, Error> {
+        let (Some(directory), Some(start)) = (path.parent(), path.name().and_then(start_of_aliased_key)) else {
+            return Ok(None);
+        };
+        if let Some(newest) = self.version_page(path, Keys::AtPath, "", NonZeroU32::new(1)).await?.0.pop() {
+            return Ok(Some(newest.key));
+        }
+        // The servers map only the aliases of existing files to their keys.
+        let (prefix, mut token) = (key_prefix(&directory) + &start, String::new());
+        loop {
+            let (page, next) = self.version_page(path, Keys::Prefix(&prefix), &token, None).await?;
+            let found = page.into_iter().find(|version| version.path == *path);
+            if found.is_some() || next.is_empty() {
+                return Ok(found.map(|version| version.key));
+            }
+            token = next;
+        }
+    }
+}
+
+/// The common prefix of the keys below `directory`.
+fn key_prefix(directory: &RemotePath) -> String {
+    directory.components().skip(1).flat_map(|name| [name, "/"]).collect()
+}
+
+/// If `name` has the form of a [`proto::objects::alias`], returns a prefix of the text that it stands for.
+fn start_of_aliased_key(name: &str) -> Option<String> {
+    let (stem, suffix) = name.rsplit_once('~')?;
+    let hash = suffix.split('.').next()?;
+    let is_alias = hash.len() == 8 && hash.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_alias.then(|| stem.replace("%2F", "/").split('%').next().unwrap_or_default().to_owned())
+}
+
+pub(crate) fn bucket_of(path: &RemotePath) -> Result<String, Error> {
+    path.bucket().map(str::to_owned).ok_or_else(|| Error::Invalid("/ is not in a bucket".to_owned()))
+}
+
+fn deletion(bucket: String, key: String, version: VersionId) -> wire::Change {
+    let action = Some(Action::Delete(wire::Unit {}));
+    wire::Change { bucket, key, version: Some(version.get()), action, ..wire::Change::default() }
+}
+
+fn page_token(key: &str, version: Option<u64>) -> String {
+    format!("{}.{}", hex::encode(key), version.map(|version| version.to_string()).unwrap_or_default())
+}
+
+fn parse_page_token(token: &str) -> Option<(String, Option<u64>)> {
+    let (key, version) = if token.is_empty() { ("", "") } else { token.split_once('.')? };
+    let version = if version.is_empty() { None } else { Some(version.parse().ok()?) };
+    Some((String::from_utf8(hex::decode(key).ok()?).ok()?, version))
+}
+
+impl TryFrom<wire::Object> for FileVersion {
+    type Error = Error;
+    fn try_from(object: wire::Object) -> Result<Self, Error> {
+        let (entry, attributes) = (object.entry.unwrap_or_default(), object.attributes.unwrap_or_default());
+        Ok(Self {
+            path: entry
+                .path
+                .parse()
+                .map_err(|_| Error::protocol(format!("a version with the path {:?}", entry.path)))?,
+            key: object.key,
+            version: VersionId::new(entry.version),
+            size: ByteCount::new(entry.size),
+            modified: WallTime::from_millis(entry.modified_wall_millis),
+            owner: entry.owner,
+            latest: object.latest,
+            delete_marker: object.delete_marker,
+            retention: attributes.retention.map(|retention| Retention {
+                compliance: retention.compliance,
+                until: WallTime::from_millis(retention.until_wall_millis),
+            }),
+            legal_hold: attributes.legal_hold,
+        })
+    }
+}
+
+impl From<wire::BucketSettings> for HistorySettings {
+    fn from(settings: wire::BucketSettings) -> Self {
+        let limits = settings.history_limits.unwrap_or_default();
+        Self {
+            versioning: match settings.versioning() {
+                wire::VersioningState::Off => Versioning::Off,
+                wire::VersioningState::Enabled => Versioning::On,
+                wire::VersioningState::Suspended => Versioning::Suspended,
+            },
+            keep_versions: limits.versions_max,
+            keep_versions_for: limits.age_millis_max.map(Duration::from_millis),
+            object_lock: settings.object_lock.is_some(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn page_token_keeps_any_key_and_refuses_other_text() {
+        for (key, version) in [("a.b/\n", Some(7)), ("é", Some(0)), ("a", None)] {
+            assert_eq!(parse_page_token(&page_token(key, version)), Some((key.to_owned(), version)));
+        }
+        assert_eq!(parse_page_token(""), Some((String::new(), None)));
+        assert!(["x", "6.1", "ff.1", "61.x"].iter().all(|token| parse_page_token(token).is_none()));
+    }
+
+    #[test]
+    fn versioning_never_returns_to_off_and_object_lock_keeps_it_on() {
+        let set = |versioning| HistoryChange { versioning: Some(versioning), ..HistoryChange::default() };
+        let off = HistorySettings::default();
+        assert_eq!(off.with_change(set(Versioning::Off)).unwrap(), off);
+        let on = off.with_change(set(Versioning::On)).unwrap();
+        assert_eq!(on.with_change(set(Versioning::Off)).unwrap().versioning, Versioning::Suspended);
+        let locked = off.with_change(HistoryChange { enable_object_lock: true, ..HistoryChange::default() }).unwrap();
+        assert_eq!((locked.versioning, locked.object_lock), (Versioning::On, true));
+        assert_eq!(locked.with_change(set(Versioning::Suspended)).unwrap_err().error_code(), ErrorCode::BucketState);
+    }
+}
