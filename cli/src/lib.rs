@@ -34,9 +34,9 @@ use std::time::Duration;
 #[cfg(test)]
 use client::names;
 use commands::{
-    apply, audit, bucket, cluster, delete, download, explain, grant, group, heal, key, kv, leader, list, locate, login,
-    mkdir, mv, node, placement, rebalance, replication, scrub, search, share, stat, status, tier, top, trash, update,
-    upload, user,
+    apply, audit, bucket, cluster, cp, delete, download, explain, grant, group, heal, key, kv, leader, list, locate,
+    login, mkdir, mv, node, placement, rebalance, replication, scrub, search, share, stat, status, tier, top, trash,
+    update, upload, user, versions,
 };
 use context::Context;
 use futures::future::BoxFuture;
@@ -62,6 +62,8 @@ pub enum Command {
     #[command(visible_alias = "rm")]
     Delete(delete::Args),
     Trash(trash::Args),
+    Versions(versions::Args),
+    Cp(cp::Args),
     Mv(mv::Args),
     Mkdir(mkdir::Args),
     Stat(stat::Args),
@@ -101,7 +103,9 @@ pub enum Command {
 /// How long `command` may take to stop after a signal.
 pub const fn grace(command: &Command) -> Duration {
     match command {
-        Command::Upload(_) | Command::Download(_) | Command::Update(_) => TRANSFER_GRACE,
+        Command::Upload(_) | Command::Download(_) | Command::Update(_) | Command::Cp(_) | Command::Mv(_) => {
+            TRANSFER_GRACE
+        }
         _ => Duration::ZERO,
     }
 }
@@ -110,6 +114,7 @@ pub const fn grace(command: &Command) -> Duration {
 const fn changes_something(command: &Command) -> bool {
     match command {
         Command::Trash(args) => args.changes_something(),
+        Command::Versions(args) => args.changes_something(),
         Command::Bucket(args) => args.changes_something(),
         Command::Group(args) => args.changes_something(),
         Command::Grant(args) => args.changes_something(),
@@ -191,6 +196,8 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::Update(args) => update::run(context, args).await,
         Command::Delete(args) => delete::run(context, args).await,
         Command::Trash(args) => trash::run(context, args).await,
+        Command::Versions(args) => versions::run(context, args).await,
+        Command::Cp(args) => cp::run(context, args).await,
         Command::Mv(args) => mv::run(context, args).await,
         Command::Mkdir(args) => mkdir::run(context, args).await,
         Command::Stat(args) => stat::run(context, args).await,

@@ -106,7 +106,7 @@ impl std::fmt::Debug for Ended {
     }
 }
 
-const COMMANDS: [&str; 35] = [
+const COMMANDS: [&str; 37] = [
     "upload",
     "download",
     "list",
@@ -114,6 +114,8 @@ const COMMANDS: [&str; 35] = [
     "update",
     "delete",
     "trash",
+    "versions",
+    "cp",
     "mv",
     "mkdir",
     "stat",

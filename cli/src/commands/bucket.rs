@@ -1,38 +1,31 @@
 //! `dbfs bucket`: creates, lists, changes and deletes buckets.
-//!
-//! Invariant: `delete --force` deletes content only after the servers have confirmed that nothing else prevents the
-//! deletion of the bucket.
-
-use std::time::Duration;
 
 use client::Client;
-use client::access::{BucketChange, BucketDetails};
-use client::names::{DeleteOptions, ListOptions};
+use client::access::{BucketChange, BucketDetails, Rights};
 use client::replication::{ClusterAck, PolicyChange};
 use client::tier::{TierMode, TierPolicyChange};
+use client::versions::{HistoryChange, HistorySettings};
 use common::error::Kind;
 use common::path::RemotePath;
 use common::units::{ByteCount, Span};
 use futures::{StreamExt, TryStreamExt};
 use proto::account::check_name_of;
 use proto::error::ErrorCode;
-use serde_json::json;
+use serde::Serialize;
 
+use crate::commands::bucket_history::{self, HistoryOptions};
 use crate::commands::preflight::{self, parse_name, print_planned};
 use crate::commands::quota::Quota;
-use crate::commands::{tier, trash};
+use crate::commands::{bucket_deletion, tier};
 use crate::connection::Connection;
 use crate::context::Context;
 use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::output::human;
-use crate::transfer::batch::changes_at_once;
+use crate::transfer::rights;
 
-/// How long `delete` waits for the servers to release the bucket's deleted files.
-const RELEASE_WAIT_MAX: Duration = Duration::from_secs(600);
-const RELEASE_POLL: Duration = Duration::from_secs(1);
-
-const NOT_EMPTY_HINT: &str = "use --force to delete its files and its trash permanently";
+/// The number of buckets whose history settings are requested in parallel.
+const LOOKUPS_AT_ONCE: usize = 16;
 
 /// Creates, lists, changes and deletes buckets.
 #[derive(Clone, Debug, clap::Args)]
@@ -48,10 +41,10 @@ enum Verb {
     /// Lists all buckets (admin), or those that you can access
     #[command(visible_alias = "ls")]
     List,
-    /// Changes a bucket (admin)
+    /// Changes a bucket (admin; the owner may change its versioning)
     Set(SetArgs),
     /// Deletes a bucket and its grants (owner or admin)
-    Delete(DeleteArgs),
+    Delete(bucket_deletion::Args),
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -64,6 +57,8 @@ struct CreateArgs {
     /// The owner (admin); default: yourself
     #[arg(long, value_name = "USER", value_parser = parse_name)]
     owner: Option<String>,
+    #[command(flatten)]
+    history: HistoryOptions,
     /// Print what would be created
     #[arg(short = 'n', long)]
     dry_run: bool,
@@ -106,19 +101,9 @@ struct SetArgs {
     /// Refuse new files without one of these extensions, for example pdf,tar.gz, or `any`
     #[arg(long, value_name = "LIST", value_parser = parse_extensions)]
     allowed_extensions: Option<Extensions>,
+    #[command(flatten)]
+    history: HistoryOptions,
     /// Print what would be changed
-    #[arg(short = 'n', long)]
-    dry_run: bool,
-}
-
-#[derive(Clone, Debug, clap::Args)]
-struct DeleteArgs {
-    /// The name of the bucket
-    name: String,
-    /// First delete its files and its trash permanently
-    #[arg(long)]
-    force: bool,
-    /// Print what would be deleted
     #[arg(short = 'n', long)]
     dry_run: bool,
 }
@@ -136,6 +121,26 @@ fn parse_extensions(text: &str) -> Result<Extensions, String> {
     }
 }
 
+/// A bucket as the commands print it.
+#[derive(Serialize)]
+struct Described {
+    #[serde(flatten)]
+    details: BucketDetails,
+    #[serde(flatten)]
+    history: HistorySettings,
+}
+
+impl Described {
+    async fn of(client: &Client, details: BucketDetails) -> Result<Self, Failure> {
+        let history = match bucket_history::settings_of(client, &details.bucket.name).await {
+            // The bucket was deleted meanwhile, or the caller has lost access.
+            Err(error) if error.kind() == Kind::NotFound || error.is_denied() => None,
+            result => result?,
+        };
+        Ok(Self { details, history: history.unwrap_or_default() })
+    }
+}
+
 impl Args {
     pub(crate) const fn changes_something(&self) -> bool {
         !matches!(self.verb, Verb::List)
@@ -148,7 +153,10 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     match args.verb {
         Verb::Create(args) => create(console, &connection, args).await,
         Verb::List => {
-            let buckets = connection.client.list_bucket_details().await?;
+            let client = &connection.client;
+            let buckets = futures::stream::iter(client.list_bucket_details().await?);
+            let buckets = buckets.map(|details| Described::of(client, details)).buffered(LOOKUPS_AT_ONCE);
+            let buckets: Vec<Described> = buckets.try_collect().await?;
             if console.is_json() {
                 return buckets.iter().try_for_each(|bucket| console.object(bucket));
             }
@@ -156,13 +164,15 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             console.table_with_header(&["BUCKET", "OWNER", "COPIES", "USED"], &rows, &[])
         }
         Verb::Set(args) => set(console, &connection.client, args).await,
-        Verb::Delete(args) => delete(context, &connection, args).await,
+        Verb::Delete(args) => bucket_deletion::run(context, &connection, args).await,
     }
 }
 
 async fn create(console: &Console, connection: &Connection, args: CreateArgs) -> Result<(), Failure> {
     let (client, name) = (&connection.client, &args.name);
     check_name_of("bucket", name).map_err(|reason| Failure::of(ErrorCode::BucketName, reason))?;
+    let change = args.history.change();
+    let mut history = HistorySettings::default().with_change(change.unwrap_or_default())?;
     if args.dry_run {
         preflight::require_login(connection)?;
         preflight::require_users(client, args.owner.as_slice()).await?;
@@ -172,11 +182,25 @@ async fn create(console: &Console, connection: &Connection, args: CreateArgs) ->
         return print_planned(console, name, &format!("create bucket {name}"));
     }
     let details = client.create_bucket(name, args.owner.as_deref(), args.quota.and_then(|quota| quota.0)).await?;
-    console.answer(&details, || row(console, &details).join("  "))
+    if let Some(change) = change {
+        history = client.set_history_settings(name, change).await.map_err(|error| {
+            let hint = format!("the bucket was created without these settings: use `dbfs bucket set {name}`");
+            Failure::from(error).hint(hint)
+        })?;
+    }
+    print_note(console, args.history.note(history));
+    let bucket = Described { details, history };
+    console.answer(&bucket, || row(console, &bucket).join("  "))
+}
+
+fn print_note(console: &Console, note: Option<&str>) {
+    if let Some(note) = note.filter(|_| !console.is_json()) {
+        console.note(note);
+    }
 }
 
 impl SetArgs {
-    /// The requested changes, for display.
+    /// The requested changes that only an admin may make, for display.
     fn settings(&self) -> Vec<String> {
         let settings = [
             self.copies.map(|copies| format!("copies {copies}")),
@@ -206,14 +230,65 @@ impl SetArgs {
 }
 
 async fn set(console: &Console, client: &Client, args: SetArgs) -> Result<(), Failure> {
-    let (settings, tier_change) = (args.settings(), args.tier_change());
-    let SetArgs { name, copies, clusters, cluster_ack, quota, owner, audit_reads, dry_run, .. } = args;
-    if settings.is_empty() {
+    let (name, history) = (&args.name, args.history.change());
+    let needs_admin = !args.settings().is_empty();
+    if !needs_admin && history.is_none() {
         return Err(Failure::usage(
             "nothing to change: use --copies, --clusters, --cluster-ack, --tier, --tier-mode, --tier-after, --quota, \
-             --owner, --audit-reads, --max-file-size or --allowed-extensions",
+             --owner, --audit-reads, --max-file-size, --allowed-extensions, --versioning, --keep-versions, \
+             --keep-versions-for or --object-lock",
         ));
     }
+    if let Some(change) = history {
+        check_history_change(client, name, change).await?;
+    }
+    let only_copies = needs_admin && set_as_admin(client, &args).await? && history.is_none();
+    if args.dry_run {
+        let settings: Vec<String> = args.settings().into_iter().chain(args.history.settings()).collect();
+        return print_planned(console, name, &format!("change bucket {name}: {}", settings.join(", ")));
+    }
+    if let Some(change) = history {
+        client.set_history_settings(name, change).await?;
+    }
+    let bucket = Described::of(client, find_visible(client, name).await?).await?;
+    let details = &bucket.details;
+    print_note(console, args.tier_change().map(|_| "existing files follow in the background: see `dbfs tier status`"));
+    if args.clusters.is_some_and(|clusters| clusters > 1) {
+        print_note(console, Some("existing files are copied in the background: see `dbfs replication status`"));
+    } else if args.cluster_ack.is_some() && details.cluster_policy.clusters == 1 {
+        print_note(console, Some("--cluster-ack has no effect until --clusters is at least 2"));
+    }
+    print_note(console, args.history.note(bucket.history));
+    console.answer(&bucket, || {
+        if !only_copies {
+            return row(console, &bucket).join("  ");
+        }
+        format!("{name}  {} of each file that is uploaded from now on; earlier files keep theirs", copies_of(details))
+    })
+}
+
+/// Finds a bucket in which the caller has any right.
+async fn find_visible(client: &Client, name: &str) -> Result<BucketDetails, Failure> {
+    let found = client.list_bucket_details().await?.into_iter().find(|details| details.bucket.name == name);
+    found.ok_or_else(|| {
+        Failure::of(ErrorCode::BucketNotFound, format!("there is no bucket {name:?} that you may change"))
+    })
+}
+
+async fn check_history_change(client: &Client, name: &str, change: HistoryChange) -> Result<(), Failure> {
+    find_visible(client, name).await?;
+    if rights::at(client, &RemotePath::root().join(name)?).await?.is_some_and(|own| !own.contains(Rights::MANAGE)) {
+        return Err(Failure::of(ErrorCode::Denied, format!("changing the bucket {name} needs the right manage")));
+    }
+    client.history_settings(name).await?.with_change(change)?;
+    Ok(())
+}
+
+/// Checks the changes that only an admin may make, and applies them unless this is a dry run. Returns whether only the
+/// replication factor is affected.
+async fn set_as_admin(client: &Client, args: &SetArgs) -> Result<bool, Failure> {
+    let tier_change = args.tier_change();
+    let SetArgs { name, copies, clusters, cluster_ack, quota, owner, audit_reads, dry_run, .. } = args.clone();
     let mut policy = PolicyChange::default();
     (policy.clusters, policy.cluster_ack) = (clusters, cluster_ack);
     let sets_policy = policy != PolicyChange::default();
@@ -227,12 +302,12 @@ async fn set(console: &Console, client: &Client, args: SetArgs) -> Result<(), Fa
         preflight::require_admin(client).await?;
         preflight::find_bucket(client, &name).await?;
         preflight::require_users(client, owner.as_slice()).await?;
-        return print_planned(console, &name, &format!("change bucket {name}: {}", settings.join(", ")));
+        return Ok(false);
     }
     let mut change = BucketChange::default();
     (change.owner, change.quota, change.audit_reads) = (owner, quota.map(|quota| quota.0), audit_reads);
     change.max_file_bytes = args.max_file_size.map(|size| size.0.map(ByteCount::get));
-    change.allowed_extensions = args.allowed_extensions.map(|list| list.0);
+    change.allowed_extensions = args.allowed_extensions.clone().map(|list| list.0);
     let updates = change != BucketChange::default();
     // This update runs first, so that nothing changes if the servers refuse it. The replication factor and the
     // policies can be set afterwards because they are already validated.
@@ -248,84 +323,7 @@ async fn set(console: &Console, client: &Client, args: SetArgs) -> Result<(), Fa
     if let Some(change) = tier_change.clone() {
         client.set_tier_policy(&name, change, false).await?;
     }
-    let details = preflight::find_bucket(client, &name).await?;
-    if !console.is_json() {
-        if tier_change.is_some() {
-            console.note("existing files follow in the background: see `dbfs tier status`");
-        }
-        if clusters.is_some_and(|clusters| clusters > 1) {
-            console.note("existing files are copied in the background: see `dbfs replication status`");
-        } else if cluster_ack.is_some() && details.cluster_policy.clusters == 1 {
-            console.note("--cluster-ack has no effect until --clusters is at least 2");
-        }
-    }
-    console.answer(&details, || {
-        if updates || sets_policy || tier_change.is_some() {
-            return row(console, &details).join("  ");
-        }
-        format!("{name}  {} of each file that is uploaded from now on; earlier files keep theirs", copies_of(&details))
-    })
-}
-
-async fn delete(context: &Context, connection: &Connection, args: DeleteArgs) -> Result<(), Failure> {
-    let (client, console, name) = (&connection.client, &context.console, &args.name);
-    let bucket = || RemotePath::root().join(name);
-    if args.dry_run || !context.options.yes {
-        preflight::require_login(connection)?;
-        let used = preflight::find_bucket(client, name).await?.used;
-        if !args.force && !is_empty(client, &bucket()?).await? {
-            let message = format!("the bucket {name} or its trash is not empty");
-            return Err(Failure::of(ErrorCode::NotEmpty, message).hint(NOT_EMPTY_HINT));
-        }
-        let content = if args.force { format!(", files and trash ({used}) permanently") } else { String::new() };
-        let object = format!("bucket {name} with its grants{content}");
-        if args.dry_run {
-            return print_planned(console, name, &format!("delete {object}"));
-        }
-        context.confirm(format!("Delete {object}?")).await?;
-    }
-    let clock = &context.seams.clock;
-    let (mut began, mut may_purge) = (clock.now(), args.force);
-    while let Err(error) = client.delete_bucket(name).await {
-        match error.error_code() {
-            ErrorCode::NotEmpty if may_purge => {
-                purge(client, &bucket()?).await?;
-                (began, may_purge) = (clock.now(), false);
-            }
-            ErrorCode::NotEmpty if args.force => {
-                return Err(Failure::from(error).hint("stop the uploads to the bucket, and run the command again"));
-            }
-            ErrorCode::NotEmpty => return Err(Failure::from(error).hint(NOT_EMPTY_HINT)),
-            ErrorCode::Busy if clock.now().since(began) < RELEASE_WAIT_MAX => {
-                console.note("waiting for the servers to release the deleted files");
-                clock.sleep(RELEASE_POLL).await;
-            }
-            _ => return Err(error.into()),
-        }
-    }
-    console.answer(&json!({ "name": name, "changed": true }), || format!("bucket {name} deleted"))
-}
-
-async fn is_empty(client: &Client, bucket: &RemotePath) -> Result<bool, Failure> {
-    let first = client.list(bucket, ListOptions::default()).next_page().await?;
-    Ok(first.is_none_or(|page| page.is_empty()) && !trash::has_items(client, bucket).await?)
-}
-
-/// Permanently deletes the content and the trash of `bucket`.
-async fn purge(client: &Client, bucket: &RemotePath) -> Result<(), client::Error> {
-    let options = DeleteOptions { recursive: true, permanent: true, if_version: None };
-    let mut pages = client.list(bucket, ListOptions::default());
-    while let Some(page) = pages.next_page().await? {
-        let at_once = changes_at_once(page.len() as u64);
-        let deletions = futures::stream::iter(page).map(|entry| async move {
-            match client.delete(&entry.path, options).await {
-                Err(error) if error.kind() != Kind::NotFound => Err(error),
-                _ => Ok(()),
-            }
-        });
-        deletions.buffer_unordered(at_once).try_collect::<()>().await?;
-    }
-    client.empty_trash(bucket).await.map(drop)
+    Ok(!updates && !sets_policy && tier_change.is_none())
 }
 
 fn copies_of(details: &BucketDetails) -> String {
@@ -349,7 +347,7 @@ fn usage(details: &BucketDetails) -> String {
     }
 }
 
-fn row(console: &Console, details: &BucketDetails) -> Vec<String> {
+fn row(console: &Console, Described { details, history }: &Described) -> Vec<String> {
     let mut row = vec![
         console.name_out(&details.bucket.name),
         format!("owner {}", console.name_out(&details.bucket.owner)),
@@ -368,6 +366,7 @@ fn row(console: &Console, details: &BucketDetails) -> Vec<String> {
     row.extend(
         (!details.allowed_extensions.is_empty()).then(|| format!("only {}", details.allowed_extensions.join(","))),
     );
+    row.extend(bucket_history::cells(*history));
     row
 }
 

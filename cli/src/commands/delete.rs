@@ -1,4 +1,4 @@
-//! `dbfs delete`: deletes files, and with -r directories, to the trash or permanently.
+//! `dbfs delete`: deletes files, and with -r directories, to the trash or the history, or permanently.
 //!
 //! Invariant: the matches of a pattern are shown and confirmed before anything is deleted.
 
@@ -34,13 +34,14 @@ const LINES_MAX: usize = 20;
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  dbfs delete /me/report.pdf         to the trash
+  dbfs delete /me/report.pdf         to the trash, or to the history
   dbfs delete -r /me/old             a directory with all its content
   dbfs delete '/me/logs/**/*.tmp'    lists the matches, then asks
   dbfs delete --permanent /me/x      also removes /me/x from the trash
 
 A path that exists is never treated as a pattern. In scripts, use --no-glob, so that a missing path is not \
-treated as one either. `dbfs trash` lists and restores deleted files.")]
+treated as one either. `dbfs trash` lists and restores deleted files. In a bucket with versioning they stay in the \
+history instead: see `dbfs versions`.")]
 pub struct Args {
     /// Remote files, directories or patterns in quotes
     #[arg(required = true, value_name = "PATH")]
@@ -48,7 +49,7 @@ pub struct Args {
     /// Delete directories with all their content
     #[arg(short, long)]
     recursive: bool,
-    /// Delete permanently, also from the trash: the space is reclaimed, and nothing can be restored
+    /// Delete permanently, also from the trash: the space is reclaimed. Earlier versions in the history stay
     #[arg(long)]
     permanent: bool,
     /// Delete only if this is the file's current version

@@ -1,4 +1,4 @@
-//! `dbfs mv`: moves files and directories within their bucket.
+//! `dbfs mv`: moves files and directories. Within a bucket it renames them; `mv_between_buckets.rs` does the rest.
 //!
 //! Invariant: everything is checked before the first move, so nothing moves if an argument is invalid or a target
 //! exists. Targets that the caller may not look at are checked only by the servers, one move at a time.
@@ -11,6 +11,7 @@ use futures::{StreamExt, TryStreamExt};
 use proto::error::ErrorCode;
 use serde_json::json;
 
+use crate::commands::mv_between_buckets;
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::json::With;
@@ -27,7 +28,7 @@ use client::names::{Entry, EntryKind, ListOptions, Pages};
 /// The maximum number of targets that are checked individually. Above it, their directory is listed instead.
 const CHECKED_ONE_BY_ONE_MAX: u64 = 64;
 
-/// Moves or renames files and directories within one bucket, each in one atomic step.
+/// Moves or renames files and directories.
 #[derive(Clone, Debug, clap::Args)]
 #[command(override_usage = "dbfs mv [OPTIONS] <SRC>... <DST>")]
 #[command(after_help = "\
@@ -37,7 +38,10 @@ Examples:
   dbfs mv '/me/*.log' /me/logs/    moves all matches into /me/logs
 
 If DST ends in /, it is a directory, and each source keeps its name in it. Otherwise DST is the new name of \
-the source, even if a directory exists there. All moves are checked before the first one starts.")]
+the source, even if a directory exists there. All moves are checked before the first one starts.
+
+Within a bucket, each source moves in one atomic step. Between buckets, each file is copied and then deleted, and a \
+directory is merged into an existing one. If such a move is interrupted, run the same command again.")]
 pub struct Args {
     /// SRC: remote files, directories or quoted patterns. DST, the last path: the remote destination
     #[arg(required = true, num_args = 2.., value_name = "PATH")]
@@ -50,50 +54,97 @@ pub struct Args {
     dry_run: bool,
 }
 
+/// The checked moves.
+struct Moves {
+    client: Client,
+    resolved: ResolvedSources,
+    meaning: Meaning,
+    to: RemotePath,
+}
+
+impl Moves {
+    /// Each source with its target.
+    fn all(&self) -> impl Iterator<Item = Result<(Entry, RemotePath), Failure>> {
+        self.resolved.entries().map(|entry| {
+            let entry = entry?;
+            let to = destination::target(self.meaning, &self.to, &entry.path)?;
+            Ok((entry, to))
+        })
+    }
+
+    /// The moves that stay in their bucket, or those that leave it.
+    fn only(&self, staying: bool) -> impl Iterator<Item = Result<(Entry, RemotePath), Failure>> {
+        self.all()
+            .filter(move |pair| !matches!(pair, Ok((entry, to)) if (entry.path.bucket() == to.bucket()) != staying))
+    }
+}
+
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let (sources, to) = sources_and_destination(&args.paths)?;
     let (sources, to): (_, Remote) = (remotes(sources)?, to.parse()?);
     let profile = profile_of(sources.iter().chain([&to]))?;
-    let client = context.connection(profile).await?.client;
-    let place = SpoolPlace::of(context);
-    let resolved = resolve::expand(context, &client, &place, &sources, Below::LeaveOut).await?;
-    let meaning = plan(&client, &place, &sources, &resolved, &to, args.replace).await?;
+    let planning = Box::pin(async {
+        let client = context.connection(profile).await?.client;
+        let place = SpoolPlace::of(context);
+        let sources = mv_between_buckets::remaining_sources(context, &client, &sources, &to).await?;
+        let resolved = resolve::expand(context, &client, &place, &sources, Below::LeaveOut).await?;
+        let meaning = plan(&client, &place, &sources, &resolved, &to, args.replace).await?;
+        let moves = Moves { client, resolved, meaning, to: to.path.clone() };
+        let leaving = || moves.only(false);
+        let copies = mv_between_buckets::plan(&moves.client, &place, leaving, &to.path, args.replace).await?;
+        Ok((moves, copies))
+    });
+    let (moves, copies) = context.shutdown.guard(planning).await.unwrap_or_else(|| Err(Failure::interrupted()))?;
     let console = &context.console;
     let line = |from: &RemotePath, to: &RemotePath| {
         format!("{} -> {}", console.name_out(from.as_str()), console.name_out(to.as_str()))
     };
     if args.dry_run {
-        return resolved.entries().try_for_each(|entry| {
-            let entry = entry?;
-            let (from, to) = (&entry.path, target(meaning, &to, &entry)?);
+        return moves.all().try_for_each(|pair| {
+            let (Entry { path: from, .. }, to) = pair?;
             let planned = json!({ "path": from.as_str(), "destination": to.as_str(), "dry_run": true });
-            console.item(&planned, || line(from, &to))
+            console.item(&planned, || line(&from, &to))
         });
     }
-    let mut parts = BatchResult::new(context, "moved");
-    let changes = futures::stream::iter(resolved.entries()).map(async |entry| {
-        let entry = entry?;
-        let to = target(meaning, &to, &entry)?;
-        let result = client.rename(&entry.path, &to, args.replace).await;
+    let print = |from: &RemotePath, moved: &Entry| {
+        console.item(&With { extra: json!({ "from": from.as_str() }), object: moved }, || line(from, &moved.path))
+    };
+    let mut parts = match copies.count() {
+        0 => BatchResult::new(context, "moved"),
+        _ => Box::pin(mv_between_buckets::run(context, &moves.client, &copies, args.replace, print)).await?,
+    };
+    let renaming = context.shutdown.guard(Box::pin(rename_all(&moves, args.replace, &mut parts, print))).await;
+    renaming.unwrap_or_else(|| Err(Failure::interrupted()))?;
+    let mut words = vec!["dbfs", "mv"];
+    words.extend(args.replace.then_some("--replace"));
+    // Between buckets the items are single files of a tree, and only the original command gives them their targets.
+    parts.end((copies.count() == 0).then(|| Retry { words, profile, last: args.paths.last().map(String::as_str) }))
+}
+
+async fn rename_all(
+    moves: &Moves,
+    replace: bool,
+    parts: &mut BatchResult,
+    print: impl Fn(&RemotePath, &Entry) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let changes = futures::stream::iter(moves.only(true)).map(async |pair| {
+        let (entry, to) = pair?;
+        let result = moves.client.rename(&entry.path, &to, replace).await;
         // The reply has no details if the caller may not look at the target.
         let complete =
             |moved: Entry| if moved.is_file() == entry.is_file() { moved } else { Entry { path: to, ..entry.clone() } };
         let result = result.map(complete);
         Ok::<_, Failure>((entry.path, result))
     });
-    let mut ends = pin!(changes.buffered(changes_at_once(resolved.count)));
+    let mut ends = pin!(changes.buffered(changes_at_once(moves.resolved.count)));
     while let Some((from, result)) = ends.try_next().await? {
-        parts.add(from.as_str(), result, |moved| {
-            let text = || line(&from, &moved.path);
-            console.item(&With { extra: json!({ "from": from.as_str() }), object: &moved }, text)
-        })?;
+        parts.add(from.as_str(), result, |moved| print(&from, &moved))?;
     }
-    let mut words = vec!["dbfs", "mv"];
-    words.extend(args.replace.then_some("--replace"));
-    parts.end(Some(Retry { words, profile, last: args.paths.last().map(String::as_str) }))
+    Ok(())
 }
 
-/// Checks all moves, and returns whether the destination is a directory to move into or the new path.
+/// Checks all moves, except for the targets of those between buckets. Returns whether the destination is a directory to
+/// move into or the new path.
 async fn plan(
     client: &Client,
     place: &SpoolPlace,
@@ -103,13 +154,11 @@ async fn plan(
     replace: bool,
 ) -> Result<Meaning, Failure> {
     let meaning = destination::meaning(&to.as_typed(), resolve::are_several(sources, resolved))?;
-    if resolved.left_out > 0 && !sources.iter().any(|source| source.path.as_str().contains("**")) {
-        return Err(Failure::usage("one source is inside another; name only the outer directory"));
-    }
+    resolve::check_not_nested(sources, resolved)?;
     let mut targets = Targets::new(place);
     for entry in resolved.entries() {
         let entry = entry?;
-        let to = target(meaning, to, &entry)?;
+        let to = destination::target(meaning, &to.path, &entry.path)?;
         check_move(&entry, &to)?;
         targets.add(&Pair { target: to.to_string(), source: entry.path.to_string(), is_file: entry.is_file() })?;
     }
@@ -124,6 +173,7 @@ async fn plan(
         let pair = pair?;
         let to: RemotePath = pair.target.parse()?;
         if pair.source != pair.target
+            && pair.source.parse::<RemotePath>()?.bucket() == to.bucket()
             && let Some(there) = lookup.at(client, &to).await?
         {
             check_taken(&there, &to, pair.is_file, replace)?;
@@ -132,20 +182,11 @@ async fn plan(
     Ok(meaning)
 }
 
-fn target(meaning: Meaning, to: &Remote, entry: &Entry) -> Result<RemotePath, Failure> {
-    match (meaning, entry.path.name()) {
-        (Meaning::Into, Some(name)) => Ok(to.path.join(name)?),
-        _ => Ok(to.path.clone()),
-    }
-}
-
 /// Refuses moves that are impossible regardless of what exists at `to`.
 fn check_move(entry: &Entry, to: &RemotePath) -> Result<(), Failure> {
     let from = &entry.path;
     let failure = if entry.kind == EntryKind::Bucket || to.components().count() < 2 {
         Failure::of(ErrorCode::Bucket, format!("cannot move {from} to {to}: buckets cannot be moved"))
-    } else if from.bucket() != to.bucket() {
-        Failure::of(ErrorCode::OtherBucket, format!("{from} and {to} are in different buckets"))
     } else if from != to && from.contains(to) {
         Failure::of(ErrorCode::IntoItself, format!("cannot move {from} into itself"))
     } else {

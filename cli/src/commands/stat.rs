@@ -49,7 +49,7 @@ fn describe(context: &Context, entry: &Entry) -> Result<(), Failure> {
             row("kind", "file".to_owned());
             row("size", format!("{size} ({} bytes)", size.get()));
             row("version", version.to_string());
-            row("digest", digest_text(console, digest));
+            row("digest", digest_text(console, digest, entry.has_parts()));
             row("cluster", clusters.join(", "));
         }
     }
@@ -66,9 +66,10 @@ fn describe(context: &Context, entry: &Entry) -> Result<(), Failure> {
     console.table(&rows, &[])
 }
 
-/// Formats a digest. On a terminal, adds the name of the algorithm.
-fn digest_text(console: &Console, digest: &impl std::fmt::Display) -> String {
-    if console.is_screen() { format!("{digest} (BLAKE3)") } else { digest.to_string() }
+/// Formats a digest. On a terminal, adds how it was computed.
+fn digest_text(console: &Console, digest: &impl std::fmt::Display, has_parts: bool) -> String {
+    let origin = if has_parts { "of the parts' digests" } else { "BLAKE3" };
+    if console.is_screen() { format!("{digest} ({origin})") } else { digest.to_string() }
 }
 
 /// Formats a metadata entry as a label and a value. On a terminal, shows the source file's modification time as a date.
@@ -95,7 +96,8 @@ mod tests {
         assert_eq!(metadata_row(&terminal, MODIFIED_NANOS, "-1000000000").1, "1969-12-31 23:59:59 UTC");
         assert_eq!(metadata_row(&terminal, "other", nanos).1, nanos);
         assert_eq!(metadata_row(&pipe, MODIFIED_NANOS, nanos), (format!("meta {MODIFIED_NANOS}"), nanos.to_owned()));
-        assert_eq!(digest_text(&terminal, &"ab12"), "ab12 (BLAKE3)");
-        assert_eq!(digest_text(&pipe, &"ab12"), "ab12");
+        assert_eq!(digest_text(&terminal, &"ab12", false), "ab12 (BLAKE3)");
+        assert_eq!(digest_text(&terminal, &"ab12", true), "ab12 (of the parts' digests)");
+        assert_eq!(digest_text(&pipe, &"ab12", false), "ab12");
     }
 }

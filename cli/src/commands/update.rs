@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use common::ids::VersionId;
 use common::path::RemotePath;
 use proto::error::ErrorCode;
-use proto::metadata::MODIFIED_NANOS;
+use proto::metadata::{MODIFIED_NANOS, PARTS};
 use serde_json::json;
 
 use crate::commands::upload::receipt_lines;
@@ -108,9 +108,10 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     parts.end(None)
 }
 
-/// Returns the metadata for the new content. The modification time is updated or removed, and all other entries are
-/// kept.
+/// Returns the metadata for the new content. The modification time is updated or removed, the number of parts is
+/// removed, and all other entries are kept.
 fn updated_metadata(mut metadata: BTreeMap<String, String>, source: Option<&Path>) -> BTreeMap<String, String> {
+    metadata.remove(PARTS);
     if metadata.remove(MODIFIED_NANOS).is_some()
         && let Some(source) = source
         && let Ok(found) = std::fs::metadata(source)

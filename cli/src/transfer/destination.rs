@@ -60,6 +60,14 @@ pub(crate) fn meaning(to: &str, several: bool) -> Result<Meaning, Failure> {
     Ok(Meaning::As)
 }
 
+/// The target of the remote source `from`.
+pub(crate) fn target(meaning: Meaning, to: &RemotePath, from: &RemotePath) -> Result<RemotePath, Failure> {
+    match (meaning, from.name()) {
+        (Meaning::Into, Some(name)) => Ok(to.join(name)?),
+        _ => Ok(to.clone()),
+    }
+}
+
 /// Fails if a file would replace a directory at `to`, or a directory would replace a file. Runs before any transfer.
 pub(crate) async fn check_remote(client: &Client, to: &RemotePath, is_file: bool) -> Result<(), Failure> {
     match nearest(client, to).await? {

@@ -2,6 +2,7 @@
 
 pub(crate) mod attributes;
 pub(crate) mod batch;
+pub(crate) mod copy_plan;
 pub(crate) mod destination;
 pub(crate) mod download_plan;
 pub(crate) mod glob;

@@ -54,6 +54,14 @@ pub(crate) fn are_several(sources: &[Remote], resolved: &ResolvedSources) -> boo
     sources.len() > 1 || resolved.by_pattern
 }
 
+/// Fails if one source is inside another. A pattern with `**` may match a directory and its content.
+pub(crate) fn check_not_nested(sources: &[Remote], resolved: &ResolvedSources) -> Result<(), Failure> {
+    if resolved.left_out > 0 && !sources.iter().any(|source| source.path.as_str().contains("**")) {
+        return Err(Failure::usage("one source is inside another; name only the outer directory"));
+    }
+    Ok(())
+}
+
 #[derive(Debug)]
 pub(crate) struct Entries(Reader<wire::Entry>);
 

@@ -47,7 +47,7 @@ impl StdinOptions {
             let (path, size) = (console.name(receipt.path.as_str()), ByteCount::new(replaced));
             console.warn(&format!(
                 "stdin was empty and replaced the {size} of {path}; look for the previous version with \
-                 `dbfs trash list`, and use --no-empty to refuse empty input"
+                 `dbfs trash list` or `dbfs versions list`, and use --no-empty to refuse empty input"
             ));
         }
     }

@@ -9,6 +9,7 @@ mod apply;
 mod certainty;
 mod commands;
 mod conflicts;
+mod copies;
 mod deprecated;
 mod download;
 mod fake;

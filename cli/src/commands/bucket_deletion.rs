@@ -1,0 +1,165 @@
+//! `dbfs bucket delete`.
+//!
+//! Invariant: `--force` deletes content only after the servers have confirmed that the caller may delete the bucket,
+//! and only if no version in it is locked.
+
+use std::time::Duration;
+
+use client::Client;
+use client::names::{DeleteOptions, ListOptions};
+use client::versions::{FileVersion, HistorySettings, Versioning};
+use common::error::Kind;
+use common::path::RemotePath;
+use common::time::WallTime;
+use futures::{StreamExt, TryStreamExt};
+use proto::error::ErrorCode;
+use serde_json::json;
+
+use crate::commands::preflight::{self, print_planned};
+use crate::commands::{bucket_history, trash};
+use crate::connection::Connection;
+use crate::context::Context;
+use crate::output::failure::Failure;
+use crate::output::human;
+use crate::transfer::batch::changes_at_once;
+
+/// How long `delete` waits for the servers to release the bucket's deleted files.
+const RELEASE_WAIT_MAX: Duration = Duration::from_secs(600);
+const RELEASE_POLL: Duration = Duration::from_secs(1);
+
+const NOT_EMPTY_HINT: &str = "use --force to delete its files, their history and its trash permanently";
+
+#[derive(Clone, Debug, clap::Args)]
+pub(super) struct Args {
+    /// The name of the bucket
+    name: String,
+    /// First delete its files, their history, its unfinished multipart uploads and its trash permanently
+    #[arg(long)]
+    force: bool,
+    /// Print what would be deleted
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+}
+
+pub(super) async fn run(context: &Context, connection: &Connection, args: Args) -> Result<(), Failure> {
+    let (client, console, name) = (&connection.client, &context.console, &args.name);
+    let (bucket, clock) = (|| RemotePath::root().join(name), &context.seams.clock);
+    if args.dry_run || !context.options.yes {
+        preflight::require_login(connection)?;
+        let used = preflight::find_bucket(client, name).await?.used;
+        let history = bucket_history::settings_of(client, name).await?.unwrap_or_default();
+        let has_history = history.versioning != Versioning::Off;
+        let kept = if has_history { "files, history and trash" } else { "files and trash" };
+        if !args.force && !is_empty(client, &bucket()?, has_history).await? {
+            let history = if has_history { ", its history" } else { "" };
+            let message = format!("the bucket {name}{history} or its trash is not empty");
+            return Err(Failure::of(ErrorCode::NotEmpty, message).hint(NOT_EMPTY_HINT));
+        }
+        if history.object_lock {
+            check_unlocked(client, &bucket()?, clock.wall()).await?;
+        }
+        let content = if args.force { format!(", {kept} ({used}) permanently") } else { String::new() };
+        let object = format!("bucket {name} with its grants{content}");
+        if args.dry_run {
+            return print_planned(console, name, &format!("delete {object}"));
+        }
+        context.confirm(format!("Delete {object}?")).await?;
+    }
+    let (mut began, mut may_purge, mut with_uploads) = (clock.now(), args.force, false);
+    loop {
+        let deleted =
+            if with_uploads { client.objects().delete_bucket(name).await } else { client.delete_bucket(name).await };
+        let Err(error) = deleted else { break };
+        match error.error_code() {
+            ErrorCode::NotEmpty if may_purge => {
+                let history = bucket_history::settings_of(client, name).await?;
+                purge(client, &bucket()?, history.unwrap_or_default(), clock.wall()).await?;
+                // Servers that have history settings also have multipart uploads.
+                (began, may_purge, with_uploads) = (clock.now(), false, history.is_some());
+            }
+            ErrorCode::NotEmpty if args.force => {
+                return Err(Failure::from(error).hint("stop the uploads to the bucket, and run the command again"));
+            }
+            ErrorCode::NotEmpty => return Err(Failure::from(error).hint(NOT_EMPTY_HINT)),
+            ErrorCode::Busy if clock.now().since(began) < RELEASE_WAIT_MAX => {
+                console.note("waiting for the servers to release the deleted files");
+                clock.sleep(RELEASE_POLL).await;
+            }
+            _ => return Err(error.into()),
+        }
+    }
+    console.answer(&json!({ "name": name, "changed": true }), || format!("bucket {name} deleted"))
+}
+
+async fn is_empty(client: &Client, bucket: &RemotePath, has_history: bool) -> Result<bool, Failure> {
+    if has_history && find_version(client, bucket, |_| true).await?.is_some() {
+        return Ok(false);
+    }
+    let first = client.list(bucket, ListOptions::default()).next_page().await?;
+    Ok(first.is_none_or(|page| page.is_empty()) && !trash::has_items(client, bucket).await?)
+}
+
+/// Permanently deletes the content, the history and the trash of `bucket`.
+async fn purge(client: &Client, bucket: &RemotePath, history: HistorySettings, now: WallTime) -> Result<(), Failure> {
+    if history.object_lock {
+        check_unlocked(client, bucket, now).await?;
+    }
+    if history.versioning != Versioning::Off {
+        delete_all_versions(client, bucket).await?;
+    }
+    let options = DeleteOptions { recursive: true, permanent: true, if_version: None };
+    let mut pages = client.list(bucket, ListOptions::default());
+    while let Some(page) = pages.next_page().await? {
+        let at_once = changes_at_once(page.len() as u64);
+        let deletions = futures::stream::iter(page).map(|entry| async move {
+            match client.delete(&entry.path, options).await {
+                Err(error) if error.kind() != Kind::NotFound => Err(error),
+                _ => Ok(()),
+            }
+        });
+        deletions.buffer_unordered(at_once).try_collect::<()>().await?;
+    }
+    client.empty_trash(bucket).await?;
+    Ok(())
+}
+
+/// The first version in `bucket` that `matches`.
+async fn find_version(
+    client: &Client,
+    bucket: &RemotePath,
+    matches: impl Fn(&FileVersion) -> bool,
+) -> Result<Option<FileVersion>, client::Error> {
+    let mut pages = client.versions_below(bucket, None);
+    while let Some(page) = pages.next_page().await? {
+        if let Some(found) = page.into_iter().find(&matches) {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
+}
+
+/// Fails if object lock protects a version in `bucket`.
+async fn check_unlocked(client: &Client, bucket: &RemotePath, now: WallTime) -> Result<(), Failure> {
+    let Some(locked) = find_version(client, bucket, |version| version.is_locked(now)).await? else {
+        return Ok(());
+    };
+    let reason = match locked.retention {
+        Some(retention) if !locked.legal_hold => format!("is locked until {} UTC", human::date(retention.until)),
+        _ => "has a legal hold".to_owned(),
+    };
+    let message = format!("version {} of {} {reason}; nothing was deleted", locked.version, locked.path);
+    Err(Failure::of(ErrorCode::Locked, message).at(locked.path.as_str()))
+}
+
+/// Moves all versions in `bucket` to the trash, and removes its delete markers.
+async fn delete_all_versions(client: &Client, bucket: &RemotePath) -> Result<(), client::Error> {
+    let (mut pages, mut page) = (client.versions_below(bucket, None), Some(Vec::new()));
+    while let Some(mut versions) = page {
+        // The position of the next page is a version of this one, so it is fetched first.
+        page = pages.next_page().await?;
+        // With the oldest first, no earlier version becomes current in between.
+        versions.reverse();
+        client.delete_versions(&versions).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,222 @@
+//! `dbfs versions`: lists, restores and deletes the versions in the history of a file.
+
+use common::ids::VersionId;
+use common::path::RemotePath;
+use common::time::WallTime;
+use proto::error::ErrorCode;
+use serde_json::json;
+
+use crate::context::Context;
+use crate::output::console::Console;
+use crate::output::failure::Failure;
+use crate::output::human;
+use crate::transfer::destination;
+use crate::transfer::remote::Remote;
+use client::Client;
+use client::names::Pages;
+use client::versions::{FileVersion, Versioning};
+
+/// Lists, restores and deletes earlier versions of files.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  dbfs bucket set me --versioning on           keep the history of every file in /me
+  dbfs versions list /me/report.pdf
+  dbfs versions restore /me/report.pdf         undoes the last update or deletion
+  dbfs versions restore /me/report.pdf 17      makes a copy of version 17 the current version
+
+`dbfs download --version` and `dbfs cp --version` read an earlier version. In a bucket without versioning, replaced \
+and deleted files are in `dbfs trash`.")]
+pub struct Args {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Clone, Debug, clap::Subcommand)]
+enum Verb {
+    /// Lists the versions of a file, or of all files below a directory, newest first
+    #[command(visible_alias = "ls")]
+    List {
+        /// A remote file or directory, which may have been deleted
+        path: String,
+    },
+    /// Makes a copy of an earlier version the current version; by default the newest earlier one
+    Restore(Selection),
+    /// Moves one version to the trash, or removes a delete marker
+    #[command(visible_alias = "rm")]
+    Delete(Selection),
+}
+
+#[derive(Clone, Debug, clap::Args)]
+struct Selection {
+    /// The remote file, which may have been deleted
+    path: String,
+    /// The version, as `dbfs versions list` shows it
+    #[arg(value_name = "VERSION")]
+    number: Option<u64>,
+    /// The same as the argument VERSION
+    #[arg(long, value_name = "VERSION", conflicts_with = "number")]
+    version: Option<u64>,
+    /// Print what would be changed
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+}
+
+impl Selection {
+    fn version(&self) -> Option<VersionId> {
+        self.number.or(self.version).map(VersionId::new)
+    }
+}
+
+impl Args {
+    pub(crate) const fn changes_something(&self) -> bool {
+        !matches!(self.verb, Verb::List { .. })
+    }
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    let (Verb::List { path } | Verb::Restore(Selection { path, .. }) | Verb::Delete(Selection { path, .. })) =
+        &args.verb;
+    let remote: Remote = path.parse()?;
+    let (console, path) = (&context.console, &remote.path);
+    if path.is_root() {
+        return Err(Failure::usage("name a bucket, or a path in it").at("/"));
+    }
+    if args.changes_something() && (remote.directory || path.components().count() < 2) {
+        return Err(Failure::usage(format!("{path} is a directory; name one file")).at(path.as_str()));
+    }
+    let client = context.connection(remote.profile.as_deref()).await?.client;
+    let result = match &args.verb {
+        Verb::List { .. } => list(console, &client, &remote, context.seams.clock.wall()).await,
+        Verb::Restore(selection) => restore(console, &client, path, selection).await,
+        Verb::Delete(selection) => delete(console, &client, path, selection).await,
+    };
+    result.map_err(|failure| failure.at(path.as_str()))
+}
+
+async fn list(console: &Console, client: &Client, remote: &Remote, now: WallTime) -> Result<(), Failure> {
+    let path = &remote.path;
+    let may_be_file = !remote.directory && path.components().count() > 1;
+    let is_found = (may_be_file && print_pages(console, client.versions(path, None), now).await?)
+        || print_pages(console, client.versions_below(path, None), now).await?;
+    if !is_found && destination::find(client, path).await?.is_none() {
+        return Err(not_found(client, path, format!("{path} does not exist, and has no history")).await);
+    }
+    Ok(())
+}
+
+/// Returns whether the listing had any entry.
+async fn print_pages(console: &Console, mut pages: Pages<FileVersion>, now: WallTime) -> Result<bool, Failure> {
+    const HEADER: [&str; 6] = ["VERSION", "SIZE", "MODIFIED (UTC)", "OWNER", "STATE", "PATH"];
+    let mut is_found = false;
+    while let Some(page) = pages.next_page().await? {
+        if console.is_json() {
+            page.iter().try_for_each(|version| console.object(version))?;
+        } else {
+            let rows: Vec<_> = page.iter().map(|version| row(console, version, now)).collect();
+            console.table_with_header(if is_found { &[] } else { &HEADER }, &rows, &[true, true])?;
+        }
+        is_found |= !page.is_empty();
+        console.flush()?;
+    }
+    Ok(is_found)
+}
+
+fn row(console: &Console, version: &FileVersion, now: WallTime) -> Vec<String> {
+    let (state, size) = match (version.delete_marker, version.latest) {
+        (true, _) => ("deleted", "-".to_owned()),
+        (false, true) => ("current", version.size.to_string()),
+        (false, false) => ("earlier", version.size.to_string()),
+    };
+    vec![
+        version.version.to_string(),
+        size,
+        human::date(version.modified),
+        if version.owner.is_empty() { "-".to_owned() } else { console.name_out(&version.owner) },
+        if version.is_locked(now) { format!("{state},locked") } else { state.to_owned() },
+        console.name_out(version.path.as_str()),
+    ]
+}
+
+async fn restore(console: &Console, client: &Client, path: &RemotePath, selection: &Selection) -> Result<(), Failure> {
+    let source = match selection.version() {
+        Some(version) => match find(client, path, version).await {
+            Ok(found) if found.delete_marker => {
+                let message = format!("version {version} of {path} is a delete marker, which has no content");
+                return Err(Failure::usage(message).hint("name no version to undelete the file"));
+            }
+            // Restoring a known version does not need the right `list`.
+            Err(failure) if failure.code == ErrorCode::Denied => {
+                client.stat_version(path, version).await?;
+                (version, false)
+            }
+            found => (version, found?.latest),
+        },
+        None => match first(client, path, |version| !version.latest && !version.delete_marker).await? {
+            Some(found) => (found.version, false),
+            None => return Err(not_found(client, path, format!("{path} has no earlier version")).await),
+        },
+    };
+    let ((restored, is_current), name) = (source, console.name_out(path.as_str()));
+    if selection.dry_run {
+        return print_planned(console, "restore", path, restored);
+    }
+    let version = if is_current { restored } else { client.restore_version(path, restored).await?.version };
+    let object = json!({ "path": path.as_str(), "version": version, "restored": restored, "changed": !is_current });
+    console.answer(&object, || match is_current {
+        true => format!("{name}  version {restored} is already current"),
+        false => format!("{name}  version {restored} restored as version {version}"),
+    })
+}
+
+async fn delete(console: &Console, client: &Client, path: &RemotePath, selection: &Selection) -> Result<(), Failure> {
+    let Some(version) = selection.version() else {
+        return Err(Failure::usage("name the version to delete").hint("`dbfs versions list PATH` shows the versions"));
+    };
+    if selection.dry_run {
+        find(client, path, version).await?;
+        return print_planned(console, "delete", path, version);
+    }
+    client.delete_version(path, version).await?;
+    let object = json!({ "path": path.as_str(), "version": version });
+    console.answer(&object, || format!("{}  version {version} deleted", console.name_out(path.as_str())))
+}
+
+fn print_planned(console: &Console, verb: &str, path: &RemotePath, version: VersionId) -> Result<(), Failure> {
+    let planned = json!({ "path": path.as_str(), "version": version, "dry_run": true });
+    console.answer(&planned, || format!("would {verb} version {version} of {}", console.name_out(path.as_str())))
+}
+
+async fn find(client: &Client, path: &RemotePath, version: VersionId) -> Result<FileVersion, Failure> {
+    match first(client, path, |listed| listed.version == version).await? {
+        Some(found) => Ok(found),
+        None => Err(not_found(client, path, format!("{path} has no version {version}")).await),
+    }
+}
+
+/// The newest version of `path` that `matches`.
+async fn first(
+    client: &Client,
+    path: &RemotePath,
+    matches: impl Fn(&FileVersion) -> bool,
+) -> Result<Option<FileVersion>, Failure> {
+    let mut pages = client.versions(path, None);
+    while let Some(page) = pages.next_page().await? {
+        if let Some(found) = page.into_iter().find(&matches) {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
+}
+
+/// A failure whose hint says where the bucket keeps earlier versions.
+async fn not_found(client: &Client, path: &RemotePath, message: String) -> Failure {
+    let bucket = path.bucket().unwrap_or_default();
+    let hint = match client.history_settings(bucket).await {
+        Ok(settings) if settings.versioning == Versioning::Off => format!(
+            "the bucket keeps no history: see `dbfs trash list`, or run `dbfs bucket set {bucket} --versioning on`"
+        ),
+        _ => "`dbfs versions list` shows the versions of a file, or of all files in a directory".to_owned(),
+    };
+    Failure::of(ErrorCode::NotFound, message).hint(hint)
+}

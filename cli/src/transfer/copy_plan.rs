@@ -1,0 +1,273 @@
+//! Plans the copies of `cp`, and of `mv` between buckets: expands directories, and compares each file with its target.
+//!
+//! Invariants: the plan is complete before the first copy starts, so a command never copies its own output, and a
+//! conflict changes nothing. A target that equals its source is not written again, so a repeated command only completes
+//! the rest. The lists are kept in spools (P10).
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use common::ids::VersionId;
+use common::path::RemotePath;
+use futures::{StreamExt, TryStreamExt};
+use prost::Message;
+use proto::error::ErrorCode;
+use proto::metadata::PARTS;
+use proto::names::v1 as wire;
+use tokio::sync::Semaphore;
+
+use crate::context::Context;
+use crate::output::failure::Failure;
+use crate::transfer::batch::BatchResult;
+use crate::transfer::parallel::{self, Expected, Job};
+use crate::transfer::spool::{Spool, SpoolPlace};
+use crate::transfer::{destination, rights};
+use client::access::Rights;
+use client::names::{Entry, ListOptions};
+use client::{Client, Progress};
+
+/// The number of lookups, or of transfers, that run in parallel.
+const FILES_AT_ONCE: usize = 16;
+/// The most data that one streamed file is assumed to hold in memory, and the limit for all files together.
+const FILE_MIB_MAX: u32 = 128;
+const STREAMED_MIB_MAX: usize = 256;
+
+/// How to treat a file that exists at a target.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Existing {
+    /// Replaces it, unless it equals its source.
+    Replace,
+    /// Refuses the whole command, unless it equals its source.
+    Refuse,
+    /// Plans the copy regardless, so that the servers decide.
+    Ignore,
+}
+
+/// A file or directory with its target.
+#[derive(Clone, Debug)]
+pub(crate) struct Item {
+    pub(crate) source: Entry,
+    pub(crate) to: RemotePath,
+    /// The version at the target, if it has the content and the metadata of the source.
+    pub(crate) same: Option<VersionId>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Record {
+    #[prost(message, optional, tag = "1")]
+    source: Option<wire::Entry>,
+    #[prost(string, tag = "2")]
+    to: String,
+    #[prost(uint64, optional, tag = "3")]
+    same: Option<u64>,
+    /// False if the target is known not to exist, or cannot be looked at.
+    #[prost(bool, tag = "4")]
+    may_exist: bool,
+    /// A directory that the copies of its content create.
+    #[prost(bool, tag = "5")]
+    is_implied: bool,
+}
+
+impl Record {
+    fn item(&self) -> Result<Item, Failure> {
+        let source = Entry::try_from(self.source.clone().unwrap_or_default())?;
+        Ok(Item { source, to: self.to.parse()?, same: self.same.map(VersionId::new) })
+    }
+}
+
+/// The checked copies of one command.
+#[derive(Debug)]
+pub(crate) struct CopyPlan {
+    /// The files that the servers copy within a bucket.
+    shared: Spool<Record>,
+    /// The files that stream between buckets, and the directories to create.
+    transfers: Spool<Record>,
+    expected: Arc<Expected>,
+    /// All source directories.
+    directories: Spool<String>,
+}
+
+impl CopyPlan {
+    /// Plans the copy of each source to its target. All targets are `destination` or lie directly inside it.
+    pub(crate) async fn new(
+        client: &Client,
+        place: &SpoolPlace,
+        roots: impl Iterator<Item = Result<(Entry, RemotePath), Failure>>,
+        destination: &RemotePath,
+        existing: Existing,
+    ) -> Result<Self, Failure> {
+        let (listed, mut lookups) = (Spool::new(place), None);
+        for root in roots {
+            let (source, to) = root?;
+            let may_exist = match lookups {
+                Some(may_exist) => may_exist,
+                None => *lookups.insert(check_destination(client, destination, &to).await?),
+            };
+            expand(client, source, &to, may_exist, &listed).await?;
+        }
+        let plan = Self {
+            shared: Spool::new(place),
+            transfers: Spool::new(place),
+            expected: Arc::default(),
+            directories: Spool::new(place),
+        };
+        let checks = futures::stream::iter(listed.reader()).map(|record| compare(client, record, existing));
+        let mut checked = pin!(checks.buffered(FILES_AT_ONCE));
+        while let Some(record) = checked.try_next().await? {
+            plan.add(&record)?;
+        }
+        plan.expected.complete();
+        Ok(plan)
+    }
+
+    fn add(&self, record: &Record) -> Result<(), Failure> {
+        let Item { source, to, .. } = record.item()?;
+        if !source.is_file() {
+            self.directories.push(&source.path.to_string())?;
+        } else if source.path.bucket() == to.bucket() {
+            return self.shared.push(record);
+        }
+        if record.is_implied {
+            return Ok(());
+        }
+        self.expected.add(Some(source.size().get()));
+        self.transfers.push(record)
+    }
+
+    /// The files that the servers copy within a bucket.
+    pub(crate) fn shared(&self) -> impl Iterator<Item = Result<Item, Failure>> + use<> {
+        self.shared.reader().map(|record| record?.item())
+    }
+
+    /// The files that stream between buckets, and the directories to create.
+    pub(crate) fn transfers(&self) -> impl Iterator<Item = Result<Item, Failure>> + use<> {
+        self.transfers.reader().map(|record| record?.item())
+    }
+
+    /// The number of all items.
+    pub(crate) fn count(&self) -> u64 {
+        self.shared.count() + self.transfers.count()
+    }
+
+    /// All source directories.
+    pub(crate) fn directories(&self) -> impl Iterator<Item = Result<String, Failure>> + use<> {
+        self.directories.reader()
+    }
+
+    /// Runs `transfer` for each of [`CopyPlan::transfers`] as [`parallel::run`] does, within a memory limit.
+    pub(crate) async fn run_transfers<R, Fut: Future<Output = Result<R, Failure>>>(
+        &self,
+        context: &Context,
+        client: &Client,
+        verbs: (&'static str, &'static str),
+        transfer: impl Fn(Item, Progress) -> Fut,
+        mut print: impl FnMut(&Item, R) -> Result<(), Failure>,
+    ) -> Result<BatchResult, Failure> {
+        let job = |work: Item| Job { name: work.source.path.to_string(), size: Some(work.source.size().get()), work };
+        let jobs = (Arc::clone(&self.expected), futures::stream::iter(self.transfers().map(|item| item.map(job))));
+        let memory = Semaphore::new(STREAMED_MIB_MAX);
+        let (memory, transfer) = (&memory, &transfer);
+        let limited = |item: Item, progress| async move {
+            let mib = u32::try_from(item.source.size().get() >> 20).unwrap_or(u32::MAX).min(FILE_MIB_MAX);
+            // The semaphore is never closed, so `acquire_many` cannot fail.
+            let _permit = memory.acquire_many(mib).await;
+            let result = transfer(item.clone(), progress).await?;
+            Ok((item, result))
+        };
+        let print = |(item, result): (Item, R)| print(&item, result).map(|()| item.source.path.to_string());
+        let at_once = FILES_AT_ONCE.min(client.files_at_once()) as u64;
+        let parts = parallel::run(context, verbs, jobs, at_once, limited, print).await;
+        client.finish_reports().await;
+        parts
+    }
+}
+
+/// Checks that the caller can write to the `first` target, and returns whether the targets need to be looked up.
+async fn check_destination(client: &Client, destination: &RemotePath, first: &RemotePath) -> Result<bool, Failure> {
+    let own = rights::at(client, first).await?;
+    let may_write = own.map(|own| own.contains(Rights::WRITE));
+    if may_write == Some(true) && !own.is_some_and(rights::allow_stat) {
+        return Ok(false);
+    }
+    let at = |failure: Failure| failure.at(destination.as_str());
+    match (destination::nearest(client, first).await?, may_write) {
+        (None, None | Some(false)) => {
+            let bucket = first.bucket().unwrap_or_default();
+            let message = format!("there is no bucket {bucket:?} in which you may write to {first}");
+            Err(at(Failure::of(ErrorCode::NotFound, message).hint("`dbfs bucket list` shows your buckets")))
+        }
+        (_, Some(false)) => Err(at(Failure::of(ErrorCode::Denied, format!("you may not write to {first}")))),
+        (Some(there), _) if there.is_file() && there.path != *first => {
+            Err(destination::not_a_directory(there.path.as_str()))
+        }
+        (there, _) => Ok(there.is_some_and(|there| destination.contains(&there.path))),
+    }
+}
+
+/// Adds `root` to `listed`, and if it is a directory, everything below it.
+async fn expand(
+    client: &Client,
+    root: Entry,
+    to: &RemotePath,
+    may_exist: bool,
+    listed: &Spool<Record>,
+) -> Result<(), Failure> {
+    let (from, is_file) = (root.path.clone(), root.is_file());
+    let may_exist = may_exist && (is_file || destination::find(client, to).await?.is_some());
+    let add = |entry: Entry, next: Option<&Entry>| {
+        let target: RemotePath =
+            format!("{to}{}", entry.path.as_str().strip_prefix(from.as_str()).unwrap_or_default()).parse()?;
+        if !is_file && from.contains(&target) {
+            let message = format!("cannot copy {} to {target}, which is inside the source {from}", entry.path);
+            return Err(Failure::of(ErrorCode::IntoItself, message).at(from.as_str()));
+        }
+        let has_content = next.is_some_and(|next| entry.path.contains(&next.path));
+        let is_bucket = target.components().count() < 2;
+        let is_implied = !entry.is_file() && (is_bucket || (has_content && entry.metadata.is_empty()));
+        listed.push(&Record { source: Some(entry.into()), to: target.to_string(), same: None, may_exist, is_implied })
+    };
+    let mut last = root;
+    if !is_file {
+        let mut pages =
+            client.list(&from, ListOptions { recursive: true, directories: true, ..ListOptions::default() });
+        while let Some(page) = pages.next_page().await.map_err(|error| Failure::from(error).at(from.as_str()))? {
+            for entry in page {
+                let previous = std::mem::replace(&mut last, entry);
+                add(previous, Some(&last))?;
+            }
+        }
+    }
+    add(last, None)
+}
+
+/// Refuses a conflict with the entry at the target of `record`, and notes whether that entry equals the source.
+async fn compare(client: &Client, record: Result<Record, Failure>, existing: Existing) -> Result<Record, Failure> {
+    let record = record?;
+    let Item { source, to, .. } = record.item()?;
+    let there = if record.may_exist { destination::find(client, &to).await? } else { None };
+    let Some(there) = there else { return Ok(record) };
+    match (source.is_file(), there.is_file()) {
+        (true, false) => Err(destination::is_a_directory(to.as_str())),
+        (false, true) => Err(destination::not_a_directory(to.as_str())),
+        (true, true) if existing != Existing::Ignore && is_same(client, &source, &there).await? => {
+            Ok(Record { same: there.version().map(VersionId::get), ..record })
+        }
+        (true, true) if existing == Existing::Refuse => {
+            let failure = Failure::of(ErrorCode::Exists, format!("{to} already exists"));
+            Err(failure.hint("use --replace to replace it").at(to.as_str()))
+        }
+        _ => Ok(record),
+    }
+}
+
+async fn is_same(client: &Client, source: &Entry, target: &Entry) -> Result<bool, Failure> {
+    let metadata = |entry: &Entry| entry.metadata.clone().into_iter().filter(|(key, _)| key != PARTS);
+    if !metadata(source).eq(metadata(target)) {
+        return Ok(false);
+    }
+    // Within a bucket, copying again is cheaper than reading a file of several parts.
+    if source.path.bucket() == target.path.bucket() {
+        return Ok(source.digest() == target.digest());
+    }
+    client.have_same_content(source, target).await.map_err(|error| Failure::from(error).at(source.path.as_str()))
+}
