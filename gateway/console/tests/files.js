@@ -19,6 +19,7 @@ scenario("a file is renamed, moved, found, previewed, deleted and restored", asy
   await see(page, "Ship on Friday");
   await page.keyboard.press("Escape");
   await chooseFromMenu(page, "Actions for roadmap.txt", "Delete");
+  await see(page, "from the trash until");
   await submit(page, "Delete");
   await see(page, "No files match");
 

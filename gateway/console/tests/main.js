@@ -3,6 +3,7 @@
 import "./session.js";
 import "./uploads.js";
 import "./files.js";
+import "./versions.js";
 import "./links.js";
 import "./access.js";
 import "./pages.js";

@@ -34,7 +34,7 @@ pub(super) struct Bucket {
     /// The bytes in all buckets of the owner.
     used_bytes: u64,
     bucket_quota_bytes: Option<u64>,
-    /// The bytes in this bucket, including its trash.
+    /// The bytes in this bucket, including its trash and history.
     bucket_used_bytes: u64,
     /// Whether the caller uses the bucket through a grant or an access key. If so, quotas are null and usage is 0.
     usage_hidden: bool,
@@ -164,7 +164,7 @@ pub(super) async fn change_bucket(
     Ok(Json(changed.ok_or_else(|| Problem::not_found(format!("the bucket {name} was deleted")))?.into()))
 }
 
-/// Deletes a bucket and its grants. The bucket and its trash must be empty.
+/// Deletes a bucket and its grants. The bucket, its trash and its history must be empty.
 #[utoipa::path(delete, path = "/api/v1/buckets/{name}", tag = "buckets",
     params(("name" = String, Path, example = "photos")),
     responses((status = NO_CONTENT, description = "The bucket is deleted")))]

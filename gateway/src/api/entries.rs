@@ -26,7 +26,8 @@ pub(super) struct Entry {
     version: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     size: Option<u64>,
-    /// The BLAKE3 digest of the content, in hexadecimal.
+    /// The BLAKE3 digest of the content, in hexadecimal. If `metadata` has the key `dbfs.parts`, it is instead a digest
+    /// of the parts' digests.
     #[serde(skip_serializing_if = "Option::is_none")]
     digest: Option<String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

@@ -45,6 +45,8 @@ pub(super) fn parse_user(name: Option<&str>) -> Result<Option<&str>, Problem> {
 }
 
 /// With `#[serde(default)]`, distinguishes `null`, which is `Some(None)`, from an absent field.
-pub(super) fn nullable<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Option<u64>>, D::Error> {
+pub(super) fn nullable<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<Option<Option<T>>, D::Error> {
     Option::deserialize(deserializer).map(Some)
 }

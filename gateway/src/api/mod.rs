@@ -14,6 +14,7 @@ mod buckets;
 mod entries;
 mod grants;
 mod groups;
+mod history;
 mod keys;
 mod placement;
 mod shares;
@@ -21,6 +22,7 @@ mod status;
 mod stores;
 mod trash;
 mod users;
+mod versions;
 
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -37,6 +39,10 @@ pub(crate) fn routes() -> OpenApiRouter<Gateway> {
         .routes(routes!(placement::get_placement))
         .routes(routes!(trash::list_trash, trash::empty_trash))
         .routes(routes!(trash::restore_item))
+        .routes(routes!(versions::list_versions))
+        .routes(routes!(versions::list_deleted_files))
+        .routes(routes!(versions::restore_version))
+        .routes(routes!(history::get_history_settings, history::change_history_settings))
         .routes(routes!(buckets::list_buckets, buckets::create_bucket))
         .routes(routes!(buckets::change_bucket, buckets::delete_bucket))
         .routes(routes!(users::list_users, users::create_user))

@@ -5,6 +5,7 @@ use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::Response;
 use client::names::DeleteOptions;
 use client::upload::Condition;
+use common::ids::VersionId;
 use common::path::RemotePath;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -45,6 +46,9 @@ struct ReadQuery {
     /// Makes a browser save the file instead of showing it.
     #[serde(default)]
     download: bool,
+    /// A version from `/api/v1/versions`. Default: the current one.
+    #[param(format = "uint64")]
+    version: Option<u64>,
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -54,7 +58,7 @@ struct DeleteQuery {
     /// Deletes a directory with its content.
     #[serde(default)]
     recursive: bool,
-    /// Bypasses the trash.
+    /// Bypasses the trash and the history. Earlier versions stay in the history.
     #[serde(default)]
     permanent: bool,
 }
@@ -93,7 +97,12 @@ async fn get_file(
     Query(query): Query<ReadQuery>,
     request: Parts,
 ) -> Result<Response, Problem> {
-    download::respond(&caller, caller.stat(&location.parse()?).await?, &request, query.download).await
+    let path = location.parse()?;
+    let Some(version) = query.version else {
+        return download::respond(&caller, caller.stat(&path).await?, &request, query.download).await;
+    };
+    let entry = caller.stat_version(&path, VersionId::new(version)).await?;
+    download::respond_with_version(&caller, &entry, &request, query.download).await
 }
 
 /// Returns the headers of a download.
@@ -108,7 +117,7 @@ async fn head_file(
     get_file(caller, location, query, request).await
 }
 
-/// Moves a file or directory to the trash.
+/// Moves a file or directory to the trash, or in a bucket with versioning to the history.
 ///
 /// `If-Match` deletes only the version with that ETag.
 #[utoipa::path(delete, path = "/api/v1/files/{*path}", tag = "files", params(Location, DeleteQuery),

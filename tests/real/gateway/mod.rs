@@ -14,6 +14,7 @@ mod routes;
 mod schema;
 mod security;
 mod team;
+mod versions;
 pub(crate) mod web;
 
 use common::random::Random;

@@ -12,6 +12,7 @@ import { checkbox, checkField, field, input } from "../ui/forms.js";
 import { heading } from "../ui/heading.js";
 import { table } from "../ui/table.js";
 import { patchChanged } from "./changes.js";
+import { editHistory } from "./history.js";
 import { limitInput, usage } from "./quota.js";
 
 /** @import { Bucket } from "../api/documents.js" */
@@ -25,7 +26,7 @@ export function bucketsPage({ user, isAdmin, signal }) {
     empty: emptyState("bucket", "No buckets", "Create a bucket to store files."),
     actions(bucket) {
       /** @type {import("../ui/buttons.js").MenuItem[]} */
-      const items = [];
+      const items = [[`Versioning of ${bucket.name}`, "clock", () => editHistory(bucket.name)]];
       if (isAdmin) items.push([`Edit ${bucket.name}`, "edit", () => edit(bucket)]);
       if (isAdmin || bucket.owner === user) items.push([`Delete ${bucket.name}`, "trash", () => remove(bucket)]);
       return items;
@@ -88,6 +89,6 @@ function edit(bucket) {
 
 /** @param {Bucket} bucket */
 function remove({ name }) {
-  const consequence = "This also deletes its grants. The bucket and its trash must be empty.";
+  const consequence = "This also deletes its grants. The bucket, its trash and its version history must be empty.";
   return confirmAction("Delete", name, consequence, () => send("DELETE", `buckets/${name}`));
 }

@@ -28,6 +28,27 @@
  */
 
 /**
+ * @typedef {object} Version
+ * @property {string} path
+ * @property {number} version
+ * @property {number} size
+ * @property {number} modified_millis
+ * @property {string} owner
+ * @property {boolean} latest
+ * @property {boolean} delete_marker
+ * @property {{until_millis: number} | null} retention
+ * @property {boolean} legal_hold
+ */
+
+/**
+ * @typedef {object} History
+ * @property {"off" | "on" | "suspended"} versioning
+ * @property {number | null} keep_versions
+ * @property {number | null} keep_versions_for_millis
+ * @property {boolean} object_lock
+ */
+
+/**
  * @typedef {object} Share
  * @property {string} id
  * @property {string} path
@@ -161,6 +182,7 @@
  * @typedef {object} Gateway
  * @property {string} name
  * @property {string} url
+ * @property {string | null} s3_url
  * @property {string} state
  * @property {number} heartbeat_age_millis
  * @property {number} cpu_permille

@@ -1,12 +1,13 @@
 // Downloads, creates, renames, moves and deletes entries. A move never replaces a file.
 
-import { request, send } from "../api/http.js";
+import { queryString, request, send } from "../api/http.js";
 import { contentUrl, encodePath, join, nameOf, parentOf } from "../api/paths.js";
 import { ask } from "../ui/dialogs.js";
 import { h } from "../ui/dom.js";
 import { toast } from "../ui/feedback.js";
 import { count } from "../ui/format.js";
 import { field, input } from "../ui/forms.js";
+import { recoveryPlace } from "./versioning.js";
 
 /** @import { Entry } from "../api/documents.js" */
 
@@ -15,9 +16,10 @@ const nameInput = (value = "") => input({ value, required: true, pattern: "[^\\/
 /** @param {Entry[]} entries */
 const subject = (entries) => (entries[0] && !entries[1] ? nameOf(entries[0].path) : count(entries.length, "item"));
 
-/** @param {{path: string, kind: string}} entry */
-export function download({ kind, path }) {
-  const href = kind === "file" ? `${contentUrl(path)}?download=true` : `/api/v1/zip${encodePath(path)}`;
+/** @param {{path: string, kind: string}} entry @param {number} [version] */
+export function download({ kind, path }, version) {
+  const query = queryString({ download: true, version });
+  const href = kind === "file" ? contentUrl(path) + query : `/api/v1/zip${encodePath(path)}`;
   h("a", { href, download: true }).click();
 }
 
@@ -50,7 +52,8 @@ export async function remove(entries) {
   const { bar, submit } = batch(entries, ({ path, kind }) =>
     request(`${contentUrl(path)}?recursive=${kind !== "file"}`, { method: "DELETE" }),
   );
-  const fields = [h("p", {}, "You can restore deleted items from the trash until they expire."), bar];
+  const place = await recoveryPlace(entries.map(({ path }) => path));
+  const fields = [h("p", {}, `You can restore deleted files from ${place} until they expire.`), bar];
   if (await ask({ title: `Delete ${subject(entries)}?`, action: "Delete", style: "danger", fields, submit }))
     toast(`Deleted ${subject(entries)}.`);
 }

@@ -11,6 +11,7 @@ import { choose } from "../uploads/sources.js";
 import { createFolder, download } from "./actions.js";
 import { Listing } from "./listing.js";
 import { share } from "./shares.js";
+import { showDeletedFiles } from "./versions.js";
 
 /** @import { Context } from "../router.js" */
 
@@ -35,6 +36,7 @@ export function folderPage(context) {
     ["Search in this folder", "search", () => location.assign(`#/search${queryString({ path })}`)],
     ["Share", "link", () => share({ path, kind: "directory" })],
     ["Download as zip", "download", () => download({ path, kind: "directory" })],
+    ["Deleted files", "restore", () => showDeletedFiles(path).then(listing.reload)],
   ]);
   return [heading(nameOf(path), breadcrumbs(path), h("div", "row", upload, create, more)), listing.element];
 }

@@ -7,6 +7,7 @@ import { bytes, date } from "../ui/format.js";
 import { download, move, remove, rename } from "./actions.js";
 import { fileIcon } from "./kinds.js";
 import { share } from "./shares.js";
+import { showVersions } from "./versions.js";
 import { openViewer } from "./viewer.js";
 
 /** @import { Entry } from "../api/documents.js" */
@@ -58,6 +59,7 @@ function menuItems(entry, showFolder, onChange) {
     [entry.kind === "file" ? "Download" : "Download as zip", "download", () => download(entry)],
     ["Share", "link", () => share(entry)],
   ];
+  if (entry.kind === "file") items.push(["Versions", "clock", () => showVersions(entry.path).then(onChange)]);
   if (showFolder) items.push(["Open folder", "folder", () => location.assign(folderUrl(parentOf(entry.path)))]);
   if (entry.kind === "bucket") return items;
   return [

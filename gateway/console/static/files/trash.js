@@ -35,7 +35,14 @@ export function trashPage({ user, signal }) {
     thenReload(() => purge(`/${user}`)),
     { symbol: "trash" },
   );
-  return [heading("Trash", "Items in the trash count against quotas.", empty), element];
+  return [
+    heading(
+      "Trash",
+      "Items in the trash count against quotas. With versioning, look under a folder’s Deleted files.",
+      empty,
+    ),
+    element,
+  ];
 }
 
 /** @param {TrashItem} item */

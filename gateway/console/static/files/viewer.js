@@ -14,6 +14,13 @@ import { share } from "./shares.js";
 
 /** @import { Entry, Placement, Replica } from "../api/documents.js" */
 
+/** The digest of a file with this metadata key is computed from the digests of its parts. */
+const PARTS = "dbfs.parts";
+const LABELS = new Map([
+  ["content-type", "Type"],
+  [PARTS, "Parts"],
+]);
+
 /** @param {Entry} entry */
 export function openViewer(entry) {
   const { path, size = 0 } = entry;
@@ -41,8 +48,8 @@ function facts({ path, size = 0, modified_millis, owner, digest, metadata = {} }
     ["Modified", date(modified_millis)],
     ["Owner", owner],
     ["Folder", parentOf(path)],
-    ...Object.entries(metadata).map(([name, value]) => [name === "content-type" ? "Type" : name, value]),
-    ["BLAKE3", h("code", { class: "clip", title: digest }, digest)],
+    ...Object.entries(metadata).map(([name, value]) => [LABELS.get(name) ?? name, value]),
+    [PARTS in metadata ? "Digest of parts" : "BLAKE3", h("code", { class: "clip", title: digest }, digest)],
   ];
   return h("dl", "facts", ...rows.flatMap(([name, value]) => [h("dt", {}, name), h("dd", {}, value)]));
 }

@@ -1,6 +1,7 @@
 // Asks whether an upload may replace an existing file.
 
 import { nameOf, parentOf } from "../api/paths.js";
+import { recoveryPlace } from "../files/versioning.js";
 import { ask } from "../ui/dialogs.js";
 import { h } from "../ui/dom.js";
 import { checkbox, checkField } from "../ui/forms.js";
@@ -15,12 +16,13 @@ export function replacePrompt(batchSize) {
   /** @param {string} path */
   async function prompt(path) {
     const forAll = checkbox();
+    const place = await recoveryPlace([path]);
     const answer = await ask({
       title: `Replace ${nameOf(path)}?`,
       action: "Replace",
       cancel: "Skip",
       fields: [
-        h("p", {}, `${parentOf(path)} already has a file with this name. A replaced file moves to the trash.`),
+        h("p", {}, `${parentOf(path)} already has a file with this name. A replaced file moves to ${place}.`),
         batchSize > 1 && checkField(forAll, "Do the same for the other files"),
       ],
     });

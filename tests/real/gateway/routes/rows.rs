@@ -17,7 +17,7 @@ use crate::gateway::team::{CONTENT, PASSWORD, call};
 /// The route, the outcomes, and a function that prepares a request for a new object with the given name.
 pub(super) type Row = (&'static str, &'static str, fn(&Callers, &str) -> Case);
 
-pub(super) const ROWS: [&[Row]; 5] = [FILES, UPLOADS, LINKS, ACCOUNTS, SHARING];
+pub(super) const ROWS: [&[Row]; 6] = [FILES, UPLOADS, LINKS, ACCOUNTS, SHARING, VERSIONS];
 
 const ALL: &str = "++++++++";
 const LIST: &str = "N++NN+++";
@@ -159,6 +159,29 @@ const SHARING: &[Row] = &[
     ("GET grants/explain", MANAGE, |_, _| read("grants/explain?path=/team/docs&user=operator", "\"admin\":true")),
 ];
 
+/// These rows come last, because they turn on versioning in `team`.
+const VERSIONS: &[Row] = &[
+    ("GET buckets/{name}/history", "D+++++++", |_, _| read("buckets/team/history", "versioning")),
+    ("PATCH buckets/{name}/history", ACCOUNT, |_, name| {
+        let limit = name.trim_start_matches("object");
+        let body = json!({"keep_versions": limit.parse::<u32>().unwrap()});
+        change("buckets/team/history").body(body).seen_in("buckets/team/history", limit)
+    }),
+    ("GET versions", LIST, |_, _| read("versions?path=/team/docs/report.pdf", "latest")),
+    ("GET versions/deleted", "D++Df+++", |all, name| {
+        deleted_version(all, name);
+        read("versions/deleted?path=/team/docs", "latest")
+    }),
+    ("GET files/{path}", READ, |all, name| {
+        read(format!("files{}?version={}", path(name), deleted_version(all, name)), CONTENT)
+    }),
+    ("POST versions/restore", "NDDNN+++", |all, name| {
+        change("versions/restore")
+            .body(json!({"path": path(name), "version": deleted_version(all, name)}))
+            .seen_at(name)
+    }),
+];
+
 fn path(name: &str) -> String {
     format!("/team/docs/{name}")
 }
@@ -172,6 +195,13 @@ fn file(all: &Callers, name: &str) -> String {
 fn trash(all: &Callers, name: &str) -> Value {
     all.team.change(&format!("DELETE files{}", file(all, name)), Value::Null);
     all.team.get(&format!("trash?path={}", path(name)))["items"][0]["id"].take()
+}
+
+/// Returns the version of a file that was deleted into the history.
+fn deleted_version(all: &Callers, name: &str) -> Value {
+    all.team.change("PATCH buckets/team/history", json!({"versioning": "on"}));
+    all.team.change(&format!("DELETE files{}", file(all, name)), Value::Null);
+    all.team.get(&format!("versions?path={}", path(name)))["items"][1]["version"].take()
 }
 
 fn create_upload(name: &str) -> Case {

@@ -1,0 +1,45 @@
+// Edits a bucket's versioning and history limits.
+
+import { get } from "../api/http.js";
+import { ask } from "../ui/dialogs.js";
+import { DAY_MILLIS } from "../ui/format.js";
+import { field, input, select } from "../ui/forms.js";
+import { patchChanged } from "./changes.js";
+
+/** @param {string} bucket */
+export async function editHistory(bucket) {
+  const route = `buckets/${bucket}/history`;
+  /** @type {import("../api/documents.js").History} */
+  const before = await get(route);
+  /** @type {[string, string]} */
+  const inactive = before.versioning === "off" ? ["off", "Off"] : ["suspended", "Suspended"];
+  const versioning = select([inactive, ["on", "On"]], before.versioning);
+  versioning.disabled = before.object_lock;
+  const age = before.keep_versions_for_millis;
+  const count = input({ type: "number", min: 0, placeholder: "All", value: before.keep_versions ?? "" });
+  const days = input({
+    type: "number",
+    min: 0,
+    step: "any",
+    placeholder: "Unlimited",
+    value: age === null ? "" : age / DAY_MILLIS,
+  });
+  const help = before.object_lock
+    ? "This bucket has object lock, so versioning stays on."
+    : "Keeps replaced and deleted files, which count against quotas. Once on, it can only be suspended.";
+  return ask({
+    title: `Versioning of ${bucket}`,
+    action: "Save",
+    fields: [
+      field("Versioning", versioning, help),
+      field("Earlier versions to keep per file", count),
+      field("Days to keep earlier versions", days, "A version that exceeds either limit moves to the trash."),
+    ],
+    submit: () =>
+      patchChanged(route, before, {
+        versioning: versioning.value,
+        keep_versions: count.value ? count.valueAsNumber : null,
+        keep_versions_for_millis: days.value ? Math.round(days.valueAsNumber * DAY_MILLIS) : null,
+      }),
+  });
+}

@@ -1,0 +1,151 @@
+//! Lists and restores the versions of files, including deleted files.
+
+use client::copy::CopyOptions;
+use client::upload::Condition;
+use client::versions::{self, FileVersion};
+use common::ids::VersionId;
+use common::path::RemotePath;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::input::parse_path;
+use super::page::{Page, parse_limit};
+use crate::auth::Caller;
+use crate::extract::{Json, Query};
+use crate::problem::Problem;
+
+/// A version of a file, or a delete marker.
+#[derive(Serialize, ToSchema)]
+pub(super) struct Version {
+    path: String,
+    /// The S3 key. It is the path below the bucket, unless the file's name is an alias.
+    key: String,
+    version: u64,
+    size: u64,
+    /// When the version was written, or the file was deleted.
+    modified_millis: u64,
+    owner: String,
+    /// Whether this is the current version, or the newest delete marker of a deleted file.
+    latest: bool,
+    /// Whether this records a deletion. A delete marker has no content.
+    delete_marker: bool,
+    retention: Option<Retention>,
+    /// Whether a legal hold prevents the deletion of this version.
+    legal_hold: bool,
+}
+
+/// The period in which object lock prevents the deletion of a version. It may have ended.
+#[derive(Serialize, ToSchema)]
+struct Retention {
+    /// Whether nobody can shorten the period.
+    compliance: bool,
+    until_millis: u64,
+}
+
+impl From<FileVersion> for Version {
+    fn from(listed: FileVersion) -> Self {
+        let retention =
+            |versions::Retention { compliance, until, .. }| Retention { compliance, until_millis: until.as_millis() };
+        Self {
+            path: listed.path.to_string(),
+            key: listed.key,
+            version: listed.version.get(),
+            size: listed.size.get(),
+            modified_millis: listed.modified.as_millis(),
+            owner: listed.owner,
+            latest: listed.latest,
+            delete_marker: listed.delete_marker,
+            retention: listed.retention.map(retention),
+            legal_hold: listed.legal_hold,
+        }
+    }
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(super) struct VersionsQuery {
+    /// It need not exist any more.
+    #[param(example = "/team/docs/report.pdf")]
+    path: String,
+    /// The `next_page_token` of the previous page.
+    page_token: Option<String>,
+    /// The number of versions to examine for a page, at most 1000.
+    #[param(minimum = 1, format = "uint32")]
+    limit: Option<u32>,
+}
+
+/// Lists the versions and delete markers of a file, newest first.
+#[utoipa::path(get, path = "/api/v1/versions", tag = "versions", params(VersionsQuery),
+    responses((status = OK, description = "One page of versions", body = Page<Version>)))]
+pub(super) async fn list_versions(
+    caller: Caller,
+    Query(query): Query<VersionsQuery>,
+) -> Result<Json<Page<Version>>, Problem> {
+    let pages = caller.versions(&parse_file_path(&query.path)?, Some(parse_limit(query.limit)?));
+    Page::fetch(pages, query.page_token).await.map(Json)
+}
+
+/// Lists the deleted files below a directory, in order of key. Each item is the newest delete marker of a file.
+#[utoipa::path(get, path = "/api/v1/versions/deleted", tag = "versions", params(VersionsQuery),
+    responses((status = OK, description = "One page of delete markers", body = Page<Version>)))]
+pub(super) async fn list_deleted_files(
+    caller: Caller,
+    Query(query): Query<VersionsQuery>,
+) -> Result<Json<Page<Version>>, Problem> {
+    let pages = caller.versions_below(&parse_path(&query.path)?, Some(parse_limit(query.limit)?));
+    let mut page = Page::<Version>::fetch(pages, query.page_token).await?;
+    page.items.retain(|item| item.latest && item.delete_marker);
+    Ok(Json(page))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct VersionChoice {
+    #[schema(example = "/team/docs/report.pdf")]
+    path: String,
+    /// Default: the newest version of a deleted file.
+    version: Option<u64>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub(super) struct RestoredVersion {
+    path: String,
+    /// The new current version.
+    version: u64,
+    size: u64,
+}
+
+/// Makes a copy of an earlier version the current version. The history keeps all its entries.
+#[utoipa::path(post, path = "/api/v1/versions/restore", tag = "versions", request_body = VersionChoice,
+    responses((status = OK, description = "The new version", body = RestoredVersion)))]
+pub(super) async fn restore_version(
+    caller: Caller,
+    Json(choice): Json<VersionChoice>,
+) -> Result<Json<RestoredVersion>, Problem> {
+    let path = parse_file_path(&choice.path)?;
+    let mut options = CopyOptions::default();
+    if let Some(version) = choice.version {
+        options.version = Some(VersionId::new(version));
+    } else {
+        // The file may have been written again since the caller saw it deleted.
+        (options.version, options.condition) = (Some(find_newest_content(&caller, &path).await?), Condition::Absent);
+    }
+    let copied = caller.copy(&path, &path, options).await?;
+    Ok(Json(RestoredVersion { path: copied.path.to_string(), version: copied.version.get(), size: copied.size.get() }))
+}
+
+async fn find_newest_content(caller: &Caller, path: &RemotePath) -> Result<VersionId, Problem> {
+    let mut pages = caller.versions(path, None);
+    while let Some(page) = pages.next_page().await? {
+        if let Some(found) = page.iter().find(|listed| !listed.delete_marker) {
+            return Ok(found.version);
+        }
+    }
+    Err(Problem::not_found(format!("the history has no version of {path}"))
+        .hint("versions that exceed the bucket's history limits move to the trash"))
+}
+
+fn parse_file_path(text: &str) -> Result<RemotePath, Problem> {
+    let path = parse_path(text)?;
+    if path.components().count() < 2 { Err(Problem::invalid(format!("{path} is not a file"))) } else { Ok(path) }
+}
