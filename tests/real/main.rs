@@ -9,6 +9,7 @@ mod access;
 mod certificates;
 mod clients;
 mod copies;
+mod cp;
 mod crowds;
 mod damage;
 mod damaged_blocks;
@@ -23,6 +24,7 @@ mod files;
 mod foreground;
 mod full_disk;
 mod gateway;
+mod history_fixture;
 mod hot_files;
 mod join;
 mod json;
@@ -43,6 +45,7 @@ mod restart;
 mod revocation;
 mod rights;
 mod rolling_upgrade;
+mod s3;
 mod salvage;
 mod second_group;
 mod settings;
@@ -56,6 +59,7 @@ mod tier;
 mod torture;
 mod traces;
 mod upgrade;
+mod versions;
 
 /// Tests start in alphabetical order. This one takes the longest, so its name makes it start first.
 #[test]

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use dbfs_tests::{Caller, Installation, Ran, Shape, dbfs_binary, digest_of, signal, until, write_generated};
 
+use crate::history_fixture;
 use crate::replication::wait_for_copies;
 use crate::restart::move_to_own_ports;
 use crate::settings::DROP_SOON;
@@ -139,6 +140,10 @@ fn write_the_data_of_this_release() {
     if caller.run(["tier", "list"]).code == 0 {
         tier_fixture::write(&installation, &caller);
     }
+    // Earlier releases have no version history, copies and multipart uploads.
+    if caller.run(["versions", "--help"]).code == 0 {
+        history_fixture::write(&installation);
+    }
     let place = data.to_str().unwrap();
     installation.run(["down", "--data", place]).ok();
     until("all processes to end", || installation.processes.iter().all(|process| !process.is_running()).then_some(()));
@@ -257,6 +262,7 @@ fn read_fixture(archive: &Path) {
         check_cache(&installation);
     }
     tier_fixture::check(&installation);
+    history_fixture::check(&installation);
     if !MINIMAL.iter().any(|name| archive.ends_with(name)) {
         for number in 0..SMALL_FILES {
             check(&format!("/admin/small/{number}"), SMALL_BYTES, number);

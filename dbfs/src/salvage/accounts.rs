@@ -133,6 +133,11 @@ impl<'a> Accounts<'a> {
         if !self.rows::<bool>("shares", "SELECT 1 FROM shares ORDER BY key_id")?.is_empty() {
             self.report.console.warn("share links are not carried over; create new ones with `dbfs share`");
         }
+        let query = "SELECT name FROM bucket_settings JOIN buckets USING (bucket_id) ORDER BY bucket_id";
+        for name in self.rows::<String>("bucket_settings", query)? {
+            let warning = format!("the versioning, object lock and S3 rules of bucket {name} are not carried over");
+            self.report.console.warn(&warning);
+        }
         self.restrict()?;
         self.share()
     }

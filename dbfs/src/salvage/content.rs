@@ -22,7 +22,7 @@ use super::report::damaged;
 const COMBINATIONS_MAX: usize = 4096;
 const TRIALS_MAX: usize = 8;
 
-/// The metadata and the data that were found for one file.
+/// The metadata and the data that were found for a version that has its own content.
 pub(super) struct Content {
     pub(super) size: u64,
     pub(super) digest: Digest,
@@ -144,7 +144,7 @@ impl Reader {
     }
 
     /// Reads the whole file and returns its digest.
-    pub(super) fn verify(mut self) -> Result<Digest, Failure> {
+    fn verify(mut self) -> Result<Digest, Failure> {
         while self.read()?.is_some() {}
         Ok(self.digest())
     }

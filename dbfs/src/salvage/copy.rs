@@ -43,7 +43,7 @@ impl Copier<'_> {
             for entry in std::iter::from_fn(|| receiver.lock().recv().ok()).filter(|_| check().is_ok()) {
                 let copied = self.copy_entry(&entry, place);
                 if let Err(failure) =
-                    copied.or_else(|failure| self.report.lose_entry(entry.path.as_str(), entry.is_trash, failure))
+                    copied.or_else(|failure| self.report.lose_entry(entry.path.as_str(), entry.origin, failure))
                 {
                     fatal.get_or_init(|| failure);
                 }
@@ -71,25 +71,24 @@ impl Copier<'_> {
                 Target::Installation(installation) => installation.make_directory(&to, entry),
             };
         };
+        let shutdown = &self.report.shutdown;
         let is_same = match self.target {
-            Target::Directory(directory) => directory.compare(&to, content)?,
-            Target::Installation(installation) => {
-                installation.stat(&to)?.map(|found| found.digest() == Some(content.digest))
-            }
+            Target::Directory(directory) => directory.compare(&to, content, shutdown)?,
+            Target::Installation(installation) => installation.compare(&to, content)?,
         };
         let outcome = match is_same {
             Some(true) => Outcome::Present,
             Some(false) => return Err(Failure::of(ErrorCode::Exists, "the target has other content at this path")),
             None => {
-                let reader = content.open(&self.report.shutdown)?;
+                let reader = content.open(shutdown)?;
                 match self.target {
-                    _ if self.report.is_dry_run => reader.verify().map(drop),
+                    _ if self.report.is_dry_run => reader.verify(),
                     Target::Directory(directory) => directory.write(&to, entry, reader),
-                    Target::Installation(installation) => installation.upload(&to, entry, content.size, reader),
+                    Target::Installation(installation) => installation.upload(&to, entry, content.size(), reader),
                 }?;
                 Outcome::Salvaged
             }
         };
-        self.report.add_file(entry.path.as_str(), entry.is_trash, content.size, outcome)
+        self.report.add_file(entry.path.as_str(), entry.origin, content.size(), outcome)
     }
 }

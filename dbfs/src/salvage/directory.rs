@@ -11,8 +11,9 @@ use cli::output::failure::Failure;
 use cli::restore_attributes;
 use common::disk::{create_directories, parent};
 use common::path::RemotePath;
+use common::shutdown::Shutdown;
 
-use super::content::{Content, Reader};
+use super::file::{FileContent, FileReader};
 use super::tree::Entry;
 
 pub(super) struct LocalDirectory {
@@ -53,17 +54,23 @@ impl LocalDirectory {
     }
 
     /// Whether the file at `path` has this content; `None` if nothing is there.
-    pub(super) fn compare(&self, path: &RemotePath, content: &Content) -> Result<Option<bool>, Failure> {
+    pub(super) fn compare(
+        &self,
+        path: &RemotePath,
+        content: &FileContent,
+        shutdown: &Shutdown,
+    ) -> Result<Option<bool>, Failure> {
         let local = self.locate(path)?;
-        let is_same = local.symlink_metadata().and_then(|found| {
-            Ok(found.is_file()
-                && found.len() == content.size
-                && blake3::Hasher::new().update_reader(File::open(&local)?)?.finalize() == *content.digest.bytes())
-        });
-        match is_same {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            other => other.map(Some).map_err(|error| Failure::local("cannot read", &local, &error)),
+        let fail = |error: io::Error| Failure::local("cannot read", &local, &error);
+        let found = match local.symlink_metadata() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            other => other.map_err(fail)?,
+        };
+        if !found.is_file() || found.len() != content.size() {
+            return Ok(Some(false));
         }
+        let digest = blake3::Hasher::new().update_reader(File::open(&local).map_err(fail)?).map_err(fail)?.finalize();
+        Ok(Some(digest == *content.digest(shutdown)?.bytes()))
     }
 
     pub(super) fn make_directory(&self, path: &RemotePath, entry: &Entry) -> Result<(), Failure> {
@@ -72,7 +79,7 @@ impl LocalDirectory {
         restore_attributes(&local, &entry.metadata)
     }
 
-    pub(super) fn write(&self, path: &RemotePath, entry: &Entry, mut reader: Reader) -> Result<(), Failure> {
+    pub(super) fn write(&self, path: &RemotePath, entry: &Entry, mut reader: FileReader) -> Result<(), Failure> {
         let local = self.locate(path)?;
         let fail = |error: io::Error| Failure::local("cannot write", &local, &error);
         std::fs::create_dir_all(parent(&local)).map_err(fail)?;

@@ -19,7 +19,7 @@ use tokio::io::{AsyncRead, ReadBuf};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-use super::content::Reader;
+use super::file::{FileContent, FileReader};
 use super::tree::Entry;
 
 /// The largest file that is buffered in memory for its upload. Larger files are streamed.
@@ -60,6 +60,12 @@ impl Installation {
         }
     }
 
+    /// Whether the file at `path` has this content; `None` if nothing is there.
+    pub(super) fn compare(&self, path: &RemotePath, content: &FileContent) -> Result<Option<bool>, Failure> {
+        let Some(found) = self.stat(path)? else { return Ok(None) };
+        Ok(Some(found.size().get() == content.size() && found.digest() == Some(content.digest(&self.shutdown)?)))
+    }
+
     pub(super) fn make_directory(&self, path: &RemotePath, entry: &Entry) -> Result<(), Failure> {
         self.wait(self.client.make_directory(path, entry.metadata.clone())).map(drop)
     }
@@ -69,7 +75,7 @@ impl Installation {
         path: &RemotePath,
         entry: &Entry,
         size: u64,
-        mut reader: Reader,
+        mut reader: FileReader,
     ) -> Result<(), Failure> {
         // Pre-release builds did not reserve any metadata keys, so entries that are no longer allowed get a prefix.
         let rename = |(key, value): (&String, &String)| {
@@ -93,7 +99,7 @@ impl Installation {
 
 /// A file as the source of an upload. If the file cannot be verified, the stream fails and the upload is aborted.
 struct Stream {
-    reader: Reader,
+    reader: FileReader,
     unread: Bytes,
     failure: Arc<OnceLock<Failure>>,
 }

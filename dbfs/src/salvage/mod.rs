@@ -17,6 +17,7 @@ pub(crate) mod pre_release;
 
 mod chunks;
 mod content;
+mod file;
 mod tree;
 mod unnamed;
 
@@ -43,7 +44,7 @@ use chunks::ChunkIndex;
 use copy::{Copier, Target};
 use directory::LocalDirectory;
 use installation::Installation;
-use report::Report;
+use report::{Origin, Report};
 use sources::Sources;
 use tree::Tree;
 
@@ -63,7 +64,8 @@ pub(crate) struct Args {
     /// A local directory, or a running installation: PROFILE:/, or / for the current profile
     #[arg(long, value_name = "TARGET")]
     to: PathBuf,
-    /// Also write the trash to a local TARGET, as .trash/ID/BUCKET/PATH. An installation always receives the trash
+    /// Also write the trash and earlier versions to a local TARGET, as .trash/ID/BUCKET/PATH and
+    /// .history/VERSION/BUCKET/PATH. An installation always receives both, in its trash
     #[arg(long)]
     trash: bool,
     /// The file with the master keys of encrypted directories. Default: master.key in the directory of `dbfs up`
@@ -121,13 +123,17 @@ fn salvage(sources: &Sources, target: &Target, report: &Report, with_trash: bool
                 directory.create()?;
             }
             copier.copy(&|path| Ok(path.clone()), |send| tree.walk_buckets(send))?;
-            let items = tree.trash()?;
+            let (items, history) = (tree.trash()?, tree.history()?);
             if !with_trash && !items.is_empty() {
                 report.console.note("the trash is not written; --trash includes it");
             }
-            for item in items.iter().filter(|_| with_trash) {
-                let place = |path: &RemotePath| format!("/.trash/{}{path}", item.id).parse();
-                copier.copy(&place, |send| tree.walk_trash(item, send))?;
+            if !with_trash && !history.is_empty() {
+                report.console.note("earlier versions are not written; --trash includes them");
+            }
+            for item in items.iter().chain(&history).filter(|_| with_trash) {
+                let top = if item.origin == Origin::Trash { ".trash" } else { ".history" };
+                let place = |path: &RemotePath| format!("/{top}/{}{path}", item.id).parse();
+                copier.copy(&place, |send| tree.walk_item(item, send))?;
             }
             copier.copy(&|path| Ok(path.clone()), |send| unnamed::walk(&mut tree, sources, &scratch, send))?;
             if report.is_dry_run { Ok(()) } else { directory.sync() }

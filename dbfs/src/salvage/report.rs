@@ -5,12 +5,13 @@ use cli::output::console::Console;
 use cli::output::failure::{Exit, Failure};
 use cli::output::human;
 use cli::output::progress::Reading;
+use common::ids::VersionId;
 use common::shutdown::Shutdown;
 use common::units::ByteCount;
 use parking_lot::Mutex;
 use proto::error::ErrorCode;
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// The failure for data that is missing or cannot be verified.
 pub(super) fn damaged(reason: impl Into<String>) -> Failure {
@@ -24,6 +25,27 @@ pub(super) enum Outcome {
     /// The target already had the file.
     Present,
     Failed,
+}
+
+/// The place in the source where an entry was found.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    Tree,
+    Trash,
+    History(VersionId),
+}
+
+impl Origin {
+    /// Adds this origin to the JSON object of an entry.
+    fn mark(self, mut item: Value) -> Value {
+        if let Some(fields) = item.as_object_mut() {
+            fields.insert("trash".to_owned(), json!(self == Self::Trash));
+            if let Self::History(version) = self {
+                fields.insert("version".to_owned(), json!(version));
+            }
+        }
+        item
+    }
 }
 
 #[derive(Clone, Copy, Default)]
@@ -66,7 +88,7 @@ impl Report {
         Reading { done: stage.done.map(|_| self.totals.lock().bytes), ..stage }
     }
 
-    pub(super) fn add_file(&self, path: &str, is_trash: bool, size: u64, outcome: Outcome) -> Result<(), Failure> {
+    pub(super) fn add_file(&self, path: &str, origin: Origin, size: u64, outcome: Outcome) -> Result<(), Failure> {
         let mut totals = self.totals.lock();
         totals.files += 1;
         totals.bytes += size;
@@ -75,15 +97,15 @@ impl Report {
         if !self.console.is_json() {
             return Ok(());
         }
-        self.console.object(&json!({"path": path, "trash": is_trash, "outcome": outcome, "size": size}))
+        self.console.object(&origin.mark(json!({"path": path, "outcome": outcome, "size": size})))
     }
 
     /// Lists `subject` as not salvaged. Returns the failure instead if it would affect all remaining files too.
     pub(super) fn lose(&self, subject: &str, failure: Failure) -> Result<(), Failure> {
-        self.lose_entry(subject, false, failure)
+        self.lose_entry(subject, Origin::Tree, failure)
     }
 
-    pub(super) fn lose_entry(&self, path: &str, is_trash: bool, failure: Failure) -> Result<(), Failure> {
+    pub(super) fn lose_entry(&self, path: &str, origin: Origin, failure: Failure) -> Result<(), Failure> {
         let is_fatal = match failure.exit {
             Exit::Interrupted | Exit::Unavailable => true,
             Exit::Full => !matches!(failure.code, ErrorCode::Quota | ErrorCode::TooManyEntries),
@@ -95,8 +117,12 @@ impl Report {
         }
         self.totals.lock().failed += 1;
         let (code, reason) = (failure.code.to_string(), failure.message);
-        let item = json!({"path": path, "trash": is_trash, "outcome": Outcome::Failed, "code": code, "reason": reason});
-        let place = if is_trash { " (in the trash)" } else { "" };
+        let item = origin.mark(json!({"path": path, "outcome": Outcome::Failed, "code": code, "reason": reason}));
+        let place = match origin {
+            Origin::Tree => String::new(),
+            Origin::Trash => " (in the trash)".to_owned(),
+            Origin::History(version) => format!(" (version {version})"),
+        };
         self.console.item(&item, || format!("not salvaged: {}{place}: {reason}", self.console.name_out(path)))
     }
 

@@ -1,5 +1,5 @@
 //! Recreates the trash in a running installation: each item is uploaded to a staging directory, moved to its original
-//! path and deleted.
+//! path and deleted. Earlier versions from the history become items of the trash too.
 //!
 //! Invariant (P6): only the uploaded item is deleted. The move fails if the path is taken, and the item is then deleted
 //! from the staging directory instead. That directory's metadata records the progress, so that a later run can continue
@@ -14,7 +14,8 @@ use common::units::ByteCount;
 
 use super::copy::Copier;
 use super::installation::Installation;
-use super::tree::{TrashItem, Tree};
+use super::report::Origin;
+use super::tree::{Item, Tree};
 
 /// Metadata keys of a staging directory. `UPLOADED` holds the [`identify`] value of the item once its upload is
 /// complete. `NEW_PARENTS` holds the number of parent directories that the move to the original path creates.
@@ -27,10 +28,17 @@ pub(super) fn carry_over(tree: &mut Tree<'_>, target: &Installation, copier: Cop
     for item in target.wait(target.client.trash(&RemotePath::root()).all())? {
         *present.entry((item.path.to_string(), item.size.map(ByteCount::get))).or_default() += 1;
     }
-    for item in tree.trash()? {
+    let history = tree.history()?;
+    if !history.is_empty() {
+        let warning =
+            "earlier versions go to the trash and expire there; to keep them, salvage to a directory with --trash";
+        copier.report.console.warn(warning);
+    }
+    for item in tree.trash()?.into_iter().chain(history) {
         copier.report.check_interrupt()?;
+        let kind = if item.origin == Origin::Trash { "" } else { "v" };
         let directory: RemotePath =
-            format!("/{}/.dbfs-salvage-{}", item.path.bucket().unwrap_or_default(), item.id).parse()?;
+            format!("/{}/.dbfs-salvage-{kind}{}", item.path.bucket().unwrap_or_default(), item.id).parse()?;
         let staged = directory.join(item.path.name().unwrap_or_default())?;
         let is_present = [&staged, &item.path].iter().any(|path| {
             let count = present.get_mut(&(path.to_string(), item.size)).filter(|count| **count > 0);
@@ -38,7 +46,7 @@ pub(super) fn carry_over(tree: &mut Tree<'_>, target: &Installation, copier: Cop
         });
         let staging = Staging { target, item: &item, directory, staged };
         if let Err(failure) = staging.run(tree, copier, is_present) {
-            copier.report.lose_entry(item.path.as_str(), true, failure)?;
+            copier.report.lose_entry(item.path.as_str(), item.origin, failure)?;
         }
     }
     Ok(())
@@ -46,7 +54,7 @@ pub(super) fn carry_over(tree: &mut Tree<'_>, target: &Installation, copier: Cop
 
 struct Staging<'a> {
     target: &'a Installation,
-    item: &'a TrashItem,
+    item: &'a Item,
     directory: RemotePath,
     /// The item's path in `directory`.
     staged: RemotePath,
@@ -58,7 +66,7 @@ impl Staging<'_> {
         let mut progress = target.stat(directory)?.map(|found| found.metadata).unwrap_or_default();
         if progress.is_empty() && !is_present {
             let place = |path: &RemotePath| path.as_str().replacen(item.path.as_str(), staged.as_str(), 1).parse();
-            copier.copy(&place, |visit| tree.walk_trash(item, visit))?;
+            copier.copy(&place, |visit| tree.walk_item(item, visit))?;
             if let Some(uploaded) = target.stat(staged)?.filter(|_| !copier.report.is_dry_run) {
                 let new_parents = self.parents().take_while(|parent| matches!(target.stat(parent), Ok(None))).count();
                 progress.insert(UPLOADED.to_owned(), identify(&uploaded));

@@ -1,4 +1,4 @@
-//! Walks the directories, files and trash in the names tables, and looks up the content of each file.
+//! Walks the directories, files, trash and history in the names tables, and looks up the content of each file.
 //!
 //! Invariant: a row that cannot be read is reported as a loss, and the walk continues.
 
@@ -8,12 +8,14 @@ use cli::output::failure::Failure;
 use common::ids::{Digest, VersionId};
 use common::path::RemotePath;
 use proto::names_log::v1::MetadataList;
+use proto::objects::path_of_key;
 use service::row::{self, Encoded, sql};
 
 use super::chunks::ChunkIndex;
 use super::content::Content;
+use super::file::FileContent;
 use super::names::Names;
-use super::report::{Report, damaged};
+use super::report::{Origin, Report, damaged};
 
 /// The id of the directory that holds the buckets.
 const ROOT: u64 = 0;
@@ -23,15 +25,18 @@ pub(super) struct Entry {
     pub(super) path: RemotePath,
     pub(super) metadata: BTreeMap<String, String>,
     /// `None` for a directory.
-    pub(super) content: Option<Content>,
+    pub(super) content: Option<FileContent>,
     pub(super) modified_millis: Option<u64>,
-    pub(super) is_trash: bool,
+    pub(super) origin: Origin,
 }
 
 /// Receives the entries of a walk.
 pub(super) type Visit<'a> = &'a mut dyn FnMut(Entry) -> Result<(), Failure>;
 
-pub(super) struct TrashItem {
+/// An item of the trash, or an earlier version from the history.
+pub(super) struct Item {
+    pub(super) origin: Origin,
+    /// The id in the trash, or that of the version.
     pub(super) id: u64,
     pub(super) path: RemotePath,
     /// The id of the version or the directory.
@@ -55,20 +60,22 @@ pub(super) struct Tree<'a> {
     pub(super) report: &'a Report,
     /// The versions that a walk has reached. Filled only if the tables are damaged.
     pub(super) reached: BTreeSet<VersionId>,
+    /// The versions whose content is part of a reached version. Filled only if the tables are damaged.
+    pub(super) shared: BTreeSet<VersionId>,
 }
 
 impl<'a> Tree<'a> {
     pub(super) const fn new(names: &'a Names, index: &'a ChunkIndex, report: &'a Report) -> Self {
-        Self { names, index, report, reached: BTreeSet::new() }
+        Self { names, index, report, reached: BTreeSet::new(), shared: BTreeSet::new() }
     }
 
-    /// The size of all files, including the trash.
+    /// The size of all files, including the trash and the history.
     pub(super) fn total_bytes(&self) -> Option<u64> {
         row::one(self.names.tables(), "SELECT sum(used_bytes) FROM users", []).ok()
     }
 
     /// The items that could still be restored when the installation stopped, oldest first.
-    pub(super) fn trash(&self) -> Result<Vec<TrashItem>, Failure> {
+    pub(super) fn trash(&self) -> Result<Vec<Item>, Failure> {
         let query = "SELECT trash_id, path, target FROM trash WHERE path != '' AND due_millis > ?1 ORDER BY trash_id";
         let (rows, is_complete) =
             self.names.readable_rows::<(u64, String, u64)>(query, [sql(self.names.state.position.cluster_time)]);
@@ -79,38 +86,60 @@ impl<'a> Tree<'a> {
         for (id, text, target) in rows {
             let query = "SELECT size_bytes FROM trash t JOIN versions ON version_id = target WHERE t.trash_id = ?1 AND kind = 1";
             match (text.parse(), row::first(self.names.tables(), query, [sql(id)])) {
-                (Ok(path), Ok(size)) => items.push(TrashItem { id, path, target, size }),
-                _ => self.report.lose_entry(&text, true, damaged("its metadata is unreadable"))?,
+                (Ok(path), Ok(size)) => items.push(Item { origin: Origin::Trash, id, path, target, size }),
+                _ => self.report.lose_entry(&text, Origin::Trash, damaged("its metadata is unreadable"))?,
+            }
+        }
+        Ok(items)
+    }
+
+    /// The earlier versions of all files, without delete markers.
+    pub(super) fn history(&self) -> Result<Vec<Item>, Failure> {
+        let query = "SELECT version_id, name, key FROM history JOIN buckets USING (bucket_id) WHERE NOT marker ORDER BY version_id";
+        let (rows, is_complete) = self.names.readable_rows::<(VersionId, String, String)>(query, ());
+        if !is_complete && self.names.has_table("history") {
+            self.report.lose("/", damaged("a part of the history is unreadable"))?;
+        }
+        let mut items = Vec::new();
+        for (version, bucket, key) in rows {
+            let (origin, id) = (Origin::History(version), version.get());
+            match (path_of_key(&bucket, &key), self.version(version)) {
+                (Ok(path), Ok(row)) => items.push(Item { origin, id, path, target: id, size: Some(row.size_bytes) }),
+                _ => self.report.lose_entry(
+                    &format!("/{bucket}/{key}"),
+                    origin,
+                    damaged("its metadata is unreadable"),
+                )?,
             }
         }
         Ok(items)
     }
 
     pub(super) fn walk_buckets(&mut self, visit: Visit<'_>) -> Result<(), Failure> {
-        self.walk(ROOT, RemotePath::root(), false, visit)
+        self.walk(ROOT, RemotePath::root(), Origin::Tree, visit)
     }
 
-    pub(super) fn walk_trash(&mut self, item: &TrashItem, visit: Visit<'_>) -> Result<(), Failure> {
+    pub(super) fn walk_item(&mut self, item: &Item, visit: Visit<'_>) -> Result<(), Failure> {
         match item.size {
-            Some(_) => self.visit_file(VersionId::new(item.target), item.path.clone(), true, visit),
-            None => self.walk(item.target, item.path.clone(), true, visit),
+            Some(_) => self.visit_file(VersionId::new(item.target), item.path.clone(), item.origin, visit),
+            None => self.walk(item.target, item.path.clone(), item.origin, visit),
         }
     }
 
-    fn walk(&mut self, top: u64, path: RemotePath, is_trash: bool, visit: Visit<'_>) -> Result<(), Failure> {
+    fn walk(&mut self, top: u64, path: RemotePath, origin: Origin, visit: Visit<'_>) -> Result<(), Failure> {
         let mut pending = vec![(top, path)];
         while let Some((id, path)) = pending.pop() {
             if id != ROOT {
                 let query = "SELECT metadata FROM directories WHERE directory_id = ?1";
                 let metadata = to_map(row::one(self.names.tables(), query, [sql(id)]).unwrap_or_default());
-                visit(Entry { path: path.clone(), metadata, content: None, modified_millis: None, is_trash })?;
+                visit(Entry { path: path.clone(), metadata, content: None, modified_millis: None, origin })?;
             }
             let files = "SELECT version_id, name FROM files WHERE directory_id = ?1 ORDER BY name";
-            for (version, path) in self.children(files, id, &path, is_trash)? {
-                self.visit_file(VersionId::new(version), path, is_trash, visit)?;
+            for (version, path) in self.children(files, id, &path, origin)? {
+                self.visit_file(VersionId::new(version), path, origin, visit)?;
             }
             let directories = "SELECT directory_id, name FROM directories WHERE parent_id = ?1 ORDER BY name";
-            let mut children = self.children(directories, id, &path, is_trash)?;
+            let mut children = self.children(directories, id, &path, origin)?;
             if id == ROOT {
                 let stores = self.names.stores();
                 children.retain(|(_, path)| !stores.iter().any(|store| path.as_str() == format!("/{store}")));
@@ -125,17 +154,17 @@ impl<'a> Tree<'a> {
         query: &str,
         id: u64,
         path: &RemotePath,
-        is_trash: bool,
+        origin: Origin,
     ) -> Result<Vec<(u64, RemotePath)>, Failure> {
         let (rows, is_complete) = self.names.readable_rows::<(u64, String)>(query, [sql(id)]);
         if !is_complete {
-            self.report.lose_entry(path.as_str(), is_trash, damaged("a part of this directory is unreadable"))?;
+            self.report.lose_entry(path.as_str(), origin, damaged("a part of this directory is unreadable"))?;
         }
         let mut children = Vec::new();
         for (child, name) in rows {
             match path.join(&name) {
                 Ok(path) => children.push((child, path)),
-                Err(error) => self.report.lose_entry(&format!("{path}/{name}"), is_trash, error.into())?,
+                Err(error) => self.report.lose_entry(&format!("{path}/{name}"), origin, error.into())?,
             }
         }
         Ok(children)
@@ -145,25 +174,60 @@ impl<'a> Tree<'a> {
         &mut self,
         id: VersionId,
         path: RemotePath,
-        is_trash: bool,
+        origin: Origin,
         visit: Visit<'_>,
     ) -> Result<(), Failure> {
-        let tables = self.names.tables();
-        let Ok(version) = row::one::<VersionRow>(tables, "SELECT * FROM versions WHERE version_id = ?1", [sql(id)])
-        else {
-            return self.report.lose_entry(path.as_str(), is_trash, damaged("its metadata is unreadable"));
+        let version = match self.version(id) {
+            Ok(version) => version,
+            Err(failure) => return self.report.lose_entry(path.as_str(), origin, failure),
         };
         if !self.names.is_intact {
             self.reached.insert(id);
         }
-        let inline = row::one(tables, "SELECT content FROM contents WHERE version_id = ?1", [sql(id)]).ok();
+        let content = if version.metadata.0.attributes.as_ref().is_some_and(|attributes| attributes.extents > 0) {
+            match self.shared_content(id, &version) {
+                Ok(content) => content,
+                Err(failure) => return self.report.lose_entry(path.as_str(), origin, failure),
+            }
+        } else {
+            self.own_content(id, &version)?.into()
+        };
+        let (metadata, modified_millis) = (to_map(version.metadata), Some(version.modified_wall_millis));
+        visit(Entry { path, metadata, content: Some(content), modified_millis, origin })
+    }
+
+    fn version(&self, id: VersionId) -> Result<VersionRow, Failure> {
+        row::one(self.names.tables(), "SELECT * FROM versions WHERE version_id = ?1", [sql(id)])
+            .map_err(|_| damaged("its metadata is unreadable"))
+    }
+
+    fn own_content(&self, id: VersionId, version: &VersionRow) -> Result<Content, Failure> {
+        let inline =
+            row::one(self.names.tables(), "SELECT content FROM contents WHERE version_id = ?1", [sql(id)]).ok();
         let mut replicas = Vec::new();
         for stored_as in self.stored_as(id) {
             replicas.extend(self.index.replicas(stored_as)?);
         }
-        let content = Some(Content { size: version.size_bytes, digest: version.digest, inline, replicas });
-        let (metadata, modified_millis) = (to_map(version.metadata), Some(version.modified_wall_millis));
-        visit(Entry { path, metadata, content, modified_millis, is_trash })
+        Ok(Content { size: version.size_bytes, digest: version.digest, inline, replicas })
+    }
+
+    /// The content of a copy or a multipart upload.
+    fn shared_content(&mut self, id: VersionId, version: &VersionRow) -> Result<FileContent, Failure> {
+        let (sources, mut extents) = (self.sources_of(id), Vec::new());
+        for source in &sources {
+            extents.push(self.own_content(*source, &self.version(*source)?)?);
+        }
+        let content = FileContent::of_extents(version.size_bytes, version.digest, extents)?;
+        if !self.names.is_intact {
+            self.shared.extend(sources);
+        }
+        Ok(content)
+    }
+
+    /// The versions whose content makes up `id`, in order. Empty if it has its own content, or the table is damaged.
+    pub(super) fn sources_of(&self, id: VersionId) -> Vec<VersionId> {
+        let query = "SELECT blob_id FROM extents WHERE version_id = ?1 ORDER BY number";
+        row::all(self.names.tables(), query, [sql(id)]).unwrap_or_default()
     }
 
     /// The ids under which clusters may store a version. Skips tables that are damaged or do not exist yet.

@@ -14,6 +14,7 @@ use service::row::{self, sql};
 
 use super::chunks::Replica;
 use super::content::Content;
+use super::report::Origin;
 use super::sources::{Scratch, Sources};
 use super::tree::{Entry, Tree, Visit};
 
@@ -25,13 +26,11 @@ pub(super) fn walk(tree: &mut Tree<'_>, sources: &Sources, scratch: &Scratch, vi
     let mut paths = Paths::default();
     let mut unknown: BTreeSet<VersionId> = tree.index.versions()?.into_iter().collect();
     let (known, _) = names.readable_rows("SELECT version_id FROM versions ORDER BY version_id", ());
-    for id in known.into_iter().rev() {
-        for stored_as in tree.stored_as(id) {
-            unknown.remove(&stored_as);
-        }
-        if !names.is_intact && !tree.reached.contains(&id) {
-            tree.visit_file(id, paths.choose(id, &tree.index.replicas(id)?)?, false, visit)?;
-        }
+    for stored_as in known.iter().flat_map(|id| tree.stored_as(*id)) {
+        unknown.remove(&stored_as);
+    }
+    if !names.is_intact {
+        walk_unreached(tree, known, &mut paths, visit)?;
     }
     let released: Vec<VersionId> = row::all(names.tables(), "SELECT version_id FROM outbox", []).unwrap_or_default();
     for id in released.iter().chain(&tree.reached) {
@@ -60,11 +59,33 @@ pub(super) fn walk(tree: &mut Tree<'_>, sources: &Sources, scratch: &Scratch, vi
             Some((_, size, digest)) => Ok(Content { size, digest, inline: None, replicas }),
             None => Content::from_records(replicas, &report.shutdown),
         };
-        match content.map(Some) {
+        match content.map(|content| Some(content.into())) {
             Ok(content) => {
-                visit(Entry { path, metadata: BTreeMap::new(), content, modified_millis: None, is_trash: false })?
+                visit(Entry { path, metadata: BTreeMap::new(), content, modified_millis: None, origin: Origin::Tree })?
             }
             Err(failure) => report.lose(path.as_str(), failure)?,
+        }
+    }
+    Ok(())
+}
+
+/// Visits the versions in `known` whose content no walk has reached.
+fn walk_unreached(
+    tree: &mut Tree<'_>,
+    known: Vec<VersionId>,
+    paths: &mut Paths,
+    visit: Visit<'_>,
+) -> Result<(), Failure> {
+    let ids = |query| tree.names.readable_rows(query, ()).0.into_iter().collect::<BTreeSet<VersionId>>();
+    let retained = ids("SELECT version_id FROM retained_versions ORDER BY version_id");
+    let unfinished = ids("SELECT blob_id FROM extents JOIN multiparts ON multipart_id = version_id ORDER BY blob_id");
+    // Versions that exist only for their content come last, because the others may still refer to them.
+    let (sources, files): (Vec<_>, Vec<_>) = known.into_iter().rev().partition(|id| retained.contains(id));
+    for id in files.into_iter().chain(sources) {
+        let is_saved = tree.reached.contains(&id) || (retained.contains(&id) && tree.shared.contains(&id));
+        if !is_saved && !unfinished.contains(&id) {
+            let first = tree.sources_of(id).first().copied().unwrap_or(id);
+            tree.visit_file(id, paths.choose(id, &tree.index.replicas(first)?)?, Origin::Tree, visit)?;
         }
     }
     Ok(())

@@ -1,11 +1,13 @@
 //! `dbfs salvage` reads every stored format, writes only verified files, and never changes its sources.
 
 mod damage;
+mod history;
 mod migration;
 mod stopped;
 
 use dbfs_tests::{Installation, Shape, until, write_generated};
 
+use crate::history_fixture;
 use crate::tier::fixture::{MOVED, OBJECTS};
 use crate::upgrade::{CACHED, CACHED_BYTES, LENGTHS, MINIMAL, SMALL_BYTES, SMALL_FILES, released_fixtures};
 use stopped::{Files, Stopped, files_in, lines, pre_release_files};
@@ -23,6 +25,9 @@ fn every_released_format_is_salvaged() {
         if !MINIMAL.contains(&name) {
             expected
                 .extend((0..SMALL_FILES).map(|number| (format!("admin/small/{number}"), digest(SMALL_BYTES, number))));
+        }
+        if stopped.path("data").join(history_fixture::IDS_FILE).exists() {
+            expected.extend(history::current_files());
         }
         // Salvage reads only disks, so it reports a file that was moved to a tier.
         let has_tier = stopped.path("data").join(OBJECTS).exists();

@@ -45,6 +45,13 @@ impl Stopped {
         stopped
     }
 
+    /// Copies the directory of an installation that has stopped.
+    pub(super) fn copy_of(data: &Path) -> Self {
+        let stopped = Self(tempfile::tempdir().unwrap());
+        Ran::from(Command::new("cp").arg("-a").arg(data).arg(stopped.path("data")).output().unwrap()).ok();
+        stopped
+    }
+
     pub(super) fn pre_release() -> Self {
         Self::of(PRE_RELEASE)
     }
