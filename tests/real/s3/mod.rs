@@ -1,0 +1,86 @@
+//! The S3 API with real clients. Each test starts an installation and runs one pytest file of this directory against
+//! it. `harness.py` reads the environment that is set here. `PYTEST_ADDOPTS="-k NAME"` selects cases.
+
+use std::process::Command;
+
+use dbfs_tests::{Installation, Ran, Role, Shape, dbfs_binary, skip};
+use serde_json::{Map, json};
+
+use crate::fail_points::RECLAIM_SOON;
+use crate::settings::{Overrides, SMALL_SEGMENTS};
+
+const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/real/s3");
+
+const SMALLEST: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
+/// Small files are stored inline only if there are three supernodes.
+const WITH_INLINE_FILES: Shape = Shape { supernodes: 3, ..SMALLEST };
+
+#[test]
+fn clients_work_over_http() {
+    run("test_clients.py", WITH_INLINE_FILES, 1, &[]);
+}
+
+#[test]
+fn clients_work_over_tls() {
+    run("test_clients.py", SMALLEST, 1, &[("DBFS__GATEWAY__TLS__ENABLED", "true")]);
+}
+
+#[test]
+fn boto3_features_work() {
+    run("test_features.py", SMALLEST, 1, &[]);
+}
+
+#[test]
+fn s3_and_the_cli_share_files_and_permissions() {
+    run("test_cli.py", WITH_INLINE_FILES, 1, &[]);
+}
+
+#[test]
+fn bad_input_stores_nothing() {
+    run("test_bad_input.py", WITH_INLINE_FILES, 1, &[]);
+}
+
+#[test]
+fn multipart_upload_survives_killed_gateway_and_leaders() {
+    run("test_failover.py", Shape::ONE_CLUSTER, 3, RECLAIM_SOON);
+}
+
+/// Reports a skipped test and returns false if a client is missing.
+pub(crate) fn has_clients() -> bool {
+    let modules = "import importlib.util as u; assert all(map(u.find_spec, ['boto3', 'pyarrow', 'pytest']))";
+    let probe = format!("command -v aws && command -v rclone && command -v restic && python3 -c \"{modules}\"");
+    let found = Command::new("sh").args(["-c", &probe]).output().unwrap().status.success();
+    if !found {
+        skip("install rclone and restic, and run `pip install -r tests/real/s3/requirements.txt`");
+    }
+    found
+}
+
+fn run(file: &str, shape: Shape, gateways: u32, overrides: Overrides) {
+    if !has_clients() {
+        return;
+    }
+    let installation = Installation::start_with_gateways(shape, gateways, &[SMALL_SEGMENTS, overrides].concat());
+    let processes = installation.processes.iter();
+    let pids: Map<_, _> = processes.clone().map(|process| (process.name.clone(), json!(process.pid))).collect();
+    let urls: Vec<_> = processes.filter(|process| process.role == Role::Gateway).map(|process| &process.s3).collect();
+    let uses_tls = overrides.iter().any(|(name, _)| name.ends_with("TLS__ENABLED"));
+    let scheme = if uses_tls { "https://" } else { "http://" };
+    let description = json!({
+        "dbfs": dbfs_binary(),
+        "ca": installation.data().join("ca/ca.pem"),
+        "endpoints": urls.iter().map(|url| url.replace("http://", scheme)).collect::<Vec<_>>(),
+        "pids": pids,
+    });
+
+    let mut pytest = Command::new("python3");
+    pytest.args(["-B", "-m", "pytest", "-p", "no:cacheprovider", "--tb=short", "--durations=3"]);
+    pytest.arg(format!("{DIRECTORY}/{file}")).arg("--basetemp").arg(installation.scratch().join("pytest"));
+    // The clients must not find the developer's credentials, configuration or proxy.
+    pytest.env_clear().env("PATH", std::env::var_os("PATH").unwrap()).env("HOME", installation.scratch());
+    pytest.envs(std::env::vars().filter(|(name, _)| name == "PYTEST_ADDOPTS"));
+    pytest.envs(installation.command().get_envs().filter_map(|(name, value)| Some((name, value?))));
+    pytest.envs([("AWS_EC2_METADATA_DISABLED", "true"), ("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")]);
+    pytest.env("INSTALLATION", description.to_string()).current_dir(installation.scratch());
+    println!("{}", Ran::from(pytest.output().unwrap()).ok().out);
+}
