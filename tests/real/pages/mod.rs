@@ -16,13 +16,16 @@ use page::{Block, Command, blocks};
 use shell::Shell;
 
 /// Pages that share the installation that the README starts with `dbfs up`.
-const FOR_USERS: [&str; 4] = ["README.md", "docs/http.md", "docs/sharing.md", "docs/using.md"];
+const FOR_USERS: [&str; 5] = ["README.md", "docs/http.md", "docs/sharing.md", "docs/using.md", "docs/versions.md"];
 
 /// A page that starts and deletes its own installation.
 const QUICK_START: &str = "docs/quick-start.md";
 
 /// A page that starts and deletes its own installation, and needs Redis clients.
 const KEY_VALUE: &str = "docs/kv.md";
+
+/// A page that starts its own installation, and needs S3 clients.
+const S3: &str = "docs/s3.md";
 
 /// Pages that share the manually created installation. Each page continues from the state that the previous page
 /// leaves.
@@ -118,6 +121,13 @@ fn key_value_examples_work() {
 }
 
 #[test]
+fn s3_examples_work() {
+    if crate::s3::has_clients() {
+        Reader::new(Shape::FULL.processes(), &[]).follow(S3);
+    }
+}
+
+#[test]
 fn lost_cluster_examples_work() {
     Reader::new(Shape { clusters: 3, ..Shape::FULL }.processes(), &[]).follow(LOST_CLUSTER);
 }
@@ -182,7 +192,7 @@ fn every_page_with_commands_is_run_or_says_why_not() {
         .into_iter()
         .chain(FOR_OPERATORS)
         .chain(REBUILDS)
-        .chain([QUICK_START, KEY_VALUE, SALVAGE, LOST_CLUSTER, OVERLAY, ENCRYPTION, TIER, ALERTS, machines::PAGE])
+        .chain([QUICK_START, KEY_VALUE, S3, SALVAGE, LOST_CLUSTER, OVERLAY, ENCRYPTION, TIER, ALERTS, machines::PAGE])
         .chain(NOT_RUN.map(|(page, _)| page))
         .collect();
     let all = DIRECTORIES.into_iter().flat_map(pages_in).map(|page| page.replace("./", ""));
