@@ -23,7 +23,7 @@ use crate::cluster_reports::ClusterReports;
 use crate::config::Config;
 use crate::copy_progress::CopyProgress;
 use crate::core::placement::Policy;
-use crate::encryption_status::EncryptionStatus;
+use crate::encryption_reports::EncryptionReports;
 use crate::gateway_registry::GatewayRegistry;
 use crate::group_conflicts::GroupConflicts;
 use crate::keyring::Keyring;
@@ -53,7 +53,7 @@ pub(crate) struct Context {
     pub(crate) cluster_orders: ClusterOrders,
     pub(crate) copies: CopyProgress,
     pub(crate) conflicts: GroupConflicts,
-    pub(crate) encryption: EncryptionStatus,
+    pub(crate) encryption: EncryptionReports,
     pub(crate) gateways: GatewayRegistry,
     /// Upload sessions that have no row yet.
     pub(crate) sessions: OpenSessions,

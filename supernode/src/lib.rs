@@ -26,6 +26,7 @@ mod cluster_orders;
 mod cluster_reports;
 mod context;
 mod copy_progress;
+mod encryption_reports;
 mod encryption_status;
 mod gateway_registry;
 mod group_conflicts;

@@ -44,7 +44,7 @@ use crate::cluster_reports::ClusterReports;
 use crate::config::Config;
 use crate::context::Context;
 use crate::copy_progress::CopyProgress;
-use crate::encryption_status::EncryptionStatus;
+use crate::encryption_reports::EncryptionReports;
 use crate::gateway_registry::GatewayRegistry;
 use crate::group_conflicts::GroupConflicts;
 use crate::keyring::Keyring;
@@ -151,7 +151,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         reports: ClusterReports::new(clock.clone()),
         cluster_orders: ClusterOrders::default(),
         conflicts: GroupConflicts::new(clock.clone()),
-        encryption: EncryptionStatus::default(),
+        encryption: EncryptionReports::default(),
         gateways: GatewayRegistry::default(),
         sessions: OpenSessions::default(),
         search_index: Arc::new(SearchIndex::new(&config.data_dir, group.cipher().clone())),

@@ -55,7 +55,7 @@ pub(in crate::api) async fn bucket_settings(
     let query = move |tables: &Connection| {
         let caller = session.caller(tables)?;
         let bucket = match with_rules {
-            true => access::authorize(tables, caller, &access::bucket_path(&bucket)?, Rights::MANAGE)?.bucket,
+            true => access::manage_bucket(tables, caller, &bucket)?.bucket,
             false => access::enter_bucket(tables, caller, &bucket, Rights::ALL)?.bucket,
         };
         Ok(wire::GetBucketSettingsReply {

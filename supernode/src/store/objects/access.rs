@@ -59,10 +59,23 @@ pub(crate) fn enter_bucket(
     authorize(tables, caller, &path, Rights::NONE)
 }
 
-/// Whether the caller has logged in with a password, or with a key that may manage everything of its user.
+/// Whether the caller has logged in with a password, or with a key for `/` that has the right `manage` or all others.
 pub(crate) fn may_create_buckets(tables: &Connection, caller: Caller) -> rusqlite::Result<bool> {
+    Ok(has_at_root(tables, caller, Rights::MANAGE)?
+        || has_at_root(tables, caller, Rights::ALL.without(Rights::MANAGE))?)
+}
+
+/// Checks that `caller` may change the settings of `bucket`. S3 clients expect that of an account's ordinary key, so a
+/// key for `/` with all other rights does not need `manage` itself. Its user does.
+pub(crate) fn manage_bucket(tables: &Connection, caller: Caller, bucket: &str) -> Result<Permit, ApplyError> {
+    let is_full = has_at_root(tables, caller, Rights::ALL.without(Rights::MANAGE))?;
+    let caller = if is_full { Caller { key: None, ..caller } } else { caller };
+    authorize(tables, caller, &bucket_path(bucket)?, Rights::MANAGE)
+}
+
+fn has_at_root(tables: &Connection, caller: Caller, wanted: Rights) -> rusqlite::Result<bool> {
     let (scope, rights) = access::key_scope(tables, caller)?;
-    Ok(scope.is_root() && rights.contains(Rights::MANAGE))
+    Ok(scope.is_root() && rights.contains(wanted))
 }
 
 pub(crate) fn denied(path: &RemotePath) -> Refusal {

@@ -39,18 +39,18 @@ pub(super) fn create(request: Request<'_>, object_lock: bool) -> Result<Outcome,
     })
 }
 
-/// The caller without the access key, if the key may manage everything of its user.
+/// The caller without the access key, if the key may create and delete buckets.
 fn unrestricted(Request { at, caller, change, .. }: Request<'_>) -> Result<Caller, ApplyError> {
     let path = access::bucket_path(&change.bucket)?;
     if !access::may_create_buckets(at.tables, caller)? {
-        return Err(access::denied(&path).hint("use an access key for / with the right manage").into());
+        return Err(access::denied(&path).hint("use an access key for / with the default rights").into());
     }
     Ok(Caller { key: None, ..caller })
 }
 
 pub(super) fn configure(request: Request<'_>, edit: impl FnOnce(&mut Configuration)) -> Result<Outcome, ApplyError> {
     let Request { at, caller, change, .. } = request;
-    let bucket = access::authorize(at.tables, caller, &access::bucket_path(&change.bucket)?, Rights::MANAGE)?.bucket;
+    let bucket = access::manage_bucket(at.tables, caller, &change.bucket)?.bucket;
     kv_store::require_file_bucket(at.tables, &bucket)?;
     let mut configuration = settings::configuration(at.tables, bucket.id)?;
     let before = configuration.settings.0;
@@ -78,7 +78,7 @@ fn check_settings(before: &BucketSettings, after: &BucketSettings) -> Result<(),
 pub(super) fn delete(request: Request<'_>) -> Result<Outcome, ApplyError> {
     let Request { at, caller, change, .. } = request;
     let path = access::bucket_path(&change.bucket)?;
-    let bucket = access::authorize(at.tables, caller, &path, Rights::MANAGE.union(Rights::DELETE))?.bucket;
+    let bucket = access::authorize(at.tables, caller, &path, Rights::DELETE)?.bucket;
     if !unrestricted(request)?.controls(bucket.owner) {
         return Err(access::denied(&path).into());
     }

@@ -1,18 +1,22 @@
 //! If a row holds a value that no build writes, every reader returns an error and none substitutes a default (P5).
 
-use common::ids::{ClusterId, DirectoryId, IdempotencyKey, UploadId, UserId, VersionId};
+use common::ids::{BucketId, ClusterId, DirectoryId, IdempotencyKey, UploadId, UserId, VersionId};
 use common::time::ClusterTime;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
+use proto::objects::v1::VersioningState;
+use proto::objects::v1::change::Action;
 use proto::rights::Rights;
 use rusqlite::Connection;
 
+use super::objects::change;
 use super::replication::World;
 use crate::store::apply::ApplyError;
 use crate::store::apply::fixture::{ALPHA, TestGroup};
 use crate::store::apply::requests;
 use crate::store::cluster::ClusterNumber;
 use crate::store::counter;
+use crate::store::objects::{extents, history, multipart, settings};
 use crate::store::read::entry::stat;
 use crate::store::read::list::{Listing, recursive};
 use crate::store::read::replication::Overview;
@@ -26,7 +30,9 @@ use crate::store::{
 };
 
 /// Columns that identify rows. Changing their value makes a query find a different row or none, rather than fail.
-const NAMES_OF_ROWS: [&str; 22] = [
+const NAMES_OF_ROWS: [&str; 24] = [
+    "blob_id",
+    "multipart_id",
     "low",
     "high",
     "store_id",
@@ -107,6 +113,7 @@ fn full() -> TestGroup {
     let upload = bench.opening("ada", "/ada/lost");
     bench.unrecorded(upload);
     bench.run(Command::CloseUploads(log::CloseUploads {})).unwrap();
+    fill_object_tables(&mut bench);
     let mut world = World::new(bench, 2);
     world.set_policy(2, true);
     world.report(1, true, Vec::new());
@@ -125,6 +132,26 @@ fn full() -> TestGroup {
     bench.tables.execute_batch("UPDATE bucket_details SET quota_bytes = 1000000").unwrap();
     bench.tables.execute_batch("UPDATE bucket_restrictions SET max_file_bytes = 1000").unwrap();
     bench
+}
+
+fn fill_object_tables(bench: &mut TestGroup) {
+    bench.configure(Action::SetVersioning(VersioningState::Enabled.into()));
+    bench.put_key("ada", "twice//written", b"first").unwrap();
+    bench.put_key("ada", "twice//written", b"second").unwrap();
+    let upload = bench.change_object("ada", change("big", None, Action::CreateMultipart(Default::default()))).unwrap();
+    bench.put_part(upload.version, 1, 5);
+}
+
+fn read_object_tables(tables: &Connection) -> rusqlite::Result<()> {
+    settings::next_after(tables, BucketId::new(0))?;
+    for id in ids(tables, "SELECT version_id FROM history") {
+        history::by_version(tables, VersionId::new(id))?;
+    }
+    for id in ids(tables, "SELECT multipart_id FROM multiparts") {
+        multipart::by_id(tables, id)?;
+        extents::all(tables, VersionId::new(id))?;
+    }
+    Ok(())
 }
 
 fn fill_gateway_tables(bench: &mut TestGroup, open: UploadId) {
@@ -174,6 +201,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
         recursive(tables, one.without_key(), &listed)?;
     }
     read_gateway_tables(tables)?;
+    read_object_tables(tables)?;
     key::all(tables)?;
     kv_store::all(tables)?;
     tiers::all(tables)?;

@@ -48,7 +48,7 @@ impl TestGroup {
         }
     }
 
-    fn put_part(&mut self, multipart: u64, part_number: u32, size: u64) -> u64 {
+    pub(super) fn put_part(&mut self, multipart: u64, part_number: u32, size: u64) -> u64 {
         let write = wire::Write { key: "big".into(), attributes: None, multipart_id: Some(multipart), part_number };
         let opening = log::OpenUpload { write: Some(write), ..self.opening("ada", "/ada/big") };
         let id = self.open_with(opening).unwrap();
@@ -250,12 +250,12 @@ fn history_limit_keeps_exactly_the_newest_versions_across_pages() {
 #[test]
 fn grantee_lists_only_granted_keys_and_cannot_displace_other_files() {
     let mut group = versioned();
+    assert_eq!(group.grant("ada", "/ada/a/b", "bob", Rights::WRITE), "ok");
     for key in ["a", "p", "p-x", "p/", "p//x", "p/y", "p0", "q/../p/z", "z/w"] {
         group.put_key("ada", key, b"x").unwrap();
     }
     group.change_object("ada", change("z/w", None, Action::Delete(Unit {}))).unwrap();
     assert_eq!(group.grant("ada", "/ada/p", "bob", Rights::LIST), "ok");
-    assert_eq!(group.grant("ada", "/ada/a/b", "bob", Rights::WRITE), "ok");
     assert_eq!(group.versions("bob").iter().map(|it| &it.key).collect::<Vec<_>>(), ["p", "p/", "p//x", "p/y"]);
     assert_eq!(group.put_key("bob", "a/b", b"x").unwrap_err(), "E_DENIED");
     assert_eq!(group.read("/ada/a", None), Some(b"x".to_vec()));
