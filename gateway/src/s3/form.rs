@@ -1,6 +1,7 @@
 //! PostObject: an upload from an HTML form. The fields are read first, and the file streams once they are verified.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,7 +11,8 @@ use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use futures::{StreamExt, TryStreamExt, stream};
+use bytes::Bytes;
+use futures::{Stream, StreamExt, TryStreamExt, stream};
 use multer::{Field, Multipart};
 use s3s::xml::{self, Deserialize};
 use s3s::{S3ErrorCode as Code, dto};
@@ -64,18 +66,18 @@ pub(super) async fn upload(
     respond(&call, &fields, &object::store_object(&call, description, settings.versioning(), payload, expected).await?)
 }
 
-/// `multer` buffers all pieces that are ready. Yielding between them keeps that buffer small (P10).
-fn paced(body: Body, in_file: Arc<AtomicBool>) -> stream::BoxStream<'static, std::io::Result<bytes::Bytes>> {
-    let mut received = 0;
-    let pieces = body.into_data_stream().map_err(std::io::Error::other).and_then(move |piece| {
-        received += piece.len();
-        let is_allowed = received <= HEAD_BYTES_MAX || in_file.load(Ordering::Relaxed);
-        async move {
-            tokio::task::yield_now().await;
-            if is_allowed { Ok(piece) } else { Err(std::io::Error::other("the fields are too long")) }
+/// `multer` buffers all pieces that are ready. Yielding before each keeps that buffer small (P10). The yield before the
+/// end of the body matters too: `multer` reports an error if it gets its first piece and the end in one poll.
+fn paced(body: Body, in_file: Arc<AtomicBool>) -> impl Stream<Item = io::Result<Bytes>> + Send {
+    stream::try_unfold((body.into_data_stream(), in_file, 0), async |(mut pieces, in_file, received)| {
+        let piece = pieces.try_next().await.map_err(io::Error::other)?;
+        tokio::task::yield_now().await;
+        let received = received + piece.as_ref().map_or(0, Bytes::len);
+        if received > HEAD_BYTES_MAX && !in_file.load(Ordering::Relaxed) {
+            return Err(io::Error::other("the fields are too long"));
         }
-    });
-    pieces.boxed()
+        Ok(piece.map(|piece| (piece, (pieces, in_file, received))))
+    })
 }
 
 /// Returns the fields before the file, with their names in lower case, and the file.
@@ -173,7 +175,7 @@ fn respond(call: &Call, fields: &BTreeMap<String, String>, stored: &Stored) -> R
 struct PostResponse<'a>([(&'static str, &'a String); 4]);
 
 impl xml::Serialize for PostResponse<'_> {
-    fn serialize<W: std::io::Write>(&self, serializer: &mut xml::Serializer<W>) -> xml::SerResult {
+    fn serialize<W: io::Write>(&self, serializer: &mut xml::Serializer<W>) -> xml::SerResult {
         serializer.element("PostResponse", |it| self.0.iter().try_for_each(|(name, text)| it.content(name, *text)))
     }
 }

@@ -99,6 +99,7 @@ impl Service {
                 Operation::PutObject => object::put(&call, payload).await,
                 Operation::GetObject => object::get(&call, true).await,
                 Operation::HeadObject => object::get(&call, false).await,
+                Operation::GetObjectAttributes => object::attributes::get(&call).await,
                 Operation::CopyObject => object::copy(&call, &self.copies).await,
                 Operation::UploadPart => multipart::upload_part(&call, payload).await,
                 Operation::UploadPartCopy => multipart::copy_part(&call, &self.copies).await,

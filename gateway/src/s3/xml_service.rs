@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::http::{HeaderValue, Method, Request, header};
+use axum::http::{Method, Request, header};
 use axum::response::Response;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -73,15 +73,8 @@ impl XmlService {
         let context = Arc::new(Context { call: Arc::clone(call), error: Mutex::default() });
         let request = Request::builder().method(method).uri(path_style_uri(call)).extension(Arc::clone(&context));
         let request = request.header(header::CONTENT_LENGTH, xml.len());
-        let mut request = request.body(s3s::Body::from(Bytes::from(xml))).map_err(Error::request)?;
-        // Handlers read all other headers from the call.
-        for name in ["x-amz-object-attributes", "x-amz-max-parts", "x-amz-part-number-marker"] {
-            for value in call.headers.get_all(name).iter().flat_map(|value| value.as_bytes().split(|it| *it == b',')) {
-                request
-                    .headers_mut()
-                    .append(name, HeaderValue::from_bytes(value.trim_ascii()).map_err(Error::request)?);
-            }
-        }
+        // The handlers read the other headers from the call.
+        let request = request.body(s3s::Body::from(Bytes::from(xml))).map_err(Error::request)?;
         let response = self.0.call(request).await.map_err(|error| Error::internal(format_args!("{error:?}")))?;
         let error = context.error.lock().take();
         match error {
@@ -156,7 +149,6 @@ handlers! {
 
     delete_object(DeleteObjectInput) -> DeleteObjectOutput = object::delete::one;
     delete_objects(DeleteObjectsInput) -> DeleteObjectsOutput = object::delete::many;
-    get_object_attributes(GetObjectAttributesInput) -> GetObjectAttributesOutput = object::attributes::get;
     get_object_tagging(GetObjectTaggingInput) -> GetObjectTaggingOutput = object::tags::get_of_object;
     put_object_tagging(PutObjectTaggingInput) -> PutObjectTaggingOutput = object::tags::put_of_object;
     delete_object_tagging(DeleteObjectTaggingInput) -> DeleteObjectTaggingOutput = object::tags::delete_of_object;

@@ -19,6 +19,12 @@ struct Required {
     modified_seconds: Option<u64>,
 }
 
+impl Required {
+    fn is_any(&self) -> bool {
+        *self == Self { etag: Some("*".to_owned()), ..Self::default() }
+    }
+}
+
 pub(in crate::s3) async fn one(call: &Call, _: dto::DeleteObjectInput) -> Result<dto::DeleteObjectOutput> {
     const TIME: &str = "x-amz-if-match-last-modified-time";
     let invalid = || Error::argument("a condition of the request is invalid");
@@ -97,6 +103,9 @@ async fn with_condition(call: &Call, mut change: Change, required: &Required) ->
     let request =
         GetObjectRequest { bucket: call.bucket(), key: change.key.clone(), version: change.version, read_offset: None };
     let found = match Found::get(call, request).await {
+        Err(error) if error.delete_marker.is_some() && change.version.is_none() && !required.is_any() => {
+            return Err(Error::precondition());
+        }
         Err(error) if matches!(error.code, Code::NoSuchKey | Code::NoSuchVersion | Code::MethodNotAllowed) => {
             change.condition = Some(Condition { if_absent: true, ..Condition::default() });
             return Ok(change);
