@@ -195,8 +195,8 @@ impl Plan {
         ports.map(|port| format!("127.0.0.1:{port}")).filter(move |one| !used.contains(&one.as_str()))
     }
 
-    /// Gives each node one of the unused `ports` for the Redis protocol; `None` if there are too few. These ports follow
-    /// those of the gateways, because scripts may rely on the offsets of the other ports from `--first-port`.
+    /// Gives each node one of the unused `ports` for the Redis protocol; `None` if there are too few. These ports
+    /// follow those of the gateways, because scripts may rely on the offsets of the other ports from `--first-port`.
     pub(crate) fn with_resp(&self, ports: impl Iterator<Item = u16>) -> Option<Self> {
         let (mut plan, mut free) = (self.clone(), self.unused(ports));
         for node in plan.clusters.iter_mut().flat_map(|cluster| &mut cluster.nodes) {
