@@ -27,7 +27,6 @@ use crate::json;
 use crate::names::Entry;
 use crate::progress::Progress;
 use crate::upload::{Condition, Source, UploadOptions, UploadReceipt};
-use crate::versions::bucket_of;
 
 /// The buffer between the download and the upload. A file up to this size is uploaded from memory, so that the
 /// supernodes can store it inline.
@@ -216,6 +215,10 @@ impl Client {
             }
         }
     }
+}
+
+pub(crate) fn bucket_of(path: &RemotePath) -> Result<String, Error> {
+    path.bucket().map(str::to_owned).ok_or_else(|| Error::Invalid("/ is not in a bucket".to_owned()))
 }
 
 fn change(from: &RemotePath, to: &RemotePath, options: &CopyOptions) -> Result<wire::Change, Error> {

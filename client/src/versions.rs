@@ -17,7 +17,7 @@ use proto::objects::v1::{self as wire, change::Action};
 use serde::Serialize;
 
 use crate::client::Client;
-use crate::copy::{Copied, CopyOptions};
+use crate::copy::{Copied, CopyOptions, bucket_of};
 use crate::error::Error;
 use crate::json;
 use crate::names::Pages;
@@ -315,10 +315,6 @@ fn start_of_aliased_key(name: &str) -> Option<String> {
     let hash = suffix.split('.').next()?;
     let is_alias = hash.len() == 8 && hash.bytes().all(|byte| byte.is_ascii_hexdigit());
     is_alias.then(|| stem.replace("%2F", "/").split('%').next().unwrap_or_default().to_owned())
-}
-
-pub(crate) fn bucket_of(path: &RemotePath) -> Result<String, Error> {
-    path.bucket().map(str::to_owned).ok_or_else(|| Error::Invalid("/ is not in a bucket".to_owned()))
 }
 
 fn deletion(bucket: String, key: String, version: VersionId) -> wire::Change {

@@ -75,6 +75,7 @@ fn trees_keep_metadata_and_empty_directories(installation: &Installation, admin:
     write_generated(&local.join("a.txt"), 10, 3);
     write_generated(&local.join("nothing"), 0, 4);
     admin.ok("upload -r --meta colour=red tree /admin/");
+    assert!(admin.exits(3, "cp -r /admin/tree /other/").err.contains("no bucket"));
     admin.ok("bucket create other");
     let original = tree(admin, "/admin/tree");
     assert_eq!(original.len(), 5);

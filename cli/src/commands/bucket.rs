@@ -163,7 +163,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             let rows: Vec<Vec<String>> = buckets.iter().map(|bucket| row(console, bucket)).collect();
             console.table_with_header(&["BUCKET", "OWNER", "COPIES", "USED"], &rows, &[])
         }
-        Verb::Set(args) => set(console, &connection.client, args).await,
+        Verb::Set(args) => set(console, &connection, args).await,
         Verb::Delete(args) => bucket_deletion::run(context, &connection, args).await,
     }
 }
@@ -229,8 +229,8 @@ impl SetArgs {
     }
 }
 
-async fn set(console: &Console, client: &Client, args: SetArgs) -> Result<(), Failure> {
-    let (name, history) = (&args.name, args.history.change());
+async fn set(console: &Console, connection: &Connection, args: SetArgs) -> Result<(), Failure> {
+    let (client, name, history) = (&connection.client, &args.name, args.history.change());
     let needs_admin = !args.settings().is_empty();
     if !needs_admin && history.is_none() {
         return Err(Failure::usage(
@@ -240,7 +240,7 @@ async fn set(console: &Console, client: &Client, args: SetArgs) -> Result<(), Fa
         ));
     }
     if let Some(change) = history {
-        check_history_change(client, name, change).await?;
+        check_history_change(connection, name, change).await?;
     }
     let only_copies = needs_admin && set_as_admin(client, &args).await? && history.is_none();
     if args.dry_run {
@@ -275,9 +275,13 @@ async fn find_visible(client: &Client, name: &str) -> Result<BucketDetails, Fail
     })
 }
 
-async fn check_history_change(client: &Client, name: &str, change: HistoryChange) -> Result<(), Failure> {
+async fn check_history_change(connection: &Connection, name: &str, change: HistoryChange) -> Result<(), Failure> {
+    let client = &connection.client;
     find_visible(client, name).await?;
-    if rights::at(client, &RemotePath::root().join(name)?).await?.is_some_and(|own| !own.contains(Rights::MANAGE)) {
+    // An unrestricted access key may change the settings without `manage`, so the servers decide for keys.
+    if connection.access_key_id.is_none()
+        && rights::at(client, &RemotePath::root().join(name)?).await?.is_some_and(|own| !own.contains(Rights::MANAGE))
+    {
         return Err(Failure::of(ErrorCode::Denied, format!("changing the bucket {name} needs the right manage")));
     }
     client.history_settings(name).await?.with_change(change)?;

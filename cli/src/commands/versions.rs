@@ -177,7 +177,12 @@ async fn delete(console: &Console, client: &Client, path: &RemotePath, selection
         find(client, path, version).await?;
         return print_planned(console, "delete", path, version);
     }
-    client.delete_version(path, version).await?;
+    match client.delete_version(path, version).await.map_err(Failure::from) {
+        Err(failure) if failure.code == ErrorCode::NotFound => {
+            return Err(not_found(client, path, failure.message).await);
+        }
+        result => result?,
+    }
     let object = json!({ "path": path.as_str(), "version": version });
     console.answer(&object, || format!("{}  version {version} deleted", console.name_out(path.as_str())))
 }

@@ -190,12 +190,15 @@ async fn check_destination(client: &Client, destination: &RemotePath, first: &Re
         return Ok(false);
     }
     let at = |failure: Failure| failure.at(destination.as_str());
-    match (destination::nearest(client, first).await?, may_write) {
-        (None, None | Some(false)) => {
-            let bucket = first.bucket().unwrap_or_default();
-            let message = format!("there is no bucket {bucket:?} in which you may write to {first}");
-            Err(at(Failure::of(ErrorCode::NotFound, message).hint("`dbfs bucket list` shows your buckets")))
-        }
+    let (nearest, bucket) = (destination::nearest(client, first).await?, first.bucket().unwrap_or_default());
+    // A grantee may not see the directories above the target, and an admin has all rights at paths in no bucket.
+    if nearest.is_none()
+        && (may_write != Some(true) || client.list_buckets().await?.iter().all(|listed| listed.name != bucket))
+    {
+        let message = format!("there is no bucket {bucket:?} in which you may write to {first}");
+        return Err(at(Failure::of(ErrorCode::NotFound, message).hint("`dbfs bucket list` shows your buckets")));
+    }
+    match (nearest, may_write) {
         (_, Some(false)) => Err(at(Failure::of(ErrorCode::Denied, format!("you may not write to {first}")))),
         (Some(there), _) if there.is_file() && there.path != *first => {
             Err(destination::not_a_directory(there.path.as_str()))

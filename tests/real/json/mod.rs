@@ -95,7 +95,7 @@ impl Contract {
 
     /// Expands a placeholder in a row's arguments. A word in capitals becomes a local file path, `@` becomes the
     /// address of a supernode, `@data` becomes the installation's directory, `@key` becomes the id of an access key,
-    /// `@share` that of a share link, and `#` becomes the fingerprint of the CA.
+    /// `@share` that of a share link, `@version` an earlier version, and `#` becomes the fingerprint of the CA.
     fn word(&self, word: &str) -> String {
         let first = word.split('/').next().unwrap_or_default();
         if first.len() > 1 && first.chars().all(|c| c.is_ascii_uppercase()) {
@@ -104,6 +104,7 @@ impl Contract {
         match word {
             "@data" => self.installation.data().display().to_string(),
             "@key" => values(&self.run(&["key", "list"]).ok().out)[0]["access_key_id"].as_str().unwrap().to_owned(),
+            "@version" => values(&self.run(&["versions", "list", "/past"]).ok().out)[1]["version"].to_string(),
             "@share" => values(&self.run(&["share", "list"]).ok().out)[0]["id"].as_str().unwrap().to_owned(),
             "@" => {
                 let status = self.installation.status().unwrap();
