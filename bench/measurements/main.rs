@@ -14,6 +14,7 @@ mod latency;
 mod read_cache;
 mod records;
 mod replication;
+mod s3;
 mod scale;
 mod servers;
 mod stalls;
@@ -41,8 +42,9 @@ mod shared_cache;
 
 use std::process::ExitCode;
 
-const MEASUREMENTS: [(&str, fn()); 18] = [
+const MEASUREMENTS: [(&str, fn()); 19] = [
     ("gateway", gateway::measure_rate_and_memory),
+    (s3::NAME, s3::compare_with_minio_and_seaweedfs),
     (kv::NAME, kv::compare_with_etcd_and_valkey),
     ("cluster-copies", replication::measure_copies_and_failover),
     ("read-cache", read_cache::compare_cached_with_direct_reads),
@@ -65,8 +67,8 @@ const MEASUREMENTS: [(&str, fn()); 18] = [
 fn main() -> ExitCode {
     let find = |name: String| MEASUREMENTS.into_iter().find(|(known, _)| *known == name);
     let arguments = std::env::args().skip(1).filter(|argument| argument != "--bench");
-    // Only `kv` has options. They follow the names.
-    let has_options = std::env::args().any(|argument| argument == kv::NAME);
+    // Only `kv` and `s3` have options. They follow the names.
+    let has_options = std::env::args().any(|argument| argument == kv::NAME || argument == s3::NAME);
     let names = arguments.take_while(|argument| !(has_options && argument.starts_with("--")));
     let selected: Option<Vec<_>> = names.map(find).collect();
     if selected.as_ref().is_none_or(Vec::is_empty) {
