@@ -108,7 +108,11 @@ impl Caller {
 
     /// Whether the caller meets a requirement such as `list + write or admin`.
     pub(crate) fn holds(&self, required: &str) -> bool {
-        required.split(" or ").any(|all| all.split(" + ").all(|right| self.rights.contains(&right)))
+        let has = |right| {
+            self.rights.contains(&right)
+                || (right == "bucket access" && self.holds("list or read or write or delete or manage"))
+        };
+        required.split(" or ").any(|all| all.split(" + ").all(has))
     }
 
     pub(crate) fn channel(&self, address: &str, role: &Role) -> Channel {

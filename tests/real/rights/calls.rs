@@ -50,6 +50,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use super::callers::Caller;
+use super::objects::Objects;
 use super::sharing::Sharing;
 use super::stores::Stores;
 
@@ -78,6 +79,7 @@ pub(crate) struct World {
     epoch: Epoch,
     sharing: Sharing,
     stores: Stores,
+    objects: Objects,
 }
 
 /// Calls `method`, whose name has the form `package.Service/Method`.
@@ -99,6 +101,9 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
     }
     if let Some(method) = method.strip_prefix("dbfs.kv.v1.") {
         return world.stores.call(caller, to, method).await;
+    }
+    if let Some(method) = method.strip_prefix("dbfs.objects.v1.Objects/") {
+        return world.objects.call(caller, to, method).await;
     }
     let path = || "/owner/file".to_owned();
     // The directory is not empty, so the deletion fails after the permission check.
@@ -640,6 +645,7 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
     let known = join(&node, &further, &installation.scratch().join("a further node"), &found.cluster_id).await;
     let world = World {
         sharing: Sharing::prepare(nobody.channel(&supernode, &Role::Supernode), &admin, &owner).await,
+        objects: Objects::prepare(nobody.channel(&supernode, &Role::Supernode), &admin, &owner, version).await,
         key: DataPlaneKey::new(KeyId::new(known.keys[0].key_id), &known.keys[0].key),
         epoch: Epoch::new(known.epoch),
         data: Target { node: NodeId::new(primary.node_id), address: primary.data },
@@ -666,6 +672,8 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
         *shown.last_mut().unwrap() ^= 1;
     }
     let shared = world.sharing.callers(installation).await;
+    // This check logs in, so it runs while tokens still have their normal lifetime.
+    world.objects.check_paths(installation).await;
     let expired = expired(installation, &world, &owner).await;
     let process = |name, rights, role| Caller::process(installation, name, rights, &role);
     let chunkserver = |cluster: &str| Role::Chunkserver(cluster.to_owned());

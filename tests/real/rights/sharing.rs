@@ -41,10 +41,16 @@ const KEYS_WITHOUT: [(&str, Rights, Held); 5] = [
 /// Keys with all rights: the caller's name, the key's user and path, and the effective rights in `/owner`.
 const FULL_KEYS: [(&str, &str, &str, Held); 5] = [
     ("a key of the owner", "owner", "/owner", KEY_WITH_ALL),
-    ("a key of an administrator", "admin", "/", KEY_WITH_ALL),
+    ("a key of an administrator", "admin", "/", &["user", "root key", "list", "read", "write", "delete", "manage"]),
     ("a key of an administrator for another bucket", "admin", "/other", &["user"]),
     ("a key of a grantee", "reader", "/owner", &["user", "read"]),
-    ("a key of another user", "other", "/", &["user"]),
+    ("a key of another user", "other", "/", &["user", "root key"]),
+];
+
+/// Keys for `/` with all rights except `manage`: the caller's name, the key's user, and the rights in `/owner`.
+const DEFAULT_KEYS: [(&str, &str, Held); 2] = [
+    ("a default key of the owner", "owner", &["user", "root key", "configure", "list", "read", "write", "delete"]),
+    ("a default key of a grantee", "reader", &["user", "root key", "read"]),
 ];
 
 /// The objects that the requests refer to. An object that a request deletes is created again, because a missing object
@@ -98,13 +104,16 @@ impl Sharing {
         for (name, user, path, held) in FULL_KEYS {
             callers.push(with_key(name, held, user, path, Rights::ALL).await);
         }
+        for (name, user, held) in DEFAULT_KEYS {
+            callers.push(with_key(name, held, user, "/", Rights::ALL.without(Rights::MANAGE)).await);
+        }
         for (name, missing, held) in KEYS_WITHOUT {
             callers.push(with_key(name, held, "owner", "/owner", Rights::ALL.without(missing)).await);
         }
         // The path `/owner/f` is a string prefix of paths such as `/owner/file`, but must not give access to them. The
         // key lacks `list`, because that right would let it see the parent directory.
         let elsewhere = self.create_key("owner", "/owner/f", Rights::ALL.without(Rights::LIST)).await;
-        callers.push(log_in("a key for another directory", &["user"], elsewhere).await);
+        callers.push(log_in("a key for another directory", &["user", "bucket access"], elsewhere).await);
         let revoked = self.create_key("owner", "/owner", Rights::ALL).await;
         let revoke = access::RevokeKeyRequest { access_key_id: revoked.access_key_id.clone() };
         callers.push(log_in("a revoked key", &[], revoked).await);
@@ -215,7 +224,7 @@ impl Sharing {
     }
 }
 
-fn grant(name: &str, group: bool, rights: Rights) -> access::ChangeGrantRequest {
+pub(super) fn grant(name: &str, group: bool, rights: Rights) -> access::ChangeGrantRequest {
     let grantee = Some(access::Grantee { name: name.to_owned(), group });
     access::ChangeGrantRequest { path: "/owner".to_owned(), grantee, add: rights.bits(), remove: 0 }
 }
