@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use client::Client;
+use client::download::{DownloadOptions, Sink};
 use client::upload::{Source, UploadOptions};
+use common::ids::VersionId;
 use dbfs_tests::{Installation, digest_of, eventually};
 use proto::objects::v1::change::Action;
 use proto::objects::{PART_BYTES_MIN, path_of_key, v1 as objects};
@@ -121,19 +123,20 @@ async fn upload(client: &Client, write: objects::Write, parts: &[(&str, u64)]) -
 pub(crate) fn check(installation: &Installation) {
     let Ok(ids) = std::fs::read_to_string(installation.data().join(IDS_FILE)) else { return };
     let copy = installation.scratch().join("copy");
-    let check = |(path, digest): (String, String), options: &[&str]| {
-        installation.run([&["download", &path, copy.to_str().unwrap()], options].concat()).ok();
-        assert_eq!(digest_of(&copy), digest, "{path} {options:?}");
-    };
-    for file in current() {
-        check(file, &[]);
+    for (path, digest) in current() {
+        installation.run(["download", &path, copy.to_str().unwrap()]).ok();
+        assert_eq!(digest_of(&copy), digest, "{path}");
     }
-    for (id, file) in earlier(&ids) {
-        check(file, &["--version", &id.to_string()]);
-    }
-    let request = objects::ListObjectsRequest { bucket: BUCKET.to_owned(), limit: 100, ..Default::default() };
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let listed = runtime.block_on(async { connect(installation).await.objects().list(request).await }).unwrap();
+    let listed = tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let client = connect(installation).await;
+        for (id, (path, digest)) in earlier(&ids) {
+            let options = DownloadOptions { version: Some(VersionId::new(id)), ..DownloadOptions::default() };
+            client.download(&path.parse().unwrap(), Sink::file(&copy), options).await.unwrap();
+            assert_eq!(digest_of(&copy), digest, "version {id} of {path}");
+        }
+        let request = objects::ListObjectsRequest { bucket: BUCKET.to_owned(), limit: 100, ..Default::default() };
+        client.objects().list(request).await.unwrap()
+    });
     let mut keys = CURRENT.map(|(key, _)| key);
     keys.sort_unstable();
     assert_eq!(listed.objects.iter().map(|object| &object.key).collect::<Vec<_>>(), keys);

@@ -23,6 +23,7 @@ fn json_lines(text: &str) -> Vec<Value> {
 fn shared_content_and_earlier_versions_are_salvaged() {
     let mut source = Installation::start_with(SHAPE, SMALL_SEGMENTS);
     history_fixture::write(&source);
+    history_fixture::check(&source);
     source.run(["down", "--data", source.data().to_str().unwrap()]).ok();
     source.kill_all();
     let copy = Stopped::copy_of(&source.data());
