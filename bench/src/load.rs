@@ -9,7 +9,7 @@ use futures::StreamExt;
 
 use crate::processes::Processes;
 
-/// The number, concurrency and time limit of operations.
+/// How many operations run, how many of them at once, and for how long.
 #[derive(Clone, Copy, Debug)]
 pub struct Load {
     pub operations: u64,

@@ -57,7 +57,7 @@ pub struct Task {
     /// The size of each file.
     #[serde(serialize_with = "bytes")]
     pub size: ByteCount,
-    /// How many files there are, if that matters.
+    /// The number of files, for tasks whose result depends on it.
     pub names: Option<u64>,
     /// The number of concurrent operations.
     pub at_once: usize,

@@ -118,7 +118,7 @@ impl StoreState {
         match handle.journal.append(notes).await {
             Ok(()) => handle.disk.log_success(NOTE_DROPS),
             Err(error) => {
-                // The leader repeats its order with every heartbeat.
+                // The leader repeats its order with every heartbeat, so log only the first failure.
                 handle.disk.log_failure(NOTE_DROPS, &error);
                 return Err(error);
             }

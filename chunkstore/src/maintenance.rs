@@ -92,7 +92,7 @@ impl StoreState {
         }
     }
 
-    /// Writes a checkpoint of every disk that takes writes. Tries all of them and returns the first error.
+    /// Writes a checkpoint of every writable disk. Continues after an error, and returns the first error.
     pub(super) async fn checkpoint(&self) -> Result<(), Error> {
         let outcomes = join_all(self.disks().map(DiskHandle::checkpoint)).await;
         outcomes.into_iter().collect()

@@ -18,7 +18,7 @@ use crate::transport::{Described, Peers, record_out, retirement};
 const PERIOD: Duration = Duration::from_secs(1);
 /// After this time without a message from a leader, this member searches for one.
 const ISOLATED_AFTER: Duration = Duration::from_secs(5);
-/// Periods between two searches for an older group. Only a leader without other members searches.
+/// How many periods pass between searches for an older group. A leader searches only if it is the sole member.
 const OLDER_GROUP_CHECK_PERIODS: u32 = 3;
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
 

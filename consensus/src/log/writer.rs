@@ -21,7 +21,7 @@ const BATCH_WRITES_MAX: usize = 1024;
 /// The maximum bytes of entries in one transaction. A single larger write is still accepted.
 const BATCH_BYTES_MAX: usize = 16 << 20;
 
-/// How many entries the stored commit index may lag behind the real commit index. Each update costs a page write.
+/// Limit on the lag of the stored commit index, in entries. Some lag is allowed because each update writes a page.
 const COMMITTED_LAG_MAX: u64 = 256;
 
 /// A request to the writer thread, with the channel for its result.

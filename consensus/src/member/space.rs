@@ -47,7 +47,7 @@ impl Space {
     }
 }
 
-/// The last reports of members that are near their reserve, this one included.
+/// The latest report of each member that is near its reserve, including this member.
 #[derive(Debug, Default)]
 pub(crate) struct MemberSpace {
     /// Whether `short` has entries. Every proposal reads it, so it is an atomic.

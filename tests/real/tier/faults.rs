@@ -52,7 +52,7 @@ fn replicas_of_a_moved_file_are_not_dropped_while_the_tier_fails() {
     tiered.upload(FILE, LENGTH);
     tiered.set_mode("move");
     tiered.server.kill();
-    // The replica of this file is due to be dropped after those of the moved file.
+    // This file's replica is due to be dropped later than the replicas of the moved file.
     tiered.delete("/local/file");
     until("a drop", || {
         tiered.installation.metric_with("alpha-1", "dbfs_chunks_reclaimed_total", "versions_gone") > 0.0

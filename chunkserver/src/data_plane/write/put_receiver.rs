@@ -26,7 +26,7 @@ pub(crate) struct SmallPutReceiver {
     admitted: AdmittedPut,
     length: usize,
     blocks: Option<Blocks>,
-    /// When the put exceeds its time limit.
+    /// The deadline of the put.
     due: Instant,
 }
 
@@ -69,7 +69,7 @@ impl PutReceiver {
         }
     }
 
-    /// Whether the blocks should have arrived before `now`.
+    /// Whether the deadline for the blocks has passed at `now`.
     pub(crate) fn is_overdue(&self, now: Instant) -> bool {
         match self {
             // The task enforces its own time limit.

@@ -1,4 +1,4 @@
-//! What the simulated disk does to unsynced content, and the failures that it can inject.
+//! Tests how the simulated disk treats unsynced content, and how it injects failures.
 
 use super::*;
 use crate::disk::health::DiskState;
