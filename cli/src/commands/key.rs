@@ -33,7 +33,8 @@ Examples:
 
 Commands use the key in DBFS_ACCESS_KEY_ID and DBFS_SECRET_ACCESS_KEY instead of any other login. Without a \
 profile, also set DBFS_ENDPOINTS and DBFS_CA. A key never has more rights than its user, and cannot manage users, \
-groups, buckets, keys or servers.")]
+groups, quotas, keys or servers. Without --path and --rights, it can create, configure and delete its user's buckets \
+through the S3 API.")]
 pub struct Args {
     #[command(subcommand)]
     verb: Verb,
