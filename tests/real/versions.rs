@@ -71,6 +71,7 @@ fn versions_are_listed_restored_and_deleted(ada: &Actor) {
 
     ada.ok("delete /ada/f");
     ada.exits(3, "stat /ada/f");
+    assert_eq!(ada.ok(&format!("download --version {two} /ada/f -")), "two");
     let marker = ada.rows("versions list /ada/f").remove(0);
     assert!(marker["delete_marker"] == true && marker["latest"] == true, "{marker}");
     ada.exits(2, &format!("versions restore /ada/f {}", marker["version"]));

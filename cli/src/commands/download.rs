@@ -90,6 +90,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         client: &connection.client,
         place: &SpoolPlace::of(context),
         recursive: args.transfer.recursive,
+        version: args.version.map(VersionId::new),
         selection: &selection,
         expected: &expected,
     };

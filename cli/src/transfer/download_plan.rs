@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use common::ids::VersionId;
 use common::path::RemotePath;
 use prost::Message;
 
@@ -82,6 +83,8 @@ pub(crate) struct DownloadRequest<'a> {
     pub(crate) place: &'a SpoolPlace,
     /// Whether directories are downloaded with everything below them.
     pub(crate) recursive: bool,
+    /// The version to download instead of the current one.
+    pub(crate) version: Option<VersionId>,
     /// The filter for files below the sources.
     pub(crate) selection: &'a Selection,
     /// Counts the files as they are found.
@@ -203,8 +206,7 @@ impl DownloadPlan {
 impl DownloadRequest<'_> {
     /// Finds everything that `sources` name, and checks that it can be written to `to`.
     pub(crate) async fn plan(&self, sources: &[Remote], to: &str) -> Result<DownloadPlan, Failure> {
-        let below = if self.recursive { Below::LeaveOut } else { Below::Keep };
-        let resolved = resolve::expand(self.context, self.client, self.place, sources, below).await?;
+        let resolved = self.resolve(sources).await?;
         let for_stdout = to == "-" || is_stdout(Path::new(to));
         let plan = DownloadPlan {
             base: (!for_stdout).then(|| PathBuf::from(to)),
@@ -241,6 +243,17 @@ impl DownloadRequest<'_> {
         plan.expected.complete();
         plan.check_names(self.place)?;
         Ok(plan)
+    }
+
+    async fn resolve(&self, sources: &[Remote]) -> Result<ResolvedSources, Failure> {
+        // An earlier version can exist without a current file. If this fails, the source may still be a pattern.
+        if let (Some(version), [Remote { path, directory: false, .. }]) = (self.version, sources)
+            && let Ok(file) = self.client.stat_version(path, version).await
+        {
+            return ResolvedSources::one_file(self.place, Entry { path: path.clone(), ..file });
+        }
+        let below = if self.recursive { Below::LeaveOut } else { Below::Keep };
+        resolve::expand(self.context, self.client, self.place, sources, below).await
     }
 
     /// Refuses sources that cannot be written to their targets.

@@ -43,6 +43,12 @@ pub(crate) struct ResolvedSources {
 }
 
 impl ResolvedSources {
+    pub(crate) fn one_file(place: &SpoolPlace, file: Entry) -> Result<Self, Failure> {
+        let entries = Spool::new(place);
+        entries.push(&file.into())?;
+        Ok(Self { entries, count: 1, left_out: 0, by_pattern: false, directory: None })
+    }
+
     /// Each entry once, in the order of the sources. The matches of one pattern are ordered by path.
     pub(crate) fn entries(&self) -> Entries {
         Entries(self.entries.reader())

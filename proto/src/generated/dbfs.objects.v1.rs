@@ -467,14 +467,14 @@ pub mod change {
         CompleteMultipart(super::CompleteMultipart),
         #[prost(uint64, tag = "22")]
         AbortMultipart(u64),
-        /// Unlike Access.CreateBucket, these two also accept an access key for `/` that has the right `manage`, or all others.
+        /// Unlike Access.CreateBucket, these two also accept an access key for `/` with `manage` or all other rights.
         #[prost(message, tag = "30")]
         CreateBucket(super::CreateBucket),
         /// Deletes a bucket without files or history, with its trash and unfinished uploads. Repeat it while `more` is set.
         #[prost(message, tag = "31")]
         DeleteBucket(super::Unit),
-        /// The remaining actions need the right `manage` at the bucket. A key for `/` with all other rights has it too, if its
-        /// user does.
+        /// The remaining actions need the right `manage` at the bucket. A key for `/` with all other rights has it too, if
+        /// its user does.
         #[prost(enumeration = "super::VersioningState", tag = "32")]
         SetVersioning(i32),
         #[prost(message, tag = "33")]
