@@ -34,6 +34,6 @@ mod session;
 mod transfer;
 
 pub use config::{Config, Limits, S3, Tls};
-pub use routes::openapi_document;
 pub use error::Error;
+pub use routes::openapi_document;
 pub use run::run;
