@@ -663,14 +663,7 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
         node,
     };
 
-    let mut forger = Caller { name: "a forger", rights: &[], ..owner.clone() };
-    let signature = forger.token.len() - 5;
-    let letter = if forger.token[signature..].starts_with('A') { "B" } else { "A" };
-    forger.token.replace_range(signature..=signature, letter);
-    let Caller { upload_ticket, read_ticket, write_grant, read_grant, .. } = &mut forger;
-    for shown in [upload_ticket, read_ticket, write_grant, read_grant] {
-        *shown.last_mut().unwrap() ^= 1;
-    }
+    let forger = forger(&owner);
     let shared = world.sharing.callers(installation).await;
     // This check logs in, so it runs while tokens still have their normal lifetime.
     world.objects.check_paths(installation).await;
@@ -694,6 +687,19 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
     // The callers with the owner's access keys run after the owner and reuse the owner's idempotency keys. That reuse
     // must not give these callers access.
     (world, [callers, shared, vec![expired]].concat())
+}
+
+/// A caller with damaged copies of the owner's credentials.
+fn forger(owner: &Caller) -> Caller {
+    let mut forger = Caller { name: "a forger", rights: &[], ..owner.clone() };
+    let signature = forger.token.len() - 5;
+    let letter = if forger.token[signature..].starts_with('A') { "B" } else { "A" };
+    forger.token.replace_range(signature..=signature, letter);
+    let Caller { upload_ticket, read_ticket, write_grant, read_grant, .. } = &mut forger;
+    for shown in [upload_ticket, read_ticket, write_grant, read_grant] {
+        *shown.last_mut().unwrap() ^= 1;
+    }
+    forger
 }
 
 /// Joins `caller` to the cluster as a node without disks. Returns the leader's heartbeat reply.
