@@ -6,16 +6,25 @@ use axum::http::StatusCode;
 use client::access::{self, BucketDetails};
 use client::replication::{ClusterAck, PolicyChange};
 use client::tier::TierPolicy;
+use client::versions::HistorySettings;
+use common::error::Kind;
 use common::units::ByteCount;
+use futures::{StreamExt, TryStreamExt, stream};
 use proto::COPIES_MAX;
+use proto::error::ErrorCode;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::history::Versioning;
 use super::input::{nullable, parse_user};
+use super::output::millis;
 use super::page::Page;
 use crate::auth::Caller;
 use crate::extract::{Json, Path};
 use crate::problem::Problem;
+
+/// The number of buckets whose history settings are requested in parallel.
+const LOOKUPS_AT_ONCE: usize = 8;
 
 /// A top-level directory with an owner. A limit of null means unlimited.
 #[derive(Serialize, ToSchema)]
@@ -46,11 +55,24 @@ pub(super) struct Bucket {
     /// The S3 tier in use: its `name`, `mode` (`mirror` or `move`) and `after_millis`.
     #[schema(value_type = Option<Object>)]
     tier: Option<TierPolicy>,
+    versioning: Versioning,
+    /// How many earlier versions of each file are kept.
+    keep_versions: Option<u32>,
+    /// How long a version is kept after it was replaced or deleted.
+    keep_versions_for_millis: Option<u64>,
+    /// Whether versions can be locked.
+    object_lock: bool,
 }
 
-impl From<BucketDetails> for Bucket {
-    fn from(details: BucketDetails) -> Self {
-        Self {
+impl Bucket {
+    async fn of(caller: &Caller, details: BucketDetails) -> Result<Self, Problem> {
+        let history = match caller.history_settings(&details.bucket.name).await {
+            // The bucket was deleted meanwhile, or the caller has lost access.
+            Err(error) if error.kind() == Kind::NotFound || error.is_denied() => HistorySettings::default(),
+            Err(error) if error.error_code() == ErrorCode::FeatureLevel => HistorySettings::default(),
+            result => result?,
+        };
+        Ok(Self {
             name: details.bucket.name,
             owner: details.bucket.owner,
             copies: details.bucket.copies,
@@ -65,7 +87,11 @@ impl From<BucketDetails> for Bucket {
             max_file_bytes: details.max_file_bytes,
             allowed_extensions: details.allowed_extensions,
             tier: details.tier,
-        }
+            versioning: history.versioning.into(),
+            keep_versions: history.keep_versions,
+            keep_versions_for_millis: history.keep_versions_for.map(millis),
+            object_lock: history.object_lock,
+        })
     }
 }
 
@@ -73,7 +99,9 @@ impl From<BucketDetails> for Bucket {
 #[utoipa::path(get, path = "/api/v1/buckets", tag = "buckets",
     responses((status = OK, description = "The buckets", body = Page<Bucket>)))]
 pub(super) async fn list_buckets(caller: Caller) -> Result<Json<Page<Bucket>>, Problem> {
-    Ok(Json(Page::new(caller.list_bucket_details().await?, None)))
+    let buckets = stream::iter(caller.list_bucket_details().await?).map(|details| Bucket::of(&caller, details));
+    let buckets: Vec<Bucket> = buckets.buffered(LOOKUPS_AT_ONCE).boxed().try_collect().await?;
+    Ok(Json(Page::new(buckets, None)))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -95,7 +123,8 @@ pub(super) async fn create_bucket(
     Json(new): Json<NewBucket>,
 ) -> Result<(StatusCode, Json<Bucket>), Problem> {
     let (owner, quota) = (parse_user(new.owner.as_deref())?, new.bucket_quota_bytes.map(ByteCount::new));
-    Ok((StatusCode::CREATED, Json(caller.create_bucket(&new.name, owner, quota).await?.into())))
+    let created = caller.create_bucket(&new.name, owner, quota).await?;
+    Ok((StatusCode::CREATED, Json(Bucket::of(&caller, created).await?)))
 }
 
 /// Absent fields stay unchanged. Null removes a limit.
@@ -161,7 +190,8 @@ pub(super) async fn change_bucket(
         caller.set_cluster_policy(&name, policy, false).await?;
     }
     let changed = caller.list_bucket_details().await?.into_iter().find(|details| details.bucket.name == name);
-    Ok(Json(changed.ok_or_else(|| Problem::not_found(format!("the bucket {name} was deleted")))?.into()))
+    let changed = changed.ok_or_else(|| Problem::not_found(format!("the bucket {name} was deleted")))?;
+    Ok(Json(Bucket::of(&caller, changed).await?))
 }
 
 /// Deletes a bucket and its grants. The bucket, its trash and its history must be empty.

@@ -16,7 +16,7 @@ use crate::problem::Problem;
 /// but files written from now on are not added to it.
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
-enum Versioning {
+pub(super) enum Versioning {
     Off,
     On,
     Suspended,
@@ -34,14 +34,20 @@ pub(super) struct History {
     object_lock: bool,
 }
 
+impl From<versions::Versioning> for Versioning {
+    fn from(versioning: versions::Versioning) -> Self {
+        match versioning {
+            versions::Versioning::Off => Self::Off,
+            versions::Versioning::On => Self::On,
+            _ => Self::Suspended,
+        }
+    }
+}
+
 impl From<HistorySettings> for History {
     fn from(settings: HistorySettings) -> Self {
         Self {
-            versioning: match settings.versioning {
-                versions::Versioning::Off => Versioning::Off,
-                versions::Versioning::On => Versioning::On,
-                _ => Versioning::Suspended,
-            },
+            versioning: settings.versioning.into(),
             keep_versions: settings.keep_versions,
             keep_versions_for_millis: settings.keep_versions_for.map(millis),
             object_lock: settings.object_lock,
@@ -81,6 +87,11 @@ pub(super) async fn change_history_settings(
 ) -> Result<Json<History>, Problem> {
     if request == HistoryChange::default() {
         return Err(Problem::invalid("the request has no field to change"));
+    }
+    if request.keep_versions.flatten().is_some_and(|count| i32::try_from(count).is_err())
+        || request.keep_versions_for_millis.flatten().is_some_and(|age| i64::try_from(age).is_err())
+    {
+        return Err(Problem::invalid("a history limit is too large").hint("null removes the limit"));
     }
     let mut change = versions::HistoryChange::default();
     change.versioning = request.versioning.map(|versioning| match versioning {
