@@ -46,7 +46,16 @@ async fn chunks_of_a_dead_node_are_repaired_and_surplus_is_dropped_on_its_return
     let (dead, alive) = ((leader + 1) % 3, (leader + 2) % 3);
     installation.stop_node(dead).await;
     installation.live_nodes(2).await;
-    for chunk in two_copies(&installation, alive, 1).await {
+    let holders = |chunks: &[ChunkLocation]| -> BTreeSet<u64> {
+        chunks.iter().flat_map(|chunk| &chunk.replicas).map(|replica| replica.node_id).collect()
+    };
+    let survivors = holders(&two_copies(&installation, leader, 1).await);
+    // A follower can still report the dead node as live.
+    let repaired = eventually("the follower to apply the repairs", async || {
+        let chunks = two_copies(&installation, alive, 1).await;
+        if holders(&chunks) == survivors { Ok(chunks) } else { Err(chunks) }
+    });
+    for chunk in repaired.await {
         for copy in 0..2 {
             let read = async || {
                 let chunk = installation.locate(alive, 1, chunk.index).await;

@@ -56,12 +56,15 @@ fn small_chunks_are_packed_and_deleted_data_leaves_the_tier() {
     let Some(mut tiered) = Tiered::start(ONE_NODE, &[RECLAIM_SOON, repack_soon]) else { return };
     let paths = Vec::from_iter((0..10).map(|number| format!("/admin/{number}")));
     paths.iter().for_each(|path| tiered.upload(path, 20_000));
-    assert_eq!(tiered.set_mode("move")["objects"], 1);
+    // Files that are still queued when the policy changes are packed one round before the others.
+    assert!(matches!(tiered.set_mode("move")["objects"].as_u64(), Some(1 | 2)));
     tiered.wait_until_dropped();
 
     tiered.run("delete --yes /admin/0").ok();
     paths[2..].iter().for_each(|path| tiered.delete(path));
-    until("the object to be repacked", || matches!(tiered.objects.list("chunks")[..], [(_, 40_000..41_000)]));
+    until("the objects to be repacked", || {
+        matches!(tiered.objects.list("chunks").iter().map(|(_, size)| *size).sum::<u64>(), 40_000..41_000)
+    });
     tiered.run("trash restore /admin/0").ok();
     tiered.assert_readable();
 
