@@ -140,7 +140,7 @@ pub(crate) fn stored_membership(stored: &schema::Membership) -> io::Result<Store
 }
 
 /// Encodes an entry as it is stored in the log and sent between members.
-pub(crate) fn payload_out(payload: &EntryPayload<Payload, u64, EmptyNode>) -> Bytes {
+pub(crate) fn payload_out(payload: &EntryPayload<Payload, Membership>) -> Bytes {
     match payload {
         EntryPayload::Blank => Bytes::from_static(&[schema::TAG_BLANK]),
         EntryPayload::Normal(payload) => payload.0.clone(),
@@ -151,7 +151,7 @@ pub(crate) fn payload_out(payload: &EntryPayload<Payload, u64, EmptyNode>) -> By
 }
 
 /// The inverse of [`payload_out`].
-pub(crate) fn payload(bytes: Bytes) -> io::Result<EntryPayload<Payload, u64, EmptyNode>> {
+pub(crate) fn payload(bytes: Bytes) -> io::Result<EntryPayload<Payload, Membership>> {
     match bytes.first() {
         Some(&schema::TAG_BLANK) => Ok(EntryPayload::Blank),
         Some(&schema::TAG_ENTRY) => Ok(EntryPayload::Normal(Payload(bytes))),

@@ -76,7 +76,7 @@ pub(crate) fn collect_view(proposer: &LogProposer, leading_for: Duration, change
     let mut view = View {
         us: metrics.id,
         configs: membership.get_joint_config().clone(),
-        learners: membership.learner_ids().collect(),
+        learners: membership.non_write_voter_ids().collect(),
         active: rows.iter().map(|row| (row.node, row.active)).collect(),
         aside: aside.collect(),
         silent,

@@ -70,7 +70,7 @@ const BATCH_ENTRIES_MAX: usize = 2048;
 /// How long a transaction stays open for further entries while no query waits for it.
 const GATHER: Duration = Duration::from_millis(20);
 
-type SnapshotOf = Snapshot<engine::Leader, u64, openraft::EmptyNode, SnapshotFile>;
+type SnapshotOf = Snapshot<engine::Leader, engine::Membership, SnapshotFile>;
 
 /// Bytes of entries in one batch for the applying thread.
 const BATCH_BYTES_MAX: usize = 8 << 20;

@@ -14,8 +14,8 @@ use openraft::base::{BoxFuture as RaftFuture, BoxStream as RaftStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout as RpcTimeout, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::{EmptyNode, OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use prost::Message;
@@ -175,7 +175,7 @@ impl PeerConnection {
                     replied.space.record(target, space, replied.clock.now());
                 }
                 let result = wire::append_reply(&reply).map_err(|status| failed(&status))?;
-                if let Err(StreamAppendError::HigherVote(vote)) = &result {
+                if let Err(AppendError::HigherVote(vote)) = &result {
                     replied.check_reply(target, vote)?;
                 }
                 Ok(result)
@@ -300,27 +300,23 @@ impl RaftNetworkV2<Types> for PeerConnection {
         &mut self,
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<Types>> {
+    ) -> RpcResult<AppendResult<Types>> {
         let once = futures::stream::once(async { request }).boxed();
         let mut replies = Self::open_stream(&self.links, self.target, once, &option).await?;
-        match replies.next().await {
-            Some(Ok(Ok(stored))) => Ok(AppendEntriesResponse::PartialSuccess(stored)),
-            Some(Ok(Err(StreamAppendError::Conflict(_)))) => Ok(AppendEntriesResponse::Conflict),
-            Some(Ok(Err(StreamAppendError::HigherVote(vote)))) => Ok(AppendEntriesResponse::HigherVote(vote)),
-            Some(Err(error)) => Err(error),
-            None => Err(unreachable("the stream ended without a reply")),
-        }
+        replies.next().await.unwrap_or_else(|| Err(unreachable("the stream ended without a reply")))
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> RaftFuture<'s, RpcResult<RaftStream<'s, RpcResult<StreamAppendResult<Types>>>>>
+    ) -> RaftFuture<'s, RpcResult<RaftStream<'s, RpcResult<AppendResult<Types>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
         let (links, target) = (&self.links, self.target);
+        // openraft sends no further heartbeat until this one returns, and sets no time limit itself.
+        let heartbeat_limit = option.soft_ttl().max(CALL_TIMEOUT_MIN);
         let open = move |requests| Self::open_stream(links, target, requests, &option);
         let (mut input, heartbeats) = (input.boxed(), self.heartbeats.as_mut());
         Box::pin(async move {
@@ -329,7 +325,11 @@ impl RaftNetworkV2<Types> for PeerConnection {
                 return Ok(replies);
             };
             let reply = match input.next().await {
-                Some(heartbeat) => heartbeats.send(heartbeat, links.clock.now(), open).await?,
+                Some(heartbeat) => {
+                    let sending =
+                        links.clock.timeout(heartbeat_limit, heartbeats.send(heartbeat, links.clock.now(), open));
+                    sending.await.ok_or_else(|| unreachable("the heartbeat timed out"))??
+                }
                 None => None,
             };
             Ok(futures::stream::iter(reply.map(Ok)).boxed())

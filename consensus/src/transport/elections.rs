@@ -106,8 +106,8 @@ fn is_majority(configs: &[BTreeSet<u64>], nodes: &BTreeSet<u64>) -> bool {
 /// only if this transfer permits it.
 pub(crate) struct AnnouncedTransfer {
     clock: Clock,
-    /// The term and the candidate of that election.
-    election: watch::Sender<Option<(u64, u64)>>,
+    /// The leader's vote, and the member that is to take over.
+    election: watch::Sender<Option<(Vote, u64)>>,
 }
 
 impl AnnouncedTransfer {
@@ -117,14 +117,16 @@ impl AnnouncedTransfer {
 
     /// Records that `leader` is transferring leadership to member `to`.
     pub(crate) fn record(&self, leader: &Vote, to: u64) {
-        self.election.send_replace(Some((leader.leader_id.term.saturating_add(1), to)));
+        self.election.send_replace(Some((*leader, to)));
     }
 
-    /// Whether the candidate of `vote` was announced. Waits up to [`ANNOUNCED_WITHIN`] for the announcement.
-    pub(crate) async fn allows(&self, vote: &Vote) -> bool {
-        let election = Some((vote.leader_id.term, vote.leader_id.voted_for));
+    /// The leader that announced the candidate of `vote`. Waits up to [`ANNOUNCED_WITHIN`] for the announcement.
+    pub(crate) async fn announcer(&self, vote: &Vote) -> Option<Vote> {
+        let is_it = |(leader, to): (Vote, u64)| {
+            (leader.leader_id.term.saturating_add(1), to) == (vote.leader_id.term, vote.leader_id.voted_for)
+        };
         let mut elections = self.election.subscribe();
-        let announced = elections.wait_for(|announced| *announced == election);
-        matches!(self.clock.timeout(ANNOUNCED_WITHIN, announced).await, Some(Ok(_)))
+        let announced = elections.wait_for(|announced| announced.is_some_and(is_it));
+        self.clock.timeout(ANNOUNCED_WITHIN, announced).await?.ok()?.map(|(leader, _)| leader)
     }
 }

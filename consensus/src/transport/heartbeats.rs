@@ -10,7 +10,7 @@ use std::time::Duration;
 use common::time::Instant;
 use futures::stream::{self, BoxStream, StreamExt};
 use openraft::errors::RPCError;
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use tokio::sync::mpsc;
 
 use crate::engine::Types;
@@ -20,7 +20,7 @@ const STREAM_AGE_MAX: Duration = Duration::from_secs(10);
 
 pub(super) type RpcResult<T> = Result<T, RPCError<Types>>;
 pub(super) type RequestStream = BoxStream<'static, AppendEntriesRequest<Types>>;
-pub(super) type ReplyStream = BoxStream<'static, RpcResult<StreamAppendResult<Types>>>;
+pub(super) type ReplyStream = BoxStream<'static, RpcResult<AppendResult<Types>>>;
 
 #[derive(Default)]
 pub(super) struct Heartbeats {
@@ -42,7 +42,7 @@ impl Heartbeats {
         heartbeat: AppendEntriesRequest<Types>,
         now: Instant,
         open: impl FnOnce(RequestStream) -> F,
-    ) -> RpcResult<Option<StreamAppendResult<Types>>> {
+    ) -> RpcResult<Option<AppendResult<Types>>> {
         if let Some(idle) = self.idle.get_mut().take()
             && now.since(idle.opened) < STREAM_AGE_MAX
             && idle.requests.try_send(heartbeat.clone()).is_ok()
@@ -56,7 +56,7 @@ impl Heartbeats {
         self.receive(OpenStream { requests, replies, opened: now }).await
     }
 
-    async fn receive(&mut self, mut stream: OpenStream) -> RpcResult<Option<StreamAppendResult<Types>>> {
+    async fn receive(&mut self, mut stream: OpenStream) -> RpcResult<Option<AppendResult<Types>>> {
         let reply = stream.replies.next().await.transpose()?;
         // The member closes the stream after any reply other than success.
         if matches!(reply, Some(Ok(_))) {

@@ -128,7 +128,9 @@ impl RaftRpc for RaftService {
         let request = request.into_inner();
         let vote = self.gate.voter(&caller, request.envelope.as_ref(), request.vote.as_ref(), false)?;
         let mut asked = wire::vote_request(&request)?;
-        asked.leadership_transfer = asked.leadership_transfer && self.gate.transfer.allows(&vote).await;
+        if request.lead_transferred {
+            asked.leadership_transfer_from = self.gate.transfer.announcer(&vote).await;
+        }
         let checked = self.gate.progress.check_position(&vote, asked.last_log_id);
         self.gate.pass(&vote, &caller, checked)?;
         if !self.gate.probation.may_elect(vote.leader_id.voted_for, asked.last_log_id).await {

@@ -3,7 +3,7 @@
 use common::ids::{ClusterId, NodeId};
 use openraft::entry::RaftEntry;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use proto::raft::v1 as pb;
 use tonic::Status;
@@ -107,15 +107,13 @@ pub(crate) fn vote_request_out(
         vote: Some(engine::vote_out(&request.vote)),
         last_log: request.last_log_id.as_ref().map(engine::log_id_out),
         rehearsal,
-        lead_transferred: request.leadership_transfer,
+        lead_transferred: request.leadership_transfer_from.is_some(),
     }
 }
 
 pub(crate) fn vote_request(request: &pb::VoteRequest) -> Result<VoteRequest<Types>, Status> {
     let last_log = request.last_log.map(engine::log_id);
-    let mut out = VoteRequest::new(vote(request.vote.as_ref())?, last_log);
-    out.leadership_transfer = request.lead_transferred;
-    Ok(out)
+    Ok(VoteRequest::new(vote(request.vote.as_ref())?, last_log))
 }
 
 pub(crate) fn vote_reply_out(reply: &VoteResponse<Types>) -> pb::VoteReply {
@@ -196,12 +194,12 @@ pub(crate) fn append(request: pb::AppendRequest) -> Result<AppendEntriesRequest<
     })
 }
 
-pub(crate) fn append_reply_out(result: &StreamAppendResult<Types>, space: Option<Space>) -> pb::AppendReply {
+pub(crate) fn append_reply_out(result: &AppendResult<Types>, space: Option<Space>) -> pb::AppendReply {
     use pb::append_reply::Outcome;
     let outcome = match result {
         Ok(stored) => Outcome::Stored(pb::Stored { up_to: stored.as_ref().map(engine::log_id_out) }),
-        Err(StreamAppendError::Conflict(at)) => Outcome::Conflict(engine::log_id_out(at)),
-        Err(StreamAppendError::HigherVote(higher)) => Outcome::HigherVote(engine::vote_out(higher)),
+        Err(AppendError::Conflict { log_id: at, hint: _ }) => Outcome::Conflict(engine::log_id_out(at)),
+        Err(AppendError::HigherVote(higher)) => Outcome::HigherVote(engine::vote_out(higher)),
     };
     pb::AppendReply {
         outcome: Some(outcome),
@@ -214,12 +212,12 @@ pub(crate) fn space(reply: &pb::AppendReply) -> Option<Space> {
     reply.space.as_ref().map(|space| Space { free_bytes: space.free_bytes, reserve_bytes: space.reserve_bytes })
 }
 
-pub(crate) fn append_reply(reply: &pb::AppendReply) -> Result<StreamAppendResult<Types>, Status> {
+pub(crate) fn append_reply(reply: &pb::AppendReply) -> Result<AppendResult<Types>, Status> {
     use pb::append_reply::Outcome;
     match &reply.outcome {
         Some(Outcome::Stored(stored)) => Ok(Ok(stored.up_to.map(engine::log_id))),
-        Some(Outcome::Conflict(at)) => Ok(Err(StreamAppendError::Conflict(engine::log_id(*at)))),
-        Some(Outcome::HigherVote(higher)) => Ok(Err(StreamAppendError::HigherVote(vote(Some(higher))?))),
+        Some(Outcome::Conflict(at)) => Ok(Err(AppendError::Conflict { log_id: engine::log_id(*at), hint: None })),
+        Some(Outcome::HigherVote(higher)) => Ok(Err(AppendError::HigherVote(vote(Some(higher))?))),
         None => Err(Status::invalid_argument("the reply has no outcome")),
     }
 }
