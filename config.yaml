@@ -139,9 +139,13 @@ supernode:
     # Size of the audit log; at least 64 KiB. Permission changes, data changes, logins and reads, and denials each get a
     # quarter. The oldest records are deleted first.
     audit_bytes_max: 256 MiB
-    # Chunk size of new uploads: a power of two from 64 KiB to 64 MiB. A file has at most 65,536 chunks. Stored files
-    # keep their chunk size. Use the same value on all supernodes: an upload fails if the size changes while it is open.
+    # Largest chunk size of new uploads, and the size for streams: a power of two from 64 KiB to 64 MiB. A file has at
+    # most 65,536 chunks. Stored files keep their chunk size. Use the same value on all supernodes: an upload fails if
+    # the size changes while it is open.
     chunk_bytes: 64 MiB
+    # Smaller files get smaller chunks, down to this size: a power of two from 1 MiB to 64 MiB. Raise it to save
+    # metadata, at the cost of larger updates. It has no effect if chunk_bytes is lower.
+    chunk_bytes_min: 1 MiB
     # Free space to keep under data_dir, so that deletions can be persisted when the disk is full. If any voting
     # supernode has less, the group refuses all commands that add data.
     disk_reserve_bytes: 256 MiB

@@ -133,6 +133,7 @@
         - {title: Time since last successful run, unit: s, queries: {'{{cluster}} {{loop}}': 'time() - max by (cluster, loop) (dbfs_loop_success_timestamp_seconds{@, loop=~"repair_survey|rebalance|scrub|reclaim"})'}}
     - row: Uploads
       panels:
+        - {title: Bytes kept by updates, unit: Bps, queries: {'{{cluster}}': 'sum by (cluster) (rate(dbfs_update_kept_bytes_total{@}[5m]))'}}
         - {title: Chunks planned, unit: ops, queries: {'{{cluster}}': 'sum by (cluster) (rate(dbfs_chunks_planned_total{@}[5m]))'}}
         - {title: Versions sealed, unit: ops, queries: {'{{cluster}}': 'sum by (cluster) (rate(dbfs_versions_sealed_total{@}[5m]))'}}
         - {title: Publish latency (p99), unit: s, queries: {'{{cluster}}': 'histogram_quantile(0.99, sum by (cluster, le) (rate(dbfs_publish_seconds_bucket{@}[5m])))'}}

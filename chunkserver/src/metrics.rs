@@ -18,6 +18,8 @@ server::metrics! {
         loops: LoopMetrics;
         /// Chunk attempts planned.
         planned: IntCounter = "dbfs_chunks_planned_total",
+        /// Bytes that updates did not send, because they kept the chunks of the replaced version.
+        kept_bytes: IntCounter = "dbfs_update_kept_bytes_total",
         /// Chunk requests that got an earlier attempt again, or were refused, because the user's write limit was
         /// reached.
         over_quota: IntCounter = "dbfs_plans_over_quota_total",

@@ -13,7 +13,9 @@ use crate::error::Error;
 use crate::routing::{Attempt, CallSpec, Router};
 use crate::settings::Settings;
 use crate::shared_cache::CacheCounts;
-use crate::upload::{self, Condition, ResumeState, Source, UploadDetails, UploadKey, UploadOptions, UploadReceipt};
+use crate::upload::{
+    self, Condition, ResumeState, Scope, Source, UploadDetails, UploadKey, UploadOptions, UploadReceipt,
+};
 
 /// How long a process waits at exit for pending reports of bad copies.
 const REPORTS_TIME_MAX: Duration = Duration::from_secs(1);
@@ -103,7 +105,21 @@ impl Client {
         to: &RemotePath,
         options: UploadOptions,
     ) -> Result<UploadDetails, Error> {
-        self.run_upload(source, to, options, None).await
+        self.run_upload(source, to, options, Scope::WholeFile, None).await
+    }
+
+    /// Like [`Client::upload_with_details`], but sends only the chunks that differ from the current version of `to`.
+    /// Sends everything if `source` is a stream, or if there is no version that the caller can read.
+    ///
+    /// # Errors
+    /// The same as for [`Client::upload`].
+    pub async fn upload_changes(
+        &self,
+        source: Source,
+        to: &RemotePath,
+        options: UploadOptions,
+    ) -> Result<UploadDetails, Error> {
+        self.run_upload(source, to, options, Scope::Changes, None).await
     }
 
     /// Resumes an upload that was interrupted or whose outcome is unknown. If the upload has ended, returns its
@@ -135,7 +151,21 @@ impl Client {
         options: UploadOptions,
     ) -> Result<UploadDetails, Error> {
         let (path, resumed, options) = state.restore(options)?;
-        self.run_upload(source, &path, options, Some(resumed)).await
+        self.run_upload(source, &path, options, Scope::WholeFile, Some(resumed)).await
+    }
+
+    /// Like [`Client::resume_upload_with_details`], but skips unchanged chunks as [`Client::upload_changes`] does.
+    ///
+    /// # Errors
+    /// The same as for [`Client::resume_upload`].
+    pub async fn resume_upload_changes(
+        &self,
+        state: &ResumeState,
+        source: Source,
+        options: UploadOptions,
+    ) -> Result<UploadDetails, Error> {
+        let (path, resumed, options) = state.restore(options)?;
+        self.run_upload(source, &path, options, Scope::Changes, Some(resumed)).await
     }
 
     /// Abandons an upload that will not be resumed, and guarantees that it is not published later. A version that is
@@ -157,7 +187,8 @@ impl Client {
     }
 
     /// Replaces the file at `path` atomically: readers see the old version or the new one, never a mixture. If
-    /// `if_match` is given, the file is replaced only if that version is current.
+    /// `if_match` is given, the file is replaced only if that version is current. Sends only
+    /// [the changes](Client::upload_changes).
     ///
     /// # Errors
     /// The errors of [`Client::upload`]. `Refused` inside `UploadFailed` if there is no file, or if another version is
@@ -170,7 +201,7 @@ impl Client {
         options: UploadOptions,
     ) -> Result<UploadReceipt, Error> {
         let condition = if_match.map_or(Condition::Present, Condition::Version);
-        self.upload(source, path, UploadOptions { condition, ..options }).await
+        Ok(self.upload_changes(source, path, UploadOptions { condition, ..options }).await?.receipt)
     }
 
     /// Reads a file. Verifies every block and, if the whole file is read, the digest of each chunk and of the file.
@@ -193,9 +224,10 @@ impl Client {
         source: Source,
         to: &'a RemotePath,
         options: UploadOptions,
+        scope: Scope,
         resumed: Option<upload::ResumedUpload>,
     ) -> BoxFuture<'a, Result<UploadDetails, Error>> {
-        Box::pin(upload::run(&self.0, source, to, options, resumed))
+        Box::pin(upload::run(&self.0, source, to, options, scope, resumed))
     }
 
     /// Boxed for the same reason as [`Client::run_upload`].

@@ -38,6 +38,10 @@ impl TicketCache {
         self.0.lock().bytes.clone()
     }
 
+    pub(crate) fn needs_renewal(&self, clock: &Clock) -> bool {
+        clock.now() >= self.0.lock().renew_at
+    }
+
     /// Sends a `message` with the ticket to a cluster, as [`Router::ask`] does. `renew` fetches a new ticket and the
     /// cluster's current addresses from a supernode.
     pub(crate) async fn ask<M: Clone, T, A, R>(
@@ -52,9 +56,8 @@ impl TicketCache {
         A: Future<Output = Result<Response<T>, Status>>,
         R: Future<Output = Result<Ticket, Error>>,
     {
-        let current = self.0.lock().clone();
-        let mut ticket = current.bytes;
-        if router.settings.seams.clock.now() >= current.renew_at {
+        let mut ticket = self.latest();
+        if self.needs_renewal(&router.settings.seams.clock) {
             match self.replace(renew().await) {
                 // The old ticket is still valid, and the supernodes may recover before it expires.
                 Err(error) if error.kind().is_passing() => {}

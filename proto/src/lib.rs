@@ -192,6 +192,8 @@ pub const ITEMS_PER_REQUEST_MAX: usize = 64;
 pub const CONTROL_MESSAGE_BYTES_MAX: usize = 32 << 20;
 /// Maximum number of chunks in a version: 4 TiB with full chunks.
 pub const CHUNKS_PER_VERSION_MAX: u32 = 65_536;
+/// The smallest chunk size that a client may ask for. Each chunk takes rows in its cluster's tables.
+pub const ASKED_CHUNK_BYTES_MIN: u64 = 1 << 20;
 /// The highest replication factor of a bucket. The lowest is 1.
 pub const COPIES_MAX: u32 = 5;
 /// The replication factor of a new bucket.

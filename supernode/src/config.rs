@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use common::address;
 use common::units::{BLOCK_BYTES, ByteCount, CHUNK_BYTES_MAX, Span};
+use proto::ASKED_CHUNK_BYTES_MIN;
 use serde::{Deserialize, Serialize};
 use server::config::{Invalid, Section};
 
@@ -155,9 +156,11 @@ common::settings! {
         pub inline_total_bytes_max: ByteCount = ByteCount::mib(4 << 10),
         /// Size of the audit log. The oldest records are deleted first.
         pub audit_bytes_max: ByteCount = ByteCount::mib(256),
-        /// Chunk size of new uploads. It must be the same on all supernodes: an upload fails if the size changes while
-        /// it is open.
+        /// Largest chunk size of new uploads. It must be the same on all supernodes: an upload fails if the size
+        /// changes while it is open.
         pub chunk_bytes: ByteCount = ByteCount::new(CHUNK_BYTES_MAX),
+        /// Smallest chunk size that clients choose for a file of known size, unless `chunk_bytes` is lower.
+        pub chunk_bytes_min: ByteCount = ByteCount::new(ASKED_CHUNK_BYTES_MIN),
         /// Disk space kept free under `data_dir`, so that deletions still commit on a full disk. While any voter has
         /// less free space than this, the group refuses commands that add data.
         pub disk_reserve_bytes: ByteCount = ByteCount::mib(256),
@@ -280,6 +283,12 @@ impl Config {
             chunk_bytes.is_power_of_two() && (BLOCK_BYTES as u64..=CHUNK_BYTES_MAX).contains(&chunk_bytes),
             "limits.chunk_bytes",
             "write a power of two from 64KiB to 64MiB",
+        )?;
+        let smallest = limits.chunk_bytes_min.get();
+        SECTION.require(
+            smallest.is_power_of_two() && (ASKED_CHUNK_BYTES_MIN..=CHUNK_BYTES_MAX).contains(&smallest),
+            "limits.chunk_bytes_min",
+            "write a power of two from 1MiB to 64MiB",
         )?;
         SECTION.require(limits.page_rows_max >= PAGE_ROWS_MIN, "limits.page_rows_max", "write at least 5000")?;
         SECTION.require(

@@ -58,7 +58,7 @@ fn few_descriptors(installation: &Installation) {
 
 #[test]
 fn files_keep_their_chunk_size_when_the_setting_changes() {
-    const DEFAULT_CHUNK: u64 = 64 << 20;
+    const DEFAULT_CHUNK: u64 = 1 << 20;
     let mut installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 3 });
     let (source, copy) = (installation.scratch().join("source"), installation.scratch().join("copy"));
     let mut files = Vec::new();

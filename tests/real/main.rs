@@ -58,6 +58,7 @@ mod terminal;
 mod tier;
 mod torture;
 mod traces;
+mod updates;
 mod upgrade;
 mod versions;
 

@@ -126,6 +126,7 @@ impl Hostile {
             receipts: vec![receipt],
             digest: blake3::hash(&self.content).as_bytes().to_vec().into(),
             wait_millis: 10_000,
+            kept: None,
         };
         let _ = self.files.seal(request).await;
     }

@@ -8,7 +8,8 @@ pub(crate) type Overrides = &'static [(&'static str, &'static str)];
 
 /// The chunk size of [`SMALL_CHUNKS`]. A chunk spans several frames, so a fault can interrupt it.
 pub(crate) const CHUNK: u64 = 4 << 20;
-pub(crate) const SMALL_CHUNKS: Overrides = &[("DBFS__SUPERNODE__LIMITS__CHUNK_BYTES", "4MiB")];
+pub(crate) const SMALL_CHUNKS: Overrides =
+    &[("DBFS__SUPERNODE__LIMITS__CHUNK_BYTES", "4MiB"), ("DBFS__SUPERNODE__LIMITS__CHUNK_BYTES_MIN", "4MiB")];
 
 pub(crate) const SMALL_SEGMENTS: Overrides = &[("DBFS__CHUNKSERVER__STORE__SEGMENT_BYTES", "64MiB")];
 

@@ -39,6 +39,10 @@ const STORE_ENTRIES: [(&str, &str); 4] = [("bar", "first"), ("counter", "42"), (
 /// A file in the fixtures from feature level 10 on, which is in a read cache.
 pub(crate) const CACHED: &str = "/far/cached";
 pub(crate) const CACHED_BYTES: u64 = 70_000;
+/// A file in the fixtures from cluster feature level 7 on. It holds the digest of [`UPDATED`].
+pub(crate) const UPDATED_DIGEST_FILE: &str = "updated.b3";
+/// A file whose first chunk was written for an earlier version.
+pub(crate) const UPDATED: &str = "/far/updated";
 /// Keeps the cache of a fixture, however old the fixture and however full the disk is.
 const KEEP_CACHE: [(&str, &str); 2] =
     [("DBFS__CHUNKSERVER__CACHE__UNUSED_MAX", "36500d"), ("DBFS__CHUNKSERVER__CACHE__FREE_PERCENT_MIN", "0")];
@@ -144,6 +148,10 @@ fn write_the_data_of_this_release() {
     if caller.run(["versions", "--help"]).code == 0 {
         history_fixture::write(&installation);
     }
+    // Earlier releases send the whole file in an update.
+    if caller.run(["sync", "--help"]).code == 0 {
+        write_updated(&installation, &caller);
+    }
     let place = data.to_str().unwrap();
     installation.run(["down", "--data", place]).ok();
     until("all processes to end", || installation.processes.iter().all(|process| !process.is_running()).then_some(()));
@@ -166,6 +174,24 @@ fn write_cache(installation: &Installation, caller: &Caller) {
     caller.run(at_home(installation, "alpha-1", &["download", CACHED, source.to_str().unwrap()])).ok();
     let locate = at_home(installation, "alpha-1", &["locate", "--json", CACHED]);
     until("the cached file", || caller.run(&locate).json()["cached"] == true);
+}
+
+fn write_updated(installation: &Installation, caller: &Caller) {
+    let source = installation.scratch().join("source");
+    for (command, tail, chunks_sent) in [("upload", 1, 2), ("update", 2, 1)] {
+        std::fs::write(&source, vec![7; (1 << 20) + tail]).unwrap();
+        let receipt = caller.run([command, "--json", source.to_str().unwrap(), UPDATED]).ok().json();
+        assert_eq!(receipt["chunks_sent"], chunks_sent);
+    }
+    std::fs::write(installation.data().join(UPDATED_DIGEST_FILE), digest_of(&source)).unwrap();
+}
+
+fn check_updated(installation: &Installation) {
+    if let Ok(digest) = std::fs::read_to_string(installation.data().join(UPDATED_DIGEST_FILE)) {
+        let copy = installation.scratch().join("copy");
+        installation.run(["download", UPDATED, copy.to_str().unwrap()]).ok();
+        assert_eq!(digest_of(&copy), digest);
+    }
 }
 
 fn check_cache(installation: &Installation) {
@@ -263,6 +289,7 @@ fn read_fixture(archive: &Path) {
     }
     tier_fixture::check(&installation);
     history_fixture::check(&installation);
+    check_updated(&installation);
     if !MINIMAL.iter().any(|name| archive.ends_with(name)) {
         for number in 0..SMALL_FILES {
             check(&format!("/admin/small/{number}"), SMALL_BYTES, number);

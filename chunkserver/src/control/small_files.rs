@@ -93,6 +93,7 @@ impl SmallFileMover {
             size,
             digest: hasher.finish_single().bytes().to_vec().into(),
             wait_millis: OUTCOME_WAIT_MILLIS,
+            kept: None,
         };
         match seal(Arc::clone(&self.cluster), request, self.ticket(file)).await?.outcome {
             Some(Outcome::Need(_)) => {

@@ -86,6 +86,7 @@ async fn get_route(
     }
     let manifest = files::GetManifestReply {
         version: file.version,
+        shares_chunks: false,
         size: file.size,
         digest: file.digest.bytes().to_vec().into(),
         chunk_bytes,

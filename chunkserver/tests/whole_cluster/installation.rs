@@ -379,6 +379,7 @@ impl Installation {
             size: content.len() as u64,
             digest: blake3::hash(content).as_bytes().to_vec().into(),
             wait_millis: 10_000,
+            kept: None,
         }
     }
 

@@ -25,6 +25,8 @@ use client::{Client, Progress};
 /// Replaces a file's content atomically: readers see the old version or the new one.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
+Only the chunks that differ are sent. Stdin is always sent in full.
+
 If DST ends in /, the command updates the file with the source's name in that directory. The file's metadata, \
 as shown by `dbfs stat`, is preserved.")]
 pub struct Args {
@@ -86,7 +88,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             ..UploadOptions::default()
         };
         let (client, to) = (connection.client.clone(), to.clone());
-        async move { Ok(client.upload_with_details(source, &to, options).await?) }
+        async move { Ok(client.upload_changes(source, &to, options).await?) }
     };
     let print = |details: UploadDetails| {
         let receipt = &details.receipt;

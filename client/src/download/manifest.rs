@@ -58,6 +58,8 @@ pub(super) struct Page {
     pub(super) cluster: Arc<Cluster>,
     pub(super) chunk_bytes: u64,
     pub(super) chunk_count: u32,
+    /// Whether the cluster lets an update keep chunks.
+    pub(super) shares_chunks: bool,
     pub(super) chunks: Vec<Arc<Chunk>>,
 }
 
@@ -332,6 +334,14 @@ impl Version {
         })
     }
 
+    /// Returns the read ticket, after trying to renew it if it is about to expire.
+    pub(super) async fn fresh_ticket(&self) -> Bytes {
+        if self.ticket.needs_renewal(&self.router.settings.seams.clock) {
+            self.resolve_again().await;
+        }
+        self.ticket.latest()
+    }
+
     /// Updates the ticket and the holders. Returns whether it succeeded.
     fn resolve_again(&self) -> BoxFuture<'_, bool> {
         async { self.ticket.replace(self.request_ticket().await).is_ok() }.boxed()
@@ -391,6 +401,7 @@ impl Version {
             cluster: Arc::clone(cluster),
             chunk_bytes: reply.chunk_bytes,
             chunk_count: reply.chunk_count,
+            shares_chunks: reply.shares_chunks,
             chunks: chunks.collect::<Result<_, _>>()?,
         })
     }

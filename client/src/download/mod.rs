@@ -7,6 +7,7 @@
 //! Invariant (P3): bytes are delivered only if they match the checksums computed when they were written. A file gets
 //! its final name only after its whole content has matched the digest of the version.
 
+mod base;
 mod by_chunk;
 mod cached;
 mod digests;
@@ -37,6 +38,7 @@ use proto::names::v1::ResolveReply;
 
 #[allow(deprecated, reason = "kept for existing callers")]
 pub use crate::deprecated::leftover_parts;
+pub(crate) use base::Base;
 pub(crate) use fetch::CopyReader;
 pub(crate) use location::locate;
 pub use location::{Location, Source};

@@ -263,10 +263,16 @@ impl Router {
         }
         self.supernodes().learn(&reply.supernodes);
         self.set_small_file_bytes_max(reply.inline_file_bytes_max);
+        *self.chunk_bytes_min.lock() = reply.chunk_bytes_min;
         self.queues.takes_batches.store(reply.takes_batches, Ordering::Relaxed);
         let now = ClusterTime::from_millis(reply.names_time_millis);
         self.names_clock.set(now, &self.settings.seams.clock);
         Ok(now)
+    }
+
+    /// The smallest chunk size for new files, as last reported.
+    pub(crate) fn chunk_bytes_min(&self) -> Option<u64> {
+        *self.chunk_bytes_min.lock()
     }
 
     /// Creates an idempotency key for one change.

@@ -41,6 +41,7 @@ impl Router {
             login_pools: self.login_pools.clone(),
             shared_cache: self.shared_cache.clone(),
             names_clock: Arc::clone(&self.names_clock),
+            chunk_bytes_min: Arc::clone(&self.chunk_bytes_min),
             buffers: self.buffers.clone(),
             descriptors: self.descriptors,
 

@@ -76,6 +76,8 @@ pub(crate) struct Router {
     /// The trace to which all requests of this client belong.
     pub(crate) trace: TraceParent,
     names_clock: Arc<NamesClock>,
+    /// The smallest chunk size that the supernodes recommend; `None` if they predate the setting.
+    chunk_bytes_min: Arc<Mutex<Option<u64>>>,
     queues: RequestQueues,
     pub(crate) throttle: Throttle,
     /// Whether a transfer has moved bytes. From then on the client tolerates longer outages.
@@ -121,6 +123,7 @@ impl Router {
             session,
             trace,
             names_clock: Arc::default(),
+            chunk_bytes_min: Arc::default(),
             queues: RequestQueues::default(),
         }
     }

@@ -149,8 +149,7 @@ pub(super) async fn abort_by_key(
     options: &UploadOptions,
     wait: Duration,
 ) -> Result<UploadOutcome, Error> {
-    let nothing = Expected { size: None, repeatable: false, chunk_bytes_max: None };
-    match session::open(router, key, path, nothing, options).await {
+    match session::open(router, key, path, Expected::default(), options).await {
         Ok(Opened::InCluster(session, UploadOutcome::Open)) => session::abort(router, session.upload, wait).await,
         Ok(Opened::InCluster(_, ended)) => Ok(ended),
         Ok(Opened::Inline(entry)) => Ok(UploadOutcome::Published(entry)),

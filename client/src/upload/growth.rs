@@ -52,8 +52,8 @@ async fn extend(
     );
     source.grow_to(size);
     // The last chunk was not full. It is sent again together with the appended bytes.
-    if let Some(stored) = chunks.stored.remove(&first) {
-        sending.progress.chunk_undone(stored.end.length);
+    if let Some(end) = chunks.remove(first) {
+        sending.progress.chunk_undone(end.length);
     }
     sending.progress.set_total(size, u64::from(count));
     let more = sending.again(size, (0..first).collect());
@@ -76,11 +76,11 @@ pub(super) async fn check(sending: &Sending, chunks: &StoredChunks, source: &Arc
         "the local file changed; reading it again to verify the sent chunks"
     );
     let session = &sending.session;
-    let mut jobs = queue::parts(source, session, chunks.stored.keys().copied());
+    let sent = chunks.ends();
+    let mut jobs = queue::parts(source, session, sent.keys().copied());
     while let Some(job) = jobs.next().await {
         let job = job?;
-        let sent = chunks.stored.get(&job.index).map(|stored| stored.end);
-        if sent != Some(job.source.examine().await?) {
+        if sent.get(&job.index) != Some(&job.source.examine().await?) {
             return Err(source.changed());
         }
     }

@@ -10,6 +10,7 @@
 //! never be published.
 
 mod checkpoint;
+mod chunk_size;
 mod chunked;
 mod condition;
 mod details;
@@ -34,6 +35,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use common::path::RemotePath;
+use proto::ASKED_CHUNK_BYTES_MIN;
 use proto::bulk::receipt::Receipt;
 use proto::error::ErrorCode;
 
@@ -49,12 +51,13 @@ pub(crate) use resume::ResumedUpload;
 pub use source::input::Source;
 pub use source::stamp::SourceStamp;
 
+use crate::download::Base;
 use crate::error::Error;
 use crate::routing::Router;
 use failed_upload::FailedUpload;
 use plan_cache::PlanCache;
 use send::{Sending, StoredChunks};
-use session::{Opened, OpenedUpload, UploadOutcome};
+use session::{Expected, Opened, OpenedUpload, UploadOutcome};
 use source::content::Content;
 use source::input::Input;
 use source::queue::chunks_of;
@@ -71,12 +74,21 @@ pub(crate) async fn new_key(router: &Router) -> Result<UploadKey, Error> {
     Ok(UploadKey { key: change_key.key, born: change_key.born })
 }
 
+/// Which chunks an upload sends.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Scope {
+    WholeFile,
+    /// Only the chunks that differ from the file's current version.
+    Changes,
+}
+
 /// Runs one upload from beginning to end. With `resumed` it resumes an earlier one.
 pub(crate) async fn run(
     router: &Arc<Router>,
     source: Source,
     path: &RemotePath,
     options: UploadOptions,
+    scope: Scope,
     resumed: Option<ResumedUpload>,
 ) -> Result<UploadDetails, Error> {
     let beginning = async {
@@ -88,7 +100,7 @@ pub(crate) async fn run(
         Ok((input, key))
     };
     let begin = options.shutdown.guard(beginning).await.unwrap_or(Err(Error::Interrupted));
-    let (mut input, key) = begin.map_err(|error| failed_upload::not_begun(path, error))?;
+    let (input, key) = begin.map_err(|error| failed_upload::not_begun(path, error))?;
     if let Some(resumed) = &resumed {
         resumed.check_source(input.stamp())?;
     }
@@ -98,9 +110,41 @@ pub(crate) async fn run(
     {
         return Ok(UploadDetails::unreplicated(receipt));
     }
+    // A stream keeps no chunks, because it could not send them later if the cluster asks for them.
+    let base = match scope == Scope::Changes && input.repeatable().is_some() {
+        true => options.shutdown.guard(Box::pin(Base::find(router, path))).await.flatten(),
+        false => None,
+    };
+    Box::pin(store_in_cluster(router, (input, base), key, path, options, resumed)).await
+}
+
+/// Adds the chunk size and the cluster to the description of `input`.
+fn expected(router: &Router, input: &Input, base: Option<&Base>, resumed: Option<&ResumedUpload>) -> Expected {
+    let expected = input.expected();
+    let chunk_bytes = match (resumed, base, expected.size) {
+        (Some(resumed), ..) => Some(resumed.chunk_bytes),
+        (_, Some(base), Some(size)) if chunk_size::follows_base(size, base.chunk_bytes, base.digests.len()) => {
+            Some(base.chunk_bytes)
+        }
+        (_, _, size) => size.zip(router.chunk_bytes_min()).map(|(size, min)| chunk_size::for_new_file(size, min)),
+    };
+    let chunk_bytes_max = chunk_bytes.map(|bytes| bytes.max(ASKED_CHUNK_BYTES_MIN));
+    Expected { chunk_bytes_max, cluster: base.map(|base| base.cluster), ..expected }
+}
+
+/// Opens the upload, and sends and seals `input`. Starts again if the supernodes lose the session.
+async fn store_in_cluster(
+    router: &Arc<Router>,
+    (mut input, base): (Input, Option<Arc<Base>>),
+    key: UploadKey,
+    path: &RemotePath,
+    options: UploadOptions,
+    resumed: Option<ResumedUpload>,
+) -> Result<UploadDetails, Error> {
     let mut lost = 0;
     let (receipt, session) = loop {
-        let opening = Box::pin(session::open(router, key, path, input.expected(), &options));
+        let expected = expected(router, &input, base.as_deref(), resumed.as_ref());
+        let opening = Box::pin(session::open(router, key, path, expected, &options));
         let opened = options.shutdown.guard(opening).await.unwrap_or(Err(Error::Interrupted));
         let opened = opened.map_err(|error| failed_upload::not_opened(error, key, path, &options))?;
         let (session, outcome) = match opened {
@@ -123,7 +167,7 @@ pub(crate) async fn run(
         }
         let again = input.again().filter(|_| lost < SESSIONS_LOST_MAX);
         let (source, sealed) = (input.repeatable(), OnceLock::new());
-        let work = Box::pin(send_and_seal(&session, input, &options, known, &sealed));
+        let work = Box::pin(send_and_seal(&session, (input, base.clone()), &options, known, &sealed));
         let cause = match (options.shutdown.guard(work).await, again) {
             (Some(Ok(receipt)), _) => break (receipt, session),
             (Some(Err(error)), Some(again)) if is_session_lost(&error) => {
@@ -154,7 +198,7 @@ fn is_session_lost(error: &Error) -> bool {
 
 async fn send_and_seal(
     session: &Arc<OpenedUpload>,
-    input: Input,
+    (input, base): (Input, Option<Arc<Base>>),
     options: &UploadOptions,
     known: BTreeMap<u32, Receipt>,
     sealed: &OnceLock<Content>,
@@ -171,13 +215,17 @@ async fn send_and_seal(
     if size == Some(0) {
         plans::register(session).await?;
     }
-    let skipped: BTreeSet<u32> = known.keys().copied().collect();
+    let base = base.filter(|base| (base.cluster, base.chunk_bytes) == (session.cluster_id, session.chunk_bytes));
+    // These chunks are planned only if they turn out to differ.
+    let of_base = (0..).take(base.as_ref().map_or(0, |base| base.digests.len()));
+    let skipped: BTreeSet<u32> = known.keys().copied().chain(of_base).collect();
     let sending = Sending {
         session: Arc::clone(session),
         plans: plans::start(session, PlanCache::new(session.chunk_bytes, size, ahead, skipped)),
         progress: options.progress.clone(),
         checkpoint: options.checkpoint.clone(),
         known: Arc::new(known),
+        base,
     };
     let mut chunks = StoredChunks::default();
     let source = input.repeatable();

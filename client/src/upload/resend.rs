@@ -3,7 +3,6 @@
 //! Invariant: the sealed content is exactly the content that was first read from the source. Resent chunks are read
 //! from the source again. For a stream, they are read from surviving copies with the same digests.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,7 +39,7 @@ pub(super) async fn seal_until_done(
         if let Some(source) = source {
             growth::check(sending, chunks, source).await?;
         }
-        let need = match seal::seal(session, chunks, content).await? {
+        let need = match seal::seal(sending, chunks, content).await? {
             Sealed::Published(publication) => return Ok(publication),
             Sealed::Refused { code, message } => return Err(Error::Refused { code, message }),
             Sealed::Abandoned => return Err(abandoned()),
@@ -85,20 +84,19 @@ async fn send_again(
     source: Option<&Arc<Repeatable>>,
 ) -> Result<usize, Error> {
     let session = &sending.session;
-    let missing: Option<Vec<Stored>> = need.iter().map(|index| chunks.stored.get(index).cloned()).collect();
-    let missing = missing.ok_or_else(|| Error::protocol("a request for chunks that the upload does not have"))?;
+    let unknown = || Error::protocol("a request for chunks that the upload does not have");
     let (jobs, resend) = match source {
         Some(source) => {
-            for stored in &missing {
-                sending.progress.chunk_undone(stored.end.length);
+            for index in need {
+                sending.progress.chunk_undone(chunks.remove(*index).ok_or_else(unknown)?.length);
             }
-            let asked: BTreeSet<u32> = need.iter().copied().collect();
-            let kept = chunks.stored.keys().copied().filter(|index| !asked.contains(index)).collect();
+            let kept = chunks.ends().into_keys().collect();
             // The file may have grown since the first plans were requested, so its last chunk may be longer.
             (queue::parts(source, session, need.iter().copied()), sending.again(source.size(), kept))
         }
         None => {
-            let jobs = read_back::read_back(session, missing, &sending.progress);
+            let missing: Option<Vec<Stored>> = need.iter().map(|index| chunks.stored.get(index).cloned()).collect();
+            let jobs = read_back::read_back(session, missing.ok_or_else(unknown)?, &sending.progress);
             (jobs, Sending { known: Arc::default(), ..sending.clone() })
         }
     };

@@ -76,7 +76,7 @@ impl ResumeState {
 pub(crate) struct ResumedUpload {
     upload: UploadId,
     cluster: ClusterId,
-    chunk_bytes: u64,
+    pub(super) chunk_bytes: u64,
     source: Option<SourceStamp>,
     receipts: BTreeMap<u32, Receipt>,
 }

@@ -12,7 +12,7 @@ use proto::files::v1 as files;
 use proto::files::v1::seal_reply::Outcome;
 
 use super::receipt::CopyPlace;
-use super::send::StoredChunks;
+use super::send::{Sending, StoredChunks};
 use super::session::OpenedUpload;
 use super::source::content::Content;
 use crate::error::Error;
@@ -41,7 +41,12 @@ pub(super) struct Publication {
 }
 
 /// Seals `chunks`, and waits up to [`crate::Limits::outcome_wait_max`] for the outcome.
-pub(super) async fn seal(session: &OpenedUpload, chunks: &StoredChunks, content: Content) -> Result<Sealed, Error> {
+pub(super) async fn seal(sending: &Sending, chunks: &StoredChunks, content: Content) -> Result<Sealed, Error> {
+    let session = &sending.session;
+    let kept = match sending.base.as_ref().filter(|_| !chunks.kept.is_empty()) {
+        Some(base) => Some(base.keep(chunks.kept.keys().copied().collect()).await),
+        None => None,
+    };
     let message = |ticket| files::SealRequest {
         ticket,
         upload_id: session.upload.get(),
@@ -49,6 +54,7 @@ pub(super) async fn seal(session: &OpenedUpload, chunks: &StoredChunks, content:
         size: content.size,
         digest: content.digest.bytes().to_vec().into(),
         wait_millis: SERVER_WAIT.as_millis() as u32,
+        kept: kept.clone(),
     };
     let spec = CallSpec { server_wait: SERVER_WAIT, ..CallSpec::leader("seal", &session.cluster.group) };
     match from_reply(session.ask(spec, message, rpc!(files.seal)).await?)? {

@@ -26,6 +26,7 @@ use super::source::chunk::ChunkEnd;
 use super::source::content::Content;
 use super::source::queue::{ChunkJob, ChunkQueue};
 use crate::busy_backoff::BusyBackoff;
+use crate::download::Base;
 use crate::error::Error;
 use crate::pace::run_paced;
 use crate::progress::Progress;
@@ -44,6 +45,12 @@ pub(super) struct Stored {
     pub(super) is_sent: bool,
 }
 
+/// How a chunk became part of the upload.
+enum Added {
+    Stored(Stored),
+    Kept(ChunkEnd),
+}
+
 /// The context for sending chunks, shared by the tasks of one upload.
 #[derive(Clone)]
 pub(super) struct Sending {
@@ -53,12 +60,16 @@ pub(super) struct Sending {
     pub(super) checkpoint: Checkpoint,
     /// Receipts of an earlier process, by chunk index. Chunks with the same content are not sent again.
     pub(super) known: Arc<BTreeMap<u32, Receipt>>,
+    /// The version that an update replaces. Chunks with the same digest are kept instead of sent.
+    pub(super) base: Option<Arc<Base>>,
 }
 
 /// The chunks stored so far, by index.
 #[derive(Default)]
 pub(super) struct StoredChunks {
     pub(super) stored: BTreeMap<u32, Stored>,
+    /// The chunks that are kept from the base. No index is in both maps.
+    pub(super) kept: BTreeMap<u32, ChunkEnd>,
 }
 
 impl StoredChunks {
@@ -68,13 +79,24 @@ impl StoredChunks {
         sent.map(|stored| stored.end.length)
     }
 
+    /// The lengths and digests of all chunks, by index.
+    pub(super) fn ends(&self) -> BTreeMap<u32, ChunkEnd> {
+        self.stored.iter().map(|(index, stored)| (*index, stored.end)).chain(self.kept.clone()).collect()
+    }
+
+    /// Removes a chunk that must be sent again.
+    pub(super) fn remove(&mut self, index: u32) -> Option<ChunkEnd> {
+        self.stored.remove(&index).map(|stored| stored.end).or_else(|| self.kept.remove(&index))
+    }
+
     /// Combines the stored chunks into the file's content; `None` if a chunk is missing.
     pub(super) fn content(&self) -> Option<Content> {
-        let count = u32::try_from(self.stored.len()).ok()?;
-        if !self.stored.keys().copied().eq(0..count) {
+        let ends = self.ends();
+        let count = u32::try_from(ends.len()).ok()?;
+        if !ends.keys().copied().eq(0..count) {
             return None;
         }
-        Content::of_chunks(&self.stored.values().map(|stored| stored.end).collect::<Vec<_>>())
+        Content::of_chunks(&ends.into_values().collect::<Vec<_>>())
     }
 }
 
@@ -85,7 +107,7 @@ impl Sending {
         let ahead = self.session.router.settings.limits.plans_ahead_max;
         let cache = PlanCache::new(self.session.chunk_bytes, Some(size), ahead, stored);
         let plans = plans::start(&self.session, cache);
-        Self { plans, known: Arc::default(), ..self.clone() }
+        Self { plans, known: Arc::default(), base: None, ..self.clone() }
     }
 
     /// Sends all chunks of `jobs`, adds them to `chunks`, and returns their number. The first error aborts the tasks
@@ -98,31 +120,45 @@ impl Sending {
             async move { sending.store(job).await }
         };
         let mut count = 0;
-        let done = |(index, stored): (u32, Stored)| {
-            self.checkpoint.add(index, &stored.receipt);
+        let done = |(index, added): (u32, Added)| {
             self.progress.chunk_done();
-            let sent = if stored.is_sent { stored.end.length } else { 0 };
-            chunks.stored.insert(index, stored);
             count += 1;
-            sent
+            match added {
+                Added::Stored(stored) => {
+                    self.checkpoint.add(index, &stored.receipt);
+                    let sent = if stored.is_sent { stored.end.length } else { 0 };
+                    chunks.stored.insert(index, stored);
+                    sent
+                }
+                Added::Kept(end) => {
+                    chunks.kept.insert(index, end);
+                    0
+                }
+            }
         };
         let most = settings.limits.upload_chunks_in_flight_max;
         run_paced(&settings.seams.clock, most, jobs, store, done).await?;
         Ok(count)
     }
 
-    async fn store(&self, job: ChunkJob) -> Result<(u32, Stored), Error> {
+    async fn store(&self, job: ChunkJob) -> Result<(u32, Added), Error> {
         if let Some(receipt) = self.known.get(&job.index) {
             let end = job.source.examine().await?;
             let statement = &receipt.statement;
             if statement.digest == end.digest && statement.length == end.length {
                 self.progress.found(end.length);
                 let stored = Stored { receipt: receipt.clone(), end, is_sent: false };
-                return Ok((job.index, stored));
+                return Ok((job.index, Added::Stored(stored)));
+            }
+        } else if let Some(digest) = self.base.as_ref().and_then(|base| base.digests.get(job.index as usize)) {
+            let end = job.source.examine().await?;
+            if end.digest == *digest {
+                self.progress.found(end.length);
+                return Ok((job.index, Added::Kept(end)));
             }
         }
         let stored = self.send(&job).await?;
-        Ok((job.index, stored))
+        Ok((job.index, Added::Stored(stored)))
     }
 
     /// Sends one chunk, with retries, until it is stored.

@@ -77,14 +77,16 @@ pub(super) enum Opened {
 }
 
 /// What the client knows about the content before it opens the upload.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Expected {
     /// In bytes; `None` if unknown.
     pub(super) size: Option<u64>,
     /// The client can and will send the whole content again if the supernodes lose the session.
     pub(super) repeatable: bool,
-    /// The largest chunk size that the client can buffer.
+    /// The largest chunk size that the client wants.
     pub(super) chunk_bytes_max: Option<u64>,
+    /// The cluster that should get the file instead of the home cluster.
+    pub(super) cluster: Option<ClusterId>,
 }
 
 /// Opens the upload, or finds the one that was opened earlier with the same key.
@@ -104,7 +106,7 @@ pub(super) async fn open(
         metadata: options.metadata.clone().into_iter().collect(),
         repeatable: expected.repeatable,
         chunk_bytes_max: expected.chunk_bytes_max,
-        home_cluster_id: router.home_id(),
+        home_cluster_id: expected.cluster.map_or_else(|| router.home_id(), |id| id.bytes().to_vec().into()),
     };
     let wire = send_open(router, &request).await?;
     let outcome = UploadOutcome::of(wire.status.clone().unwrap_or_default())?;

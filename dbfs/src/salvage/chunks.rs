@@ -1,15 +1,20 @@
 //! An index of the records in all segments. It is a temporary database, so memory does not grow with the disks (P10).
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
 use chunkstore::offline::{FoundRecord, SegmentFile};
 use cli::output::failure::Failure;
+use common::disk::parent;
 use common::encryption::Cipher;
 use common::ids::{AttemptId, Digest, VersionId};
-use rusqlite::Connection;
-use service::row::{self, TableRow, sql};
+use common::path::RemotePath;
+use consensus::copied::{StateCopy, group_of};
+use rusqlite::{Connection, Params};
+use service::row::{self, FromRow, TableRow, sql};
 
+use super::names;
 use super::report::Report;
 use super::sources::{Scratch, Sources};
 
@@ -44,6 +49,7 @@ impl ChunkIndex {
     pub(super) fn build(sources: &Sources, scratch: &Scratch, report: &Report) -> Result<Self, Failure> {
         let tables = Connection::open(scratch.new_path()).map_err(failure)?;
         let create = "PRAGMA synchronous = OFF; BEGIN;
+            CREATE TABLE kept (version, attempt, PRIMARY KEY (version, attempt)) WITHOUT ROWID;
             CREATE TABLE records (version, idx, attempt, segment, payload_at, length, digest, checksums_at, path_hint)";
         tables.execute_batch(create).map_err(failure)?;
         let segments =
@@ -63,14 +69,43 @@ impl ChunkIndex {
                 row.insert(&tables).map_err(failure)?;
             }
         }
-        tables.execute_batch("CREATE INDEX records_by_version ON records (version); COMMIT").map_err(failure)?;
+        load_kept(&tables, sources, scratch, report)?;
+        let finish = "CREATE INDEX records_by_version ON records (version);
+            CREATE INDEX records_by_attempt ON records (attempt);
+            CREATE INDEX records_by_path ON records (path_hint, version); COMMIT";
+        tables.execute_batch(finish).map_err(failure)?;
         Ok(Self { tables, segments })
     }
 
-    /// The replicas of all chunks that were written for `version`, the latest attempt first.
+    /// The replicas of all chunks that were written or kept for `version`, the latest attempt first.
     pub(super) fn replicas(&self, version: VersionId) -> Result<Vec<Replica>, Failure> {
-        let query = "SELECT * FROM records WHERE version = ?1 ORDER BY attempt DESC";
-        let rows = row::all(&self.tables, query, [sql(version)]).map_err(failure)?;
+        let query = "SELECT * FROM records
+            WHERE version = ?1 OR attempt IN (SELECT attempt FROM kept WHERE version = ?1) ORDER BY attempt DESC";
+        self.query(query, [sql(version)])
+    }
+
+    /// If `found` covers fewer than `size` bytes, returns candidates for the missing chunks from earlier uploads to the
+    /// same path, the latest first. An update may have kept them, and its manifest may be lost.
+    pub(super) fn candidates(
+        &self,
+        (version, path, size): (VersionId, &RemotePath, u64),
+        found: &[Replica],
+    ) -> Result<Vec<Replica>, Failure> {
+        let lengths: BTreeMap<u32, u64> = found.iter().map(|it| (it.record.index, it.record.length)).collect();
+        if lengths.values().sum::<u64>() >= size {
+            return Ok(Vec::new());
+        }
+        let uploaded_as = found.iter().map(|it| it.record.path_hint.as_str()).find(|hint| !hint.is_empty());
+        let query = "SELECT * FROM records
+            WHERE version IN (SELECT version FROM records WHERE path_hint = ?1 AND version < ?2)
+            ORDER BY version DESC, attempt DESC";
+        let mut earlier = self.query(query, (uploaded_as.unwrap_or(path.as_str()), sql(version)))?;
+        earlier.retain(|replica| !lengths.contains_key(&replica.record.index));
+        Ok(earlier)
+    }
+
+    fn query(&self, query: &str, parameters: impl Params) -> Result<Vec<Replica>, Failure> {
+        let rows = row::all(&self.tables, query, parameters).map_err(failure)?;
         let replicas = rows.into_iter().filter_map(|row| {
             let RecordRow { version, index, attempt, segment, payload_at, length, digest, checksums_at, path_hint } =
                 row;
@@ -81,10 +116,31 @@ impl ChunkIndex {
         Ok(replicas.collect())
     }
 
-    /// The versions that have records.
+    /// The versions that have written or kept chunks.
     pub(super) fn versions(&self) -> Result<Vec<VersionId>, Failure> {
-        row::all(&self.tables, "SELECT DISTINCT version FROM records", []).map_err(failure)
+        row::all(&self.tables, "SELECT version FROM records UNION SELECT version FROM kept", []).map_err(failure)
     }
+}
+
+/// Loads the chunks that updates have kept, from the manifests of every node. A record names only the version that it
+/// was written for.
+fn load_kept(tables: &Connection, sources: &Sources, scratch: &Scratch, report: &Report) -> Result<(), Failure> {
+    for path in sources.states.iter().filter(|it| group_of(parent(it)).is_none_or(|(label, _)| label != names::LABEL)) {
+        report.check_interrupt()?;
+        let Some(state) = scratch.copy(path, sources, StateCopy::open, &report.console)? else { continue };
+        // If this copy is damaged, another node's may be intact.
+        if let Ok(mut query) = state.tables.prepare("SELECT version, attempt FROM manifest WHERE shared = 1")
+            && let Ok(rows) = query.query_map([], <(VersionId, AttemptId)>::from_row)
+        {
+            for (version, attempt) in rows.map_while(Result::ok) {
+                let insert = "INSERT OR IGNORE INTO kept VALUES (?1, ?2)";
+                row::execute(tables, insert, (sql(version), sql(attempt))).map_err(failure)?;
+            }
+        }
+        // Deleting the copy early only saves temporary space.
+        let _ = state.tables.path().map(std::fs::remove_file);
+    }
+    Ok(())
 }
 
 fn failure(error: rusqlite::Error) -> Failure {

@@ -22,7 +22,7 @@ use super::pre_release;
 use super::report::{Report, damaged};
 use super::sources::{Scratch, Sources};
 
-const LABEL: &str = "names";
+pub(super) const LABEL: &str = "names";
 
 pub(super) struct Names {
     pub(super) state: StateCopy,

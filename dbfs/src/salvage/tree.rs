@@ -185,12 +185,12 @@ impl<'a> Tree<'a> {
             self.reached.insert(id);
         }
         let content = if version.metadata.0.attributes.as_ref().is_some_and(|attributes| attributes.extents > 0) {
-            match self.shared_content(id, &version) {
+            match self.shared_content(id, &path, &version) {
                 Ok(content) => content,
                 Err(failure) => return self.report.lose_entry(path.as_str(), origin, failure),
             }
         } else {
-            self.own_content(id, &version)?.into()
+            self.own_content(id, &path, &version)?.into()
         };
         let (metadata, modified_millis) = (to_map(version.metadata), Some(version.modified_wall_millis));
         visit(Entry { path, metadata, content: Some(content), modified_millis, origin })
@@ -201,21 +201,29 @@ impl<'a> Tree<'a> {
             .map_err(|_| damaged("its metadata is unreadable"))
     }
 
-    fn own_content(&self, id: VersionId, version: &VersionRow) -> Result<Content, Failure> {
-        let inline =
+    fn own_content(&self, id: VersionId, path: &RemotePath, version: &VersionRow) -> Result<Content, Failure> {
+        let inline: Option<Vec<u8>> =
             row::one(self.names.tables(), "SELECT content FROM contents WHERE version_id = ?1", [sql(id)]).ok();
         let mut replicas = Vec::new();
         for stored_as in self.stored_as(id) {
             replicas.extend(self.index.replicas(stored_as)?);
         }
+        if inline.is_none() {
+            replicas.extend(self.index.candidates((id, path, version.size_bytes), &replicas)?);
+        }
         Ok(Content { size: version.size_bytes, digest: version.digest, inline, replicas })
     }
 
     /// The content of a copy or a multipart upload.
-    fn shared_content(&mut self, id: VersionId, version: &VersionRow) -> Result<FileContent, Failure> {
+    fn shared_content(
+        &mut self,
+        id: VersionId,
+        path: &RemotePath,
+        version: &VersionRow,
+    ) -> Result<FileContent, Failure> {
         let (sources, mut extents) = (self.sources_of(id), Vec::new());
         for source in &sources {
-            extents.push(self.own_content(*source, &self.version(*source)?)?);
+            extents.push(self.own_content(*source, path, &self.version(*source)?)?);
         }
         let content = FileContent::of_extents(version.size_bytes, version.digest, extents)?;
         if !self.names.is_intact {

@@ -33,6 +33,7 @@ pub(super) async fn handle(call: Call, request: wire::HelloRequest) -> Result<wi
         supernodes: show::supernodes(&status),
         takes_batches: call.context.group.level() >= schema::SECOND,
         inline_file_bytes_max: call.context.inline_file_bytes_max().get(),
+        chunk_bytes_min: Some(call.context.config.limits.chunk_bytes_min.get()),
         dedupe_window_millis: call.context.config.timings.dedupe_window.as_millis(),
     })
 }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use common::error::Kind;
 use common::ids::{ClusterGeneration, ClusterId, Epoch, IdempotencyKey, UploadId, UserId};
 use common::path::RemotePath;
+use proto::ASKED_CHUNK_BYTES_MIN;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
@@ -38,8 +39,6 @@ use crate::store::{schema, session};
 
 /// The longest path hint in a ticket, in bytes.
 const PATH_HINT_BYTES_MAX: usize = 256;
-/// The smallest chunk size that a client may ask for. Each chunk takes rows in its cluster's tables.
-const ASKED_CHUNK_BYTES_MIN: u64 = 1 << 20;
 
 pub(super) async fn handle(call: Call, request: wire::OpenUploadRequest) -> Result<wire::UploadSession, RpcError> {
     let context = &call.context;
@@ -226,6 +225,7 @@ async fn reply(
                 chunk_bytes,
                 size_max: opened.size_max,
                 path_hint: hint(&opened.path),
+                bucket: show::bucket_of(&opened.path),
                 copies: opened.copies,
                 charged_to: opened.size_max.and(opened.charged_to),
             });

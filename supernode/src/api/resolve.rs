@@ -117,6 +117,7 @@ pub(super) fn reply(
     let purpose = Purpose::Read(ticket::v1::Read {
         digest: digest.bytes().to_vec().into(),
         size,
+        bucket: show::bucket_of(&found.entry.path),
         path_digest: path_digest(&found.entry.path, found.part.map(|_| found.version.get())).into(),
         ..show::read_ticket(version.get(), &sources)
     });

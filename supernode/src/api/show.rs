@@ -185,3 +185,8 @@ pub(super) fn read_ticket(version: u64, sources: &[Source]) -> ticket::Read {
     let stored_as = (stored_as != version).then_some(stored_as);
     ticket::Read { version, cluster_id, stored_as, others: locations.collect(), ..ticket::Read::default() }
 }
+
+/// The bucket name in a stored path.
+pub(super) fn bucket_of(path: &str) -> String {
+    path.split('/').nth(1).unwrap_or_default().to_owned()
+}

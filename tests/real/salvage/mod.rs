@@ -9,7 +9,9 @@ use dbfs_tests::{Installation, Shape, until, write_generated};
 
 use crate::history_fixture;
 use crate::tier::fixture::{MOVED, OBJECTS};
-use crate::upgrade::{CACHED, CACHED_BYTES, LENGTHS, MINIMAL, SMALL_BYTES, SMALL_FILES, released_fixtures};
+use crate::upgrade::{
+    CACHED, CACHED_BYTES, LENGTHS, MINIMAL, SMALL_BYTES, SMALL_FILES, UPDATED, UPDATED_DIGEST_FILE, released_fixtures,
+};
 use stopped::{Files, Stopped, files_in, lines, pre_release_files};
 
 #[test]
@@ -29,6 +31,8 @@ fn every_released_format_is_salvaged() {
         if stopped.path("data").join(history_fixture::IDS_FILE).exists() {
             expected.extend(history::current_files());
         }
+        let updated = std::fs::read_to_string(stopped.path("data").join(UPDATED_DIGEST_FILE));
+        expected.extend(updated.map(|digest| (UPDATED[1..].to_owned(), digest)));
         // Salvage reads only disks, so it reports a file that was moved to a tier.
         let has_tier = stopped.path("data").join(OBJECTS).exists();
         if has_tier {

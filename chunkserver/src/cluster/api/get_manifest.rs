@@ -17,7 +17,7 @@ use proto::ticket::Body;
 use super::locations::Locator;
 use super::manifest_cache::{PAGE_CHUNKS, Page};
 use crate::cluster::Cluster;
-use crate::cluster::store::{manifest, version};
+use crate::cluster::store::{manifest, schema, version};
 
 pub(super) async fn get_manifest(
     cluster: Arc<Cluster>,
@@ -69,6 +69,7 @@ pub(super) async fn get_manifest(
         chunk_bytes: row.chunk_bytes,
         chunk_count: row.chunk_count,
         chunks,
+        shares_chunks: cluster.group.level() >= schema::SEVENTH,
         grants_expire_in_millis: lifetime.as_millis(),
         cluster_id: cluster.cluster_id().bytes().to_vec().into(),
     })

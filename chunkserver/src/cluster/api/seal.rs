@@ -4,7 +4,7 @@
 //! cluster's log also records the outcome, possibly after the reply. After any failure the client can repeat the
 //! request, at this leader or the next, and gets the recorded outcome (P4).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use common::error::Kind;
@@ -24,9 +24,10 @@ use proto::trace::TraceParent;
 use proto::{CHUNKS_PER_VERSION_MAX, CONTROL_MESSAGE_BYTES_MAX};
 use tokio::task::JoinError;
 
+use super::kept_chunks;
 use crate::cluster::Cluster;
 use crate::cluster::core::durability::Spread;
-use crate::cluster::core::seal::{self as core, ClaimedContent, Terms, Verdict};
+use crate::cluster::core::seal::{self as core, ClaimedContent, KeptChunk, Terms, Verdict};
 use crate::cluster::leadership::Leadership;
 use crate::cluster::open_uploads::OpenUpload;
 use crate::cluster::publish::outcome::{self, Content, reply};
@@ -44,7 +45,7 @@ pub(crate) async fn seal(
     request: wire::SealRequest,
     ticket: Body,
 ) -> Result<wire::SealReply, RpcError> {
-    let (ticket, _) = cluster.upload_ticket(ticket, request.upload_id)?;
+    let (ticket, uploader) = cluster.upload_ticket(ticket, request.upload_id)?;
     let leadership = cluster.lead()?;
     let upload = UploadId::new(request.upload_id);
     let wait_millis = request.wait_millis;
@@ -66,7 +67,15 @@ pub(crate) async fn seal(
     }
     // An empty file has no chunks, so no plan has opened its upload.
     let open = cluster.open_upload(&leadership, upload, ticket.chunk_bytes).await?;
-    let (sealed, content) = seal_now(&cluster, &leadership, &ticket, open, request).await?;
+    let mut kept = BTreeMap::new();
+    if let Some(wanted) = &request.kept {
+        kept = kept_chunks::find(&cluster, (&ticket, uploader.user), wanted).await?;
+        let indices: Vec<u32> = wanted.indices.iter().copied().filter(|index| !kept.contains_key(index)).collect();
+        if !indices.is_empty() {
+            return Ok(reply(Outcome::Need(wire::NeedChunks { indices })));
+        }
+    }
+    let (sealed, content) = seal_now(&cluster, &leadership, &ticket, open, request, Arc::new(kept)).await?;
     match sealed.result() {
         Sealed::Now | Sealed::Before => {
             leadership.ended(upload, cluster.clock.now());
@@ -115,6 +124,7 @@ async fn seal_now(
     ticket: &UploadTicket,
     open: OpenUpload,
     request: wire::SealRequest,
+    kept: Arc<BTreeMap<u32, KeptChunk>>,
 ) -> Result<(log::SealedReply, Option<Content>), RpcError> {
     if request.receipts.len() > CHUNKS_PER_VERSION_MAX as usize {
         let message = format!("a version may have at most {CHUNKS_PER_VERSION_MAX} chunks");
@@ -126,7 +136,7 @@ async fn seal_now(
     let size_max = ticket.size_max;
     let (copies, copies_min) = (ticket.copies, cluster.copies_min(ticket.copies));
     let modified_wall_millis = cluster.clock.wall().as_millis();
-    let chunks = request.receipts.len();
+    let (chunks, kept_chunks) = (request.receipts.len() + kept.len(), Arc::clone(&kept));
     let work = move || {
         let terms = Terms {
             number: open.number,
@@ -137,7 +147,7 @@ async fn seal_now(
             keys: &keys,
             disks: &disks,
         };
-        evaluate(&terms, &request, copies, modified_wall_millis, !open.recorded)
+        evaluate(&terms, &request, &kept_chunks, copies, modified_wall_millis, !open.recorded)
     };
     let judged = if chunks <= CHUNKS_INLINE_MAX {
         work()?
@@ -150,7 +160,7 @@ async fn seal_now(
         Ok(command) => command,
         Err(need) => return Ok((log::SealedReply { result: Sealed::NeedChunks.into(), need }, None)),
     };
-    let content = content(&command)?;
+    let content = content(&command, &kept)?;
     leadership.unpublished.remember_trace(&content.sealed);
     // Pass these attempts to the write quota even if this ticket has no size limit, because the user may still have had
     // a quota when the chunks were planned.
@@ -160,6 +170,11 @@ async fn seal_now(
     match cluster.commit(leadership.epoch, log::command::Command::Seal(command)).await? {
         Reply::Sealed(sealed) if sealed.result() == Sealed::Now => {
             cluster.metrics.sealed.inc();
+            cluster.metrics.kept_bytes.inc_by(kept.values().map(|chunk| chunk.length).sum());
+            // The bucket's replication factor may have been raised since the base was written.
+            if kept.values().any(|chunk| chunk.nodes.len() < copies as usize) {
+                leadership.repairs.changed.notify_one();
+            }
             leadership.repairs.add(deficits, cluster.clock.now());
             let (upload, size) = (content.sealed.version.upload(), content.sealed.size);
             leadership.write_quota.lock().sealed(upload, &named, size, cluster.clock.now());
@@ -171,12 +186,13 @@ async fn seal_now(
 }
 
 /// Extracts from `command` the fields needed for the reply to the client.
-fn content(command: &log::Seal) -> Result<Content, RpcError> {
+fn content(command: &log::Seal, kept: &BTreeMap<u32, KeptChunk>) -> Result<Content, RpcError> {
     let digest = Digest::try_from(command.digest.as_ref())
         .map_err(|error| RpcError::new(Kind::Invalid, ErrorCode::Invalid, error.to_string()))?;
     let mut spread = Spread::new();
-    for chunk in &command.chunks {
+    for (index, chunk) in (0..).zip(&command.chunks) {
         let nodes = chunk.copies.iter().map(|copy| NodeId::new(copy.node_id));
+        let nodes = nodes.chain(kept.get(&index).into_iter().flat_map(|kept| kept.nodes.iter().copied()));
         *spread.entry(nodes.collect()).or_default() += 1;
     }
     Ok(Content {
@@ -196,6 +212,7 @@ fn content(command: &log::Seal) -> Result<Content, RpcError> {
 fn evaluate(
     terms: &Terms<'_>,
     request: &wire::SealRequest,
+    kept: &BTreeMap<u32, KeptChunk>,
     copies_wanted: u32,
     modified_wall_millis: u64,
     unrecorded: bool,
@@ -211,13 +228,18 @@ fn evaluate(
         return Err(invalid(format!("a receipt may name at most {COPIES_MAX} copies")));
     }
     let digest = Digest::try_from(request.digest.as_ref()).map_err(|error| invalid(error.to_string()))?;
-    let claim = ClaimedContent { receipts: &receipts, size: request.size, digest };
+    let claim = ClaimedContent { receipts: &receipts, kept, size: request.size, digest };
     let verdict = core::evaluate(terms, &claim)
         .map_err(|refusal| RpcError::new(refusal.kind(), refusal.code(), refusal.to_string()))?;
     let copies = match verdict {
         Verdict::NeedChunks(indices) => return Ok(Err(indices)),
         Verdict::Sealable(copies) => copies,
     };
+    let mut chunks: BTreeMap<u32, log::SealedChunk> =
+        kept.iter().map(|(index, kept)| (*index, sealed_chunk(kept.attempt, kept.length, kept.digest, &[]))).collect();
+    for (Receipt { statement: said, .. }, copies) in receipts.iter().zip(&copies) {
+        chunks.insert(said.index, sealed_chunk(said.attempt, said.length, said.digest, copies));
+    }
     let command = log::Seal {
         upload_id: request.upload_id,
         upload_number: terms.number.get(),
@@ -226,7 +248,7 @@ fn evaluate(
         modified_wall_millis,
         chunk_bytes: unrecorded.then_some(terms.chunk_bytes),
         copies: copies_wanted,
-        chunks: receipts.iter().zip(&copies).map(|(receipt, copies)| sealed_chunk(receipt, copies)).collect(),
+        chunks: chunks.into_values().collect(),
     };
     if command.encoded_len() > CONTROL_MESSAGE_BYTES_MAX / 2 {
         return Err(invalid("the manifest is too large".to_owned()));
@@ -234,12 +256,11 @@ fn evaluate(
     Ok(Ok(command))
 }
 
-fn sealed_chunk(receipt: &Receipt, copies: &[(NodeId, DiskId)]) -> log::SealedChunk {
-    let said = &receipt.statement;
+fn sealed_chunk(attempt: AttemptId, length: u64, digest: Digest, copies: &[(NodeId, DiskId)]) -> log::SealedChunk {
     log::SealedChunk {
-        attempt: said.attempt.to_bytes().to_vec().into(),
-        length: said.length,
-        digest: said.digest.bytes().to_vec().into(),
+        attempt: attempt.to_bytes().to_vec().into(),
+        length,
+        digest: digest.bytes().to_vec().into(),
         copies: copies
             .iter()
             .map(|(node, disk)| log::Copy { node_id: node.get(), disk_id: disk.bytes().to_vec().into() })

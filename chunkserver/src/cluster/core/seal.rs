@@ -4,11 +4,11 @@
 //! digest matches its chunks, and every chunk has enough copies on live nodes that still have the disk. The client is
 //! trusted only for the digest of a single-chunk file, which the leader cannot compute.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::digest;
 use common::error::Kind;
-use common::ids::{ClusterUploadSeq, Digest, DiskId, NodeId, VersionId};
+use common::ids::{AttemptId, ClusterUploadSeq, Digest, DiskId, NodeId, VersionId};
 use common::units::ByteCount;
 use proto::CHUNKS_PER_VERSION_MAX;
 use proto::bulk::grant::DataPlaneKeys;
@@ -34,11 +34,23 @@ pub(crate) struct Terms<'a> {
     pub(crate) disks: &'a BTreeMap<(NodeId, DiskId), bool>,
 }
 
+/// A chunk that an update keeps from its base version.
+#[derive(Clone, Debug)]
+pub(crate) struct KeptChunk {
+    pub(crate) attempt: AttemptId,
+    pub(crate) length: u64,
+    pub(crate) digest: Digest,
+    /// The live nodes that store it.
+    pub(crate) nodes: BTreeSet<NodeId>,
+}
+
 /// The content, as the client describes it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClaimedContent<'a> {
-    /// One receipt for every chunk, in order.
+    /// One receipt for every chunk that is not kept, in order.
     pub(crate) receipts: &'a [Receipt],
+    /// By index.
+    pub(crate) kept: &'a BTreeMap<u32, KeptChunk>,
     pub(crate) size: u64,
     /// BLAKE3 of the content.
     pub(crate) digest: Digest,
@@ -62,11 +74,13 @@ pub(crate) enum Refusal {
     /// The receipts are not exactly one per chunk, in order.
     #[error("receipt {at} is for chunk {index}")]
     OutOfOrder {
-        /// Position of the receipt in the request.
+        /// The chunk that the receipt should be for.
         at: u32,
         /// The chunk that the receipt names.
         index: u32,
     },
+    #[error("chunk {index} has no receipt and is not kept")]
+    Missing { index: u32 },
     /// A receipt of another upload.
     #[error("the receipt for chunk {index} belongs to another upload")]
     Foreign { index: u32 },
@@ -109,6 +123,7 @@ impl Refusal {
             Refusal::Digest => Kind::Corrupt,
             Refusal::TooManyChunks { .. }
             | Refusal::OutOfOrder { .. }
+            | Refusal::Missing { .. }
             | Refusal::Length { .. }
             | Refusal::Size { .. } => Kind::Invalid,
         }
@@ -118,7 +133,7 @@ impl Refusal {
     pub(crate) const fn code(self) -> ErrorCode {
         match self {
             Refusal::TooManyChunks { .. } => ErrorCode::TooManyChunks,
-            Refusal::OutOfOrder { .. } => ErrorCode::ReceiptOrder,
+            Refusal::OutOfOrder { .. } | Refusal::Missing { .. } => ErrorCode::ReceiptOrder,
             Refusal::Foreign { .. } => ErrorCode::ReceiptForeign,
             Refusal::Forged { .. } => ErrorCode::ReceiptForged,
             Refusal::Length { .. } => ErrorCode::ChunkLength,
@@ -145,26 +160,32 @@ pub(crate) fn evaluate(terms: &Terms<'_>, claim: &ClaimedContent<'_>) -> Result<
 }
 
 fn check_content(terms: &Terms<'_>, claim: &ClaimedContent<'_>) -> Result<(), Refusal> {
-    let count = claim.receipts.len();
+    let count = claim.receipts.len() + claim.kept.len();
     if count > CHUNKS_PER_VERSION_MAX as usize {
         return Err(Refusal::TooManyChunks { count });
     }
-    let mut size = 0_u64;
-    for (at, receipt) in (0_u32..).zip(claim.receipts) {
-        let said = &receipt.statement;
-        let index = said.index;
-        if index != at {
-            return Err(Refusal::OutOfOrder { at, index });
-        }
-        if said.version != terms.version {
-            return Err(Refusal::Foreign { index });
-        }
-        let is_last = at as usize + 1 == count;
-        let fits = said.length == terms.chunk_bytes || (is_last && (1..terms.chunk_bytes).contains(&said.length));
+    let (mut receipts, mut digests, mut size) = (claim.receipts.iter(), Vec::with_capacity(count), 0_u64);
+    for index in (0_u32..).take(count) {
+        let (length, digest) = match claim.kept.get(&index) {
+            Some(kept) => (kept.length, kept.digest),
+            None => {
+                let said = &receipts.next().ok_or(Refusal::Missing { index })?.statement;
+                if said.index != index {
+                    return Err(Refusal::OutOfOrder { at: index, index: said.index });
+                }
+                if said.version != terms.version {
+                    return Err(Refusal::Foreign { index });
+                }
+                (said.length, said.digest)
+            }
+        };
+        let is_last = index as usize + 1 == count;
+        let fits = length == terms.chunk_bytes || (is_last && (1..terms.chunk_bytes).contains(&length));
         if !fits {
-            return Err(Refusal::Length { index, length: said.length, chunk_bytes: terms.chunk_bytes });
+            return Err(Refusal::Length { index, length, chunk_bytes: terms.chunk_bytes });
         }
-        size = size.saturating_add(said.length);
+        size = size.saturating_add(length);
+        digests.push(digest);
     }
     if size != claim.size {
         return Err(Refusal::Size { found: size, claimed: claim.size });
@@ -172,20 +193,17 @@ fn check_content(terms: &Terms<'_>, claim: &ClaimedContent<'_>) -> Result<(), Re
     if let Some(size_max) = terms.size_max.filter(|most| size > *most) {
         return Err(Refusal::OverReservation { size, size_max });
     }
-    check_digest(claim)
+    check_digest(&digests, claim.digest)
 }
 
-fn check_digest(claim: &ClaimedContent<'_>) -> Result<(), Refusal> {
-    let expected = match claim.receipts {
+fn check_digest(chunks: &[Digest], claimed: Digest) -> Result<(), Refusal> {
+    let expected = match chunks {
         [] => digest::empty(),
         // The digest of a single-chunk file cannot be derived from the chunk's chaining value, only from its bytes.
         [_] => return Ok(()),
-        many => {
-            let digests: Vec<Digest> = many.iter().map(|receipt| receipt.statement.digest).collect();
-            digest::combine(&digests).ok_or(Refusal::Digest)?
-        }
+        many => digest::combine(many).ok_or(Refusal::Digest)?,
     };
-    if expected == claim.digest { Ok(()) } else { Err(Refusal::Digest) }
+    if expected == claimed { Ok(()) } else { Err(Refusal::Digest) }
 }
 
 /// Returns the copies of a chunk to record, or `None` if the chunk must be sent again. The chunk must be sent again if

@@ -19,7 +19,7 @@ use crate::cluster::leadership::Leadership;
 use crate::cluster::store::chunk::{self, ChunkRow};
 use crate::cluster::store::tiering::chunks::TierChunk;
 use crate::cluster::store::topology::ClusterTopology;
-use crate::cluster::store::{replica, tiering};
+use crate::cluster::store::{manifest, replica, tiering};
 use crate::id_list;
 
 /// Commits which copies `node` has completed and which have failed.
@@ -108,7 +108,7 @@ fn damage_of(
     };
     let suspects = copies.iter().filter(|copy| copy.state == Replica::Suspect);
     Ok(Some(ChunkDamage {
-        version: chunk.version,
+        version: manifest::newest_holder(tables, &chunk)?,
         index: chunk.index,
         suspects: suspects.map(|copy| (copy.disk, copy.generation)).collect(),
         is_repaired: redundancy::has_enough(&copies, topology.attainable(chunk.copies)),
@@ -190,5 +190,6 @@ pub(crate) fn deficits_of(topology: &ClusterTopology, seal: &Seal) -> Vec<(Attem
         let deficit = deficit(topology, &copies, seal.copies, chunk.length);
         (deficit.missing > 0).then_some((AttemptId::try_from(chunk.attempt.as_ref()).ok()?, deficit))
     };
-    seal.chunks.iter().filter_map(deficit_of).collect()
+    // Kept chunks list no copies. The survey finds their deficits.
+    seal.chunks.iter().filter(|chunk| !chunk.copies.is_empty()).filter_map(deficit_of).collect()
 }

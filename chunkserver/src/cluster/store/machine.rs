@@ -33,6 +33,7 @@ impl Machine for ClusterMachine {
             C::FollowNames(_) | C::AdoptReplicas(_) | C::ConfirmRecovery(_) => schema::FOURTH,
             C::PlaceStore(_) => schema::FIFTH,
             C::Tier(_) => schema::SIXTH,
+            C::Seal(seal) if seal.chunks.iter().any(|chunk| chunk.copies.is_empty()) => schema::SEVENTH,
             C::ReserveNumbers(_)
             | C::OpenUpload(_)
             | C::TouchUploads(_)

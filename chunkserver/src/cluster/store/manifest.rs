@@ -136,18 +136,33 @@ pub(super) fn is_held(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Result
     Ok(false)
 }
 
+/// The newest version that holds `chunk`, or else the version that it was written for. A chunk that an update has kept
+/// outlives the row of its first version.
+pub(crate) fn newest_holder(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Result<VersionId> {
+    for (version, _) in names_of(tables, chunk)?.into_iter().rev() {
+        if version::holds_chunks(tables, version)? {
+            return Ok(version);
+        }
+    }
+    Ok(chunk.version)
+}
+
+/// The highest replication factor of the versions that hold `chunk`; `None` if none holds it.
+pub(super) fn copies_wanted(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Result<Option<u32>> {
+    let mut copies = None;
+    for (version, _) in names_of(tables, chunk)? {
+        let holder = version::find(tables, version)?.filter(|row| row.state.holds_chunks());
+        copies = copies.max(holder.map(|row| row.copies));
+    }
+    Ok(copies)
+}
+
 /// Sets a chunk's replication factor to the maximum over the versions that still hold it. Called when a version has
 /// released the chunk.
 pub(super) fn settle_copies(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Result<()> {
-    let mut copies = 0;
-    for (version, _) in names_of(tables, chunk)? {
-        let holder = version::find(tables, version)?.filter(|row| row.state.holds_chunks());
-        copies = copies.max(holder.map_or(0, |row| row.copies));
-    }
-    if copies == 0 || copies == chunk.copies || chunk.is_moved() {
-        Ok(())
-    } else {
-        chunk::set_copies(tables, chunk, copies)
+    match copies_wanted(tables, chunk)? {
+        Some(copies) if copies != chunk.copies && !chunk.is_moved() => chunk::set_copies(tables, chunk, copies),
+        _ => Ok(()),
     }
 }
 

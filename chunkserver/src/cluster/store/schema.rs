@@ -166,9 +166,11 @@ pub(crate) const FOURTH: FeatureLevel = FeatureLevel::new(4);
 pub(crate) const FIFTH: FeatureLevel = FeatureLevel::new(5);
 /// Adds S3 tiers.
 pub(crate) const SIXTH: FeatureLevel = FeatureLevel::new(6);
+/// Adds seals that keep chunks of another version.
+pub(crate) const SEVENTH: FeatureLevel = FeatureLevel::new(7);
 
 /// The highest feature level that this build knows.
-pub(crate) const LATEST: FeatureLevel = SIXTH;
+pub(crate) const LATEST: FeatureLevel = SEVENTH;
 
 /// The migration statements for each feature level above the first, in order. A migration should add new tables and
 /// leave existing ones unchanged, because a new build works on the old tables until all members are upgraded.
@@ -183,6 +185,8 @@ const MIGRATIONS: [&str; LATEST.get() as usize - 1] = [
     "CREATE TABLE kv_placements (store_id INTEGER PRIMARY KEY, placement BLOB NOT NULL) STRICT;",
     // SIXTH
     include_str!("tiering/schema.sql"),
+    // SEVENTH
+    "",
 ];
 
 /// Migrates the tables from the level below `to` to the level `to`.

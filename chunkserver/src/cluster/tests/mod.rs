@@ -7,6 +7,7 @@ mod bounds;
 mod epochs;
 mod heartbeat;
 mod inventory;
+mod kept_chunks;
 mod names;
 mod repair;
 mod support;

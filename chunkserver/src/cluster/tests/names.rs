@@ -171,12 +171,18 @@ impl Names {
             chunk_bytes,
             size_max,
             path_hint: "/a/b".to_owned(),
+            bucket: "a".to_owned(),
             copies,
         }))
     }
 
     pub(super) fn read_ticket(&self, cluster: ClusterId, version: u64) -> prost::bytes::Bytes {
+        self.read_ticket_in("a", cluster, version)
+    }
+
+    pub(super) fn read_ticket_in(&self, bucket: &str, cluster: ClusterId, version: u64) -> prost::bytes::Bytes {
         self.sign(Purpose::Read(ticket::Read {
+            bucket: bucket.to_owned(),
             version,
             cluster_id: cluster.bytes().to_vec().into(),
             ..ticket::Read::default()

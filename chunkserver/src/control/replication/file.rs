@@ -128,6 +128,7 @@ impl FileCopy {
                 size,
                 digest: digest.clone(),
                 wait_millis: OUTCOME_WAIT_MILLIS,
+                kept: None,
             };
             match seal(Arc::clone(&self.links.cluster), request, self.ticket()).await?.outcome {
                 Some(Outcome::Published(_)) => return Ok(()),

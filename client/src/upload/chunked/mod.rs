@@ -225,7 +225,14 @@ impl ChunkedUpload {
         let plans =
             plans::start(&self.session, PlanCache::new(self.session.chunk_bytes, size, PLANS_AHEAD_MAX, stored));
         let session = Arc::clone(&self.session);
-        Sending { session, plans, progress: Progress::new(), checkpoint: Checkpoint::new(), known: Arc::default() }
+        Sending {
+            session,
+            plans,
+            progress: Progress::new(),
+            checkpoint: Checkpoint::new(),
+            known: Arc::default(),
+            base: None,
+        }
     }
 }
 

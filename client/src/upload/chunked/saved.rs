@@ -77,7 +77,7 @@ impl Header {
 
     pub(super) async fn open(&self, router: &Arc<Router>) -> Result<(Arc<OpenedUpload>, UploadOutcome), Error> {
         let ChunkedOptions { size, chunk_bytes_max, .. } = self.options;
-        let expected = Expected { size, repeatable: false, chunk_bytes_max: Some(chunk_bytes_max) };
+        let expected = Expected { size, chunk_bytes_max: Some(chunk_bytes_max), ..Expected::default() };
         let path = self.path.parse().map_err(|_| unreadable())?;
         match session::open(router, self.key, &path, expected, &self.upload_options()).await {
             Ok(Opened::InCluster(session, outcome)) => Ok((session, outcome)),

@@ -87,7 +87,7 @@ impl Input {
     /// The size and repeatability of the content, which the supernode receives with the request to open the upload.
     pub(crate) fn expected(&self) -> Expected {
         let size = self.repeatable().map(|source| source.size());
-        Expected { size, repeatable: self.again().is_some(), chunk_bytes_max: None }
+        Expected { size, repeatable: self.again().is_some(), ..Expected::default() }
     }
 
     /// The source, if it can be read any number of times.

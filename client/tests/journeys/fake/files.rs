@@ -198,6 +198,7 @@ fn manifest(world: &World, state: &mut State, asked: &GetManifestRequest) -> Res
         chunks.push(locate(world, state, receipt));
     }
     let mut reply = GetManifestReply {
+        shares_chunks: false,
         version: version.version,
         size: version.size,
         digest: version.digest.bytes().to_vec().into(),

@@ -99,6 +99,7 @@ impl Names for Supernode {
                 leader: at == state.names_leader,
             };
             Ok(HelloReply {
+                chunk_bytes_min: None,
                 protocol_version: state.protocol_version,
                 names_group_id: vec![9; 16].into(),
                 names_time_millis: 5_000 + me as u64,

@@ -72,7 +72,8 @@ impl Case {
             keys: &self.keys,
             disks: &self.disks,
         };
-        let claim = ClaimedContent { receipts: &self.receipts, size: self.size, digest: self.digest };
+        let claim =
+            ClaimedContent { receipts: &self.receipts, kept: &BTreeMap::new(), size: self.size, digest: self.digest };
         evaluate(&terms, &claim)
     }
 

@@ -122,7 +122,11 @@ fn end_object(at: ApplyContext<'_>, command: &log::EndObject) -> rusqlite::Resul
             count += 1;
         }
         if is_lost {
-            queue::add(tables, chunk.version)?;
+            let holder = manifest::newest_holder(tables, &chunk)?;
+            // A version without a row would never leave the queue.
+            if version::find(tables, holder)?.is_some() {
+                queue::add(tables, holder)?;
+            }
         }
     }
     let (state, shrunk) = (ObjectState::Stored, (count as usize != read.records.len()).then_some(at.now));
@@ -165,7 +169,8 @@ fn drop_replicas(at: ApplyContext<'_>, attempt: AttemptId, delay_millis: u64) ->
 /// Restores the chunk's replication factor, so that repair copies the chunk back from the tier.
 fn recall(tables: &Connection, row: TierChunk) -> rusqlite::Result<TierChunk> {
     if let Some(chunk) = chunk::find(tables, row.attempt)? {
-        let copies = version::find(tables, chunk.version)?.map_or(proto::COPIES_DEFAULT, |version| version.copies);
+        let original = version::find(tables, chunk.version)?.map(|version| version.copies);
+        let copies = manifest::copies_wanted(tables, &chunk)?.or(original).unwrap_or(proto::COPIES_DEFAULT);
         chunk::set_copies(tables, &chunk, copies)?;
     }
     Ok(TierChunk { moved: false, ..row })

@@ -5,7 +5,8 @@ use proto::tier::v1::{Definition, Definitions};
 use proto::tier_log::v1::{self as wire, step::Step};
 use service::recovery;
 
-use super::log::{Log, attempt, attempt_bytes};
+use super::log::{Log, attempt, attempt_bytes, chunk as sealed_chunk, seal_wanting};
+use crate::cluster::store::chunk;
 use crate::cluster::store::tiering::chunks::{self, TierChunk};
 use crate::cluster::store::tiering::objects::{self, ObjectState};
 
@@ -75,4 +76,15 @@ fn object_of_a_lost_history_replaces_a_missing_one_even_if_its_read_fails() {
     log.step(Step::Verified(verified(1, true)));
     log.end_object(2, true);
     assert_eq!(log.tier_chunk().object, 2);
+}
+
+#[test]
+fn recalled_chunk_gets_the_replication_factor_of_the_update_that_kept_it() {
+    let mut log = moving();
+    let number = log.open(2);
+    log.apply(seal_wanting(3, 2, number, vec![sealed_chunk(1, &[])]));
+    log.outcome(2, true);
+    log.end_object(1, false);
+    log.step(Step::Verified(verified(1, true)));
+    assert_eq!(chunk::find(&log.connection, attempt(1)).unwrap().unwrap().copies, 3);
 }

@@ -1,0 +1,85 @@
+//! Looks up the chunks that an update keeps from its base version.
+//!
+//! Invariants: the client names only indices, and the attempts come from the manifest of a version that the uploader
+//! may read (P9). A kept chunk has as many live copies as a new chunk needs (P1). The base may be released after this
+//! lookup, so the state machine checks again that no chunk is doomed (P6).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::error::Kind;
+use common::ids::{UserId, VersionId};
+use proto::CHUNKS_PER_VERSION_MAX;
+use proto::error::{ErrorCode, RpcError};
+use proto::files::v1 as wire;
+use proto::ticket::Purpose;
+use proto::ticket::v1::Upload as UploadTicket;
+use rusqlite::Connection;
+
+use super::manifest_cache::PAGE_CHUNKS;
+use crate::cluster::Cluster;
+use crate::cluster::core::redundancy::ReplicaAvailability::{Draining, Sound};
+use crate::cluster::core::seal::KeptChunk;
+use crate::cluster::store::manifest::{self, PlacedChunk};
+use crate::cluster::store::topology::ClusterTopology;
+use crate::cluster::store::{schema, version};
+
+/// Returns those of the `wanted` chunks that the upload can keep, by index.
+pub(super) async fn find(
+    cluster: &Cluster,
+    (upload, uploader): (&UploadTicket, UserId),
+    wanted: &wire::KeptChunks,
+) -> Result<BTreeMap<u32, KeptChunk>, RpcError> {
+    let indices = &wanted.indices;
+    if !indices.is_sorted_by(|one, next| one < next) || indices.last() >= Some(&CHUNKS_PER_VERSION_MAX) {
+        let message = format!("the indices of kept chunks must be ascending and below {CHUNKS_PER_VERSION_MAX}");
+        return Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, message));
+    }
+    let mut kept = BTreeMap::new();
+    let Some(base) = permitted_base(cluster, (upload, uploader), wanted)? else { return Ok(kept) };
+    let topology = cluster.lead()?.with_doubtful_disks(cluster.topology.view().await?);
+    let (chunk_bytes, copies_min) = (upload.chunk_bytes, cluster.copies_min(upload.copies));
+    for page in indices.iter().map(|index| index / PAGE_CHUNKS).collect::<BTreeSet<_>>() {
+        let read = move |tables: &Connection| match version::find(tables, base)? {
+            Some(row) if row.state.holds_chunks() && row.chunk_bytes == chunk_bytes => {
+                manifest::placed(tables, base, page * PAGE_CHUNKS, PAGE_CHUNKS)
+            }
+            _ => Ok(Vec::new()),
+        };
+        for placed in cluster.read_local(read).await? {
+            let chunk = describe(&topology, &placed);
+            if chunk.nodes.len() >= copies_min && indices.binary_search(&placed.chunk.index).is_ok() {
+                kept.insert(placed.chunk.index, chunk);
+            }
+        }
+    }
+    Ok(kept)
+}
+
+/// The id under which this cluster stores the base, if the upload may keep its chunks. The base must be in the same
+/// bucket, because a bucket's tier policy and replication factor apply to every chunk of its files.
+fn permitted_base(
+    cluster: &Cluster,
+    (upload, uploader): (&UploadTicket, UserId),
+    wanted: &wire::KeptChunks,
+) -> Result<Option<VersionId>, RpcError> {
+    let ticket = match cluster.verify_ticket(&wanted.ticket) {
+        Ok(ticket) => ticket,
+        Err(error) if error.kind.is_passing() => return Err(error),
+        Err(_) => return Ok(None),
+    };
+    let is_permitted = cluster.group.level() >= schema::SEVENTH
+        && ticket.principal().user == uploader
+        && matches!(&ticket.purpose, Some(Purpose::Read(read)) if !read.bucket.is_empty() && read.bucket == upload.bucket);
+    Ok(cluster.read_ticket(ticket, wanted.version).ok().filter(|_| is_permitted).map(|(base, _)| base))
+}
+
+fn describe(topology: &ClusterTopology, PlacedChunk { chunk, replicas, .. }: &PlacedChunk) -> KeptChunk {
+    let copies = topology.copies(replicas).into_iter();
+    let live = copies.filter(|copy| copy.state.counts() && matches!(copy.availability, Sound | Draining));
+    KeptChunk {
+        attempt: chunk.attempt,
+        length: chunk.length,
+        digest: chunk.digest,
+        nodes: live.map(|copy| copy.node).collect(),
+    }
+}

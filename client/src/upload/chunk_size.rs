@@ -1,0 +1,41 @@
+//! Chooses the chunk size of a file. Small chunks make updates cheap, and large chunks save metadata.
+
+use common::units::CHUNK_BYTES_MAX;
+use proto::CHUNKS_PER_VERSION_MAX;
+
+/// An update changes to larger chunks once the file has more than this many, well before the limit per version.
+const KEPT_CHUNKS_MAX: u64 = CHUNKS_PER_VERSION_MAX as u64 / 4;
+
+/// The chunk size for a new file of `size` bytes. Both the size and the number of chunks grow with the square root of
+/// the file size, and 1 GiB gives 128 chunks of 8 MiB.
+pub(super) fn for_new_file(size: u64, smallest: u64) -> u64 {
+    let exponent = (size.max(1).ilog2() + 16) / 2;
+    (1_u64 << exponent).max(smallest).min(CHUNK_BYTES_MAX)
+}
+
+/// Whether an update to `size` bytes should use the chunk size of its base. A base of one chunk does not decide the
+/// size, because any change replaces that chunk.
+pub(super) const fn follows_base(size: u64, base_chunk_bytes: u64, base_chunks: usize) -> bool {
+    base_chunks > 1 && size.div_ceil(base_chunk_bytes) <= KEPT_CHUNKS_MAX
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    #[test]
+    fn chunk_size_grows_with_the_file_size() {
+        let sizes = [0, 64 * MIB - 1, 64 * MIB, 1 << 30, (4 << 30) - 1, 64 << 30, u64::MAX];
+        assert_eq!(sizes.map(|size| for_new_file(size, MIB) / MIB), [1, 1, 2, 8, 8, 64, 64]);
+        assert_eq!(for_new_file(MIB, 16 * MIB), 16 * MIB);
+    }
+
+    #[test]
+    fn update_changes_the_chunk_size_before_the_file_has_too_many_chunks() {
+        assert!(follows_base(16 << 30, MIB, 2));
+        assert!(!follows_base((16 << 30) + 1, MIB, 2));
+        assert!(!follows_base(40 * MIB, 64 * MIB, 1));
+    }
+}
