@@ -45,7 +45,7 @@ fn assert_content(installation: &Installation, path: &str, content: &[u8]) {
 fn reclaim(installation: &Installation, count: u64) {
     installation.run(["trash", "empty", "--yes"]).ok();
     let leader = installation.leader_of("alpha");
-    until("the reclaimed chunks", || installation.metric(&leader, "dbfs_cluster_chunks") == count as f64);
+    until("the reclaimed chunks", || installation.metric(&leader, "dbfs_chunks") == count as f64);
 }
 
 /// The live nodes that store each chunk of `path`.

@@ -133,6 +133,7 @@ pub struct SealedChunk {
     pub length: u64,
     #[prost(bytes = "bytes", tag = "3")]
     pub digest: ::prost::bytes::Bytes,
+    /// Empty for a chunk that is kept from another version (feature level 7).
     #[prost(message, repeated, tag = "4")]
     pub copies: ::prost::alloc::vec::Vec<Copy>,
 }

@@ -97,7 +97,7 @@ pub struct SealRequest {
     pub ticket: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "2")]
     pub upload_id: u64,
-    /// One for every chunk, in order.
+    /// One for every chunk that is not in `kept`, in order.
     #[prost(message, repeated, tag = "3")]
     pub receipts: ::prost::alloc::vec::Vec<ChunkReceipt>,
     #[prost(uint64, tag = "4")]
@@ -107,6 +107,22 @@ pub struct SealRequest {
     pub digest: ::prost::bytes::Bytes,
     #[prost(uint32, tag = "6")]
     pub wait_millis: u32,
+    /// Send it only if the base's manifest has `shares_chunks`.
+    #[prost(message, optional, tag = "7")]
+    pub kept: ::core::option::Option<KeptChunks>,
+}
+/// The chunks that an update takes over from an earlier version, its base. The reply is NeedChunks for every chunk that
+/// cannot be kept: the ticket is not valid, the base is released, or the chunk has too few live copies.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeptChunks {
+    /// The uploader's read ticket for the base, which must be in the upload's bucket and have its chunk length.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub ticket: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    /// Ascending. A chunk has the same index in both versions.
+    #[prost(uint32, repeated, tag = "3")]
+    pub indices: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SealReply {
@@ -276,6 +292,9 @@ pub struct GetManifestReply {
     pub grants_expire_in_millis: u64,
     #[prost(bytes = "bytes", tag = "8")]
     pub cluster_id: ::prost::bytes::Bytes,
+    /// The cluster accepts `SealRequest.kept`.
+    #[prost(bool, tag = "10")]
+    pub shares_chunks: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportCopiesRequest {

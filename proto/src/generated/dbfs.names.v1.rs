@@ -30,6 +30,9 @@ pub struct HelloReply {
     /// All supernodes support BatchStat, BatchResolve and BatchDelete.
     #[prost(bool, tag = "7")]
     pub takes_batches: bool,
+    /// The smallest chunk size that a client should choose for a file of known size. Absent: use the configured size.
+    #[prost(uint64, optional, tag = "8")]
+    pub chunk_bytes_min: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Endpoint {

@@ -73,6 +73,9 @@ pub struct Upload {
     /// The user whose quota limits the upload. Absent: the uploader.
     #[prost(uint64, optional, tag = "7")]
     pub charged_to: ::core::option::Option<u64>,
+    /// The bucket's name. An update may keep chunks only within a bucket. Empty in the tickets of older supernodes.
+    #[prost(string, tag = "8")]
+    pub bucket: ::prost::alloc::string::String,
 }
 /// Reading one version at the clusters that store it.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -96,6 +99,9 @@ pub struct Read {
     pub digest: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "7")]
     pub size: u64,
+    /// As in Upload.
+    #[prost(string, tag = "8")]
+    pub bucket: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Location {
