@@ -188,6 +188,8 @@ pub const IDEMPOTENCY_BORN_HEADER: &str = "dbfs-idempotency-born-millis";
 
 /// Maximum number of items in a [`PutFilesRequest`](names::v1::PutFilesRequest) or any other batch request.
 pub const ITEMS_PER_REQUEST_MAX: usize = 64;
+/// The largest file whose requests to a cluster are batched.
+pub const BATCHED_FILE_BYTES_MAX: u64 = 1 << 20;
 /// The largest gRPC message of the control plane. It has room for the seal request of the largest file version.
 pub const CONTROL_MESSAGE_BYTES_MAX: usize = 32 << 20;
 /// Maximum number of chunks in a version: 4 TiB with full chunks.

@@ -3,7 +3,7 @@
 use client::Client;
 use client::download::{DownloadOptions, Sink};
 use client::names::{DeleteOptions, SearchQuery};
-use client::upload::{Source, UploadOptions};
+use client::upload::{Condition, Source, UploadOptions};
 use common::error::Kind;
 use common::path::RemotePath;
 use dbfs_tests::{Installation, Shape, until};
@@ -60,4 +60,25 @@ async fn each_of_many_operations_has_its_own_outcome() {
     assert_eq!(search(client, "499").await, [path(499)]);
     let metrics: String = supernodes().map(|name| installation.metrics(name)).collect();
     assert!(["BatchStat", "BatchResolve", "BatchDelete"].iter().all(|call| metrics.contains(call)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_of_many_small_transfers_has_its_own_outcome() {
+    let installation = Installation::start(Shape { supernodes: 1, clusters: 2, nodes: 1 });
+    let (client, size) = (&connect(&installation).await, |number| 20_000 + 2_000 * number);
+    for_each((0..150).step_by(2), async |number| store(client, &path(number), size(number)).await).await;
+    for_each(0..150, async |number| {
+        let options = UploadOptions { condition: Condition::Absent, ..UploadOptions::default() };
+        let stored = client.upload(Source::bytes(vec![8; size(number)]), &path(number), options).await;
+        let expected = if number % 2 == 0 { Err(Kind::Conflict) } else { Ok(path(number)) };
+        assert_eq!(stored.map(|receipt| receipt.path).map_err(|error| error.kind()), expected);
+        let read = client.download(&path(number), Sink::discard(), DownloadOptions::default()).await.unwrap();
+        let digest = blake3::hash(&vec![7 + number as u8 % 2; size(number)]);
+        assert!(read.digest_verified && read.entry.digest().unwrap().bytes() == digest.as_bytes(), "{number}");
+    })
+    .await;
+    let metrics = ["supernode-1", "alpha-1", "beta-1"].map(|name| installation.metrics(name)).concat();
+    for call in ["BatchOpenUpload", "BatchPlanChunks", "BatchSeal", "BatchGetManifest"] {
+        assert!(metrics.contains(call), "{call}");
+    }
 }

@@ -15,6 +15,7 @@ use common::path::RemotePath;
 use common::units::CHUNK_BYTES_MAX;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use proto::BATCHED_FILE_BYTES_MAX;
 use proto::bulk::dial::Target;
 use proto::files::v1 as files;
 use proto::names::v1 as names;
@@ -296,7 +297,14 @@ impl Version {
         let ask = |spec| self.ticket.ask(&self.router, spec, renew, message, rpc!(files.get_manifest));
         let spec = CallSpec { busy_give_up_after, ..CallSpec::any("get manifest", &cluster.group) };
         let is_unknown = |reply: &Result<_, Error>| reply.as_ref().is_err_and(|error| error.kind() == Kind::NotFound);
-        let mut reply = ask(spec).await;
+        let batched = match self.size <= BATCHED_FILE_BYTES_MAX {
+            true => self.router.try_batch(&cluster, message(self.ticket.latest())).await,
+            false => None,
+        };
+        let mut reply = match batched {
+            Some(reply) => Ok(reply),
+            None => ask(spec).await,
+        };
         // A member that lags behind does not know a new version yet. The leader does.
         if is_unknown(&reply) {
             reply = ask(CallSpec { of_leader: true, ..spec }).await;

@@ -77,6 +77,7 @@ pub(crate) async fn run(
     sink: Sink,
     options: DownloadOptions,
 ) -> Result<DownloadReport, Error> {
+    let _transfer = router.begin_transfer();
     let shutdown = options.shutdown.clone();
     let work = Box::pin(async {
         let version = match resolved {

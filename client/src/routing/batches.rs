@@ -108,7 +108,12 @@ impl Router {
         }
     }
 
-    fn outcome<R>(&self, call: &'static str, reply: Option<R>, refusal: Option<names::Refusal>) -> Result<R, Error> {
+    pub(crate) fn outcome<R>(
+        &self,
+        call: &'static str,
+        reply: Option<R>,
+        refusal: Option<names::Refusal>,
+    ) -> Result<R, Error> {
         match refusal {
             Some(refusal) => Err(Error::Call { call, source: self.traced(Box::new(RpcError::from(refusal))) }),
             None => reply.ok_or_else(|| Error::protocol("an item without an outcome")),

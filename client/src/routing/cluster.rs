@@ -10,11 +10,13 @@ use parking_lot::Mutex;
 use proto::bulk::dial::{Deadlines, Dialer, Target};
 use proto::bulk::pool::{self, Pool};
 use proto::control::RemoteGroup;
+use proto::files::v1 as files;
 use proto::names::v1 as names;
 use rustls::ClientConfig;
 
 use super::copy_reports::CopyReports;
 use super::node_health::NodeHealth;
+use super::request_queue::Batcher;
 use crate::error::Error;
 use crate::settings::Settings;
 
@@ -33,6 +35,9 @@ pub(crate) struct Cluster {
     pub(crate) health: NodeHealth,
     /// Copies that could not be read.
     pub(super) copy_reports: CopyReports,
+    pub(super) plans: Batcher<files::PlanChunksRequest, files::PlanChunksReply>,
+    pub(super) seals: Batcher<files::SealRequest, files::SealReply>,
+    pub(super) manifests: Batcher<files::GetManifestRequest, files::GetManifestReply>,
     /// When the cluster last failed to serve a read.
     failed_at: Mutex<Option<Instant>>,
 }
@@ -63,6 +68,9 @@ impl Cluster {
             pool: Pool::new(dialer.with_deadlines(deadlines), limits),
             health: NodeHealth::new(),
             copy_reports: CopyReports::default(),
+            plans: Batcher::default(),
+            seals: Batcher::default(),
+            manifests: Batcher::default(),
             failed_at: Mutex::default(),
         })
     }

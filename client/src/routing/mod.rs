@@ -21,6 +21,7 @@ mod report_copies;
 mod request_queue;
 mod session;
 mod time;
+mod transfer_batches;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,6 +43,7 @@ pub(crate) use cluster::Cluster;
 pub(crate) use node_health::NodeProblem;
 pub(crate) use proto::control::{CallSpec, RemoteGroup};
 pub(crate) use request_queue::{Overlap, RequestQueue, StoredFile};
+pub(crate) use transfer_batches::Batched;
 
 use crate::buffer::Buffers;
 use crate::descriptors::DescriptorBudget;

@@ -1,4 +1,4 @@
-//! Batches items of one kind into requests to the supernodes or to a shard.
+//! Batches items of one kind into requests to the supernodes, a cluster or a shard.
 //!
 //! While requests are in flight, new items wait, and the next request carries them all. An item is therefore never
 //! delayed when the client is idle, and under load many items share the cost of one call. Changes also share a Raft
@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use common::time::Instant;
 use parking_lot::Mutex;
 use prost::Message;
 use proto::ITEMS_PER_REQUEST_MAX;
@@ -45,6 +46,9 @@ pub(super) struct RequestQueues {
     pub(super) stats: RequestQueue<names::StatRequest, names::Entry>,
     pub(super) resolves: RequestQueue<names::ResolveRequest, names::ResolveReply>,
     pub(super) deletions: RequestQueue<names::Deletion, names::DeleteReply>,
+    pub(super) openings: Batcher<names::OpenUploadRequest, names::OpenUploadOutcome>,
+    /// Each upload or download in progress holds a clone.
+    pub(super) transfers: Arc<()>,
     /// The size limit for inline files; 0 while they are disabled.
     pub(super) small_file_bytes_max: AtomicU64,
     /// Whether the supernodes support batched stats, resolves and deletions.
@@ -64,6 +68,14 @@ impl RequestQueues {
     pub(super) fn call_alone(&self) -> Option<Arc<()>> {
         (Arc::strong_count(&self.calls) == 1 || !self.takes_batches.load(Ordering::Relaxed)).then(|| self.begin_call())
     }
+}
+
+/// A queue whose items can also be sent singly (`transfer_batches.rs`).
+#[derive(Default)]
+pub(crate) struct Batcher<Q, R> {
+    pub(super) items: RequestQueue<Q, R>,
+    /// No batches are sent before this time.
+    pub(super) paused_until: Mutex<Instant>,
 }
 
 type Waiter<R> = oneshot::Sender<Result<R, Error>>;

@@ -91,6 +91,7 @@ pub(crate) async fn run(
     scope: Scope,
     resumed: Option<ResumedUpload>,
 ) -> Result<UploadDetails, Error> {
+    let _transfer = router.begin_transfer();
     let beginning = async {
         let input = Input::open(source).await?;
         let key = match options.key {

@@ -213,7 +213,10 @@ async fn send(
     let upload_id = session.upload.get();
     let message = |ticket| files::PlanChunksRequest { ticket, upload_id, chunks: chunks.to_vec() };
     let spec = CallSpec { give_up_after, ..CallSpec::leader("plan chunks", &session.cluster.group) };
-    let reply: files::PlanChunksReply = session.ask(spec, message, rpc!(files.plan_chunks)).await?;
+    let reply = match session.try_batch(message).await {
+        Some(reply) => reply,
+        None => session.ask(spec, message, rpc!(files.plan_chunks)).await?,
+    };
     session.router.record_bytes_moved();
     let now = session.router.settings.seams.clock.now();
     reply.plans.into_iter().map(|plan| Plan::from_wire(plan, now)).collect()

@@ -17,6 +17,7 @@ use super::session::OpenedUpload;
 use super::source::content::Content;
 use crate::error::Error;
 use crate::names::Durability;
+use crate::replication::ClusterAck;
 use crate::routing::{CallSpec, rpc};
 
 /// How long a leader may wait for the names layer within one call.
@@ -57,7 +58,14 @@ pub(super) async fn seal(sending: &Sending, chunks: &StoredChunks, content: Cont
         kept: kept.clone(),
     };
     let spec = CallSpec { server_wait: SERVER_WAIT, ..CallSpec::leader("seal", &session.cluster.group) };
-    match from_reply(session.ask(spec, message, rpc!(files.seal)).await?)? {
+    // A seal that waits for other clusters would delay the rest of its batch.
+    let is_quick = kept.is_none() && session.cluster_policy.cluster_ack != ClusterAck::Sync;
+    let batched = if is_quick { session.try_batch(message).await } else { None };
+    let reply = match batched {
+        Some(reply) => reply,
+        None => session.ask(spec, message, rpc!(files.seal)).await?,
+    };
+    match from_reply(reply)? {
         Some(sealed) => Ok(sealed),
         None => outcome(session).await,
     }

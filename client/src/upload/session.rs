@@ -11,6 +11,7 @@ use common::ids::{ClusterId, UploadId};
 use common::path::RemotePath;
 use common::units::CHUNK_BYTES_MAX;
 use futures::future::BoxFuture;
+use proto::BATCHED_FILE_BYTES_MAX;
 use proto::error::ErrorCode;
 use proto::names::v1 as names;
 use tonic::{Request, Response, Status};
@@ -20,7 +21,7 @@ use crate::buffer::Buffers;
 use crate::error::Error;
 use crate::names::Entry;
 use crate::replication::ClusterPolicy;
-use crate::routing::{Attempt, CallSpec, Cluster, Router, rpc};
+use crate::routing::{Attempt, Batched, CallSpec, Cluster, Router, rpc};
 use crate::ticket::{Ticket, TicketCache};
 
 /// The shortest chunk length that the client accepts from a supernode.
@@ -108,7 +109,12 @@ pub(super) async fn open(
         chunk_bytes_max: expected.chunk_bytes_max,
         home_cluster_id: expected.cluster.map_or_else(|| router.home_id(), |id| id.bytes().to_vec().into()),
     };
-    let wire = send_open(router, &request).await?;
+    let batched = if request.repeatable { router.try_batch(router, request.clone()).await } else { None };
+    let wire = match batched.map(|outcome| router.outcome("open upload", outcome.reply, outcome.refusal)) {
+        // A single call logs in again if it can.
+        Some(result) if !result.as_ref().is_err_and(Error::is_token_rejected) => result?,
+        _ => send_open(router, &request).await?,
+    };
     let outcome = UploadOutcome::of(wire.status.clone().unwrap_or_default())?;
     let (location, outcome) = match (wire.cluster.clone(), outcome) {
         (Some(location), outcome) => (location, outcome),
@@ -173,6 +179,15 @@ impl OpenedUpload {
     ) -> Result<T, Error> {
         let spec = CallSpec { busy_give_up_after: self.router.transfer_patience(), ..spec };
         self.ticket.ask(&self.router, spec, || self.request_ticket(), message, send).await
+    }
+
+    /// Sends a `message` with the upload's ticket in a batch, if the file is small. See [`Router::try_batch`].
+    pub(super) async fn try_batch<Q: Batched<Owner = Cluster>>(
+        &self,
+        message: impl Fn(Bytes) -> Q,
+    ) -> Option<Q::Reply> {
+        self.request.size_hint.filter(|size| *size <= self.chunk_bytes.min(BATCHED_FILE_BYTES_MAX))?;
+        self.router.try_batch(&self.cluster, message(self.ticket.latest())).await
     }
 
     /// Asks the supernodes for the current state of the upload.

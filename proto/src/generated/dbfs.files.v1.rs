@@ -304,6 +304,60 @@ pub struct ReportCopiesRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportCopiesReply {}
+/// Each item plans at most one chunk.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchPlanChunksRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub items: ::prost::alloc::vec::Vec<PlanChunksRequest>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchPlanChunksReply {
+    #[prost(message, repeated, tag = "1")]
+    pub outcomes: ::prost::alloc::vec::Vec<PlanChunksOutcome>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PlanChunksOutcome {
+    #[prost(message, optional, tag = "1")]
+    pub reply: ::core::option::Option<PlanChunksReply>,
+    #[prost(message, optional, tag = "2")]
+    pub refusal: ::core::option::Option<super::super::names::v1::Refusal>,
+}
+/// Each item has at most one receipt, and keeps no chunks.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchSealRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub items: ::prost::alloc::vec::Vec<SealRequest>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchSealReply {
+    #[prost(message, repeated, tag = "1")]
+    pub outcomes: ::prost::alloc::vec::Vec<SealOutcome>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SealOutcome {
+    #[prost(message, optional, tag = "1")]
+    pub reply: ::core::option::Option<SealReply>,
+    #[prost(message, optional, tag = "2")]
+    pub refusal: ::core::option::Option<super::super::names::v1::Refusal>,
+}
+/// Each item's ticket is a read ticket that states the version's size.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchGetManifestRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub items: ::prost::alloc::vec::Vec<GetManifestRequest>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchGetManifestReply {
+    #[prost(message, repeated, tag = "1")]
+    pub outcomes: ::prost::alloc::vec::Vec<GetManifestOutcome>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetManifestOutcome {
+    #[prost(message, optional, tag = "1")]
+    pub reply: ::core::option::Option<GetManifestReply>,
+    #[prost(message, optional, tag = "2")]
+    pub refusal: ::core::option::Option<super::super::names::v1::Refusal>,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ReplicaState {
@@ -591,6 +645,78 @@ pub mod files_client {
                 .insert(GrpcMethod::new("dbfs.files.v1.Files", "ReportCopies"));
             self.inner.unary(req, path, codec).await
         }
+        /// Each batch call carries 1 to 64 requests of one user, for files of up to 1 MiB, and returns their outcomes in
+        /// order. An outcome has either a reply or a refusal. Repeat a refused item as a single call to learn where and when
+        /// to retry.
+        pub async fn batch_plan_chunks(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BatchPlanChunksRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BatchPlanChunksReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/dbfs.files.v1.Files/BatchPlanChunks",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("dbfs.files.v1.Files", "BatchPlanChunks"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn batch_seal(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BatchSealRequest>,
+        ) -> std::result::Result<tonic::Response<super::BatchSealReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/dbfs.files.v1.Files/BatchSeal",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("dbfs.files.v1.Files", "BatchSeal"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn batch_get_manifest(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BatchGetManifestRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BatchGetManifestReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/dbfs.files.v1.Files/BatchGetManifest",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("dbfs.files.v1.Files", "BatchGetManifest"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -649,6 +775,27 @@ pub mod files_server {
             request: tonic::Request<super::ReportCopiesRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ReportCopiesReply>,
+            tonic::Status,
+        >;
+        /// Each batch call carries 1 to 64 requests of one user, for files of up to 1 MiB, and returns their outcomes in
+        /// order. An outcome has either a reply or a refusal. Repeat a refused item as a single call to learn where and when
+        /// to retry.
+        async fn batch_plan_chunks(
+            &self,
+            request: tonic::Request<super::BatchPlanChunksRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BatchPlanChunksReply>,
+            tonic::Status,
+        >;
+        async fn batch_seal(
+            &self,
+            request: tonic::Request<super::BatchSealRequest>,
+        ) -> std::result::Result<tonic::Response<super::BatchSealReply>, tonic::Status>;
+        async fn batch_get_manifest(
+            &self,
+            request: tonic::Request<super::BatchGetManifestRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BatchGetManifestReply>,
             tonic::Status,
         >;
     }
@@ -1016,6 +1163,139 @@ pub mod files_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReportCopiesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/dbfs.files.v1.Files/BatchPlanChunks" => {
+                    #[allow(non_camel_case_types)]
+                    struct BatchPlanChunksSvc<T: Files>(pub Arc<T>);
+                    impl<
+                        T: Files,
+                    > tonic::server::UnaryService<super::BatchPlanChunksRequest>
+                    for BatchPlanChunksSvc<T> {
+                        type Response = super::BatchPlanChunksReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BatchPlanChunksRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Files>::batch_plan_chunks(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BatchPlanChunksSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/dbfs.files.v1.Files/BatchSeal" => {
+                    #[allow(non_camel_case_types)]
+                    struct BatchSealSvc<T: Files>(pub Arc<T>);
+                    impl<T: Files> tonic::server::UnaryService<super::BatchSealRequest>
+                    for BatchSealSvc<T> {
+                        type Response = super::BatchSealReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BatchSealRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Files>::batch_seal(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BatchSealSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/dbfs.files.v1.Files/BatchGetManifest" => {
+                    #[allow(non_camel_case_types)]
+                    struct BatchGetManifestSvc<T: Files>(pub Arc<T>);
+                    impl<
+                        T: Files,
+                    > tonic::server::UnaryService<super::BatchGetManifestRequest>
+                    for BatchGetManifestSvc<T> {
+                        type Response = super::BatchGetManifestReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BatchGetManifestRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Files>::batch_get_manifest(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BatchGetManifestSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -504,6 +504,23 @@ pub struct StatOutcome {
     pub refusal: ::core::option::Option<Refusal>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchOpenUploadRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub items: ::prost::alloc::vec::Vec<OpenUploadRequest>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchOpenUploadReply {
+    #[prost(message, repeated, tag = "1")]
+    pub outcomes: ::prost::alloc::vec::Vec<OpenUploadOutcome>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct OpenUploadOutcome {
+    #[prost(message, optional, tag = "1")]
+    pub reply: ::core::option::Option<UploadSession>,
+    #[prost(message, optional, tag = "2")]
+    pub refusal: ::core::option::Option<Refusal>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BatchResolveRequest {
     #[prost(message, repeated, tag = "1")]
     pub items: ::prost::alloc::vec::Vec<ResolveRequest>,
@@ -2036,6 +2053,30 @@ pub mod names_client {
                 .insert(GrpcMethod::new("dbfs.names.v1.Names", "BatchResolve"));
             self.inner.unary(req, path, codec).await
         }
+        pub async fn batch_open_upload(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BatchOpenUploadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BatchOpenUploadReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/dbfs.names.v1.Names/BatchOpenUpload",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("dbfs.names.v1.Names", "BatchOpenUpload"));
+            self.inner.unary(req, path, codec).await
+        }
         pub async fn batch_delete(
             &mut self,
             request: impl tonic::IntoRequest<super::BatchDeleteRequest>,
@@ -2424,6 +2465,13 @@ pub mod names_server {
             request: tonic::Request<super::BatchResolveRequest>,
         ) -> std::result::Result<
             tonic::Response<super::BatchResolveReply>,
+            tonic::Status,
+        >;
+        async fn batch_open_upload(
+            &self,
+            request: tonic::Request<super::BatchOpenUploadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BatchOpenUploadReply>,
             tonic::Status,
         >;
         async fn batch_delete(
@@ -3379,6 +3427,51 @@ pub mod names_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = BatchResolveSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/dbfs.names.v1.Names/BatchOpenUpload" => {
+                    #[allow(non_camel_case_types)]
+                    struct BatchOpenUploadSvc<T: Names>(pub Arc<T>);
+                    impl<
+                        T: Names,
+                    > tonic::server::UnaryService<super::BatchOpenUploadRequest>
+                    for BatchOpenUploadSvc<T> {
+                        type Response = super::BatchOpenUploadReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BatchOpenUploadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Names>::batch_open_upload(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BatchOpenUploadSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

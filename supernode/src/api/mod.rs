@@ -61,6 +61,7 @@ mod set_role;
 mod set_user_enabled;
 
 mod abort_upload;
+mod batch_open_upload;
 mod get_upload;
 mod open_upload;
 mod put_files;
@@ -188,6 +189,7 @@ calls! { Names for NamesService {
     set_repair(wire::SetRepairRequest) -> wire::SetRepairReply = "SetRepair" set_repair in clients;
     order_node(wire::OrderNodeRequest) -> wire::OrderNodeReply = "OrderNode" order_node in clients;
     open_upload(wire::OpenUploadRequest) -> wire::UploadSession = "OpenUpload" open_upload in changes;
+    batch_open_upload(wire::BatchOpenUploadRequest) -> wire::BatchOpenUploadReply = "BatchOpenUpload" batch_open_upload in changes * weight::batch_open_upload;
     put_files(wire::PutFilesRequest) -> wire::PutFilesReply = "PutFiles" put_files in changes * weight::put_files;
     get_upload(wire::GetUploadRequest) -> wire::UploadStatus = "GetUpload" get_upload in clients;
     abort_upload(wire::AbortUploadRequest) -> wire::UploadStatus = "AbortUpload" abort_upload in changes * weight::abort_upload;

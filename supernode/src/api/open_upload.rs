@@ -41,8 +41,15 @@ use crate::store::{schema, session};
 const PATH_HINT_BYTES_MAX: usize = 256;
 
 pub(super) async fn handle(call: Call, request: wire::OpenUploadRequest) -> Result<wire::UploadSession, RpcError> {
+    open(&call, LoginSession::of(&call).await?, request).await
+}
+
+pub(super) async fn open(
+    call: &Call,
+    session: LoginSession,
+    request: wire::OpenUploadRequest,
+) -> Result<wire::UploadSession, RpcError> {
     let context = &call.context;
-    let session = LoginSession::of(&call).await?;
     let (epoch, user) = (context.leading()?, session.user_id());
     let path = show::path(&request.path)?;
     let key = key_of(session, &request)?;

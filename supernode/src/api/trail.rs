@@ -106,7 +106,7 @@ fn action(call: &str) -> String {
     let action = match call {
         "LoginWithKey" | "Authenticate" => "login",
         "Resolve" | "BatchResolve" | "GetObject" => "download",
-        "OpenUpload" | "PutFiles" | "GetUpload" | "AbortUpload" => "upload",
+        "OpenUpload" | "BatchOpenUpload" | "PutFiles" | "GetUpload" | "AbortUpload" => "upload",
         "BatchStat" => "stat",
         "ListObjects" | "ListMultipartUploads" | "ListParts" => "list",
         "GetBucketSettings" | "GetCorsRules" => "bucket.list",

@@ -22,6 +22,10 @@ pub(super) fn batch_delete(request: &wire::BatchDeleteRequest) -> u64 {
     of_batch(request.items.len(), CHANGES_PER_PERMIT)
 }
 
+pub(super) fn batch_open_upload(request: &wire::BatchOpenUploadRequest) -> u64 {
+    of_batch(request.items.len(), CHANGES_PER_PERMIT)
+}
+
 pub(super) fn put_files(request: &wire::PutFilesRequest) -> u64 {
     of_batch(request.files.len(), CHANGES_PER_PERMIT)
 }

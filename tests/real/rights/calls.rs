@@ -91,8 +91,11 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         };
     }
     macro_rules! ask_item {
-        ($call:ident($message:expr)) => {{
-            let outcome = NamesClient::new(to).$call(caller.request($message)).await?.into_inner().outcomes.remove(0);
+        ($call:ident($message:expr)) => {
+            ask_item!(NamesClient.$call($message))
+        };
+        ($client:ident.$call:ident($message:expr)) => {{
+            let outcome = $client::new(to).$call(caller.request($message)).await?.into_inner().outcomes.remove(0);
             outcome.refusal.map_or(Ok(()), |refusal| Err(RpcError::from(refusal).into()))
         }};
     }
@@ -156,6 +159,10 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         }
         "names.v1.Names/OpenUpload" => {
             ask!(NamesClient.open_upload(open(world.time, "/owner/further", [9; 16])))
+        }
+        "names.v1.Names/BatchOpenUpload" => {
+            let items = vec![open(world.time, "/owner/further", [9; 16])];
+            ask_item!(batch_open_upload(names::BatchOpenUploadRequest { items }))
         }
         "names.v1.Names/PutFiles" => {
             let files = vec![small_file(world.time, "/owner/small", [8; 16])];
@@ -326,6 +333,18 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
             size: 1,
             ..files::SealRequest::default()
         })),
+        "files.v1.Files/BatchPlanChunks" => {
+            let items = vec![files::PlanChunksRequest { ticket: upload(), upload_id, chunks: Vec::new() }];
+            ask_item!(FilesClient.batch_plan_chunks(files::BatchPlanChunksRequest { items }))
+        }
+        "files.v1.Files/BatchSeal" => {
+            let items = vec![files::SealRequest { ticket: upload(), upload_id, size: 1, ..Default::default() }];
+            ask_item!(FilesClient.batch_seal(files::BatchSealRequest { items }))
+        }
+        "files.v1.Files/BatchGetManifest" => {
+            let items = vec![manifest(world.version, &caller.read_ticket)];
+            ask_item!(FilesClient.batch_get_manifest(files::BatchGetManifestRequest { items }))
+        }
         "files.v1.Files/LocateChunk" => {
             ask!(FilesClient.locate_chunk(files::LocateChunkRequest { ticket: upload(), upload_id, receipt: None }))
         }

@@ -7,20 +7,20 @@ use common::error::Kind;
 use common::ids::NodeId;
 use common::tls::Role;
 use prost::Message;
-use proto::Idempotency;
 use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as files;
 use proto::files::v1::files_server::Files;
 use proto::nodes::v1 as nodes;
 use proto::nodes::v1::nodes_server::Nodes;
 use proto::ticket::Body;
+use proto::{ITEMS_PER_REQUEST_MAX, Idempotency};
 use server::admission::Admission;
 use server::control::Peer;
 use server::dispatch::Answer;
 use tonic::Request;
 
 use super::{
-    abandon, get_manifest, get_outcome, heartbeat, lease_copies, locate_chunk, plan_chunks, report_copies,
+    abandon, batches, get_manifest, get_outcome, heartbeat, lease_copies, locate_chunk, plan_chunks, report_copies,
     report_inventory, seal,
 };
 use crate::cluster::Cluster;
@@ -125,6 +125,14 @@ server::calls! { Files for FilesService(Cluster) {
         cluster.serve_client(&cluster.lookups, "GetManifest", request, |request| &request.ticket, get_manifest::get_manifest);
     report_copies(files::ReportCopiesRequest) -> files::ReportCopiesReply = |cluster, request|
         cluster.serve(&cluster.requests, "ReportCopies", request, report_copies::report_copies);
+    batch_plan_chunks(files::BatchPlanChunksRequest) -> files::BatchPlanChunksReply = |cluster, request|
+        cluster.serve_client(&cluster.lookups, "BatchPlanChunks", request, |request| batches::first_ticket(&request.items), batches::plan_chunks);
+    batch_seal(files::BatchSealRequest) -> files::BatchSealReply = |cluster, request| Box::pin(async move {
+        let lane = cluster.requests.weighted(request.get_ref().items.len().min(ITEMS_PER_REQUEST_MAX) as u64);
+        cluster.serve_client(&lane, "BatchSeal", request, |request| batches::first_ticket(&request.items), batches::seal).await
+    });
+    batch_get_manifest(files::BatchGetManifestRequest) -> files::BatchGetManifestReply = |cluster, request|
+        cluster.serve_client(&cluster.lookups, "BatchGetManifest", request, |request| batches::first_ticket(&request.items), batches::get_manifest);
 }}
 
 server::calls! { Nodes for NodesService(Cluster) {

@@ -6,6 +6,7 @@
 pub(crate) mod manifest_cache;
 
 pub(crate) mod abandon;
+mod batches;
 pub(crate) mod cluster_metadata;
 mod get_manifest;
 mod get_outcome;

@@ -387,3 +387,21 @@ async fn silent_node_is_suspect_until_its_next_heartbeat() {
     member.beat().await;
     eventually("it is live", async || state(&member) == Some(NodeState::Live)).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_item_of_a_batch_needs_its_own_ticket() {
+    let member = Member::start().await;
+    let mut items = Vec::new();
+    for (upload, length) in [(1, 10), (2, 10), (3, 10), (4, CHUNK + 1), (5, 10)] {
+        items.push(member.store(upload, &content(length)).await);
+    }
+    (items[1].ticket, items[2].ticket) = (items[0].ticket.clone(), Vec::new().into());
+    member.names.act_as_grantee();
+    items.push(member.store(6, &content(10)).await);
+    let too_many = wire::BatchSealRequest { items: vec![items[0].clone(); proto::ITEMS_PER_REQUEST_MAX + 1] };
+    assert_eq!(code(member.files.clone().batch_seal(too_many).await.unwrap_err()).0, Kind::Invalid);
+    let reply = member.files.clone().batch_seal(wire::BatchSealRequest { items }).await.unwrap().into_inner();
+    let codes: Vec<_> = reply.outcomes.into_iter().map(|outcome| outcome.refusal.unwrap_or_default().code).collect();
+    assert_eq!(codes, ["", "E_TICKET_PURPOSE", "E_TICKET_FORGED", "E_INVALID", "", "E_INVALID"]);
+    assert_eq!(member.names.said(|said| said.published.keys().copied().collect::<Vec<_>>()), [1, 5]);
+}

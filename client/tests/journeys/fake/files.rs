@@ -9,9 +9,11 @@ use proto::error::RpcError;
 use proto::files::v1::files_server::Files;
 use proto::files::v1::seal_reply::Outcome;
 use proto::files::v1::{
-    AbandonReply, AbandonRequest, ChunkLocation, ChunkPlan, CopyPlace, GetManifestReply, GetManifestRequest,
-    GetOutcomeRequest, LocateChunkRequest, NeedChunks, NodeAddress, Pending, PlanChunksReply, PlanChunksRequest,
-    Published, Refused, ReplicaLocation, ReplicaState, ReportCopiesReply, ReportCopiesRequest, SealReply, SealRequest,
+    AbandonReply, AbandonRequest, BatchGetManifestReply, BatchGetManifestRequest, BatchPlanChunksReply,
+    BatchPlanChunksRequest, BatchSealReply, BatchSealRequest, ChunkLocation, ChunkPlan, CopyPlace, GetManifestReply,
+    GetManifestRequest, GetOutcomeRequest, LocateChunkRequest, NeedChunks, NodeAddress, Pending, PlanChunksReply,
+    PlanChunksRequest, Published, Refused, ReplicaLocation, ReplicaState, ReportCopiesReply, ReportCopiesRequest,
+    SealReply, SealRequest,
 };
 use proto::names::v1::{Durability, NodeState, UploadState};
 use tonic::{Request, Response, Status};
@@ -216,6 +218,18 @@ fn manifest(world: &World, state: &mut State, asked: &GetManifestRequest) -> Res
 
 #[tonic::async_trait]
 impl Files for Member {
+    async fn batch_plan_chunks(&self, _: Request<BatchPlanChunksRequest>) -> Answer<BatchPlanChunksReply> {
+        Err(Status::unimplemented("as at an older node"))
+    }
+
+    async fn batch_seal(&self, _: Request<BatchSealRequest>) -> Answer<BatchSealReply> {
+        Err(Status::unimplemented("as at an older node"))
+    }
+
+    async fn batch_get_manifest(&self, _: Request<BatchGetManifestRequest>) -> Answer<BatchGetManifestReply> {
+        Err(Status::unimplemented("as at an older node"))
+    }
+
     async fn plan_chunks(&self, request: Request<PlanChunksRequest>) -> Answer<PlanChunksReply> {
         self.leader("plan chunks", request, |state, asked| plan(state, &asked)).await
     }

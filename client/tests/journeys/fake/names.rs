@@ -7,13 +7,14 @@ use prost::Message;
 use proto::error::RpcError;
 use proto::names::v1::names_server::Names;
 use proto::names::v1::{
-    AbortUploadRequest, BatchDeleteReply, BatchDeleteRequest, BatchResolveReply, BatchResolveRequest, BatchStatReply,
-    BatchStatRequest, Bucket, CreateUserRequest, DeleteReply, DeleteRequest, Endpoint, Entry, GetUploadRequest,
-    GroupMember, GroupStatus, HelloReply, HelloRequest, ListBucketsReply, ListBucketsRequest, ListReply, ListRequest,
-    ListUsersReply, ListUsersRequest, LoginReply, LoginRequest, LogoutRequest, MakeDirectoryRequest, OpenUploadRequest,
-    RenameRequest, ReportCacheUseReply, ReportCacheUseRequest, ResolveReply, ResolveRequest, SearchReply,
-    SearchRequest, SetBucketRequest, SetPasswordRequest, SetQuotaRequest, SetRoleRequest, SetUserEnabledRequest,
-    StatRequest, StatusReply, StatusRequest, UploadSession, UploadState, UploadStatus, User, WhoAmIRequest,
+    AbortUploadRequest, BatchDeleteReply, BatchDeleteRequest, BatchOpenUploadReply, BatchOpenUploadRequest,
+    BatchResolveReply, BatchResolveRequest, BatchStatReply, BatchStatRequest, Bucket, CreateUserRequest, DeleteReply,
+    DeleteRequest, Endpoint, Entry, GetUploadRequest, GroupMember, GroupStatus, HelloReply, HelloRequest,
+    ListBucketsReply, ListBucketsRequest, ListReply, ListRequest, ListUsersReply, ListUsersRequest, LoginReply,
+    LoginRequest, LogoutRequest, MakeDirectoryRequest, OpenUploadRequest, RenameRequest, ReportCacheUseReply,
+    ReportCacheUseRequest, ResolveReply, ResolveRequest, SearchReply, SearchRequest, SetBucketRequest,
+    SetPasswordRequest, SetQuotaRequest, SetRoleRequest, SetUserEnabledRequest, StatRequest, StatusReply,
+    StatusRequest, UploadSession, UploadState, UploadStatus, User, WhoAmIRequest,
 };
 use tonic::{Request, Response, Status};
 
@@ -264,6 +265,10 @@ impl Names for Supernode {
     }
 
     async fn report_cache_use(&self, _: Request<ReportCacheUseRequest>) -> Answer<ReportCacheUseReply> {
+        Err(Status::unimplemented("as at an older supernode"))
+    }
+
+    async fn batch_open_upload(&self, _: Request<BatchOpenUploadRequest>) -> Answer<BatchOpenUploadReply> {
         Err(Status::unimplemented("as at an older supernode"))
     }
 

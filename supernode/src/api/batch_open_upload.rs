@@ -1,0 +1,24 @@
+//! Opens several uploads, each with its own idempotency key and outcome.
+
+use futures::future::join_all;
+use proto::error::RpcError;
+use proto::names::v1 as wire;
+
+use super::serve::Call;
+use super::session::LoginSession;
+use super::{batch, open_upload};
+
+pub(super) async fn handle(
+    call: Call,
+    request: wire::BatchOpenUploadRequest,
+) -> Result<wire::BatchOpenUploadReply, RpcError> {
+    let session = LoginSession::of(&call).await?;
+    call.context.leading()?;
+    batch::check_count(&request.items)?;
+    let mut outcomes = Vec::new();
+    for opened in join_all(request.items.into_iter().map(|item| open_upload::open(&call, session, item))).await {
+        let (reply, refusal) = batch::outcome(opened.inspect_err(|error| call.trail.fail(error)))?;
+        outcomes.push(wire::OpenUploadOutcome { reply, refusal });
+    }
+    Ok(wire::BatchOpenUploadReply { outcomes })
+}
