@@ -199,10 +199,13 @@ chunkserver:
     reserve_bytes: 256 MiB
     # A segment file is closed to new records at this size.
     segment_bytes: 256 MiB
-    # Chunks that one disk receives at once; further ones are refused as busy.
+    # Chunks above 1 MiB that one disk receives at once; further ones are refused as busy.
     writers_per_disk_max: 32
     # Use direct I/O (bypass the page cache) where the file system supports it.
     direct_io: true
+    # Chunks of up to this size are written through the page cache on the node that readers prefer, so that the first
+    # read comes from spare memory. 0 disables this.
+    cached_chunk_bytes_max: 8 MiB
     # I/O operations that run at once per disk.
     io_threads_per_disk: 8
     # A disk is treated as failed while an operation on it has taken longer than this. It accepts no writes, and its

@@ -45,24 +45,21 @@ impl StoreState {
             }
             return Ok(Begun::Stored(stored));
         }
-        match layout_for(length_max) {
-            Layout::Packed => self.begin_packed(meta, length_max, disk).await,
-            Layout::Bulk => {
-                // Run in a separate task, so that the segment is released even if the caller is cancelled.
-                let runtime = self.runtime.clone();
-                let begun = runtime.spawn(self.begin_bulk(meta, length_max, disk)).await;
-                begun.map_err(|_| Error::Closed)?
-            }
+        if length_max <= self.config.small_record_bytes_max.get() {
+            return self.begin_small(meta, length_max, disk).await;
         }
+        // Run in a separate task, so that the segment is released even if the caller is cancelled.
+        let runtime = self.runtime.clone();
+        runtime.spawn(self.begin_streamed(meta, length_max, disk)).await.map_err(|_| Error::Closed)?
     }
 
-    async fn begin_packed(
+    async fn begin_small(
         self: Arc<Self>,
         meta: RecordMeta,
         length_max: u64,
         disk: Option<DiskId>,
     ) -> Result<Begun, Error> {
-        let bytes = Layout::Packed.record_bytes(length_max);
+        let bytes = layout_for(length_max).record_bytes(length_max);
         let mut refusal = self.refusal_of_offline(disk);
         let mut candidates = pin!(self.by_preference(disk));
         while let Some(handle) = candidates.next().await {
@@ -78,7 +75,7 @@ impl StoreState {
         Err(refusal.into_error(bytes))
     }
 
-    async fn begin_bulk(
+    async fn begin_streamed(
         self: Arc<Self>,
         meta: RecordMeta,
         length_max: u64,

@@ -40,12 +40,18 @@ common::settings! {
         /// In-memory disks for simulation. Each replaces the directory of the same name.
         #[serde(skip)]
         pub simulated: Vec<SimulatedDisk> = Vec::new(),
+        /// Records of up to this length use group commit. Tests lower it to stream short records.
+        #[serde(skip)]
+        pub small_record_bytes_max: ByteCount = ByteCount::mib(1),
         /// A segment file is sealed once it reaches this length.
         pub segment_bytes: ByteCount = ByteCount::mib(256),
-        /// Chunks that one disk receives at once; further ones are refused as busy.
+        /// Chunks above 1 MiB that one disk receives at once; further ones are refused as busy.
         pub writers_per_disk_max: u32 = 32,
         /// Use direct I/O (bypass the page cache) where the file system supports it.
         pub direct_io: bool = true,
+        /// Chunks of up to this size are written through the page cache on the node that readers prefer, so that the
+        /// first read comes from spare memory. 0 disables this.
+        pub cached_chunk_bytes_max: ByteCount = ByteCount::mib(8),
         /// I/O operations that run at once per disk.
         pub io_threads_per_disk: u32 = 8,
         /// A disk is treated as failed while an operation on it takes longer than this: it accepts no writes, and its

@@ -324,7 +324,10 @@ impl StoreDisk {
 
     /// Applies a timeout to `operation`. If the disk hangs, the timeout lets the reader release its resources and use
     /// another replica.
-    async fn in_time<T>(&self, operation: impl Future<Output = Result<T, common::disk::Error>>) -> Result<T, Error> {
+    pub(super) async fn in_time<T>(
+        &self,
+        operation: impl Future<Output = Result<T, common::disk::Error>>,
+    ) -> Result<T, Error> {
         let answer = self.space.clock.timeout(self.hang_after, operation).await;
         let unresponsive = || Error::Unresponsive { disk: self.disk.describe().to_owned() };
         Ok(answer.ok_or_else(unresponsive)??)

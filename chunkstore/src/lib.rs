@@ -45,6 +45,7 @@ pub mod reader;
 pub mod writer;
 
 mod admission;
+mod bulk_parts;
 mod checkpoint;
 mod checkpoint_file;
 mod compaction;

@@ -1,13 +1,14 @@
-//! Group commit for the small records of one disk: one task writes all waiting records with one write and one sync.
+//! Group commit for the small records of one disk: one task writes all waiting records and syncs them once.
 //!
 //! Invariant: a batch is durable before any of its records is entered in the index or acknowledged, and the next batch
-//! begins only after that. So in the batcher's segment, as in every other, all writes before the last one are durable
+//! begins only after that. So in the batcher's segment, as in every other, everything before the last batch is durable
 //! ([`super::segment`]).
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use common::disk::buffer::{AlignedBuf, BufferPool, BufferSize};
+use common::disk::buffer::{BufferPool, BufferSize};
 use common::fail;
 use common::ids::Digest;
 use common::shutdown::Shutdown;
@@ -15,6 +16,7 @@ use common::units::ByteCount;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
+use super::bulk_parts;
 use super::disk::StoreDisk;
 use super::error::Error;
 use super::index::{Entry, SegmentId};
@@ -27,9 +29,8 @@ use super::space::Reservation;
 /// Limit on small records in progress per disk, which is also the capacity of the queue. These records hold memory, not
 /// segments.
 pub(super) const SMALL_WRITERS_PER_DISK_MAX: u32 = 1024;
-/// Records are added to a batch until it has this many bytes. The last record may overshoot this limit, so the buffer
-/// must have room for one more record.
-const BATCH_BYTES_MAX: u64 = 1 << 20;
+/// Records are added to a batch until it has this many bytes.
+const BATCH_BYTES_MAX: u64 = 4 << 20;
 /// Space is allocated in steps of this size, unless the disk is too full.
 const ALLOCATION_STEP_BYTES: u64 = 4 << 20;
 /// Queued requests to seal a segment.
@@ -37,6 +38,9 @@ const SEALS_WAITING_MAX: usize = 64;
 
 pub(super) struct SmallRecord {
     pub(super) meta: RecordMeta,
+    pub(super) layout: Layout,
+    /// Whether to write it through the page cache.
+    pub(super) is_cached: bool,
     pub(super) payload: Vec<Bytes>,
     pub(super) length: u64,
     pub(super) checksums: Vec<u64>,
@@ -46,13 +50,20 @@ pub(super) struct SmallRecord {
 
 impl SmallRecord {
     const fn bytes(&self) -> u64 {
-        Layout::Packed.record_bytes(self.length)
+        self.layout.record_bytes(self.length)
     }
 }
 
 struct Request {
     record: SmallRecord,
     answer: oneshot::Sender<Result<Stored, Error>>,
+}
+
+impl Request {
+    fn refuse(self, disk: &StoreDisk, error: Error) {
+        disk.index.write(|content| content.writing.remove(&self.record.meta.replica));
+        let _ = self.answer.send(Err(error));
+    }
 }
 
 /// A handle to the task.
@@ -121,7 +132,9 @@ impl Task {
                 bytes += next.record.bytes();
                 batch.push(next);
             }
-            match self.write(&batch, bytes).await {
+            batch.sort_by_key(|request| request.record.is_cached);
+            let disk = Arc::clone(&self.disk);
+            match refuse_while_hung(&disk, &mut inbox, self.write(&batch, bytes)).await {
                 Ok(extents) => self.enter(batch, &extents).await,
                 Err(error) => self.refuse(batch, &error).await,
             }
@@ -145,36 +158,41 @@ impl Task {
             Err(Error::Disk(common::disk::Error::Full { .. })) => segment.allocate(bytes, 0).await?,
             outcome => outcome?,
         }
-        let size = BufferSize::fitting(usize::try_from(bytes).unwrap_or(usize::MAX)).ok_or(Error::Closed)?;
-        let mut buffer = self.buffers.take(size).await;
-        let mut extents = Vec::with_capacity(batch.len());
-        for request in batch {
-            let start = segment.position + buffer.len() as u64;
-            self.encode(&mut buffer, &request.record, segment, start);
-            let end = segment.position + buffer.len() as u64;
-            let extent = Extent::between(start, end);
-            extents.push(extent.ok_or(Error::Closed)?);
+        let (mut extents, mut end) = (Vec::with_capacity(batch.len()), segment.position);
+        for run in batch.chunk_by(|one, next| one.record.is_cached == next.record.is_cached) {
+            let (start, mut parts) = (end, Vec::new());
+            for Request { record, .. } in run {
+                self.encode(&mut parts, record, segment, end);
+                extents.push(Extent::between(end, end + record.bytes()).ok_or(Error::Closed)?);
+                end += record.bytes();
+            }
+            segment.file.cache_writes(run.iter().any(|request| request.record.is_cached));
+            segment.file.write(start, parts).await?;
         }
-        let end = segment.position + buffer.len() as u64;
-        segment.file.write(segment.position, vec![buffer.freeze()]).await?;
         fail::point("replica.stored:before");
         segment.file.sync().await?;
         segment.position = end;
         Ok(extents)
     }
 
-    fn encode(&self, buffer: &mut AlignedBuf, record: &SmallRecord, segment: &OpenSegment, start: u64) {
+    fn encode(&self, parts: &mut Vec<Bytes>, record: &SmallRecord, segment: &OpenSegment, start: u64) {
         let place = segment.name.place(start);
         let header = Header {
             cluster: self.disk.owner.cluster,
-            layout: Layout::Packed,
+            layout: record.layout,
             meta: record.meta.clone(),
             length_max: record.length,
             settled: segment.position,
         };
         let SmallRecord { meta, length, digest, checksums, .. } = record;
-        let trailer = meta.trailer(Layout::Packed, *length, *digest, checksums.clone());
-        // The buffer has room: its size is the sum of the records' lengths.
+        let trailer = meta.trailer(record.layout, *length, *digest, checksums.clone());
+        if record.layout == Layout::Bulk {
+            parts.push(bulk_parts::header_page(&header, place));
+            parts.extend(record.payload.iter().cloned());
+            return bulk_parts::append_trailer(parts, &trailer, place);
+        }
+        // The buffer has room for the whole record.
+        let mut buffer = self.buffers.take_or_allocate(record.bytes() as usize);
         let _ = buffer.extend(&header.encode(place));
         for part in &record.payload {
             let _ = buffer.extend(part);
@@ -182,6 +200,7 @@ impl Task {
         buffer.pad(8);
         let _ = buffer.extend(&trailer.encode(place));
         buffer.pad(PAGE as usize);
+        parts.push(buffer.freeze());
     }
 
     async fn enter(&self, batch: Vec<Request>, extents: &[Extent]) {
@@ -190,17 +209,17 @@ impl Task {
         };
         let outcomes: Vec<Result<(), Error>> = self.disk.index.write(|content| {
             let entries = batch.iter().zip(extents).map(|(request, extent)| {
-                let SmallRecord { meta, length, .. } = &request.record;
+                let SmallRecord { meta, layout, length, .. } = &request.record;
                 let place = (self.disk.number, segment, *extent);
-                content.enter(meta.replica, Entry::stored(meta, (Layout::Packed, *length), place))
+                content.enter(meta.replica, Entry::stored(meta, (*layout, *length), place))
             });
             entries.collect()
         });
         fail::point("replica.stored:after");
         let dropped = outcomes.iter().any(Result::is_err);
         for (request, outcome) in batch.into_iter().zip(outcomes) {
-            let SmallRecord { meta, length, digest, reservation, .. } = request.record;
-            reservation.keep(Layout::Packed.record_bytes(length));
+            let SmallRecord { meta, layout, length, digest, reservation, .. } = request.record;
+            reservation.keep(layout.record_bytes(length));
             let stored = meta.stored(self.disk.owner.disk, length, digest);
             // The caller may have stopped waiting. It can still look the replica up.
             let _ = request.answer.send(outcome.map(|()| stored));
@@ -214,19 +233,27 @@ impl Task {
         if let Some(segment) = self.segment.take() {
             self.disk.seal(segment).await;
         }
-        self.disk.index.write(|content| {
-            for request in &batch {
-                content.writing.remove(&request.record.meta.replica);
-            }
-        });
-        for request in batch {
-            let _ = request.answer.send(Err(error.shared()));
-        }
+        batch.into_iter().for_each(|request| request.refuse(&self.disk, error.shared()));
     }
 
     async fn release_if_full(&mut self) {
         if let Some(segment) = self.segment.take_if(|segment| self.disk.is_full_length(segment)) {
             self.disk.release(segment).await;
+        }
+    }
+}
+
+/// Awaits `writing`. While the disk hangs, refuses the waiting records, because other disks need their memory.
+async fn refuse_while_hung<F: Future>(disk: &StoreDisk, inbox: &mut mpsc::Receiver<Request>, writing: F) -> F::Output {
+    let mut writing = pin!(writing);
+    loop {
+        match disk.in_time(async { Ok(writing.as_mut().await) }).await {
+            Ok(outcome) => return outcome,
+            Err(error) => {
+                while let Ok(request) = inbox.try_recv() {
+                    request.refuse(disk, error.shared());
+                }
+            }
         }
     }
 }

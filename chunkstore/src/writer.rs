@@ -1,7 +1,7 @@
 //! Writes one record.
 //!
 //! The writer verifies blocks on arrival and writes them to disk from the buffers they arrived in. A record of at
-//! most 1 MiB is buffered and written with one write; a longer one is streamed, with a few writes in flight. A record
+//! most 1 MiB is buffered for group commit; a longer one is streamed, with a few writes in flight. A record
 //! becomes visible only after [`Writer::finish`] has synced it.
 //!
 //! Invariant: a segment is given back to its disk only after all its writes have completed, even if the record failed
@@ -13,11 +13,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use common::checksum::block_checksum;
 use common::disk::Pending;
-use common::disk::buffer::AlignedBuf;
 use common::fail;
 use common::ids::Digest;
 use common::units::{BLOCK_BYTES, CHUNK_BYTES_MAX};
 
+use super::bulk_parts;
 use super::disk::StoreDisk;
 use super::error::Error;
 use super::index::Entry;
@@ -29,8 +29,7 @@ use super::small_record_batcher::SmallRecord;
 use super::space::Reservation;
 use super::store_state::StoreState;
 
-/// A record of at most this length is written with one write. A longer record is written in pieces of at least this
-/// length.
+/// A streamed record is written in pieces of at least this length.
 const PIECE_BYTES: u64 = 1 << 20;
 /// Concurrent writes of one record.
 const WRITES_IN_FLIGHT_MAX: usize = 4;
@@ -50,7 +49,7 @@ pub struct Writer {
     open: Option<Open>,
 }
 
-/// The state of a record that is being written. A bulk record holds a segment, a packed one does not.
+/// The state of a record that is being written. A streamed record holds a segment, a small one does not.
 pub(super) struct Open {
     pub(super) inner: Arc<StoreState>,
     pub(super) disk: Arc<StoreDisk>,
@@ -75,11 +74,21 @@ pub(super) struct Progress {
     failed: bool,
     /// A write failed: no further record goes into this segment.
     broken: bool,
+    /// Whether the record is written through the page cache.
+    is_cached: bool,
 }
 
 impl Writer {
     pub(super) const fn new(open: Open) -> Self {
         Self { open: Some(open) }
+    }
+
+    /// Announces, before the first append, that readers will ask this node first. The record then stays in the page
+    /// cache, unless it is too long.
+    pub fn expect_reads(&mut self) {
+        if let Some(open) = &mut self.open {
+            open.progress.is_cached = open.length_max <= open.inner.config.cached_chunk_bytes_max.get();
+        }
     }
 
     /// Appends blocks. `bytes` must be a whole number of 64 KiB blocks, except that the record's last block may be
@@ -154,7 +163,7 @@ impl Open {
         progress.checksums.extend_from_slice(checksums);
         progress.waiting_bytes += bytes.len() as u64;
         progress.waiting.push(bytes);
-        let streams = self.segment.is_some() && self.length_max > PIECE_BYTES;
+        let streams = self.segment.is_some();
         let whole = progress.length.is_multiple_of(BLOCK);
         if streams && whole && progress.waiting_bytes >= PIECE_BYTES {
             self.write(None)?;
@@ -209,18 +218,16 @@ impl Open {
                 length_max: if digest.is_some() { progress.length } else { self.length_max },
                 settled: segment.position,
             };
-            let mut page = AlignedBuf::copied_from(&header.encode(place));
-            page.pad(PAGE as usize);
-            parts.push(page.freeze());
+            parts.push(bulk_parts::header_page(&header, place));
+            segment.file.cache_writes(progress.is_cached);
         }
         parts.append(&mut progress.waiting);
         progress.written += progress.waiting_bytes;
         progress.waiting_bytes = 0;
         if let Some(digest) = digest {
-            let rest = split_off_last_page(&mut parts, progress.length);
             let checksums = std::mem::take(&mut progress.checksums);
             let trailer = self.meta.trailer(Layout::Bulk, progress.length, digest, checksums);
-            parts.push(last_part(&rest, &trailer.encode(place)));
+            bulk_parts::append_trailer(&mut parts, &trailer, place);
         }
         progress.in_flight.push_back(segment.file.write(offset, parts));
         Ok(())
@@ -273,6 +280,8 @@ impl Open {
         let batcher = self.inner.handle(self.disk.number)?.batcher.clone();
         let record = SmallRecord {
             meta: self.meta,
+            layout: layout_for(self.length_max),
+            is_cached: self.progress.is_cached,
             payload: self.progress.waiting,
             length: self.progress.length,
             checksums: self.progress.checksums,
@@ -317,37 +326,6 @@ impl Open {
             }
         }
     }
-}
-
-/// Removes and returns the bytes of `parts` that follow the last whole page of the payload. `length` is the length of
-/// the payload. The result is shorter than a page.
-fn split_off_last_page(parts: &mut Vec<Bytes>, length: u64) -> Bytes {
-    let rest = (length % PAGE) as usize;
-    match parts.pop() {
-        Some(last) if rest > 0 && last.len() >= rest => {
-            let whole = last.len() - rest;
-            if whole > 0 {
-                parts.push(last.slice(..whole));
-            }
-            last.slice(whole..)
-        }
-        Some(last) => {
-            parts.push(last);
-            Bytes::new()
-        }
-        None => Bytes::new(),
-    }
-}
-
-/// Returns the last bytes of the payload, padded to a page, followed by the trailer, padded to a page.
-fn last_part(rest: &[u8], trailer: &[u8]) -> Bytes {
-    let mut buffer = AlignedBuf::unpooled(PAGE as usize + trailer.len());
-    // This cannot fail: the buffer has room for `rest`, which is shorter than a page, and for the trailer.
-    let _ = buffer.extend(rest);
-    buffer.pad(PAGE as usize);
-    let _ = buffer.extend(trailer);
-    buffer.pad(PAGE as usize);
-    buffer.freeze()
 }
 
 /// The layout of a record of at most `length_max` bytes.

@@ -13,7 +13,6 @@ pub(crate) mod config;
 pub(crate) mod entry;
 mod file;
 mod index;
-pub(crate) mod ranking;
 pub(crate) mod read_through;
 mod transfer;
 

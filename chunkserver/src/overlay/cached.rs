@@ -17,10 +17,10 @@ use proto::overlay::v1::overlay_client::OverlayClient;
 use super::file::File;
 use super::node::Overlay;
 use crate::cache::entry::ChunkInfo;
-use crate::cache::ranking::rank;
 use crate::cluster::api::locations::on_node;
 use crate::cluster::store::node::NodeRow;
 use crate::cluster::store::topology::ClusterTopology;
+use proto::bulk::ranking::rank;
 
 /// A cache that does not answer counts as empty, so it gets only one round of attempts.
 const PATIENCE: Patience = Patience::of(Duration::from_millis(50));

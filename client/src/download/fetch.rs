@@ -14,6 +14,7 @@ use common::path::RemotePath;
 use common::retry::Schedule;
 use parking_lot::Mutex;
 use proto::bulk::error::Error as DataError;
+use proto::bulk::ranking;
 use proto::error::ErrorCode;
 use tokio::sync::mpsc;
 
@@ -270,11 +271,16 @@ impl CopyReader {
         Ok(())
     }
 
-    /// Orders the copies for reading: stored before suspect, reachable before unreachable, near before far, otherwise
-    /// random. If the copies are read caches, the order in the home cluster's reply replaces distance and randomness,
-    /// so that all clients use the same cache.
+    /// Orders the copies for reading: stored before suspect, reachable before unreachable, near before far, and
+    /// otherwise in the same order for all clients, so that one node serves the chunk from memory. The copies of a hot
+    /// chunk are shuffled instead. Read caches keep the order of the home cluster's reply.
     fn order(&self, chunk: &Chunk, distrusted: &[CopyId], seams: &Seams) -> Vec<ChunkCopy> {
         let avoided = chunk.cluster.health.avoided(NodeProblem::Late, seams.clock.now());
+        let has_extra_copies = chunk.copies.len() > chunk.copies_wanted as usize;
+        let position = |copy: &ChunkCopy| match has_extra_copies {
+            true => seams.random.number(),
+            false => ranking::position(copy.attempt, copy.target.node),
+        };
         let mut ranked: Vec<(u8, (u8, u64), &ChunkCopy)> = chunk
             .copies
             .iter()
@@ -283,7 +289,7 @@ impl CopyReader {
                 let doubtful = copy.state != ReplicaState::Stored;
                 let silent = matches!(copy.node_state, NodeState::Suspect | NodeState::Dead | NodeState::Gone);
                 let failed = avoided.contains(&copy.target.node);
-                let preference = if chunk.is_routed { (0, 0) } else { (self.distance(copy), seams.random.number()) };
+                let preference = if chunk.is_routed { (0, 0) } else { (self.distance(copy), position(copy)) };
                 (u8::from(doubtful) + 2 * u8::from(silent) + 4 * u8::from(failed), preference, copy)
             })
             .collect();

@@ -22,18 +22,21 @@ pub enum BufferSize {
     Page,
     /// 80 KiB: one 64 KiB block and its framing.
     Block,
+    /// 272 KiB: the largest pipelined chunk and its framing.
+    Pipelined,
     /// 1 MiB + 64 KiB: the unit of bulk transfer, plus slack.
     Bulk,
 }
 
 impl BufferSize {
-    const ALL: [BufferSize; 3] = [BufferSize::Page, BufferSize::Block, BufferSize::Bulk];
+    const ALL: [BufferSize; 4] = [BufferSize::Page, BufferSize::Block, BufferSize::Pipelined, BufferSize::Bulk];
 
     /// The capacity in bytes of a buffer of this size.
     pub const fn bytes(self) -> usize {
         match self {
             BufferSize::Page => 16 << 10,
             BufferSize::Block => 80 << 10,
+            BufferSize::Pipelined => 272 << 10,
             BufferSize::Bulk => (1 << 20) + (64 << 10),
         }
     }
@@ -47,7 +50,8 @@ impl BufferSize {
         match self {
             BufferSize::Page => 0,
             BufferSize::Block => 1,
-            BufferSize::Bulk => 2,
+            BufferSize::Pipelined => 2,
+            BufferSize::Bulk => 3,
         }
     }
 
@@ -199,7 +203,7 @@ struct Shared {
 #[derive(Default)]
 struct Idle {
     bytes: usize,
-    pages: [Vec<Pages>; 3],
+    pages: [Vec<Pages>; 4],
 }
 
 impl BufferPool {
@@ -228,6 +232,11 @@ impl BufferPool {
         let room = Arc::clone(&self.0.room);
         let permit = room.try_acquire_many_owned(size.permits()).ok()?;
         Some(self.fetch(size, permit))
+    }
+
+    /// Takes an empty buffer with room for `bytes`, or allocates one outside the pool. The caller bounds the memory.
+    pub fn take_or_allocate(&self, bytes: usize) -> AlignedBuf {
+        BufferSize::fitting(bytes).and_then(|size| self.try_take(size)).unwrap_or_else(|| AlignedBuf::unpooled(bytes))
     }
 
     /// The total size of the buffers in use.

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
+use rustix::fs::{OFlags, fcntl_setfl};
 
 use super::buffer::AlignedBuf;
 use super::operations::{Operation, Operations};
@@ -245,6 +246,13 @@ impl DriverFile for DirectoryFile {
 
     fn write(&self, offset: u64, parts: Vec<Bytes>) -> Pending<io::Result<()>> {
         self.run(Operation::Write, move |opened| write_fully(opened, &parts, offset))
+    }
+
+    fn cache_writes(&self, enabled: bool) {
+        if self.opened.direct {
+            // Writes are correct in either mode, so a failure does not matter.
+            let _ = fcntl_setfl(&self.opened.file, if enabled { OFlags::empty() } else { OFlags::DIRECT });
+        }
     }
 
     #[allow(clippy::disallowed_methods, reason = "this is the fsync module")]

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::buffer::{AlignedBuf, BufferPool, BufferSize};
+use super::buffer::{AlignedBuf, BufferPool};
 use super::{Disk, Driver, DriverFile, OpenMode, Operations, Pending, Space};
 use crate::encryption::{Cipher, Domain};
 use crate::units::ByteCount;
@@ -116,14 +116,17 @@ impl DriverFile for EncryptedFile {
     fn write(&self, offset: u64, parts: Vec<Bytes>) -> Pending<io::Result<()>> {
         let mut at = offset;
         let encrypt = |part: &Bytes| {
-            let pooled = BufferSize::fitting(part.len()).and_then(|size| self.buffers.try_take(size));
-            let mut buffer = pooled.unwrap_or_else(|| AlignedBuf::unpooled(part.len()));
+            let mut buffer = self.buffers.take_or_allocate(part.len());
             buffer.advance(part.len());
             self.cipher.encrypt_into(self.domain, at, part, buffer.as_mut_slice());
             at += part.len() as u64;
             buffer.freeze()
         };
         self.below.write(offset, parts.iter().map(encrypt).collect())
+    }
+
+    fn cache_writes(&self, enabled: bool) {
+        self.below.cache_writes(enabled);
     }
 
     fn sync(&self) -> Pending<io::Result<()>> {

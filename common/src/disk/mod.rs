@@ -113,6 +113,8 @@ pub trait DriverFile: Send + Sync {
     fn read(&self, offset: u64, length: usize, buffer: AlignedBuf) -> Pending<io::Result<AlignedBuf>>;
     /// Writes `parts` one after the other, starting at `offset`.
     fn write(&self, offset: u64, parts: Vec<Bytes>) -> Pending<io::Result<()>>;
+    /// Chooses whether later writes should stay in the page cache. This affects only speed.
+    fn cache_writes(&self, _enabled: bool) {}
     /// Makes completed writes durable.
     fn sync(&self) -> Pending<io::Result<()>>;
     /// Reserves space for `length` bytes at `offset`, without changing the length of the file.
@@ -364,6 +366,12 @@ impl DiskFile {
         let this = self.clone();
         let pending = self.file.write(offset, parts);
         Box::pin(async move { pending.await.map_err(|error| this.health.unwritten(&this.name, error)) })
+    }
+
+    /// Chooses whether later writes should stay in the page cache. Call it only while no write is in progress, and only
+    /// on a handle that is not used for reads.
+    pub fn cache_writes(&self, enabled: bool) {
+        self.file.cache_writes(enabled);
     }
 
     /// Makes completed writes durable. A failure poisons the disk.

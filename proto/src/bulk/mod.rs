@@ -22,5 +22,6 @@ pub mod get;
 pub mod pipeline;
 pub mod pool;
 pub mod put;
+pub mod ranking;
 
 generated!(, "bulk");

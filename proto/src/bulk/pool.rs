@@ -24,7 +24,7 @@ common::settings! {
         /// All connections, idle ones and pipelines included.
         pub connections_max: usize = 256,
         /// Idle connections kept for one target.
-        pub idle_per_target_max: usize = 8,
+        pub idle_per_target_max: usize = 32,
         /// How long an idle connection stays open. Must be shorter than the servers' own limit.
         pub idle_for_max: Duration = Duration::from_secs(30),
         /// Maximum age of a connection. An older connection is replaced, so that both sides use their current

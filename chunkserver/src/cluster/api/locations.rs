@@ -16,10 +16,10 @@ use proto::names::v1 as names;
 use proto::overlay::v1::CacheRead;
 use proto::ticket::Principal;
 
-use crate::cache::ranking::rank;
 use crate::cluster::Cluster;
 use crate::cluster::store::node::NodeRow;
 use crate::cluster::store::topology::ClusterTopology;
+use proto::bulk::ranking::rank;
 
 /// Locates chunks for one reader.
 pub(crate) struct Locator<'a> {

@@ -9,6 +9,7 @@ use proto::bulk::dial::Target;
 use proto::bulk::grant::{Grant, Operation};
 use proto::bulk::message::{Failure, PutBegin};
 use proto::bulk::pipeline::PIPELINED_BYTES_MAX;
+use proto::bulk::ranking::position;
 use proto::ticket::Principal;
 use proto::trace::TraceParent;
 use proto::trace_span;
@@ -122,6 +123,17 @@ impl AdmittedPut {
     /// The node of the second replica, or this node if there is none.
     pub(super) fn replica_node(&self, plane: &DataPlane) -> NodeId {
         self.delegate.as_ref().map_or(plane.me(), |target| target.node)
+    }
+
+    /// Whether readers will ask this node before the node of the other replica.
+    pub(super) fn is_preferred_by_readers(&self) -> bool {
+        let Grant { operation, attempt, node, .. } = self.grant;
+        match operation {
+            Operation::WritePrimary { delegate: Some(other) } | Operation::WriteDelegate { primary: other } => {
+                position(attempt, node) < position(attempt, other)
+            }
+            _ => true,
+        }
     }
 
     /// The request to the delegate: the same request with the delegate's grant.

@@ -29,7 +29,12 @@ impl LocalReplica {
         };
         let length_max = admitted.begin.length_hint.unwrap_or(admitted.grant.length_max);
         match plane.store().begin(meta, length_max, None).await {
-            Ok(Begun::Writing(writer)) => Ok(LocalReplica::Writing(writer)),
+            Ok(Begun::Writing(mut writer)) => {
+                if admitted.is_preferred_by_readers() {
+                    writer.expect_reads();
+                }
+                Ok(LocalReplica::Writing(writer))
+            }
             Ok(Begun::Stored(stored)) => Ok(LocalReplica::Stored(stored)),
             Err(error) => Err(failure::of_store(plane.me(), &error)),
         }

@@ -1,18 +1,21 @@
-//! Rendezvous hashing (Thaler and Ravishankar, 1998): chooses the nodes that cache a chunk.
+//! Rendezvous hashing (Thaler and Ravishankar, 1998): chooses the nodes that cache a chunk, and the replica that
+//! readers prefer.
 //!
-//! Every node of a cluster computes the same order without coordination. Adding or removing one of N nodes changes the
+//! All nodes and clients compute the same order without coordination. Adding or removing one of N nodes changes the
 //! first choice for only 1/N of the keys.
-
-use std::cmp::Reverse;
 
 use common::ids::{AttemptId, NodeId};
 
 /// Sorts `nodes` by their preference for `key`, best first.
-pub(crate) fn rank<T>(key: AttemptId, nodes: &mut [T], id: impl Fn(&T) -> NodeId) {
-    nodes.sort_by_cached_key(|node| {
-        let score = blake3::Hasher::new().update(&key.to_bytes()).update(&id(node).get().to_be_bytes()).finalize();
-        Reverse(*score.as_bytes())
-    });
+pub fn rank<T>(key: AttemptId, nodes: &mut [T], id: impl Fn(&T) -> NodeId) {
+    nodes.sort_by_cached_key(|node| position(key, id(node)));
+}
+
+/// The sort key of `node` for `key`. The node with the lowest value is the first choice.
+pub fn position(key: AttemptId, node: NodeId) -> u64 {
+    let mut score = [0; 8];
+    blake3::Hasher::new().update(&key.to_bytes()).update(&node.get().to_be_bytes()).finalize_xof().fill(&mut score);
+    !u64::from_be_bytes(score)
 }
 
 #[cfg(test)]
