@@ -468,8 +468,8 @@ fn death_at_the_report_of_a_damaged_copy_loses_nothing() {
         let copy = walk.installation.scratch().join("copy");
         let copy = copy.to_str().unwrap().to_owned();
         let download = ["download", "/admin/kept", copy.as_str()];
-        // Reads are spread over the copies, so some download eventually reads the damaged copy. While the node with the
-        // good copy is down, the download fails with an error that reports the cause.
+        // Readers prefer the first copy, which is the damaged one. While the node with the good copy is down, the
+        // download fails with an error that reports the cause.
         let codes = [0, 5, 8];
         until(&format!("a process to reach {point}"), || {
             let ended = walk.run(&download, &codes);

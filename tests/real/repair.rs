@@ -250,9 +250,9 @@ fn missing_copies_reported_by_readers_are_repaired() {
     }
     installation.run(["upload", "-r", source.to_str().unwrap(), "/admin/d"]).ok();
     let leader = installation.leader_of("alpha");
-    let of_file = |number| holders(&installation, &format!("/admin/d/{number}")).unwrap().concat();
-    let copies: Vec<String> = (0..16).flat_map(of_file).collect();
-    // Choose the node with the most copies, because a node that has just joined may have none.
+    let of_file = |number| holders(&installation, &format!("/admin/d/{number}")).unwrap()[0][0].clone();
+    let copies: Vec<String> = (0..16).map(of_file).collect();
+    // Choose the node with the most preferred copies, because a node that has just joined may have none.
     let others = ["alpha-1", "alpha-2", "alpha-3"].into_iter().filter(|name| *name != leader);
     let victim = others.max_by_key(|name| copies.iter().filter(|copy| copy == name).count()).unwrap();
     installation.process(victim).kill();
@@ -260,7 +260,6 @@ fn missing_copies_reported_by_readers_are_repaired() {
     installation.restart(victim, &[]);
     installation.wait_until_whole();
 
-    // Readers are spread over the copies.
     let missed = until(&format!("a reader to miss a copy at {victim}"), || {
         let ran = installation.run(["download", "-r", "--json", "/admin/d", back.to_str().unwrap()]).ok();
         std::fs::remove_dir_all(&back).unwrap();
@@ -280,7 +279,7 @@ fn missing_copies_reported_by_readers_are_repaired() {
     }
 }
 
-/// One copy of a chunk is damaged, found by a read and replaced. The same then happens to the other copy.
+/// The preferred copy of a chunk is damaged, found by a read and replaced. The same then happens a second time.
 #[test]
 fn a_damaged_copy_is_replaced() {
     let installation = start(Shape::ONE_CLUSTER, &[DROP_SOON]);
@@ -290,9 +289,11 @@ fn a_damaged_copy_is_replaced() {
     let mut page = vec![0; 4096];
     File::open(&source).unwrap().read_exact(&mut page).unwrap();
     let back = installation.scratch().join("back");
-    for node in holders(&installation, "/admin/f").unwrap()[0].clone() {
+    for _ in 0..2 {
+        wait_for_two_copies(&installation, "/admin/f", "");
+        let node = holders(&installation, "/admin/f").unwrap()[0][0].clone();
         let damaged = damage(&installation, &node, &page);
-        // A read may go to either copy first, so repeat until one finds the damage.
+        // A hedged read may use the other copy, so repeat until one finds the damage.
         until(&format!("the damaged copy on {node} to be replaced"), || {
             installation.run(["download", "/admin/f", back.to_str().unwrap()]).ok();
             assert_eq!(digest_of(&back), digest);

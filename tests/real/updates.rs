@@ -8,6 +8,7 @@ use common::path::RemotePath;
 use dbfs_tests::{Installation, Shape, until, write_generated};
 
 use crate::clients::connect;
+use crate::repair::holders;
 use crate::settings::{DEAD_SOON, DROP_SOON, Overrides};
 use crate::sharing::actor::Actor;
 
@@ -46,17 +47,6 @@ fn reclaim(installation: &Installation, count: u64) {
     installation.run(["trash", "empty", "--yes"]).ok();
     let leader = installation.leader_of("alpha");
     until("the reclaimed chunks", || installation.metric(&leader, "dbfs_chunks") == count as f64);
-}
-
-/// The live nodes that store each chunk of `path`.
-fn holders(installation: &Installation, path: &str) -> Option<Vec<Vec<String>>> {
-    let placement = installation.try_run(["placement", "--json", path])?.json();
-    let nodes = |chunk: &serde_json::Value| {
-        let copies = chunk["copies"].as_array().unwrap().iter();
-        let live = copies.filter(|copy| copy["state"] == "stored" && copy["node_state"] == "live");
-        live.map(|copy| copy["name"].as_str().unwrap().to_owned()).collect()
-    };
-    Some(placement["chunks"].as_array()?.iter().map(nodes).collect())
 }
 
 #[test]

@@ -7,7 +7,7 @@
 //! - the epoch is at least the highest acknowledged one;
 //! - no record is suspect or lost: a crash damages nothing.
 //!
-//! A quarter of the random scripts run on encrypted disks.
+//! A quarter of the random scripts run on encrypted disks, and a third use group commit for bulk records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -174,6 +174,9 @@ impl Model {
 /// Runs the script. In each run of the process, the power fails if the process reaches the step given in `cuts`.
 async fn run(script: &Script) {
     let mut lab = Lab::simulated(script.seed, script.disks);
+    if script.seed.is_multiple_of(3) {
+        lab = lab.with_group_commit();
+    }
     if script.seed.is_multiple_of(4) {
         lab.config_mut().keys = super::encrypted::keys(&['a']);
     }

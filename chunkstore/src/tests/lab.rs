@@ -37,8 +37,14 @@ pub(super) enum Lab {
     Simulated { disks: Vec<SimulatedDisk>, config: StoreConfig, random: Random },
 }
 
+/// Streams every record above one block, so that short records test both ways of writing.
 fn small_config() -> StoreConfig {
-    StoreConfig { reserve_bytes: ByteCount::mib(2), segment_bytes: ByteCount::new(512 << 10), ..StoreConfig::default() }
+    StoreConfig {
+        reserve_bytes: ByteCount::mib(2),
+        segment_bytes: ByteCount::new(512 << 10),
+        small_record_bytes_max: ByteCount::new(64 << 10),
+        ..StoreConfig::default()
+    }
 }
 
 impl Lab {
@@ -57,6 +63,12 @@ impl Lab {
         let random = Random::seeded(seed);
         let disk = |at| SimulatedDisk::new(&format!("disk {at}"), ByteCount::mib(64), Clock::real(), random.clone());
         Lab::Simulated { disks: (0..count).map(disk).collect(), config: small_config(), random }
+    }
+
+    /// Uses group commit up to the default length, and thus for both layouts.
+    pub(super) fn with_group_commit(mut self) -> Self {
+        self.config_mut().small_record_bytes_max = StoreConfig::default().small_record_bytes_max;
+        self
     }
 
     /// Copies the simulated disks; the copies then behave independently, driven by `seed`.
@@ -186,6 +198,9 @@ pub(super) async fn begin(store: &Store, sequence: u64, length_max: usize) -> Re
 
 /// Appends the whole payload, `piece` blocks at a time.
 pub(super) async fn append_all(writer: &mut Writer, sequence: u64, length: usize, piece: usize) -> Result<(), Error> {
+    if sequence.is_multiple_of(2) {
+        writer.expect_reads();
+    }
     let content = payload(sequence, length);
     let mut at = 0;
     while at < length {

@@ -1,5 +1,6 @@
 //! Tests of the whole store:
 //! - [`conformance`]: behaviour on both drivers;
+//! - [`group_commit`]: records that share a sync;
 //! - [`compaction`]: file systems that cannot punch holes;
 //! - [`damage`]: bit rot and lost files, on the simulated driver;
 //! - [`damaged_blocks`]: the intact blocks of a damaged record;
@@ -24,6 +25,7 @@ mod disk_state;
 mod encrypted;
 mod faults;
 mod fixtures;
+mod group_commit;
 mod hanging;
 mod lab;
 mod offline;

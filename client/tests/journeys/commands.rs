@@ -76,18 +76,15 @@ async fn download_and_cat_warn_about_a_damaged_copy() {
     let user = User::new().await;
     let source = user.write("a", b"text\n");
     user.dbfs(&["upload", &source, "/me/a"]).await.done();
-    *user.fake.nodes[1].get_fault.lock() = Some(GetFault::FlipByte);
     let to = user.local("b");
     for command in [&["download", "/me/a", &to][..], &["cat", "/me/a"]] {
-        // The choice of the first copy is random.
         let mut is_told = false;
-        for _ in 0..64 {
+        for node in &user.fake.nodes {
+            *node.get_fault.lock() = Some(GetFault::FlipByte);
             let ended = user.dbfs(command).await;
             is_told |= ended.err.contains("another copy was read instead");
             ended.done();
-            if is_told {
-                break;
-            }
+            *node.get_fault.lock() = None;
         }
         assert!(is_told, "{command:?}");
     }

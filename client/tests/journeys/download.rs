@@ -154,10 +154,11 @@ async fn copies_that_cannot_be_read_are_reported_to_their_cluster() {
 #[tokio::test]
 async fn a_part_of_a_chunk_is_verified_by_its_blocks() {
     let (fake, client, bytes) = with_file(2, 3 * CHUNK).await;
-    *fake.nodes[0].get_fault.lock() = Some(GetFault::FlipByte);
     let target = fake.directory.path().join("got");
     let wanted = 10..CHUNK + 100_000;
-    for _ in 0..4 {
+    for damaged in 0..2 {
+        *fake.nodes[damaged].get_fault.lock() = Some(GetFault::FlipByte);
+        *fake.nodes[1 - damaged].get_fault.lock() = None;
         let memory = Memory::default();
         for sink in [memory.sink(), Sink::file(&target)] {
             let options = DownloadOptions {
@@ -528,4 +529,23 @@ async fn missing_file_is_not_found() {
     let (_fake, client, _) = with_file(3, 1).await;
     let error = client.download(&path("/me/none"), Sink::discard(), DownloadOptions::default()).await.unwrap_err();
     assert_eq!(error.kind(), Kind::NotFound);
+}
+
+#[tokio::test]
+async fn every_read_of_a_chunk_prefers_the_same_copy() {
+    let (fake, client, _) = with_file(2, 24 * CHUNK).await;
+    let chunks = client.placement(&path("/me/f"), None).await.unwrap().chunks;
+    let position = |attempt, node| proto::bulk::ranking::position(attempt, common::ids::NodeId::new(node));
+    let of_first = chunks.iter().filter(|chunk| position(chunk.attempt, 1) < position(chunk.attempt, 2));
+    let expected: Vec<u32> = of_first.map(|chunk| chunk.index).collect();
+    assert!(!expected.is_empty() && expected.len() < chunks.len());
+    // The report lists the chunks for which the first node was asked. A hedged read can change that list.
+    fake.nodes[0].wipe();
+    for _ in 0..3 {
+        dbfs_tests::eventually("a read of the preferred copies", async || {
+            let report = client.download(&path("/me/f"), Sink::discard(), Default::default()).await.unwrap();
+            report.bad.len() == expected.len() && report.bad.iter().all(|bad| expected.contains(&bad.chunk))
+        })
+        .await;
+    }
 }

@@ -19,7 +19,7 @@ use proto::ticket::Principal;
 use crate::cluster::Cluster;
 use crate::cluster::store::node::NodeRow;
 use crate::cluster::store::topology::ClusterTopology;
-use proto::bulk::ranking::rank;
+use proto::bulk::ranking::{position, rank};
 
 /// Locates chunks for one reader.
 pub(crate) struct Locator<'a> {
@@ -52,11 +52,11 @@ impl<'a> Locator<'a> {
             .filter_map(|(disk, state)| {
                 let mut location = location(&self.topology, disk, state)?;
                 location.grant = self.grant(stored, NodeId::new(location.node_id)).into();
-                Some((read_rank(&location), self.cluster.random.number(), location))
+                Some((read_rank(&location), position(stored.attempt, NodeId::new(location.node_id)), location))
             })
             .collect();
-        // Most reliable first. A random order among equals spreads the readers.
-        replicas.sort_by_key(|(read_rank, chance, _)| (*read_rank, *chance));
+        // Most reliable first, and otherwise in the order that readers prefer.
+        replicas.sort_by_key(|(read_rank, position, _)| (*read_rank, *position));
         let has_good_replica = replicas.first().is_some_and(|(read_rank, ..)| *read_rank <= 1);
         let from_tier = if is_in_tier { self.tier_readers(stored, has_good_replica) } else { Vec::new() };
         wire::ChunkLocation {
