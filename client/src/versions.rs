@@ -7,6 +7,7 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use common::error::Kind;
 use common::ids::VersionId;
 use common::path::RemotePath;
 use common::time::WallTime;
@@ -253,6 +254,19 @@ impl Client {
     pub async fn history_settings(&self, bucket: &str) -> Result<HistorySettings, Error> {
         let request = wire::GetBucketSettingsRequest { bucket: bucket.to_owned(), ..Default::default() };
         Ok(self.objects().bucket_settings(request).await?.settings.unwrap_or_default().into())
+    }
+
+    /// Like [`Client::history_settings`], for a bucket that an earlier request has found. Returns `None` if the servers
+    /// are too old to keep a history, the bucket no longer exists, or the caller has lost access to it.
+    ///
+    /// # Errors
+    /// No server answers.
+    pub async fn find_history_settings(&self, bucket: &str) -> Result<Option<HistorySettings>, Error> {
+        match self.history_settings(bucket).await {
+            Err(error) if error.error_code() == ErrorCode::FeatureLevel => Ok(None),
+            Err(error) if error.kind() == Kind::NotFound || error.is_denied() => Ok(None),
+            result => result.map(Some),
+        }
     }
 
     /// Changes the history settings of `bucket`, and returns the new settings. New limits apply to the existing

@@ -5,7 +5,6 @@ use client::access::{BucketChange, BucketDetails, Rights};
 use client::replication::{ClusterAck, PolicyChange};
 use client::tier::{TierMode, TierPolicyChange};
 use client::versions::{HistoryChange, HistorySettings};
-use common::error::Kind;
 use common::path::RemotePath;
 use common::units::{ByteCount, Span};
 use futures::{StreamExt, TryStreamExt};
@@ -132,11 +131,7 @@ struct Described {
 
 impl Described {
     async fn of(client: &Client, details: BucketDetails) -> Result<Self, Failure> {
-        let history = match bucket_history::settings_of(client, &details.bucket.name).await {
-            // The bucket was deleted meanwhile, or the caller has lost access.
-            Err(error) if error.kind() == Kind::NotFound || error.is_denied() => None,
-            result => result?,
-        };
+        let history = client.find_history_settings(&details.bucket.name).await?;
         Ok(Self { details, history: history.unwrap_or_default() })
     }
 }

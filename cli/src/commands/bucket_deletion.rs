@@ -16,7 +16,7 @@ use proto::error::ErrorCode;
 use serde_json::json;
 
 use crate::commands::preflight::{self, print_planned};
-use crate::commands::{bucket_history, trash};
+use crate::commands::trash;
 use crate::connection::Connection;
 use crate::context::Context;
 use crate::output::failure::Failure;
@@ -47,7 +47,7 @@ pub(super) async fn run(context: &Context, connection: &Connection, args: Args) 
     if args.dry_run || !context.options.yes {
         preflight::require_login(connection)?;
         let used = preflight::find_bucket(client, name).await?.used;
-        let history = bucket_history::settings_of(client, name).await?.unwrap_or_default();
+        let history = client.find_history_settings(name).await?.unwrap_or_default();
         let has_history = history.versioning != Versioning::Off;
         let kept = if has_history { "files, history and trash" } else { "files and trash" };
         if !args.force && !is_empty(client, &bucket()?, has_history).await? {
@@ -72,7 +72,7 @@ pub(super) async fn run(context: &Context, connection: &Connection, args: Args) 
         let Err(error) = deleted else { break };
         match error.error_code() {
             ErrorCode::NotEmpty if may_purge => {
-                let history = bucket_history::settings_of(client, name).await?;
+                let history = client.find_history_settings(name).await?;
                 purge(client, &bucket()?, history.unwrap_or_default(), clock.wall()).await?;
                 // Servers that have history settings also have multipart uploads.
                 (began, may_purge, with_uploads) = (clock.now(), false, history.is_some());

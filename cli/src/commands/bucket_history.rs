@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use common::units::Span;
-use proto::error::ErrorCode;
 
 use crate::output::human;
-use client::Client;
 use client::versions::{HistoryChange, HistorySettings, Versioning};
 
 /// The options that the bucket's owner may set too.
@@ -91,14 +89,6 @@ impl HistoryOptions {
             }
             _ => None,
         }
-    }
-}
-
-/// The history settings of `bucket`; `None` if the servers are too old to have any.
-pub(super) async fn settings_of(client: &Client, bucket: &str) -> Result<Option<HistorySettings>, client::Error> {
-    match client.history_settings(bucket).await {
-        Err(error) if error.error_code() == ErrorCode::FeatureLevel => Ok(None),
-        result => result.map(Some),
     }
 }
 

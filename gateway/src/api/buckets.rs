@@ -6,12 +6,9 @@ use axum::http::StatusCode;
 use client::access::{self, BucketDetails};
 use client::replication::{ClusterAck, PolicyChange};
 use client::tier::TierPolicy;
-use client::versions::HistorySettings;
-use common::error::Kind;
 use common::units::ByteCount;
 use futures::{StreamExt, TryStreamExt, stream};
 use proto::COPIES_MAX;
-use proto::error::ErrorCode;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -66,12 +63,7 @@ pub(super) struct Bucket {
 
 impl Bucket {
     async fn of(caller: &Caller, details: BucketDetails) -> Result<Self, Problem> {
-        let history = match caller.history_settings(&details.bucket.name).await {
-            // The bucket was deleted meanwhile, or the caller has lost access.
-            Err(error) if error.kind() == Kind::NotFound || error.is_denied() => HistorySettings::default(),
-            Err(error) if error.error_code() == ErrorCode::FeatureLevel => HistorySettings::default(),
-            result => result?,
-        };
+        let history = caller.find_history_settings(&details.bucket.name).await?.unwrap_or_default();
         Ok(Self {
             name: details.bucket.name,
             owner: details.bucket.owner,
