@@ -6,11 +6,14 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "an unexpected value ends the measurement")]
 
 mod cache;
+mod changes;
 mod encryption;
 mod gateway;
 mod grants;
 mod kv;
 mod latency;
+mod options;
+mod peers;
 mod read_cache;
 mod records;
 mod replication;
@@ -18,7 +21,9 @@ mod s3;
 mod scale;
 mod servers;
 mod stalls;
+mod systems;
 mod transfer;
+mod workload;
 
 // Fixtures of the real-process tests. The test functions in these modules are not compiled here.
 #[allow(dead_code, unused_imports)]
@@ -42,7 +47,9 @@ mod shared_cache;
 
 use std::process::ExitCode;
 
-const MEASUREMENTS: [(&str, fn()); 19] = [
+const MEASUREMENTS: [(&str, fn()); 21] = [
+    (peers::NAME, peers::compare_transfers_with_seaweedfs_and_minio),
+    (changes::NAME, changes::measure_updates_and_syncs),
     ("gateway", gateway::measure_rate_and_memory),
     (s3::NAME, s3::compare_with_minio_and_seaweedfs),
     (kv::NAME, kv::compare_with_etcd_and_valkey),
@@ -67,8 +74,9 @@ const MEASUREMENTS: [(&str, fn()); 19] = [
 fn main() -> ExitCode {
     let find = |name: String| MEASUREMENTS.into_iter().find(|(known, _)| *known == name);
     let arguments = std::env::args().skip(1).filter(|argument| argument != "--bench");
-    // Only `kv` and `s3` have options. They follow the names.
-    let has_options = std::env::args().any(|argument| argument == kv::NAME || argument == s3::NAME);
+    // Only these measurements have options. They follow the names.
+    let has_options =
+        std::env::args().any(|argument| [peers::NAME, changes::NAME, kv::NAME, s3::NAME].contains(&&*argument));
     let names = arguments.take_while(|argument| !(has_options && argument.starts_with("--")));
     let selected: Option<Vec<_>> = names.map(find).collect();
     if selected.as_ref().is_none_or(Vec::is_empty) {

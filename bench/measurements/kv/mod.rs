@@ -75,8 +75,7 @@ struct Options {
 
 #[tokio::main(flavor = "multi_thread")]
 pub(crate) async fn compare_with_etcd_and_valkey() {
-    let flags = std::env::args().filter(|argument| argument != "--bench").skip_while(|word| !word.starts_with("--"));
-    let options = Options::parse_from([NAME.to_owned()].into_iter().chain(flags));
+    let options: Options = crate::options::parse(NAME);
     let wants = |part| options.only.contains(&part);
     let versions = [(Part::Etcd, "etcd"), (Part::Valkey, "valkey-server")]
         .map(|(part, program)| wants(part) && print_version(program));

@@ -1,0 +1,126 @@
+//! Compares the S3 API with MinIO and SeaweedFS, through rclone with the same options.
+//!
+//! `rclone` must be in `PATH`. The columns of `minio` and `weed` are skipped if these programs are missing. Every round
+//! starts each system with empty directories, and only one system runs at a time. The driver only waits for rclone, so
+//! it needs no optimized build: `cargo test -p dbfs --bench measurements -- s3 --dbfs $PWD/target/release/dbfs`.
+
+use std::path::Path;
+
+use clap::{Parser, ValueEnum};
+use dbfs_tests::Shape;
+
+use crate::options::{self, Binary};
+use crate::systems::{Server, print_version, run_rounds, start_dbfs, start_minio, start_seaweedfs};
+use crate::workload::{Files, Uniform, median, time};
+
+pub(crate) const NAME: &str = "s3";
+
+const DIRECTIONS: [&str; 2] = ["Upload", "Download"];
+
+/// Each list is separated by commas.
+#[derive(Parser)]
+#[command(name = NAME)]
+struct Options {
+    #[command(flatten)]
+    dbfs: Binary,
+    #[arg(long, value_delimiter = ',', default_value = "dbfs,dbfs-single,minio,seaweedfs")]
+    only: Vec<System>,
+    /// The workloads, each as COUNTxSIZE.
+    #[arg(long, value_delimiter = ',', default_value = "2000x1KiB,256x1MiB,1x1GiB")]
+    objects: Vec<Uniform>,
+    /// The number of objects that rclone transfers at a time.
+    #[arg(long, default_value_t = 16)]
+    transfers: u32,
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    rounds: u32,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum System {
+    /// Three supernodes, three nodes and two replicas.
+    Dbfs,
+    /// One supernode and one node. Like the peers, it keeps one replica.
+    DbfsSingle,
+    /// One process with one directory.
+    Minio,
+    /// One process with a master, a volume server, a filer and the S3 gateway.
+    Seaweedfs,
+}
+
+impl System {
+    const fn title(self) -> &'static str {
+        match self {
+            Self::Dbfs => "DBFS",
+            Self::DbfsSingle => "DBFS, one node",
+            Self::Minio => "MinIO",
+            Self::Seaweedfs => "SeaweedFS",
+        }
+    }
+
+    const fn is_peer(self) -> bool {
+        matches!(self, Self::Minio | Self::Seaweedfs)
+    }
+
+    fn start(self, dbfs: &Path) -> Server {
+        match self {
+            Self::Dbfs => start_dbfs(dbfs, Shape::ONE_CLUSTER),
+            Self::DbfsSingle => start_dbfs(dbfs, Shape { supernodes: 1, clusters: 1, nodes: 1 }),
+            Self::Minio => start_minio(1),
+            Self::Seaweedfs => start_seaweedfs(1),
+        }
+    }
+}
+
+pub(crate) fn compare_with_minio_and_seaweedfs() {
+    let mut options: Options = options::parse(NAME);
+    let dbfs = options.dbfs.path();
+    assert!(print_version("rclone", "version"), "install rclone");
+    options.only.retain(|system| match system {
+        System::Dbfs | System::DbfsSingle => print_version(&dbfs, "--version"),
+        System::Minio => print_version("minio", "--version"),
+        System::Seaweedfs => print_version("weed", "version"),
+    });
+    let sources: Vec<Files> = options.objects.iter().copied().map(Files::generate).collect();
+    let seconds = run_rounds(&options.only, options.rounds, |system, round| {
+        let times = measure(&system.start(&dbfs), &sources, options.transfers);
+        eprintln!("round {round}, {}: {times:.2?} s", system.title());
+        times
+    });
+    print_table(&options, &seconds);
+}
+
+/// Returns the seconds of the upload and of the download of each workload. Verifies the downloads.
+fn measure(server: &Server, sources: &[Files], transfers: u32) -> Vec<f64> {
+    server.wait_until_writable();
+    let transfer =
+        |files| [time(&mut server.upload_command(files, transfers)).0, server.time_download(files, transfers)];
+    sources.iter().flat_map(transfer).map(|timing| timing.synced).collect()
+}
+
+/// Prints median rates. A ratio compares DBFS with the faster peer of the same round.
+/// `seconds` is indexed by system, round and row.
+fn print_table(options: &Options, seconds: &[Vec<Vec<f64>>]) {
+    let systems = || options.only.iter().zip(seconds);
+    let peers: Vec<_> = systems().filter(|(system, _)| system.is_peer()).map(|(_, rounds)| rounds).collect();
+    let compared = || systems().filter(|(system, _)| !system.is_peer() && !peers.is_empty());
+    let mut titles = vec!["Operation".to_owned(), "Unit".to_owned()];
+    titles.extend(systems().map(|(system, _)| system.title().to_owned()));
+    titles.extend(compared().map(|(system, _)| format!("{} / faster peer", system.title())));
+    println!("\n| {} |\n|{}", titles.join(" | "), "---|".repeat(titles.len()));
+
+    let operations = options.objects.iter().flat_map(|workload| DIRECTIONS.map(|direction| (workload, direction)));
+    for (row, (Uniform { count, size }, direction)) in operations.enumerate() {
+        let mibs = size.get() as f64 / f64::from(1 << 20);
+        let (unit, amount) = if mibs < 1.0 { ("objects/s", *count as f64) } else { ("MiB/s", *count as f64 * mibs) };
+        let mut cells = vec![format!("{direction} {count} x {size}"), unit.to_owned()];
+        cells.extend(
+            systems().map(|(_, rounds)| format!("{:.0}", amount / median(rounds.iter().map(|rows| rows[row])))),
+        );
+        for (_, rounds) in compared() {
+            let fastest = |round: usize| peers.iter().map(|peer| peer[round][row]).fold(f64::INFINITY, f64::min);
+            let ratios = rounds.iter().enumerate().map(|(round, own)| fastest(round) / own[row]);
+            cells.push(format!("{:.2}", median(ratios)));
+        }
+        println!("| {} |", cells.join(" | "));
+    }
+}
