@@ -34,9 +34,9 @@ use std::time::Duration;
 #[cfg(test)]
 use client::names;
 use commands::{
-    apply, audit, bucket, cluster, cp, delete, download, explain, grant, group, heal, key, kv, leader, list, locate,
-    login, mkdir, mv, node, placement, rebalance, replication, scrub, search, share, stat, status, tier, top, trash,
-    update, upload, user, versions,
+    apply, audit, bucket, cluster, cp, delete, download, du, explain, grant, group, heal, key, kv, leader, list,
+    locate, login, mkdir, mv, node, placement, rebalance, replication, scrub, search, share, stat, status, tier, top,
+    trash, update, upload, user, versions,
 };
 use context::Context;
 use futures::future::BoxFuture;
@@ -67,6 +67,7 @@ pub enum Command {
     Mv(mv::Args),
     Mkdir(mkdir::Args),
     Stat(stat::Args),
+    Du(du::Args),
     Cat(download::CatArgs),
     Placement(placement::Args),
     Locate(locate::Args),
@@ -130,6 +131,7 @@ const fn changes_something(command: &Command) -> bool {
         Command::List(_)
         | Command::Search(_)
         | Command::Stat(_)
+        | Command::Du(_)
         | Command::Cat(_)
         | Command::Placement(_)
         | Command::Locate(_)
@@ -201,6 +203,7 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::Mv(args) => mv::run(context, args).await,
         Command::Mkdir(args) => mkdir::run(context, args).await,
         Command::Stat(args) => stat::run(context, args).await,
+        Command::Du(args) => du::run(context, args).await,
         Command::Cat(args) => download::cat(context, args).await,
         Command::Placement(args) => placement::run(context, args).await,
         Command::Locate(args) => locate::run(context, args).await,

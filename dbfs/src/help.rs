@@ -13,6 +13,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
             "download",
             "list",
             "search",
+            "du",
             "cat",
             "stat",
             "update",

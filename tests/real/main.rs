@@ -47,6 +47,7 @@ mod rights;
 mod rolling_upgrade;
 mod s3;
 mod salvage;
+mod search;
 mod second_group;
 mod settings;
 mod shared_cache;

@@ -11,6 +11,7 @@ mod cluster_removal;
 pub(crate) mod cp;
 pub(crate) mod delete;
 pub(crate) mod download;
+pub(crate) mod du;
 pub(crate) mod each_cluster;
 pub(crate) mod explain;
 pub(crate) mod grant;

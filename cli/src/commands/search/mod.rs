@@ -1,4 +1,6 @@
-//! `dbfs search`: finds files by name, size and age.
+//! `dbfs search`: finds files by name, size, age and metadata.
+
+mod filter;
 
 use common::path::RemotePath;
 
@@ -8,8 +10,9 @@ use crate::output::failure::Failure;
 use crate::output::human;
 use crate::transfer::remote::Remote;
 use client::names::{Entry, SearchQuery};
+use filter::{Filter, MetadataFilter, NameFilter};
 
-/// Finds files by name, size and age.
+/// Finds files by name, size, age and metadata.
 #[derive(Clone, Debug, clap::Args)]
 #[command(
     override_usage = "dbfs search [OPTIONS] [PATH] <PATTERN>",
@@ -20,18 +23,32 @@ Examples:
   dbfs search /me '*.mov' --size +1G      large videos below /me
   dbfs search /me '**/raw/*' --newer 7d   with a slash: matches the path
   dbfs search /me 'target/'               files in directories of this name
+  dbfs search -i --regex '[.]jpe?g$'      .jpg, .JPG, .jpeg and so on
+  dbfs search '*' --meta state=draft --older 90d
   dbfs search '*.tmp' -0 | xargs -0 dbfs delete --no-glob"
 )]
 pub struct Args {
     /// A word or a quoted pattern. An optional PATH before it limits the search to that directory
     #[arg(required = true, num_args = 1..=2, value_name = "PATTERN")]
     arguments: Vec<String>,
+    /// Ignore letter case in PATTERN
+    #[arg(short, long)]
+    ignore_case: bool,
+    /// Treat PATTERN as a regular expression for the name or, if it contains a slash, for the path below PATH
+    #[arg(long)]
+    regex: bool,
     /// Filter by size: +10M (at least), -10M (at most), 10M (exactly) or 1M..10M
     #[arg(long, value_name = "SIZE", allow_hyphen_values = true)]
     size: Option<String>,
     /// Find only files modified within this time (7d, 36h) or since this date (2026-11-21)
     #[arg(long, value_name = "WHEN")]
     newer: Option<String>,
+    /// Find only files modified longer ago than this (7d, 36h) or before this date (2026-11-21)
+    #[arg(long, value_name = "WHEN")]
+    older: Option<String>,
+    /// Find only files with this metadata key, or this key and value (repeatable; all must match)
+    #[arg(long, value_name = "KEY[=VALUE]")]
+    meta: Vec<MetadataFilter>,
     /// Print at most this many results
     #[arg(long, value_name = "N")]
     limit: Option<usize>,
@@ -50,29 +67,43 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         [place, pattern] => (Some(place.parse::<Remote>()?), pattern),
         _ => return Err(Failure::usage("expected a pattern, or a path and a pattern")),
     };
+    let (query, filter) = parse_criteria(context, &args, pattern)?;
     let connection = context.connection(place.as_ref().and_then(|place| place.profile.as_deref())).await?;
     let path = place.map_or_else(RemotePath::root, |place| place.path);
-    let now = context.seams.clock.wall();
-    let (size_min, size_max) = args.size.as_deref().map(human::size_range).transpose()?.unwrap_or_default();
-    let query = SearchQuery {
-        pattern: if context.is_literal() { common::glob::escape(pattern) } else { pattern.clone() },
-        size_min,
-        size_max,
-        newer: args.newer.as_deref().map(|text| human::time(text, now)).transpose()?,
-        page_entries_max: None,
-    };
     let mut left = args.limit.unwrap_or(usize::MAX);
     let mut is_first = true;
     let mut pages = connection.client.search(&path, query);
     while left > 0
         && let Some(mut page) = pages.next_page().await?
     {
+        page.retain(|file| filter.matches(&path, file));
         page.truncate(left);
         left -= page.len();
         show(context, &args, &page, is_first)?;
         is_first &= page.is_empty();
     }
     Ok(())
+}
+
+/// Splits the criteria into a query for the supernodes and a filter for its results.
+fn parse_criteria(context: &Context, args: &Args, text: &str) -> Result<(SearchQuery, Filter), Failure> {
+    let now = context.seams.clock.wall();
+    let parse_time = |text: Option<&str>| text.map(|text| human::time(text, now)).transpose();
+    let (newer, older) = (parse_time(args.newer.as_deref())?, parse_time(args.older.as_deref())?);
+    if newer.zip(older).is_some_and(|(newer, older)| newer >= older) {
+        return Err(Failure::usage("--newer and --older select an empty range of times")
+            .hint("give --newer the earlier time, for example --newer 30d --older 7d"));
+    }
+    let (size_min, size_max) = args.size.as_deref().map(human::size_range).transpose()?.unwrap_or_default();
+    let pattern = if context.is_literal() { common::glob::escape(text) } else { text.to_owned() };
+    let name = match (args.regex, args.ignore_case) {
+        (true, ignore_case) => Some(NameFilter::regex(text, ignore_case)?),
+        (false, true) => Some(NameFilter::ignoring_case(&pattern)?),
+        (false, false) => None,
+    };
+    let pattern = if name.is_some() { "*".to_owned() } else { pattern };
+    let query = SearchQuery { pattern, size_min, size_max, newer, page_entries_max: None };
+    Ok((query, Filter { name, older, metadata: args.meta.clone() }))
 }
 
 fn show(context: &Context, args: &Args, entries: &[Entry], is_first: bool) -> Result<(), Failure> {

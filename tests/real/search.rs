@@ -1,0 +1,78 @@
+//! `dbfs search` and `dbfs du` over listings of several pages.
+
+use dbfs_tests::{Installation, Shape, until};
+use serde_json::json;
+
+use crate::sharing::actor::Actor;
+
+#[test]
+fn files_are_filtered_and_summed_across_pages() {
+    let installation = Installation::start_with(
+        Shape { supernodes: 1, clusters: 1, nodes: 1 },
+        &[("DBFS__SUPERNODE__LIMITS__PAGE_ENTRIES_MAX", "2")],
+    );
+    let admin = Actor::admin(&installation);
+    // `a-b` and `a.txt` sort between `a` and the content of `a`.
+    for (path, bytes, flags) in [
+        ("a-b/one.txt", 1, ""),
+        ("a.txt", 20, "--meta state="),
+        ("a/deep/Ärger.TXT", 300, "--meta state=draft --meta formula=a=b"),
+        ("a/two.txt", 4000, "--meta state=final"),
+        ("ab/ärger.txt", 5000, "--meta state=draft"),
+    ] {
+        std::fs::write(installation.scratch().join("source"), vec![b'x'; bytes]).unwrap();
+        admin.ok(format!("upload source /admin/{path} {flags}").trim_end());
+    }
+    admin.ok("mkdir /admin/empty");
+    filters_combine(&admin);
+    directories_are_summed(&admin);
+    sums_cover_only_listable_files(&admin, &admin.add_user(&installation, "bob"));
+}
+
+fn filters_combine(admin: &Actor) {
+    let (upper, lower) = ("/admin/a/deep/Ärger.TXT", "/admin/ab/ärger.txt");
+    until("all files to be older than 1 ms", || admin.rows("search * --older 1ms").len() == 5);
+    for (arguments, expected) in [
+        ("ärger", vec![lower]),
+        ("-i ärger", vec![upper, lower]),
+        ("-i ärger --limit 1", vec![upper]),
+        ("-i ärger --size +1K", vec![lower]),
+        ("-i /admin A/*/*.txt", vec![upper]),
+        ("-i --no-glob *.txt", vec![]),
+        ("--regex ^ä.*txt$", vec![lower]),
+        ("--regex -i --no-glob ^ä.*txt$", vec![upper, lower]),
+        ("--regex /admin ^ab/", vec![lower]),
+        ("--regex ^admin/ab/", vec![lower]),
+        ("* --meta formula", vec![upper]),
+        ("* --meta state=", vec!["/admin/a.txt"]),
+        ("* --meta state=draft --limit 2", vec![upper, lower]),
+        ("* --meta state=draft --meta formula=a=b", vec![upper]),
+        ("*.txt --meta state=draft --newer 1d --older 1ms", vec![lower]),
+        ("* --older 1d", vec![]),
+    ] {
+        assert_eq!(admin.ok(&format!("search {arguments}")).lines().collect::<Vec<_>>(), expected, "{arguments}");
+    }
+    for arguments in ["--regex (", "-i [a", "* --meta =a", "* --older soon", "* --newer 1d --older 7d"] {
+        admin.exits(2, &format!("search {arguments}"));
+    }
+}
+
+fn directories_are_summed(admin: &Actor) {
+    let children = "1\t1\t/admin/a-b\n4300\t2\t/admin/a\n5000\t1\t/admin/ab\n0\t0\t/admin/empty\n9321\t5\t/admin\n";
+    assert_eq!(admin.ok("du /admin"), children);
+    assert_eq!(admin.ok("du"), children);
+    assert_eq!(admin.ok("du /"), "9321\t5\t/admin\n9321\t5\t/\n");
+    assert!(admin.ok("du -d 2 /admin").contains("300\t1\t/admin/a/deep\n4300\t2\t/admin/a\n"));
+    assert_eq!(admin.ok("du -a /admin/a"), "300\t1\t/admin/a/deep\n4000\t1\t/admin/a/two.txt\n4300\t2\t/admin/a\n");
+    assert_eq!(admin.ok("du -s /admin/a /admin/*.txt"), "4300\t2\t/admin/a\n20\t1\t/admin/a.txt\n");
+    assert_eq!(admin.rows("du -s /admin"), [json!({"path": "/admin", "bytes": 9321, "files": 5})]);
+    assert_eq!(admin.exits(3, "du /admin /admin/missing").out, "");
+    admin.exits(2, "du -s -d 2 /admin");
+}
+
+fn sums_cover_only_listable_files(admin: &Actor, bob: &Actor) {
+    assert_eq!(bob.ok("du /"), "0\t0\t/bob\n0\t0\t/\n");
+    admin.ok("grant add /admin/a/deep --user bob --rights list");
+    assert_eq!(bob.ok("du /admin"), "300\t1\t/admin/a\n300\t1\t/admin\n");
+    bob.exits(3, "du /admin/ab");
+}
