@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::{ChangeMembers, EmptyNode, Instant as _};
+use openraft::raft::Precondition;
+use openraft::{ChangeMembers, EmptyNode, EntryPayload, Instant as _};
 use proto::names::v1::VotePolicy;
 
-use crate::engine::{RaftError, WriteError};
+use crate::engine::{Membership, RaftError, WriteError};
 use crate::error::Error;
 use crate::membership::{self, LAG_ENTRIES_MAX, Step, View};
 use crate::propose::log_proposer::LogProposer;
@@ -37,7 +38,7 @@ pub(crate) async fn run(proposer: LogProposer) {
         let Some(step) = membership::next_step(&view, &wanted) else {
             continue;
         };
-        match execute(&proposer, step, &view).await {
+        match execute(&proposer, step).await {
             Ok(()) => {
                 tracing::info!(?step, "changed the group's members");
                 pause = PAUSE;
@@ -89,26 +90,15 @@ pub(crate) fn collect_view(proposer: &LogProposer, leading_for: Duration, change
     view
 }
 
-async fn execute(proposer: &LogProposer, step: Step, view: &View) -> Result<(), String> {
+async fn execute(proposer: &LogProposer, step: Step) -> Result<(), String> {
     let raft = &proposer.raft;
+    let change = |promote, demote| change_voters(proposer, VoterChange { promote, demote, remove: None });
     let changed = match step {
-        Step::Settle => raft.change_membership(view.voters(), true).await,
+        Step::Settle => return change(None, None).await,
         Step::AddLearner(node) => raft.add_learner(node, EmptyNode {}, false).await,
-        Step::Promote(node) => {
-            let change = ChangeMembers::AddVoterIds(BTreeSet::from([node]));
-            raft.change_membership(change, true).await
-        }
-        Step::Replace { old, new } => {
-            let mut voters = view.voters();
-            voters.remove(&old);
-            voters.insert(new);
-            raft.change_membership(voters, true).await
-        }
-        Step::Demote(node) => {
-            let mut voters = view.voters();
-            voters.remove(&node);
-            raft.change_membership(voters, true).await
-        }
+        Step::Promote(node) => return change(Some(node), None).await,
+        Step::Replace { old, new } => return change(Some(new), Some(old)).await,
+        Step::Demote(node) => return change(None, Some(node)).await,
         Step::RemoveLearner(node) => {
             let change = ChangeMembers::RemoveNodes(BTreeSet::from([node]));
             raft.change_membership(change, true).await
@@ -130,27 +120,43 @@ async fn execute(proposer: &LogProposer, step: Step, view: &View) -> Result<(), 
     changed.map(drop).map_err(|error: RaftError<WriteError>| error.to_string())
 }
 
+#[derive(Clone, Copy, Default)]
+struct VoterChange {
+    promote: Option<u64>,
+    demote: Option<u64>,
+    /// Like `demote`, but the member does not remain a learner.
+    remove: Option<u64>,
+}
+
+/// Applies `change`, and completes any interrupted change. The voters always change through a joint configuration.
+/// openraft's `change_membership` may skip that step, but members reject such an entry (`transport/entry_check.rs`).
+async fn change_voters(proposer: &LogProposer, change: VoterChange) -> Result<(), String> {
+    let observed = proposer.raft.server_metrics().borrow_watched().membership_config.clone();
+    let (current, mut last_membership_log_id) = (observed.membership(), *observed.log_id());
+    if change.remove.is_some_and(|node| current.get_node(&node).is_none()) {
+        return Ok(());
+    }
+    let before = current.get_joint_config().last().cloned().unwrap_or_default();
+    let staying = before.iter().copied().filter(|node| ![change.demote, change.remove].contains(&Some(*node)));
+    let after: BTreeSet<u64> = staying.chain(change.promote).collect();
+    let joint = (before != after).then(|| (vec![before, after.clone()], None));
+    for (configs, removed) in joint.into_iter().chain([(vec![after], change.remove)]) {
+        let nodes = current.nodes().filter(|(node, _)| Some(**node) != removed);
+        let nodes: BTreeMap<u64, EmptyNode> = nodes.map(|(node, _)| (*node, EmptyNode {})).collect();
+        let next = Membership::new(configs, nodes).map_err(|error| error.to_string())?;
+        let unchanged = [Precondition::LastMembershipLogId { last_membership_log_id }];
+        let appended = proposer.raft.append_membership(next, EntryPayload::Blank, unchanged).await;
+        last_membership_log_id = Some(appended.map_err(|error| error.to_string())?.log_id);
+    }
+    Ok(())
+}
+
 /// Removes a member that has lost its log from the Raft configuration, as voter and as learner. Returns once the
 /// removal is committed. From then on, the group does not rely on the removed member's earlier acknowledgements or
 /// votes (`docs/internals/decisions.md#rejoining-after-damage`). [`run`] adds the member again as a learner.
 pub(crate) async fn remove(proposer: &LogProposer, node: u64) -> Result<(), Error> {
-    let mut membership = {
-        let metrics = proposer.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.membership_config.membership().clone()
-    };
-    // This is a loop because [`run`] may complete the change of voters first, which leaves the member as a learner.
-    while membership.get_node(&node).is_some() {
-        let nodes = BTreeSet::from([node]);
-        let change = match membership.voter_ids().any(|voter| voter == node) {
-            true => ChangeMembers::RemoveVoters(nodes),
-            false => ChangeMembers::RemoveNodes(nodes),
-        };
-        let changed = proposer.raft.change_membership(change, false).await;
-        let changed = changed.map_err(|error| Error::retry(format!("node {node} cannot be removed yet: {error}")))?;
-        membership = changed.membership.ok_or(Error::OutcomeUnknown)?;
-    }
-    Ok(())
+    let changed = change_voters(proposer, VoterChange { remove: Some(node), ..VoterChange::default() }).await;
+    changed.map_err(|error| Error::retry(format!("node {node} cannot be removed yet: {error}")))
 }
 
 async fn commit(proposer: &LogProposer, kind: Kind) -> Result<(), String> {
