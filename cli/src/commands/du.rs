@@ -20,7 +20,7 @@ use client::names::{Entry, ListOptions};
 /// Shows the total size and the number of files in directories.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
-Sizes count the current version of each file that you may list, without replicas and the trash.
+Sizes count the current version of each file that you may list, without replicas and the trash. \
 In a pipe, each line has the exact bytes, the number of files and the path, separated by tabs.
 
 Examples:
